@@ -1,4 +1,4 @@
-# Alarms for Prometheus: name this file under rule_files. docs/monitoring.md explains the metrics.
+# Alerts for Prometheus: name this file under rule_files. docs/monitoring.md explains the metrics.
 groups:
   - name: cordwood
     rules:
@@ -78,53 +78,98 @@ groups:
           summary: One write in a hundred takes longer than {{ $value | humanizeDuration }} on {{ $labels.instance }}
           description: Look for a slow disk or network. Run "cordwood explain".
   # All nodes describe all queues. These rules go by the leader, because a node that is cut off sees no work being done.
+  # On Kubernetes, Prometheus has a label "namespace" of its own, and renames Cordwood's to "exported_namespace".
   - name: cordwood-work
     rules:
       - alert: CordwoodQueueNoWorker
         expr: >-
-          max by (job, namespace, type, queue) (cordwood_queue_unserved
+          max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_unserved
           and on (job, instance) cordwood_role{role="leader"} == 1) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'No worker takes the jobs of the queue {{ $labels.queue }}'
+          summary: 'No worker takes the jobs of the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }}'
           description: Start its workers, or check that they use this name and reach the cluster.
       # Set the limit to the delay that your jobs tolerate.
       - alert: CordwoodQueueBacklog
         expr: >-
-          max by (job, namespace, type, queue) (cordwood_queue_oldest_waiting_seconds
+          max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_oldest_waiting_seconds
           and cordwood_queue_paused == 0 and cordwood_queue_unserved == 0
           and on (job, instance) cordwood_role{role="leader"} == 1) > 300
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'A job of the queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}'
+          summary: 'A job of the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} has waited for {{ $value | humanizeDuration }}'
           description: Add workers, or raise their concurrency or the limits of the queue.
-      # The second half finds a queue whose jobs had failed before it was first scraped.
+      # A replaced pod has a new address, and a node that starts counts old failures again. So the three parts are:
+      # 1. The cluster's total has grown, whichever node reported it 15 minutes ago, or last before that.
+      # 2. For BullMQ, of which each node has a count of its own: it has grown on a node that has not restarted.
+      # 3. A queue is new, and has failures. If Prometheus itself is new, only failed jobs that are still there count.
       - alert: CordwoodJobsFailed
         expr: >-
-          max by (job, namespace, type, queue) ((increase(cordwood_queue_failed_total[15m]) > 0
-          or (cordwood_queue_failed_total unless cordwood_queue_failed_total offset 15m)) > 0
-          and on (job, instance) cordwood_role{role="leader"} == 1)
+          (
+            max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total{type!="bullmq"}
+              and on (job, instance) cordwood_role{role="leader"} == 1)
+            > (max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total offset 15m)
+              or max by (job, namespace, exported_namespace, type, queue)
+                (last_over_time(cordwood_queue_failed_total[1d] offset 15m)))
+          ) or max by (job, namespace, exported_namespace, type, queue) (
+            increase(cordwood_queue_failed_total{type="bullmq"}[15m]) > 0
+            and resets(cordwood_queue_failed_total{type="bullmq"}[15m]) == 0
+          ) or max by (job, namespace, exported_namespace, type, queue) (
+            (cordwood_queue_failed_total > 0 and on (job, instance) cordwood_role{role="leader"} == 1
+              unless on (job, namespace, exported_namespace, type, queue)
+                last_over_time(cordwood_queue_failed_total[1d] offset 15m))
+            and (cordwood_queue_failed_total and on (job) cordwood_role offset 15m
+              or cordwood_queue_failed_total and ignoring (state) cordwood_queue_jobs{state="failed"} > 0)
+          )
         labels: { severity: warning }
         annotations:
-          summary: 'Jobs of the queue {{ $labels.queue }} have failed permanently'
+          summary: 'Jobs of the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} have failed permanently'
           description: Look at the reasons in the dashboard, then retry or discard the jobs.
       - alert: CordwoodAttemptsFail
         expr: >-
-          max by (job, namespace, type, queue) (rate(cordwood_queue_failed_attempts_total[5m])
+          max by (job, namespace, exported_namespace, type, queue) (rate(cordwood_queue_failed_attempts_total[5m])
           > rate(cordwood_queue_done_total[5m])
           and on (job, instance) cordwood_role{role="leader"} == 1)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Most attempts in the queue {{ $labels.queue }} fail'
+          summary: 'Most attempts in the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} fail'
           description: Look at the errors of its handler. Pause the queue to keep its jobs from using up their attempts.
       - alert: CordwoodScheduleFailing
         expr: >-
-          max by (job, namespace, type, queue, schedule) (cordwood_schedule_failures
+          max by (job, namespace, exported_namespace, type, queue, schedule) (cordwood_schedule_failures
           and on (job, instance) cordwood_role{role="leader"} == 1) >= 3
         labels: { severity: warning }
         annotations:
-          summary: 'The schedule {{ $labels.schedule }} of {{ $labels.queue }} has failed {{ $value }} times in a row'
+          summary: 'The schedule {{ $labels.schedule }} of {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} has failed {{ $value }} times in a row'
           description: Look at why its jobs fail in the dashboard.
+      - alert: CordwoodBacklogsOmitted
+        expr: >-
+          max by (job, namespace, exported_namespace) (cordwood_work_omitted_backlogs
+          and on (job, instance) cordwood_role{role="leader"} == 1) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} queues with jobs in {{ or $labels.exported_namespace $labels.namespace }} have no metrics'
+          description: An autoscaler takes them for empty. Use fewer queues, and groups within them.
+  - name: cordwood-namespaces
+    rules:
+      # It goes on firing while the namespace is full, so that nobody is told that it has been resolved.
+      - alert: CordwoodNamespaceAlmostFull
+        expr: >-
+          max by (job, namespace, exported_namespace) (cordwood_namespace_bytes / cordwood_namespace_quota_bytes
+          and on (job, instance) cordwood_role{role="leader"} == 1) >= 0.8
+        labels: { severity: warning }
+        annotations:
+          summary: 'The namespace {{ or $labels.exported_namespace $labels.namespace }} has used {{ $value | humanizePercentage }} of its quota'
+          description: Remove data from it, or raise its maxBytes in the --auth file.
+      - alert: CordwoodNamespaceFull
+        expr: >-
+          max by (job, namespace, exported_namespace) (cordwood_namespace_bytes / cordwood_namespace_quota_bytes
+          and on (job, instance) cordwood_role{role="leader"} == 1) >= 1
+        labels: { severity: critical }
+        annotations:
+          summary: 'The namespace {{ or $labels.exported_namespace $labels.namespace }} is full'
+          description: It refuses commands that add data. Remove data from it, or raise its maxBytes in the --auth file.

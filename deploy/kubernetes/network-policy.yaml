@@ -1,4 +1,4 @@
-# Only nodes reach the port of nodes, and only pods with the label cordwood-client: "true" that of clients.
+# Only nodes reach the port of nodes. Prometheus and pods with the label cordwood-client: "true" reach that of clients.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -13,4 +13,12 @@ spec:
       ports: [{ port: peers }, { port: clients }]
     - from:
         - podSelector: { matchLabels: { cordwood-client: 'true' } }
+        # Pods in another namespace need the label on that namespace, too. Otherwise anybody could let themselves in.
+        - namespaceSelector: { matchLabels: { cordwood-client: 'true' } }
+          podSelector: { matchLabels: { cordwood-client: 'true' } }
+      ports: [{ port: clients }]
+    # Metrics are on the port of clients. Change the name if Prometheus runs in another namespace.
+    - from:
+        - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } }
+          podSelector: { matchLabels: { app.kubernetes.io/name: prometheus } }
       ports: [{ port: clients }]

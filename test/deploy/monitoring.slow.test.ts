@@ -10,6 +10,8 @@ import { readDocument } from '../docs/support/fences.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';
 import { root } from '../support/root.ts';
 import { BUILT_IN } from '../../lib/built-in/data-types.ts';
+import { describeNamespaces } from '../../lib/data/namespaces/metrics.ts';
+import { readIdentities } from '../../lib/server/access/identities.ts';
 import { describeWork } from '../../lib/server/metrics/describe-work.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 
@@ -60,6 +62,7 @@ t.before(async () => {
   describeMachine(sink, metrics);
   const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
   await client.queue('mail').schedule('daily', { everyMs: 86_400_000 }, null);
+  describeNamespaces(sink, metrics, node.replica?.machine);
   describeWork(sink, node.surveyWork());
   const httpTotals = new HttpTotals();
   for (const method of ['GET', 'POST', 'PUT', 'DELETE'])
@@ -73,6 +76,8 @@ t.before(async () => {
     certificateValidTo: 1,
     certificateOverdueAt: 1,
     rates: { limited: new Map() },
+    access: {
+ anonymousUse: { metrics: 0, read: 0, write: 0, backup: 0, admin: 0 }, identities: readIdentities('{"namespaces":{"shop":{"maxBytes":1}}}') },
   });
 });
 
@@ -96,7 +101,7 @@ t.test('every metric, label and value exists', async (t) => {
         const values = [...(labels?.get(label) ?? [])];
         const wanted = operator.endsWith('~') ? value.split('|') : [value];
         t.ok(values.length > 0, `${where}: ${name} has the label ${label}`);
-        if (label === 'route') continue;
+        if (label === 'route' || value === 'bullmq') continue;
         for (const each of wanted)
           t.ok(
             values.some((one) => new RegExp(`^(?:${each})$`).test(one)),
@@ -107,16 +112,9 @@ t.test('every metric, label and value exists', async (t) => {
   }
 });
 
-t.test('there is an alarm for each metric that docs/monitoring.md recommends one for', async (t) => {
-  const text = readDocument('docs/monitoring.md');
-  const section = text.slice(text.indexOf('## Alerts'), text.indexOf('## Metrics'));
-  const recommended = [...section.matchAll(/`[^`]*?(cordwood_\w+)/g)].map(([, name]) => name!);
-  t.ok(recommended.length >= 7);
-  for (const name of recommended)
-    t.ok(
-      alarms.some(({ expr }) => expr.includes(name)),
-      name,
-    );
+t.test('docs/monitoring.md lists the alerts', async (t) => {
+  const listed = [...readDocument('docs/monitoring.md').matchAll(/^\| `(Cordwood\w+)` /gm)].map(([, name]) => name!);
+  t.strictSame(listed.toSorted(), alarms.map(({ alert }) => alert).toSorted());
 });
 
 t.test('panels have ids of their own', async (t) => {

@@ -1,0 +1,168 @@
+// Each shipped rule, with histories in which it fires and in which it must not. No other rule may fire in any of them.
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import t from 'tap';
+import { parse } from 'yaml';
+import { root } from '../support/root.ts';
+import { testDir } from '../support/test-dir.ts';
+import {
+  cluster,
+  type Course,
+  faultsOf,
+  from,
+  LAYOUTS,
+  LEADS,
+  type Metrics,
+  NOW,
+  perSecond,
+  queue,
+  replaced,
+  type Target,
+  type Trial,
+  withoutPromtool as skip,
+} from './support/promtool.ts';
+
+type Histories = Readonly<Record<string, readonly Target[]>>;
+interface Cases {
+  readonly fires: Histories;
+  readonly quiet: Histories;
+  /** Another alert that is due in all of these histories. */
+  readonly also?: string;
+  /** Set if it is about the namespace `shop`. It must then fire with every layout of labels. */
+  readonly isOfShop?: true;
+}
+
+const shop = (figures: Metrics, type?: string): Metrics => ({ ...queue('shop', figures, type), ...queue('blog', {}, type) });
+/** Only a follower that is cut off shows the trouble. */
+const stale = (trouble: Metrics, well: Metrics): Target[] => cluster(well, trouble);
+const used = (bytes: number): Metrics => ({
+  'namespace_bytes{namespace="shop"}': bytes,
+  'namespace_quota_bytes{namespace="shop"}': 1000,
+  'namespace_bytes{namespace="blog"}': 1e9,
+});
+const commits = (slowShare: number): Metrics => ({
+  'commit_seconds_bucket{le="0.1"}': perSecond(100 * (1 - slowShare)),
+  'commit_seconds_bucket{le="0.5"}': perSecond(100 * (1 - slowShare)),
+  'commit_seconds_bucket{le="2"}': perSecond(100),
+  'commit_seconds_bucket{le="+Inf"}': perSecond(100),
+});
+const certificate = (name: string, overdueMinute: number): Metrics => ({
+  [`${name}_overdue_seconds`]: overdueMinute * 60,
+  [`${name}_expires_seconds`]: 1e6,
+});
+/** For a rule about one series of a node. */
+const gauge = (series: string, bad: Course, good: Course): Cases => ({
+  fires: { bad: cluster({ [series]: bad }) },
+  quiet: { good: cluster({ [series]: good }) },
+});
+const SCHEDULE = 'schedule_failures{namespace="shop",type="queues",queue="cron:report",schedule="cron"}';
+const OMITTED = 'work_omitted_backlogs{namespace="shop"}';
+const appearing = (metrics: Metrics, minute: number): Metrics =>
+  Object.fromEntries(Object.entries(metrics).map(([series, value]) => [series, from(minute, value as number, null)]));
+const sinceMinute20 = (targets: Target[]): Target[] => targets.map((target) => ({ ...target, from: 20 }));
+
+const CASES: Readonly<Record<string, Cases>> = {
+  CordwoodNoMetrics: {
+    fires: { 'all nodes are gone': cluster({ info: from(20, null, 1) }) },
+    quiet: { 'one is': cluster({}, { info: from(20, null, 1) }), 'new addresses': replaced(cluster({}), 29) },
+  },
+  CordwoodNoLeader: gauge('leader_id', from(20, 0, 1), from(NOW, 0, 1)),
+  CordwoodPeerDown: gauge('peer_connected{peer="3"}', from(20, 0, 1), from(NOW, 0, 1)),
+  CordwoodQuarantined: gauge('quarantined', from(NOW, 1), 0),
+  CordwoodClockDiffers: gauge('clock_offset_seconds', -3, 1),
+  CordwoodDiskLow: gauge('disk_low', from(NOW, 1), 0),
+  CordwoodMemoryLow: gauge('memory_fill_ratio', 0.9, from(28, 0.9, 0.7)),
+  CordwoodMemoryFull: gauge('memory_full', from(NOW, 1), 0),
+  CordwoodSnapshotsFail: gauge('snapshots_total{outcome="failed"}', from(25, 1), from(25, 0, 4)),
+  CordwoodCertificateExpires: {
+    fires: { 'for clients': cluster(certificate('cert', 10)), 'for nodes': cluster(certificate('peer_cert', 10)) },
+    quiet: { 'not due': cluster({ ...certificate('cert', 40), ...certificate('peer_cert', 40) }) },
+  },
+  CordwoodSlowCommits: { fires: { '5 %': cluster(commits(0.05)) }, quiet: { '0.5 %': cluster(commits(0.005)) } },
+  CordwoodQueueNoWorker: {
+    isOfShop: true,
+    fires: { 'through a rolling restart': replaced(cluster(shop({ unserved: 1 })), NOW) },
+    quiet: { 'cut off': stale(shop({ unserved: 1 }), shop({})) },
+  },
+  CordwoodQueueBacklog: {
+    isOfShop: true,
+    fires: { 'beside a paused one': cluster({ ...queue('shop', { oldest_waiting_seconds: 400 }), ...queue('blog', { paused: 1 }) }) },
+    quiet: {
+      paused: cluster(shop({ oldest_waiting_seconds: 400, paused: 1 })),
+      'cut off': stale(shop({ oldest_waiting_seconds: 400 }), shop({})),
+    },
+  },
+  CordwoodJobsFailed: {
+    isOfShop: true,
+    fires: {
+      'one more': cluster(shop({ failed_total: from(25, 6, 5) })),
+      'during a rolling restart': replaced(cluster(shop({ failed_total: 5 })), 25, shop({ failed_total: 6 })),
+      'in a new queue': cluster(appearing(shop({ failed_total: 1 }), 25)),
+      'before Prometheus has started': sinceMinute20(cluster(shop({ failed_total: 1, failed: 1 }))),
+      BullMQ: cluster(shop({ failed_total: from(25, 6, 5) }, 'bullmq')),
+    },
+    quiet: {
+      'long ago': cluster(shop({ failed_total: from(10, 6, 5), failed: 6 })),
+      'new addresses': replaced(cluster(shop({ failed_total: 5, failed: 5 })), 25),
+      'a node replays its log': cluster(shop({ failed_total: (minute) => (minute === 24 ? 2 : 5) })),
+      'a gap in scraping': cluster(shop({ failed_total: (minute) => (minute > 5 && minute < 22 ? null : 5) })),
+      'discarded before Prometheus has started': sinceMinute20(cluster(shop({ failed_total: 1 }))),
+      'BullMQ after a restart': cluster(shop({ failed_total: from(25, 2, 5) }, 'bullmq')),
+      'BullMQ with new addresses': replaced(cluster(shop({ failed_total: 2 }, 'bullmq')), 25, shop({ failed_total: 5 }, 'bullmq')),
+    },
+  },
+  CordwoodAttemptsFail: {
+    isOfShop: true,
+    fires: { most: cluster(shop({ failed_attempts_total: perSecond(2), done_total: perSecond(1) })) },
+    quiet: {
+      some: cluster(shop({ failed_attempts_total: perSecond(1), done_total: perSecond(2) })),
+      'a node replays its log': replaced(cluster(shop({})), 24, shop({ failed_attempts_total: from(25, 900) })),
+    },
+  },
+  CordwoodScheduleFailing: {
+    isOfShop: true,
+    fires: { three: cluster({ [SCHEDULE]: 3 }) },
+    quiet: { two: stale({ [SCHEDULE]: 3 }, { [SCHEDULE]: 2 }) },
+  },
+  CordwoodBacklogsOmitted: {
+    isOfShop: true,
+    fires: { some: cluster({ [OMITTED]: 7 }) },
+    quiet: { 'cut off': stale({ [OMITTED]: 7 }, { [OMITTED]: 0 }) },
+  },
+  CordwoodNamespaceAlmostFull: {
+    isOfShop: true,
+    fires: { '80 %': cluster(used(800)) },
+    quiet: { '79 %, and cut off': stale(used(1000), used(790)) },
+  },
+  CordwoodNamespaceFull: {
+    isOfShop: true,
+    also: 'CordwoodNamespaceAlmostFull',
+    fires: { 'after a change of leader': cluster({ ...used(1000), [LEADS]: from(25, 0, 1) }, { [LEADS]: from(25, 1) }) },
+    quiet: { '99 %': cluster(used(990)) },
+  },
+};
+
+const FIRING = 'ALERTS{alertstate="firing"}';
+const BY_NAME = `group by (alertname) (${FIRING})`;
+const BY_NAMESPACE = `count by (alertname, namespace) (label_replace(${FIRING}, "namespace", "$1", "exported_namespace", "(.+)"))`;
+
+t.test('every rule has cases', async (t) => {
+  const { groups } = parse(readFileSync(path.join(root, 'deploy/alerts.yaml'), 'utf8')) as {
+    groups: { rules: { alert: string }[] }[];
+  };
+  t.strictSame(groups.flatMap(({ rules }) => rules.map(({ alert }) => alert)).toSorted(), Object.keys(CASES).toSorted());
+});
+
+t.test('exactly the expected alerts fire', { skip }, async (t) => {
+  const trials = Object.entries(CASES).flatMap(([alert, { fires, quiet, also, isOfShop = false }]) =>
+    [fires, quiet].flatMap((histories) => {
+      const names = [...(histories === fires ? [alert] : []), ...(also === undefined ? [] : [also])];
+      const labels = names.map((name) => `{alertname="${name}"${isOfShop ? ',namespace="shop"' : ''}}`);
+      const checks = [{ expr: isOfShop ? BY_NAMESPACE : BY_NAME, expected: Object.fromEntries(labels.map((one) => [one, 1])) }];
+      return Object.entries(histories).flatMap(([name, targets]) =>
+        (isOfShop && histories === fires ? LAYOUTS : (['kubernetes'] as const)).map((layout): Trial => ({ name: `${alert}: ${name}`, layout, targets, checks })),
+      );
+    }),
+  );
+  t.equal(faultsOf(testDir(t), trials, true), '');
+});

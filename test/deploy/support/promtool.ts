@@ -1,0 +1,114 @@
+// Made-up histories of a cluster's metrics, and what Prometheus makes of them.
+import { spawnSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { root } from '../../support/root.ts';
+
+export const withoutPromtool: string | false =
+  spawnSync('promtool', ['--version']).error !== undefined && 'needs promtool on the PATH';
+
+/** A history has a sample for each minute up to this one, at which it is evaluated. */
+export const NOW = 30;
+
+/** A series' value in each minute; null while there is none. */
+export type Course = number | ((minute: number) => number | null);
+/** By series, without the prefix `cordwood_`: `queue_paused{queue="mail"}`. */
+export type Metrics = Readonly<Record<string, Course>>;
+
+/** One address that Prometheus scrapes. */
+export interface Target {
+  readonly instance: string;
+  readonly metrics: Metrics;
+  /** The minutes in which it answers. Default: all. */
+  readonly from?: number;
+  readonly until?: number;
+}
+
+/** Whether targets have a label `namespace`, and whether Prometheus lets the node's own one win (`honor_labels`). */
+export type Layout = 'plain' | 'kubernetes' | 'honored';
+export const LAYOUTS: readonly Layout[] = ['plain', 'kubernetes', 'honored'];
+
+export interface Check {
+  readonly expr: string;
+  /** By their labels, such as `{queue="mail"}`. */
+  readonly expected: Readonly<Record<string, number>>;
+}
+
+export interface Trial {
+  readonly name: string;
+  readonly layout: Layout;
+  readonly targets: readonly Target[];
+  readonly checks: readonly Check[];
+}
+
+/** Returns what promtool has against the trials; empty if all checks hold. `rules`: whether to evaluate the shipped ones. */
+export function faultsOf(directory: string, trials: readonly Trial[], rules: boolean): string {
+  const tests = trials.map(({ name, layout, targets, checks }) => ({
+    name: `${name} (${layout})`,
+    interval: '1m',
+    input_series: targets.flatMap((target) => seriesOf(target, layout)),
+    promql_expr_test: checks.map(({ expr, expected }) => ({
+      expr,
+      eval_time: `${NOW}m`,
+      exp_samples: Object.entries(expected).map(([labels, value]) => ({ labels, value })),
+    })),
+  }));
+  const file = path.join(directory, 'trials.json');
+  writeFileSync(file, JSON.stringify({ rule_files: rules ? [path.join(root, 'deploy/alerts.yaml')] : [], tests }));
+  const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
+  return status === 0 ? '' : stdout + stderr;
+}
+
+function seriesOf({ instance, metrics, from = 0, until = NOW }: Target, layout: Layout): object[] {
+  return Object.entries(metrics).map(([series, course]) => {
+    const [, name, given] = /^(\w+)(?:\{(.*)\})?$/.exec(series)!;
+    const own = layout === 'kubernetes' ? given?.replace('namespace=', 'exported_namespace=') : given;
+    const hasOwn = layout === 'plain' || (layout === 'honored' && given?.includes('namespace=') === true);
+    // The name that is most easily confused with one of Cordwood's.
+    const labels = [own, 'job="cordwood"', `instance="${instance}"`, hasOwn ? undefined : 'namespace="default"'];
+    const samples = Array.from({ length: NOW + 1 }, (_, minute) =>
+      minute < from || minute > until ? null : typeof course === 'number' ? course : course(minute),
+    );
+    const values = samples.map((value, i) => value ?? ((samples[i - 1] ?? null) === null ? '_' : 'stale'));
+    return { series: `cordwood_${name}{${labels.filter((label) => label !== undefined).join()}}`, values: values.join(' ') };
+  });
+}
+
+/** Returns a course that is `before` until `minute`, and `after` from then on. */
+export function from(minute: number, after: number | null, before: number | null = 0): Course {
+  return (now) => (now >= minute ? after : before);
+}
+
+/** Returns the course of a counter that grows by so much in a second. */
+export function perSecond(rate: number): Course {
+  return (minute) => minute * 60 * rate;
+}
+
+export const LEADS = 'role{role="leader"}';
+
+/** Returns the series of one queue. `figures` has those that are not 0, by the ends of their names, or by state. */
+export function queue(namespace: string, figures: Metrics = {}, type = 'queues'): Metrics {
+  const labels = `namespace="${namespace}",type="${type}",queue="mail"`;
+  const names = ['unserved', 'paused', 'oldest_waiting_seconds', 'pushed_total', 'done_total', 'failed_total', 'failed_attempts_total'];
+  return Object.fromEntries([
+    ...names.map((name) => [`queue_${name}{${labels}}`, figures[name] ?? 0]),
+    ...['waiting', 'taken', 'failed'].map((state) => [`queue_jobs{${labels},state="${state}"}`, figures[state] ?? 0]),
+  ]) as Metrics;
+}
+
+/** A leader and a follower that report the same, except for what `ofFollower` says. */
+export function cluster(metrics: Metrics, ofFollower: Metrics = {}): Target[] {
+  const common = { info: 1, leader_id: 1, ...metrics };
+  return [
+    { instance: 'a', metrics: { [LEADS]: 1, ...common } },
+    { instance: 'b', metrics: { ...common, [LEADS]: 0, ...ofFollower } },
+  ];
+}
+
+/** The same cluster, whose pods get new addresses at this minute. The new ones also report `changes`. */
+export function replaced(targets: readonly Target[], minute: number, changes: Metrics = {}): Target[] {
+  return targets.flatMap(({ instance, metrics }) => [
+    { instance, metrics, until: minute - 1 },
+    { instance: `new-${instance}`, metrics: { ...metrics, ...changes }, from: minute },
+  ]);
+}
