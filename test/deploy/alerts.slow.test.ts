@@ -28,7 +28,7 @@ interface Cases {
   readonly quiet: Histories;
   /** Another alert that is due in all of these histories. */
   readonly also?: string;
-  /** Set if it is about the namespace `shop`. It must then fire with every layout of labels. */
+  /** Set if it is about the namespace `shop`. Its histories are then tried with every layout of labels. */
   readonly isOfShop?: true;
 }
 
@@ -142,7 +142,7 @@ const CASES: Readonly<Record<string, Cases>> = {
   },
 };
 
-const FIRING = 'ALERTS{alertstate="firing"}';
+const FIRING = 'ALERTS{alertstate="firing",job="$job"}';
 const BY_NAME = `group by (alertname) (${FIRING})`;
 const BY_NAMESPACE = `count by (alertname, namespace) (label_replace(${FIRING}, "namespace", "$1", "exported_namespace", "(.+)"))`;
 
@@ -158,9 +158,11 @@ t.test('exactly the expected alerts fire', { skip }, async (t) => {
     [fires, quiet].flatMap((histories) => {
       const names = [...(histories === fires ? [alert] : []), ...(also === undefined ? [] : [also])];
       const labels = names.map((name) => `{alertname="${name}"${isOfShop ? ',namespace="shop"' : ''}}`);
-      const checks = [{ expr: isOfShop ? BY_NAMESPACE : BY_NAME, expected: Object.fromEntries(labels.map((one) => [one, 1])) }];
+      // That alert is about all jobs.
+      const byName = alert === 'CordwoodNoMetrics' ? BY_NAME.replace(',job="$job"', '') : BY_NAME;
+      const checks = [{ expr: isOfShop ? BY_NAMESPACE : byName, expected: Object.fromEntries(labels.map((one) => [one, 1])) }];
       return Object.entries(histories).flatMap(([name, targets]) =>
-        (isOfShop && histories === fires ? LAYOUTS : (['kubernetes'] as const)).map((layout): Trial => ({ name: `${alert}: ${name}`, layout, targets, checks })),
+        (isOfShop ? LAYOUTS : (['kubernetes'] as const)).map((layout): Trial => ({ name: `${alert}: ${name}`, layout, targets, checks })),
       );
     }),
   );

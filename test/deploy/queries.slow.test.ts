@@ -101,7 +101,7 @@ const SHOWN: Readonly<Record<string, readonly (readonly [string, string])[]>> = 
 /** Checks the lines as Grafana labels them. Two lines with the same legend would show as their sum. */
 function checkOf({ expr, legendFormat }: { expr: string; legendFormat: string }, lines: string): Check {
   const labels = [...legendFormat.matchAll(/\{\{(\w+)\}\}/g)].map(([, label]) => label!);
-  const query = expr.replaceAll('$job', 'cordwood').replaceAll('$__rate_interval', '5m');
+  const query = expr.replaceAll('$__rate_interval', '5m');
   const samples = (lines === '' ? [] : lines.split(' ')).map((line) => {
     const [legend, value] = line.split('=') as [string, string];
     return [`{${labels.map((label, i) => `${label}="${legend.split('/')[i]}"`).join()}}`, Number(value)] as const;

@@ -43,15 +43,20 @@ export interface Trial {
 
 /** Returns what promtool has against the trials; empty if all checks hold. `rules`: whether to evaluate the shipped ones. */
 export function faultsOf(directory: string, trials: readonly Trial[], rules: boolean): string {
-  const tests = trials.map(({ name, layout, targets, checks }) => ({
-    name: `${name} (${layout})`,
+  // Each database takes promtool a tenth of a second. Trials that select their job share one, as clusters share a Prometheus.
+  const shares = ({ checks }: Trial): boolean => checks.every(({ expr }) => expr.includes('$job'));
+  const groups = [trials.filter(shares), ...trials.filter((trial) => !shares(trial)).map((trial) => [trial])];
+  const tests = groups.map((group) => ({
+    name: group.length === 1 ? jobOf(group[0]!) : 'together',
     interval: '1m',
-    input_series: targets.flatMap((target) => seriesOf(target, layout)),
-    promql_expr_test: checks.map(({ expr, expected }) => ({
-      expr,
-      eval_time: `${NOW}m`,
-      exp_samples: Object.entries(expected).map(([labels, value]) => ({ labels, value })),
-    })),
+    input_series: group.flatMap((trial) => trial.targets.flatMap((target) => seriesOf(target, trial))),
+    promql_expr_test: group.flatMap((trial) =>
+      trial.checks.map(({ expr, expected }) => ({
+        expr: expr.replaceAll('$job', jobOf(trial)),
+        eval_time: `${NOW}m`,
+        exp_samples: Object.entries(expected).map(([labels, value]) => ({ labels, value })),
+      })),
+    ),
   }));
   const file = path.join(directory, 'trials.json');
   writeFileSync(file, JSON.stringify({ rule_files: rules ? [path.join(root, 'deploy/alerts.yaml')] : [], tests }));
@@ -59,13 +64,18 @@ export function faultsOf(directory: string, trials: readonly Trial[], rules: boo
   return status === 0 ? '' : stdout + stderr;
 }
 
-function seriesOf({ instance, metrics, from = 0, until = NOW }: Target, layout: Layout): object[] {
+function jobOf({ name, layout }: Trial): string {
+  return `${name} (${layout})`;
+}
+
+function seriesOf({ instance, metrics, from = 0, until = NOW }: Target, trial: Trial): object[] {
+  const { layout } = trial;
   return Object.entries(metrics).map(([series, course]) => {
     const [, name, given] = /^(\w+)(?:\{(.*)\})?$/.exec(series)!;
     const own = layout === 'kubernetes' ? given?.replace('namespace=', 'exported_namespace=') : given;
     const hasOwn = layout === 'plain' || (layout === 'honored' && given?.includes('namespace=') === true);
     // The name that is most easily confused with one of Cordwood's.
-    const labels = [own, 'job="cordwood"', `instance="${instance}"`, hasOwn ? undefined : 'namespace="default"'];
+    const labels = [own, `job="${jobOf(trial)}"`, `instance="${instance}"`, hasOwn ? undefined : 'namespace="default"'];
     const samples = Array.from({ length: NOW + 1 }, (_, minute) =>
       minute < from || minute > until ? null : typeof course === 'number' ? course : course(minute),
     );
