@@ -101,6 +101,8 @@ export interface MachineVersion {
 
 /** What a node shares with defined machines. Its members follow the log. */
 export interface MachineContext {
+  /** @internal Called by the command that drops a namespace, so that its idempotency keys go with it. */
+  readonly onNamespaceDropped?: (namespace: string) => void;
   readonly engineLevel: number;
   /** All active features. It is another list after each change. */
   readonly features: readonly string[];

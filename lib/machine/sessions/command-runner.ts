@@ -9,8 +9,10 @@ import {
   writeNil,
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
+import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
 import { RECEIPT_LEVEL } from '../engine-levels.ts';
 import type { ApplyMeta } from '../state-machine.ts';
+import { isSameCommand, KEY_OWNER_LEVEL, NO_OWNER, ownerOf, withOwner } from './key-owners.ts';
 import { type KeyedAnswer, KeyedAnswers } from './keyed-answers.ts';
 import type { MachineChanges, StateFailure } from './machine-changes.ts';
 import { DIGEST_BYTES, RECEIPT_KIND } from './receipt.ts';
@@ -37,6 +39,9 @@ export class CommandRunner {
     this.#changes = changes;
     this.#limits = limits;
     this.#failure = failure;
+    changes.onNamespaceDropped = (namespace) => {
+      if (changes.engineLevel >= KEY_OWNER_LEVEL) this.keyed.dropAllOf(ownerOf(namespace));
+    };
   }
 
   /** Continues from a snapshot. */
@@ -205,7 +210,8 @@ export class CommandRunner {
     if (body < 0) return malformed(out, 'an idempotency key has 1 to 255 bytes');
     const digest = this.digestOf(bytes, body, end);
     const run = (): number => this.#changes.apply(bytes, body, end, out, meta);
-    return this.#once(bytes.subarray(start + 2, body), digest, out, run);
+    const owner = this.#changes.engineLevel >= KEY_OWNER_LEVEL ? ownerOf(namespaceOfRequest(bytes, body, end)) : NO_OWNER;
+    return this.#once(bytes.subarray(start + 2, body), digest, out, run, owner);
   }
 
   #receipt(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
@@ -226,11 +232,11 @@ export class CommandRunner {
   /** Returns the answer to a repeat of the request with this key and digest; undefined if the key is unknown. */
   answerOfKey(key: Uint8Array, digest: Uint8Array): Pick<KeyedAnswer, 'status' | 'body'> | undefined {
     const known = this.keyed.get(key);
-    return known === undefined || Buffer.compare(known.digest, digest) === 0 ? known : KEY_REUSED;
+    return known === undefined || isSameCommand(known.digest, digest) ? known : KEY_REUSED;
   }
 
   /** Writes the answer that is remembered for `key`. If there is none, `run` writes it. */
-  #once(key: Uint8Array, digest: Uint8Array, out: ByteWriter, run: () => number): number {
+  #once(key: Uint8Array, digest: Uint8Array, out: ByteWriter, run: () => number, owner = NO_OWNER): number {
     const { keyed, timeMs } = this;
     const known = this.answerOfKey(key, digest);
     if (known !== undefined) {
@@ -242,7 +248,7 @@ export class CommandRunner {
     if (digest === ANY_ATTEMPT && status !== Status.ok) return status;
     const answer = out.buffer.subarray(bodyStart, out.position);
     keyed.makeRoom(key.length + answer.length, this.#limits.maxKeys, this.#limits.maxKeyBytes);
-    keyed.add(key, digest, status, answer, timeMs);
+    keyed.add(key, withOwner(digest, owner), status, answer, timeMs);
     return status;
   }
 }

@@ -2,6 +2,7 @@ import { ByteWriter, getU64, setU64 } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import { NameHash } from '../shared/name-hash.ts';
+import { ownerIn } from './key-owners.ts';
 import { FieldReader, type KeyedAnswer, readKeyedAnswer, writeKeyedAnswer } from './session-codec.ts';
 
 export type { KeyedAnswer };
@@ -9,13 +10,23 @@ export type { KeyedAnswer };
 /** The cost of an answer in addition to its key and body, in the bytes that count against the limit. */
 const ANSWER_OVERHEAD_BYTES = 128;
 const ID_BYTES = 8;
-/** What dropping an answer needs, so that a long one is not read for that: `| timeMs u64 | cost u32 | hash i32 |`. */
-const Head = { timeMs: 0, cost: 8, hash: 12, bytes: 16 } as const;
+/** What dropping an answer needs, so that a long one is not read for that: `| timeMs u64 | cost u32 | hash i32 | owner u64 |`. */
+const Head = { timeMs: 0, cost: 8, hash: 12, owner: 16, bytes: 24 } as const;
 /** A larger buffer is released after use. */
 const KEPT_BYTES = 64 * 1024;
 
+/** The answers of one namespace. */
+interface Share {
+  readonly owner: number;
+  count: number;
+  bytes: number;
+  /** None of them has a lower id. */
+  oldestId: number;
+}
+
 /**
- * Idempotency keys and the outcomes of their commands. The oldest are dropped first. The content depends only on the
+ * Idempotency keys and the outcomes of their commands. The oldest are dropped first; for lack of room, those of the
+ * namespace that has the most. The content depends only on the
  * log. It is kept in a keyed map, so that it is paged like data: as objects, 100,000 keys filled a node of 256 MiB.
  */
 export class KeyedAnswers {
@@ -30,6 +41,7 @@ export class KeyedAnswers {
   /** No answer has a lower id, and none is older. So most entries need not look for expired ones. */
   #oldestId = Infinity;
   #oldestMs = Infinity;
+  readonly #shares = new Map<number, Share>();
   readonly #id = new ByteWriter(ID_BYTES);
   #record = new ByteWriter(512);
 
@@ -69,6 +81,13 @@ export class KeyedAnswers {
     page.setInt32(headAt + Head.hash, hash, true);
     const others = this.#ids.get(hash);
     this.#ids.set(hash, others === undefined ? id : [others, id].flat());
+    const owner = ownerIn(answer.digest);
+    setU64(page, headAt + Head.owner, owner);
+    const share = this.#shares.get(owner) ?? { owner, count: 0, bytes: 0, oldestId: id };
+    this.#shares.set(owner, share);
+    share.count++;
+    share.bytes += cost;
+    share.oldestId = Math.min(share.oldestId, id);
     this.bytes += cost;
     this.#oldestId = Math.min(this.#oldestId, id);
     this.#oldestMs = Math.min(this.#oldestMs, timeMs);
@@ -80,15 +99,39 @@ export class KeyedAnswers {
     const { entry } = this.#answers;
     while (nowMs - this.#oldestMs >= ageMs) {
       this.#oldestMs = this.#findOldest() ? getU64(entry.page, entry.headAt + Head.timeMs) : Infinity;
-      if (nowMs - this.#oldestMs >= ageMs) this.#dropFound();
+      if (nowMs - this.#oldestMs >= ageMs) this.#oldestId = this.#dropFound() + 1;
     }
   }
 
   /** Drops the oldest answers until one more with `bytes` of key and body fits (or nothing is left). */
   makeRoom(bytes: number, maxCount: number, maxBytes: number): void {
     const needed = bytes + ANSWER_OVERHEAD_BYTES;
-    while ((this.count >= maxCount || this.bytes + needed > maxBytes) && this.#findOldest())
-      this.#dropFound();
+    while (this.count > 0 && (this.count >= maxCount || this.bytes + needed > maxBytes))
+      this.#dropOldestOf(this.#largestBy(this.count >= maxCount ? 'count' : 'bytes'));
+  }
+
+  /** Drops the answers of one namespace: see `key-owners.ts`. */
+  dropAllOf(owner: number): void {
+    const share = this.#shares.get(owner);
+    while (share !== undefined && share.count > 0) this.#dropOldestOf(share);
+  }
+
+  /** The order of the shares differs between replicas, and must not decide. */
+  #largestBy(measure: 'count' | 'bytes'): Share {
+    let largest!: Share;
+    for (const share of this.#shares.values())
+      if (largest === undefined || (share[measure] - largest[measure] || share.owner - largest.owner) > 0) largest = share;
+    return largest;
+  }
+
+  #dropOldestOf(share: Share): void {
+    const { entry } = this.#answers;
+    for (;;) {
+      if (!this.#answers.seek(this.#keyOf(share.oldestId), 0, ID_BYTES)) throw new Error('a keyed answer is missing');
+      share.oldestId = this.#foundId + 1;
+      if (getU64(entry.page, entry.headAt + Head.owner) === share.owner) break;
+    }
+    this.#dropFound();
   }
 
   /** Opens a frozen view, in constant time. Its map has the answers, in the format of `writeKeyedAnswer`. */
@@ -100,16 +143,26 @@ export class KeyedAnswers {
     return this.count > 0 && this.#answers.seek(this.#keyOf(this.#oldestId), 0, ID_BYTES);
   }
 
-  #dropFound(): void {
-    const { page, keyAt, headAt } = this.#answers.entry;
-    const id = page.getUint32(keyAt) * 2 ** 32 + page.getUint32(keyAt + 4);
+  get #foundId(): number {
+    const { page, keyAt } = this.#answers.entry;
+    return page.getUint32(keyAt) * 2 ** 32 + page.getUint32(keyAt + 4);
+  }
+
+  /** Returns the id of the answer. */
+  #dropFound(): number {
+    const { page, headAt } = this.#answers.entry;
+    const id = this.#foundId;
     const hash = page.getInt32(headAt + Head.hash, true);
     const ids = this.#ids.get(hash)!;
     if (typeof ids === 'number' || ids.length === 1) this.#ids.delete(hash);
     else ids.splice(ids.indexOf(id), 1);
-    this.bytes -= page.getUint32(headAt + Head.cost, true);
+    const cost = page.getUint32(headAt + Head.cost, true);
+    const share = this.#shares.get(getU64(page, headAt + Head.owner))!;
+    this.bytes -= cost;
+    share.bytes -= cost;
+    if (--share.count === 0) this.#shares.delete(share.owner);
     this.#answers.delete(this.#keyOf(id), 0, ID_BYTES);
-    this.#oldestId = id + 1;
+    return id;
   }
 
   #hashOf(key: Uint8Array): number {

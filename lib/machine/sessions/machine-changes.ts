@@ -52,6 +52,7 @@ export class MachineChanges implements MachineContext {
   /** See `Restored.pending`. */
   pendingRestoration = 0;
   observer: ChangeObserver | null = null;
+  onNamespaceDropped: (namespace: string) => void = () => undefined;
   readonly effects: Effects | null;
   readonly topics: Topics = new Topics();
   readonly holds: WriteHolds = new WriteHolds();

@@ -65,6 +65,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   /** It answers for namespaces that do not exist, and is never changed. */
   #empty: StateMachine | null = null;
   #topics = new Topics();
+  #onDropped: (name: string) => void = () => undefined;
   #starts = new Int32Array(64);
   /** It stays empty. Through it, machines that are made later find the node's pager. */
   readonly #pool = new SlabPool({ lastId: 0, anyOpen: () => false });
@@ -84,6 +85,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
       },
       attach: (context, prefix) => {
         this.#topics = context.topics;
+        this.#onDropped = (name) => context.onNamespaceDropped?.(name);
         this.#empty = null;
         this.#newMachine = () => {
           const machine = newMachine();
@@ -273,6 +275,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     if (tenant === undefined) return Status.notFound;
     this.#tenants.delete(tenant);
     this.#topics.touchAll();
+    this.#onDropped(tenant.name);
     for (const pool of poolsOf(tenant.machine)) pool.retire();
     this.#drops.set(tenant.name, revision);
     if (this.#drops.size > MAX_NAMESPACES) this.#drops.delete(this.#drops.keys().next().value!);

@@ -1,0 +1,42 @@
+import { createHash } from 'node:crypto';
+import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
+
+/*
+ * An idempotency key does not show its namespace. So the digest that is kept with its answer ends with a tag:
+ * `| SHA-256 of the command, cut to 22 bytes | MARK u32 | owner u48 |`. Snapshots keep their format that way.
+ */
+
+/** The level of the engine from which answers are tagged. */
+export const KEY_OWNER_LEVEL = 4;
+/** Owns the keys of the namespace `default`, and all that were used below that level. */
+export const NO_OWNER = 0;
+
+const MARK_AT = 22;
+const OWNER_AT = 26;
+const OWNER_BYTES = 6;
+const MARK = 0x6e73_6b01;
+
+/** Returns the number that stands for a namespace. */
+export function ownerOf(namespace: string): number {
+  if (namespace === DEFAULT_NAMESPACE) return NO_OWNER;
+  return createHash('sha256').update(namespace).digest().readUIntBE(0, OWNER_BYTES);
+}
+
+/** Returns a digest with the tag of `owner`. */
+export function withOwner(digest: Uint8Array, owner: number): Uint8Array {
+  if (owner === NO_OWNER) return digest;
+  const tagged = Buffer.from(digest);
+  tagged.writeUInt32BE(MARK, MARK_AT);
+  tagged.writeUIntBE(owner, OWNER_AT, OWNER_BYTES);
+  return tagged;
+}
+
+export function ownerIn(digest: Uint8Array): number {
+  const bytes = Buffer.from(digest.buffer, digest.byteOffset, digest.length);
+  return bytes.readUInt32BE(MARK_AT) === MARK ? bytes.readUIntBE(OWNER_AT, OWNER_BYTES) : NO_OWNER;
+}
+
+/** Whether two digests are those of the same command, with or without tags. */
+export function isSameCommand(a: Uint8Array, b: Uint8Array): boolean {
+  return Buffer.compare(a.subarray(0, MARK_AT), b.subarray(0, MARK_AT)) === 0;
+}
