@@ -9,7 +9,7 @@ import {
   VERSIONS,
   WORK,
 } from './abilities.ts';
-import { ask, type Askable, descend, holdersOf, NOBODY, route } from './router.ts';
+import { ask, type Askable, descend, type Having, holdersOf, NOBODY, route } from './router.ts';
 import type { MachineContext, MachineVersion } from './state-machine.ts';
 import { inScope } from './topics.ts';
 import type { CommandWaiters, QueueReport, WorkContext } from './work-report.ts';
@@ -60,8 +60,16 @@ export function spaceUseOf(machine: Askable, bytes: Uint8Array, start: number, e
   return lacksMakesRoom(machine, bytes, start, end) ? null : 'adds';
 }
 
-/** Describes the queues of all parts, see `WORK`. Each part learns of those clients that wait for it. */
-export function* workOf(machine: Askable, { timeMs, waiters: all }: WorkContext): Generator<QueueReport> {
+/** Describes the queues of all parts, see `WORK`. */
+export function* workOf(machine: Askable, context: WorkContext): Generator<QueueReport> {
+  for (const queues of workByNamespace(machine, context).values()) yield* queues;
+}
+
+/** Like `workOf`, for each namespace. Nothing is read before it is needed. Each part learns of the clients that wait for it. */
+export function workByNamespace(
+  machine: Askable,
+  { timeMs, waiters: all }: WorkContext,
+): Map<string | undefined, Generator<QueueReport>> {
   const byPart = new Map<Askable, CommandWaiters[]>();
   for (const { command, ...others } of all ?? []) {
     const to = route(machine, WORK, command, 0, command.length);
@@ -69,7 +77,13 @@ export function* workOf(machine: Askable, { timeMs, waiters: all }: WorkContext)
     if (!byPart.has(to.machine)) byPart.set(to.machine, []);
     byPart.get(to.machine)!.push({ command: command.subarray(to.start), ...others });
   }
+  const parts = new Map<string | undefined, Having<typeof WORK>[]>();
   for (const { machine: part, namespace } of holdersOf(machine, WORK))
-    for (const queue of part[WORK]({ timeMs, waiters: all && (byPart.get(part) ?? []) }))
-      yield namespace === undefined ? queue : { ...queue, namespace };
+    parts.set(namespace, [...(parts.get(namespace) ?? []), part]);
+  function* queuesOf(namespace: string | undefined): Generator<QueueReport> {
+    for (const part of parts.get(namespace)!)
+      for (const queue of part[WORK]({ timeMs, waiters: all && (byPart.get(part) ?? []) }))
+        yield namespace === undefined ? queue : { ...queue, namespace };
+  }
+  return new Map([...parts.keys()].map((namespace) => [namespace, queuesOf(namespace)]));
 }

@@ -67,27 +67,58 @@ function hasNoWorker(queue: QueueReport, nowMs: number): boolean {
 }
 
 /**
- * Names the first queues with each trouble, and counts the others. These are no `problem`s, because scripts that restart
+ * Names the first queues with each trouble in each namespace, and counts the others. These are no `problem`s, because scripts that restart
  * nodes wait until there is none, and no restart helps a queue.
  */
 export function findingsOf(queues: readonly QueueHealth[]): Finding[] {
   const troubled = queues.filter(({ troubles }) => troubles.length > 0);
   return TROUBLES.flatMap((code) => {
-    const all = troubled.filter(({ troubles }) => troubles.some((one) => one.code === code));
-    const others = all.length - MAX_FINDINGS_PER_CODE;
-    return all.slice(0, MAX_FINDINGS_PER_CODE).map(({ type, namespace, name, troubles }, i) => {
-      const where = namespace === undefined ? '' : ` in the namespace ${namespace}`;
-      const isLast = others > 0 && i === MAX_FINDINGS_PER_CODE - 1;
-      const rest = isLast ? ` (and ${counted(others, 'more queue')} like it)` : '';
-      const { text } = troubles.find((one) => one.code === code)!;
-      const data = { type, queue: name, ...(namespace === undefined ? {} : { namespace }) };
-      const message = `the queue ${JSON.stringify(name)}${where} ${text}${rest}`;
-      return (code === 'QUEUE_PAUSED' ? info : warning)('work', code, message, { data });
-    });
+    const namespaces = byNamespace(troubled.filter(({ troubles }) => troubles.some((one) => one.code === code)));
+    const most = namespaces.length > MAX_FINDINGS_PER_CODE ? 1 : MAX_FINDINGS_PER_CODE;
+    return namespaces.flatMap((all) =>
+      all.slice(0, most).map((queue, i) => findingOf(queue, code, i === most - 1 ? all.length - most : 0)),
+    );
   });
+}
+
+function findingOf({ type, namespace, name, troubles }: QueueHealth, code: Trouble['code'], others: number): Finding {
+  const where = namespace === undefined ? '' : ` in the namespace ${namespace}`;
+  const rest = others > 0 ? ` (and ${counted(others, 'more queue')} like it)` : '';
+  const { text } = troubles.find((one) => one.code === code)!;
+  const data = { type, queue: name, ...(namespace === undefined ? {} : { namespace }) };
+  const message = `the queue ${JSON.stringify(name)}${where} ${text}${rest}`;
+  return (code === 'QUEUE_PAUSED' ? info : warning)('work', code, message, { data });
+}
+
+/** Returns the queues of each namespace, in their order. */
+export function byNamespace(queues: readonly QueueHealth[]): QueueHealth[][] {
+  const lists = new Map<string | undefined, QueueHealth[]>();
+  for (const queue of queues) {
+    if (!lists.has(queue.namespace)) lists.set(queue.namespace, []);
+    lists.get(queue.namespace)!.push(queue);
+  }
+  return [...lists.values()];
 }
 
 function duration(ms: number): string {
   const [unit, size] = ms < 120_000 ? ['s', 1000] : ms < 7_200_000 ? ['min', 60_000] : ['h', 3_600_000];
   return `${Math.floor(ms / size)} ${unit}`;
+}
+
+/** Whether an autoscaler would want workers for it. */
+export function hasBacklog({ jobs }: Pick<QueueReport, 'jobs'>): boolean {
+  return jobs.waiting + jobs.taken > 0;
+}
+
+/** Queues without trouble keep their order, so that lists and metrics do not change with every job. */
+export function byUrgency(a: QueueHealth, b: QueueHealth): number {
+  const order = rankOf(a) - rankOf(b);
+  if (order !== 0 || a.troubles.length === 0) return order;
+  return b.jobs.waiting + b.jobs.failed - a.jobs.waiting - a.jobs.failed;
+}
+
+function rankOf({ troubles: [worst], jobs, workers = 0, schedules }: QueueHealth): number {
+  if (worst !== undefined) return TROUBLES.indexOf(worst.code);
+  const isInUse = jobs.waiting + jobs.delayed + jobs.taken + workers + schedules.length > 0;
+  return TROUBLES.length + (isInUse ? 0 : 1);
 }

@@ -1,12 +1,18 @@
-import { workOf } from '../../machine/questions.ts';
+import { workByNamespace } from '../../machine/questions.ts';
 import type { QueueReport } from '../../machine/work-report.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Waiters } from '../requests/waiters.ts';
-import { findingsOf, type QueueHealth, TROUBLES, troublesOf } from './troubles.ts';
+import { NamespaceCheck, type NamespaceWork } from './namespace-check.ts';
+import { byUrgency, findingsOf, type QueueHealth } from './troubles.ts';
 import { yieldToIo } from '../../util/runtime.ts';
 
-const MAX_CHECKED = 20_000;
+/** How many queues of a namespace a survey has at most. It has fewer if many namespaces are that large. */
+const [MIN_KEPT, MAX_KEPT, ALL_KEPT] = [500, 20_000, 100_000];
+/** `refresh` waits for so many queues, which take half a second. */
+const MAX_AWAITED = 30_000;
+/** So many queues of one namespace are checked before it is the turn of the next. */
+const TURN = 250;
 /** So many queues take some 40 ms, in which the node sends no heartbeat. */
 const SLICE = 2500;
 /** A survey of more queues than this is reused for a millisecond for each, so that it takes about 1% of the time. */
@@ -21,8 +27,10 @@ export interface WorkSurvey {
   readonly timeMs: number;
   /** The troubled ones first, then those that have jobs. */
   readonly queues: readonly QueueHealth[];
-  /** Whether there are too many queues to check them all. */
+  /** Whether queues are left out, because a namespace has too many. Those without trouble or jobs go first. */
   readonly partial: boolean;
+  /** @internal How many are left out, and how many of these have a backlog. */
+  readonly omitted?: readonly { readonly namespace: string | undefined; readonly queues: number; readonly backlogs: number }[];
 }
 
 export interface WorkFilter {
@@ -47,53 +55,142 @@ type WorkMonitorDeps = Pick<CommonDeps, 'core' | 'state' | 'clock' | 'loop' | 'r
   readonly waiters: Waiters;
 };
 
-/** Finds out whether jobs are being done. It reads this node's replica, and only when somebody asks. */
+/** The monitoring of one namespace. */
+interface Watched {
+  /** Null until the first check has ended. */
+  latest: NamespaceWork | null;
+  check: NamespaceCheck | null;
+  currentUntilMs: number;
+}
+
+/**
+ * Finds out whether jobs are being done. It reads this node's replica, and only when somebody asks. Namespaces are checked
+ * in turns, each at its own pace, so that one with a million queues neither hides nor delays those of the others.
+ */
 export class WorkMonitor {
   readonly #node: WorkMonitorDeps;
-  #latest: WorkSurvey = { timeMs: 0, queues: [], partial: true };
-  #currentUntilMs = 0;
+  #namespaces = new Map<string | undefined, Watched>();
+  /** Null if a check has ended since it was made. */
+  #survey: WorkSurvey | null = null;
+  #isChecking = false;
+  #isUnreadable = false;
   #hasWarned = false;
-  #refreshed = Promise.resolve();
+  #checkedQueues = 0;
+  /** The callers of `refresh`, each with the value of `#checkedQueues` at which it stops waiting. */
+  #waiting: { readonly until: number; readonly resolve: () => void }[] = [];
 
   constructor(node: WorkMonitorDeps) {
     this.#node = node;
   }
 
-  /** Returns at once. With more queues than one slice, that is the last survey, while the next one is being made. */
+  /** Returns at once. For a namespace that takes more than one slice, it has the last check, while the next is being made. */
   survey(): WorkSurvey {
-    void this.refresh();
+    this.#beginChecks();
     return this.#latest;
   }
 
-  /** Resolves when `survey` is current. */
-  refresh(): Promise<void> {
-    if (this.#node.runtime.now() >= this.#currentUntilMs) this.#refreshed = this.#check();
-    return this.#refreshed;
+  get #latest(): WorkSurvey {
+    const survey = (this.#survey ??= this.#surveyOf([...this.#namespaces.keys()]));
+    return this.#isUnreadable ? { ...survey, partial: true } : survey;
   }
 
-  async #check(): Promise<void> {
-    const { core, state, clock, loop, runtime, waiters } = this.#node;
-    const timeMs = Math.max(clock.read(), state.timeMs);
-    const context = { timeMs, waiters: core.role === 'leader' ? waiters.waiting() : null };
-    const queues: QueueHealth[] = [];
-    let partial = false;
-    this.#currentUntilMs = Infinity;
+  /** Resolves when `survey` is current, except for namespaces with so many queues that a scrape could time out. */
+  refresh(): Promise<void> {
+    this.#beginChecks();
+    if (!this.#isChecking) return Promise.resolve();
+    return new Promise((resolve) => this.#waiting.push({ until: this.#checkedQueues + MAX_AWAITED, resolve }));
+  }
+
+  get #timeMs(): number {
+    return Math.max(this.#node.clock.read(), this.#node.state.timeMs);
+  }
+
+  #surveyOf(namespaces: readonly (string | undefined)[]): WorkSurvey {
+    const known = namespaces.filter((name) => this.#namespaces.has(name));
+    return surveyOf(known.map((name) => [name, this.#namespaces.get(name)!.latest]), this.#timeMs);
+  }
+
+  #beginChecks(): void {
+    const { core, state, runtime, waiters } = this.#node;
+    const [timeMs, nowMs, before] = [this.#timeMs, runtime.now(), this.#namespaces];
+    const large = [...before.values()].filter(({ latest }) => (latest?.count ?? 0) > MIN_KEPT).length;
+    const maxKept = Math.max(MIN_KEPT, Math.min(MAX_KEPT, Math.floor(ALL_KEPT / large)));
+    this.#isUnreadable = false;
     try {
-      for (const { hasIdleWorker: _, ...queue } of workOf(state.machine, context)) {
-        if ((partial = queues.length === MAX_CHECKED || loop.stopped)) break;
-        if (queues.push({ ...queue, troubles: troublesOf(queue, timeMs) }) % SLICE === 0)
-          await yieldToIo(runtime);
+      const all = workByNamespace(state.machine, { timeMs, waiters: core.role === 'leader' ? waiters.waiting() : null });
+      this.#namespaces = new Map();
+      for (const [namespace, reports] of all) {
+        const watched = before.get(namespace) ?? { latest: null, check: null, currentUntilMs: 0 };
+        if (nowMs >= watched.currentUntilMs) watched.check ??= new NamespaceCheck(reports, timeMs, maxKept);
+        this.#namespaces.set(namespace, watched);
       }
+      if (all.size !== before.size) this.#survey = null;
     } catch (error) {
-      // A machine that cannot be read, as on a failing disk, must not hide the state of its node.
-      partial = true;
-      // Once, because every scrape and every open dashboard asks again.
-      if (!this.#hasWarned)
-        this.#node.logger.warn({ err: error }, 'the queues cannot be read, so they are not monitored');
-      this.#hasWarned = true;
+      this.#isUnreadable = true;
+      this.#warn(error);
     }
-    this.#latest = { timeMs, queues: worstOfEachFirst(queues.sort(byUrgency)), partial };
-    this.#currentUntilMs = queues.length > ALWAYS_FRESH ? runtime.now() + queues.length : 0;
+    if (!this.#isChecking) void this.#checkInTurns();
+  }
+
+  async #checkInTurns(): Promise<void> {
+    const { loop, runtime } = this.#node;
+    const ended: Watched[] = [];
+    this.#isChecking = true;
+    for (let inSlice = 0; ; ) {
+      const due = [...this.#namespaces.values()].filter(({ check }) => check !== null);
+      if (due.length === 0 || loop.stopped) break;
+      for (const watched of due) {
+        const found = this.#step(watched);
+        if (watched.check === null) ended.push(watched);
+        this.#checkedQueues += found;
+        if ((inSlice += found) < SLICE) continue;
+        inSlice = 0;
+        this.#pace(ended.splice(0));
+        this.#release(this.#checkedQueues);
+        await yieldToIo(runtime);
+        if (loop.stopped) break;
+      }
+    }
+    this.#pace(ended);
+    this.#isChecking = false;
+    this.#release(Infinity);
+  }
+
+  /** Returns how many queues it has checked. */
+  #step(watched: Watched): number {
+    const check = watched.check!;
+    let found = -1;
+    try {
+      found = check.step(TURN);
+    } catch (error) {
+      this.#warn(error);
+    }
+    if (found === TURN) return found;
+    watched.latest = check.result(found >= 0);
+    watched.check = null;
+    this.#survey = null;
+    return Math.max(0, found);
+  }
+
+  /** Decides how long the results of these checks are reused. A small namespace is checked often, also beside a large one. */
+  #pace(ended: readonly Watched[]): void {
+    const counts = [...this.#namespaces.values()].map(({ latest }) => latest?.count ?? 0).filter((count) => count > 0);
+    const total = counts.reduce((sum, count) => sum + count, 0);
+    const nowMs = this.#node.runtime.now();
+    for (const watched of ended)
+      watched.currentUntilMs = total <= ALWAYS_FRESH ? 0 : nowMs + Math.min(total, watched.latest!.count * counts.length);
+  }
+
+  #release(checkedQueues: number): void {
+    for (const { until, resolve } of this.#waiting) if (until <= checkedQueues) resolve();
+    this.#waiting = this.#waiting.filter(({ until }) => until > checkedQueues);
+  }
+
+  /** A machine that cannot be read, as on a failing disk, must not hide the state of its node. */
+  #warn(error: unknown): void {
+    // Once, because every scrape and every open dashboard asks again.
+    if (!this.#hasWarned) this.#node.logger.warn({ err: error }, 'the queues cannot be read, so they are not monitored');
+    this.#hasWarned = true;
   }
 
   /** Without a leader no work can be done, and a replica that is behind shows jobs that are long done. */
@@ -106,7 +203,7 @@ export class WorkMonitor {
   /** With a `namespace`, lists only its queues; `''` is the default one. */
   async list({ search = '', limit = 100, after }: WorkFilter, namespace?: string): Promise<WorkList> {
     await this.refresh();
-    const survey = this.#latest;
+    const { omitted: _, ...survey } = namespace === undefined ? this.#latest : this.#surveyOf([namespace || undefined]);
     let queues = survey.queues.filter(({ name }) => name.includes(search));
     if (namespace !== undefined)
       queues = queues.flatMap(({ namespace: own = '', ...queue }) => (own === namespace ? [queue] : []));
@@ -131,22 +228,27 @@ function keyOf({ namespace = '', type, name }: QueueReport): string {
   return `${namespace}/${type}/${name}`;
 }
 
-/** Otherwise a hundred queues with one trouble would hide the only one with another. */
+/** Otherwise a hundred queues with one trouble would hide the only one with another, or those of another namespace. */
 function worstOfEachFirst(sorted: readonly QueueHealth[]): QueueHealth[] {
-  const serious = TROUBLES.filter((code) => code !== 'QUEUE_PAUSED');
-  const worst = serious.flatMap((code) => sorted.find(({ troubles }) => troubles[0]?.code === code) ?? []);
-  return [...worst, ...sorted.filter((queue) => !worst.includes(queue))];
+  const worst = new Map<string, QueueHealth>();
+  for (const queue of sorted) {
+    const code = queue.troubles[0]?.code;
+    if (code === undefined || code === 'QUEUE_PAUSED') break;
+    const key = `${code} ${queue.namespace ?? ''}`;
+    if (!worst.has(key)) worst.set(key, queue);
+  }
+  const first = new Set(worst.values());
+  return [...first, ...sorted.filter((queue) => !first.has(queue))];
 }
 
-/** Queues without trouble keep their order, so that lists and metrics do not change with every job. */
-function byUrgency(a: QueueHealth, b: QueueHealth): number {
-  const order = rankOf(a) - rankOf(b);
-  if (order !== 0 || a.troubles.length === 0) return order;
-  return b.jobs.waiting + b.jobs.failed - a.jobs.waiting - a.jobs.failed;
-}
-
-function rankOf({ troubles: [worst], jobs, workers = 0, schedules }: QueueHealth): number {
-  if (worst !== undefined) return TROUBLES.indexOf(worst.code);
-  const isInUse = jobs.waiting + jobs.delayed + jobs.taken + workers + schedules.length > 0;
-  return TROUBLES.length + (isInUse ? 0 : 1);
+function surveyOf(all: readonly (readonly [string | undefined, NamespaceWork | null])[], nowMs: number): WorkSurvey {
+  const found = all.flatMap(([namespace, work]) => (work === null ? [] : [{ namespace, ...work }]));
+  return {
+    timeMs: found.length === 0 ? nowMs : Math.max(...found.map(({ timeMs }) => timeMs)),
+    queues: worstOfEachFirst(found.flatMap(({ queues }) => queues).sort(byUrgency)),
+    partial: found.length < all.length || found.some(({ partial }) => partial),
+    omitted: found
+      .filter(({ queues, count }) => queues.length < count)
+      .map(({ namespace, queues, count, omittedBacklogs }) => ({ namespace, queues: count - queues.length, backlogs: omittedBacklogs })),
+  };
 }

@@ -1,30 +1,43 @@
 import type { ScheduleReport } from '../../machine/work-report.ts';
-import { isFailing, type QueueHealth } from '../../node/queue-health/troubles.ts';
+import { byNamespace, hasBacklog, isFailing, type QueueHealth } from '../../node/queue-health/troubles.ts';
 import type { WorkSurvey } from '../../node/queue-health/work-monitor.ts';
 import type { Labels, MetricSink } from '../../operations/metric-sink.ts';
 
 /** Programs that make a queue for each customer must not overwhelm the monitoring system. */
-const MAX_QUEUES = 200;
-const MAX_SCHEDULES = 200;
+const MAX_PER_NAMESPACE = 200;
+/** If many namespaces have more than the first number of queues, or of schedules, they share the second. */
+const [MIN_PER_NAMESPACE, MAX_OF_ALL] = [20, 5000];
 
 type Series = readonly [Labels, number][];
 
-/** Describes each queue and schedule. If there are too many, those in trouble and those in use come first. */
+/**
+ * Describes each queue and schedule. If a namespace has too many, those in trouble and those in use come first.
+ * Of its other queues, a backlog is still described, because an autoscaler reads a missing series as zero.
+ */
 export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): void {
-  const { queues = [], partial = false } = survey ?? {};
+  const { queues = [], partial = false, omitted = [] } = survey ?? {};
   if (queues.length === 0) return;
-  const shown = queues.slice(0, MAX_QUEUES);
-  const each = (valueOf: (queue: QueueHealth) => number | undefined): Series =>
-    shown.flatMap((queue) => seriesOf(labelsOf(queue), valueOf(queue)));
+  const namespaces = byNamespace(queues);
+  const shown = firstOfEach(namespaces);
+  const isShown = new Set(shown);
+  const backlogs = queues.filter((queue) => hasBacklog(queue) && !isShown.has(queue));
+  const each = (valueOf: (queue: QueueHealth) => number | undefined, all = shown): Series =>
+    all.flatMap((queue) => seriesOf(labelsOf(queue), valueOf(queue)));
   to.gauge(
     'cordwood_queue_jobs',
     'Jobs in each state.',
-    shown.flatMap((queue) =>
-      Object.entries(queue.jobs).map(([state, count]) => [{ ...labelsOf(queue), state }, count] as const),
+    [...shown, ...backlogs].flatMap((queue) =>
+      Object.entries(queue.jobs)
+        .filter(([state]) => isShown.has(queue) || state === 'waiting' || state === 'taken')
+        .map(([state, count]) => [{ ...labelsOf(queue), state }, count] as const),
     ),
   );
+  to.gauge(
+    'cordwood_queue_oldest_waiting_seconds',
+    'How long the oldest waiting job has waited.',
+    each(({ oldestWaitingMs }) => oldestWaitingMs / 1000, [...shown, ...backlogs]),
+  );
   const gauges: Record<string, [help: string, valueOf: (queue: QueueHealth) => number | undefined]> = {
-    oldest_waiting_seconds: ['How long the oldest waiting job has waited.', (q) => q.oldestWaitingMs / 1000],
     workers: ['Workers that are connected; complete only on the leader.', (q) => q.workers],
     paused: ['1: the queue is paused.', (q) => Number(q.paused)],
     unserved: [
@@ -41,24 +54,40 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
       each(({ totals }) => totals[total]),
     );
 
-  const schedules = queues
-    .flatMap((queue) => queue.schedules.map((schedule) => ({ queue, schedule })))
-    .sort((a, b) => Number(isFailing(b.schedule)) - Number(isFailing(a.schedule)));
+  const allSchedules = namespaces.map((own) =>
+    own
+      .flatMap((queue) => queue.schedules.map((schedule) => ({ queue, schedule })))
+      .sort((a, b) => Number(isFailing(b.schedule)) - Number(isFailing(a.schedule))),
+  );
+  const schedules = firstOfEach(allSchedules);
   for (const [name, help, valueOf] of OF_SCHEDULES)
     to.gauge(
       `cordwood_schedule_${name}`,
       help,
       schedules
-        .slice(0, MAX_SCHEDULES)
         .flatMap(({ queue, schedule }) =>
           seriesOf({ ...labelsOf(queue), schedule: schedule.name }, valueOf(schedule)),
         ),
     );
   to.gauge('cordwood_work_omitted', 'Queues and schedules that have no metrics of their own.', [
-    [{ kind: 'queue' }, queues.length - shown.length],
-    [{ kind: 'schedule' }, Math.max(0, schedules.length - MAX_SCHEDULES)],
+    [{ kind: 'queue' }, omitted.reduce((sum, one) => sum + one.queues, queues.length - shown.length - backlogs.length)],
+    [{ kind: 'schedule' }, allSchedules.flat().length - schedules.length],
   ]);
-  to.gauge('cordwood_work_partial', '1: there are too many queues to check them all.', Number(partial));
+  to.gauge(
+    'cordwood_work_omitted_backlogs',
+    'Queues that have no metrics although jobs wait or run.',
+    namespaces.map((own) => {
+      const { namespace } = own[0]!;
+      return [{ namespace: namespace ?? 'default' }, omitted.find((one) => one.namespace === namespace)?.backlogs ?? 0];
+    }),
+  );
+  to.gauge('cordwood_work_partial', '1: some queues are not monitored.', Number(partial));
+}
+
+function firstOfEach<Item>(lists: readonly (readonly Item[])[]): Item[] {
+  const crowded = lists.filter(({ length }) => length > MIN_PER_NAMESPACE).length;
+  const most = Math.max(MIN_PER_NAMESPACE, Math.min(MAX_PER_NAMESPACE, Math.floor(MAX_OF_ALL / crowded)));
+  return lists.flatMap((list) => list.slice(0, most));
 }
 
 const COUNTERS = [

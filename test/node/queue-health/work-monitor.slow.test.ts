@@ -113,3 +113,18 @@ t.test('a namespace sees only its own queues', async (t) => {
   t.strictSame(await names(shop), ['/inner']);
   t.strictSame(await names(shop, { namespace: '' }), ['/inner']);
 });
+
+t.test("one app's queues hide neither another's trouble nor a backlog of its own", async (t) => {
+  const app = await start(t);
+  await using chat = Client.local(app.node, { namespace: 'chat', timeoutMs: 60_000 });
+  await using shop = Client.local(app.node, { namespace: 'shop' });
+  await Promise.all(Array.from({ length: 600 }, (_, i) => chat.queue(`user-${i}`).pushMany([1, 2])));
+  await shop.queue('invoices').push(1);
+  await app.clock.advance(MINUTE_MS);
+  const series = await app.scrape();
+  t.equal(series.get('cordwood_queue_unserved{namespace="shop",type="queues",queue="invoices"}'), '1');
+  t.equal([...series.keys()].filter((name) => /^cordwood_queue_jobs.*"chat".*"waiting"/.test(name)).length, 600);
+  t.equal([...series.keys()].filter((name) => /^cordwood_queue_paused.*"chat"/.test(name)).length, 200);
+  t.ok(troubles(app).includes('QUEUE_NO_WORKER invoices'));
+  t.match((await app.client.admin.work({ limit: 2 })).queues, [{ namespace: 'chat' }, { namespace: 'shop' }]);
+});
