@@ -26,3 +26,6 @@ export const MERGED_KEYS_LEVEL = 3;
 
 /** The log may have the entry with which a restored cluster begins. The configuration after it puts this in force. */
 export const RESTORATION_LEVEL = 4;
+
+/** The answers to idempotency keys are tagged with their namespace, and are dropped with it. */
+export const KEY_OWNER_LEVEL = 4;

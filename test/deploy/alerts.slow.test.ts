@@ -32,7 +32,10 @@ interface Cases {
   readonly isOfShop?: true;
 }
 
-const shop = (figures: Metrics, type?: string): Metrics => ({ ...queue('shop', figures, type), ...queue('blog', {}, type) });
+const shop = (figures: Metrics, type?: string): Metrics => ({
+  ...queue('shop', figures, type),
+  ...queue('blog', {}, type),
+});
 /** Only a follower that is cut off shows the trouble. */
 const stale = (trouble: Metrics, well: Metrics): Target[] => cluster(well, trouble);
 const used = (bytes: number): Metrics => ({
@@ -58,7 +61,9 @@ const gauge = (series: string, bad: Course, good: Course): Cases => ({
 const SCHEDULE = 'schedule_failures{namespace="shop",type="queues",queue="cron:report",schedule="cron"}';
 const OMITTED = 'work_omitted_backlogs{namespace="shop"}';
 const appearing = (metrics: Metrics, minute: number): Metrics =>
-  Object.fromEntries(Object.entries(metrics).map(([series, value]) => [series, from(minute, value as number, null)]));
+  Object.fromEntries(
+    Object.entries(metrics).map(([series, value]) => [series, from(minute, value as number, null)]),
+  );
 const sinceMinute20 = (targets: Target[]): Target[] => targets.map((target) => ({ ...target, from: 20 }));
 
 const CASES: Readonly<Record<string, Cases>> = {
@@ -75,10 +80,16 @@ const CASES: Readonly<Record<string, Cases>> = {
   CordwoodMemoryFull: gauge('memory_full', from(NOW, 1), 0),
   CordwoodSnapshotsFail: gauge('snapshots_total{outcome="failed"}', from(25, 1), from(25, 0, 4)),
   CordwoodCertificateExpires: {
-    fires: { 'for clients': cluster(certificate('cert', 10)), 'for nodes': cluster(certificate('peer_cert', 10)) },
+    fires: {
+      'for clients': cluster(certificate('cert', 10)),
+      'for nodes': cluster(certificate('peer_cert', 10)),
+    },
     quiet: { 'not due': cluster({ ...certificate('cert', 40), ...certificate('peer_cert', 40) }) },
   },
-  CordwoodSlowCommits: { fires: { '5 %': cluster(commits(0.05)) }, quiet: { '0.5 %': cluster(commits(0.005)) } },
+  CordwoodSlowCommits: {
+    fires: { '5 %': cluster(commits(0.05)) },
+    quiet: { '0.5 %': cluster(commits(0.005)) },
+  },
   CordwoodQueueNoWorker: {
     isOfShop: true,
     fires: { 'through a rolling restart': replaced(cluster(shop({ unserved: 1 })), NOW) },
@@ -86,7 +97,12 @@ const CASES: Readonly<Record<string, Cases>> = {
   },
   CordwoodQueueBacklog: {
     isOfShop: true,
-    fires: { 'beside a paused one': cluster({ ...queue('shop', { oldest_waiting_seconds: 400 }), ...queue('blog', { paused: 1 }) }) },
+    fires: {
+      'beside a paused one': cluster({
+        ...queue('shop', { oldest_waiting_seconds: 400 }),
+        ...queue('blog', { paused: 1 }),
+      }),
+    },
     quiet: {
       paused: cluster(shop({ oldest_waiting_seconds: 400, paused: 1 })),
       'cut off': stale(shop({ oldest_waiting_seconds: 400 }), shop({})),
@@ -105,10 +121,16 @@ const CASES: Readonly<Record<string, Cases>> = {
       'long ago': cluster(shop({ failed_total: from(10, 6, 5), failed: 6 })),
       'new addresses': replaced(cluster(shop({ failed_total: 5, failed: 5 })), 25),
       'a node replays its log': cluster(shop({ failed_total: (minute) => (minute === 24 ? 2 : 5) })),
-      'a gap in scraping': cluster(shop({ failed_total: (minute) => (minute > 5 && minute < 22 ? null : 5) })),
+      'a gap in scraping': cluster(
+        shop({ failed_total: (minute) => (minute > 5 && minute < 22 ? null : 5) }),
+      ),
       'discarded before Prometheus has started': sinceMinute20(cluster(shop({ failed_total: 1 }))),
       'BullMQ after a restart': cluster(shop({ failed_total: from(25, 2, 5) }, 'bullmq')),
-      'BullMQ with new addresses': replaced(cluster(shop({ failed_total: 2 }, 'bullmq')), 25, shop({ failed_total: 5 }, 'bullmq')),
+      'BullMQ with new addresses': replaced(
+        cluster(shop({ failed_total: 2 }, 'bullmq')),
+        25,
+        shop({ failed_total: 5 }, 'bullmq'),
+      ),
     },
   },
   CordwoodAttemptsFail: {
@@ -116,7 +138,11 @@ const CASES: Readonly<Record<string, Cases>> = {
     fires: { most: cluster(shop({ failed_attempts_total: perSecond(2), done_total: perSecond(1) })) },
     quiet: {
       some: cluster(shop({ failed_attempts_total: perSecond(1), done_total: perSecond(2) })),
-      'a node replays its log': replaced(cluster(shop({})), 24, shop({ failed_attempts_total: from(25, 900) })),
+      'a node replays its log': replaced(
+        cluster(shop({})),
+        24,
+        shop({ failed_attempts_total: from(25, 900) }),
+      ),
     },
   },
   CordwoodScheduleFailing: {
@@ -137,7 +163,12 @@ const CASES: Readonly<Record<string, Cases>> = {
   CordwoodNamespaceFull: {
     isOfShop: true,
     also: 'CordwoodNamespaceAlmostFull',
-    fires: { 'after a change of leader': cluster({ ...used(1000), [LEADS]: from(25, 0, 1) }, { [LEADS]: from(25, 1) }) },
+    fires: {
+      'after a change of leader': cluster(
+        { ...used(1000), [LEADS]: from(25, 0, 1) },
+        { [LEADS]: from(25, 1) },
+      ),
+    },
     quiet: { '99 %': cluster(used(990)) },
   },
 };
@@ -150,7 +181,10 @@ t.test('every rule has cases', async (t) => {
   const { groups } = parse(readFileSync(path.join(root, 'deploy/alerts.yaml'), 'utf8')) as {
     groups: { rules: { alert: string }[] }[];
   };
-  t.strictSame(groups.flatMap(({ rules }) => rules.map(({ alert }) => alert)).toSorted(), Object.keys(CASES).toSorted());
+  t.strictSame(
+    groups.flatMap(({ rules }) => rules.map(({ alert }) => alert)).toSorted(),
+    Object.keys(CASES).toSorted(),
+  );
 });
 
 t.test('exactly the expected alerts fire', { skip }, async (t) => {
@@ -160,9 +194,19 @@ t.test('exactly the expected alerts fire', { skip }, async (t) => {
       const labels = names.map((name) => `{alertname="${name}"${isOfShop ? ',namespace="shop"' : ''}}`);
       // That alert is about all jobs.
       const byName = alert === 'CordwoodNoMetrics' ? BY_NAME.replace(',job="$job"', '') : BY_NAME;
-      const checks = [{ expr: isOfShop ? BY_NAMESPACE : byName, expected: Object.fromEntries(labels.map((one) => [one, 1])) }];
+      const checks = [
+        {
+          expr: isOfShop ? BY_NAMESPACE : byName,
+          expected: Object.fromEntries(labels.map((one) => [one, 1])),
+        },
+      ];
       return Object.entries(histories).flatMap(([name, targets]) =>
-        (isOfShop ? LAYOUTS : (['kubernetes'] as const)).map((layout): Trial => ({ name: `${alert}: ${name}`, layout, targets, checks })),
+        (isOfShop ? LAYOUTS : (['kubernetes'] as const)).map((layout): Trial => ({
+          name: `${alert}: ${name}`,
+          layout,
+          targets,
+          checks,
+        })),
       );
     }),
   );

@@ -213,20 +213,32 @@ t.test('the manual names every file', async (t) => {
 t.test('kubernetes: who the network policy lets in', async (t) => {
   type Labels = Readonly<Record<string, string>>;
   type Peer = Partial<Record<'podSelector' | 'namespaceSelector', { matchLabels: Labels }>>;
-  const { ingress } = find('NetworkPolicy').spec as { ingress: { from: Peer[]; ports: { port: string }[] }[] };
+  const { ingress } = find('NetworkPolicy').spec as {
+    ingress: { from: Peer[]; ports: { port: string }[] }[];
+  };
   const has = (labels: Labels, selector: Peer['podSelector']): boolean =>
     Object.entries(selector?.matchLabels ?? {}).every(([name, value]) => labels[name] === value);
   /** Without `namespace`, the pod is in that of the nodes. */
   const portsOf = (pod: Labels, namespace?: Labels): string[] => {
     const selects = ({ podSelector, namespaceSelector }: Peer): boolean =>
-      has(pod, podSelector) && (namespaceSelector === undefined ? namespace === undefined : has(namespace ?? {}, namespaceSelector));
-    return ingress.filter(({ from }) => from.some(selects)).flatMap(({ ports }) => ports.map(({ port }) => port));
+      has(pod, podSelector) &&
+      (namespaceSelector === undefined ? namespace === undefined : has(namespace ?? {}, namespaceSelector));
+    return ingress
+      .filter(({ from }) => from.some(selects))
+      .flatMap(({ ports }) => ports.map(({ port }) => port));
   };
   const client = { 'cordwood-client': 'true' };
   const [node, prometheus] = ['cordwood', 'prometheus'].map((name) => ({ 'app.kubernetes.io/name': name }));
   const monitoring = { 'kubernetes.io/metadata.name': 'monitoring' };
   t.strictSame(portsOf(node!), ['peers', 'clients']);
-  for (const ports of [portsOf(client), portsOf(client, client), portsOf(prometheus!, monitoring)]) t.strictSame(ports, ['clients']);
-  for (const ports of [portsOf({}), portsOf(client, {}), portsOf({}, client), portsOf({}, monitoring), portsOf(node!, client)])
+  for (const ports of [portsOf(client), portsOf(client, client), portsOf(prometheus!, monitoring)])
+    t.strictSame(ports, ['clients']);
+  for (const ports of [
+    portsOf({}),
+    portsOf(client, {}),
+    portsOf({}, client),
+    portsOf({}, monitoring),
+    portsOf(node!, client),
+  ])
     t.strictSame(ports, []);
 });

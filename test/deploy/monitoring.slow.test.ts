@@ -77,7 +77,9 @@ t.before(async () => {
     certificateOverdueAt: 1,
     rates: { limited: new Map() },
     access: {
- anonymousUse: { metrics: 0, read: 0, write: 0, backup: 0, admin: 0 }, identities: readIdentities('{"namespaces":{"shop":{"maxBytes":1}}}') },
+      anonymousUse: { metrics: 0, read: 0, write: 0, backup: 0, admin: 0 },
+      identities: readIdentities('{"namespaces":{"shop":{"maxBytes":1}}}'),
+    },
   });
 });
 
@@ -113,7 +115,9 @@ t.test('every metric, label and value exists', async (t) => {
 });
 
 t.test('docs/monitoring.md lists the alerts', async (t) => {
-  const listed = [...readDocument('docs/monitoring.md').matchAll(/^\| `(Cordwood\w+)` /gm)].map(([, name]) => name!);
+  const listed = [...readDocument('docs/monitoring.md').matchAll(/^\| `(Cordwood\w+)` /gm)].map(
+    ([, name]) => name!,
+  );
   t.strictSame(listed.toSorted(), alarms.map(({ alert }) => alert).toSorted());
 });
 

@@ -26,7 +26,11 @@ const { panels } = JSON.parse(readFileSync(path.join(root, 'deploy/grafana.json'
 
 /** Everything that the dashboard shows. With `n` = 0 nothing happens; a follower that is cut off has a larger one. */
 function work(n: number): Metrics {
-  const rates = { pushed_total: perSecond(3 * n), done_total: perSecond(2 * n), failed_attempts_total: perSecond(n) };
+  const rates = {
+    pushed_total: perSecond(3 * n),
+    done_total: perSecond(2 * n),
+    failed_attempts_total: perSecond(n),
+  };
   return {
     ...queue('shop', { waiting: 20 * n, oldest_waiting_seconds: 30 * n, ...rates }),
     ...queue('blog', { waiting: n }),
@@ -78,24 +82,48 @@ const SHOWN: Readonly<Record<string, readonly (readonly [string, string])[]>> = 
   'Lost connections': [['=2', '=0']],
   'In quarantine': [['=2', '=0']],
   'Disks nearly full': [['=2', '=0']],
-  'Certificate expires in': [['=100', '=1000'], ['=1100', '=2000']],
+  'Certificate expires in': [
+    ['=100', '=1000'],
+    ['=1100', '=2000'],
+  ],
   'Waiting jobs': [['shop/mail=20 blog/mail=1', 'shop/mail=0 blog/mail=0']],
   'Age of the oldest job': [['shop/mail=30 blog/mail=0', 'shop/mail=0 blog/mail=0']],
-  'Jobs in and out': [['shop/mail=3 blog/mail=0', 'shop/mail=0 blog/mail=0'], ['shop/mail=2 blog/mail=0', 'shop/mail=0 blog/mail=0']],
+  'Jobs in and out': [
+    ['shop/mail=3 blog/mail=0', 'shop/mail=0 blog/mail=0'],
+    ['shop/mail=2 blog/mail=0', 'shop/mail=0 blog/mail=0'],
+  ],
   'Failed attempts': [['shop/mail=1 blog/mail=0', 'shop/mail=0 blog/mail=0']],
   'Size of namespaces': [['shop=500 blog=7', 'shop=0 blog=0']],
   'Use of quotas': [['shop=0.5', 'shop=0']],
   'Commands by namespace': [['shop=4', 'shop=0']],
   'Held back by a rate': [['shop=2', '']],
   'Who leads': [['new-a=1 new-b=3', both(1)]],
-  Writes: [['=10', '=0'], ['=6', '=0']],
-  'Refused, or outcome unknown': [['busy=2', ''], ['503=4', '']],
-  'Time to commit': [[both(1.33), both(0.5)], [both(1.99), both(0.99)]],
-  'Time to sync': [[both(1.33), both(0.5)], [both(1.99), both(0.99)]],
+  Writes: [
+    ['=10', '=0'],
+    ['=6', '=0'],
+  ],
+  'Refused, or outcome unknown': [
+    ['busy=2', ''],
+    ['503=4', ''],
+  ],
+  'Time to commit': [
+    [both(1.33), both(0.5)],
+    [both(1.99), both(0.99)],
+  ],
+  'Time to sync': [
+    [both(1.33), both(0.5)],
+    [both(1.99), both(0.99)],
+  ],
   'Lag behind the leader': [['3=40', '3=0']],
-  'Entries that wait': [[both(5), both(0)], [both(2), both(0)]],
+  'Entries that wait': [
+    [both(5), both(0)],
+    [both(2), both(0)],
+  ],
   'Free disk space': [[both(100), both(1000)]],
-  'Log and snapshot': [[both(11), both(10)], [both(21), both(20)]],
+  'Log and snapshot': [
+    [both(11), both(10)],
+    [both(21), both(20)],
+  ],
 };
 
 /** Checks the lines as Grafana labels them. Two lines with the same legend would show as their sum. */
@@ -104,7 +132,10 @@ function checkOf({ expr, legendFormat }: { expr: string; legendFormat: string },
   const query = expr.replaceAll('$__rate_interval', '5m');
   const samples = (lines === '' ? [] : lines.split(' ')).map((line) => {
     const [legend, value] = line.split('=') as [string, string];
-    return [`{${labels.map((label, i) => `${label}="${legend.split('/')[i]}"`).join()}}`, Number(value)] as const;
+    return [
+      `{${labels.map((label, i) => `${label}="${legend.split('/')[i]}"`).join()}}`,
+      Number(value),
+    ] as const;
   });
   return { expr: `round(sum by (${labels.join()}) (${query}), 0.01)`, expected: Object.fromEntries(samples) };
 }
@@ -114,10 +145,20 @@ t.test('the dashboard, after a rolling restart and beside a node that is cut off
     panels.map(({ title, targets }) => [title, targets.length]),
     Object.entries(SHOWN).map(([title, queries]) => [title, queries.length]),
   );
-  const histories = [cluster({ ...work(1), ...ofNode(1) }, { ...work(9), leader_id: 3 }), cluster({ ...work(0), ...ofNode(0) })];
+  const histories = [
+    cluster({ ...work(1), ...ofNode(1) }, { ...work(9), leader_id: 3 }),
+    cluster({ ...work(0), ...ofNode(0) }),
+  ];
   const trials = histories.flatMap((targets, i) => {
-    const checks = panels.flatMap((panel) => panel.targets.map((target, at) => checkOf(target, SHOWN[panel.title]![at]![i]!)));
-    return LAYOUTS.map((layout) => ({ name: i === 0 ? 'troubled' : 'idle', layout, targets: replaced(targets, 20), checks }));
+    const checks = panels.flatMap((panel) =>
+      panel.targets.map((target, at) => checkOf(target, SHOWN[panel.title]![at]![i]!)),
+    );
+    return LAYOUTS.map((layout) => ({
+      name: i === 0 ? 'troubled' : 'idle',
+      layout,
+      targets: replaced(targets, 20),
+      checks,
+    }));
   });
   t.equal(faultsOf(testDir(t), trials, false), '');
 });
@@ -133,10 +174,18 @@ t.test("the manual's query for autoscalers", { skip }, async (t) => {
     'beside a node that is cut off': [cluster(two, queue('default', { waiting: 500 })), 2],
     'with new addresses': [replaced(cluster(two), NOW), 2],
     'during an election': [cluster({ ...two, [LEADS]: 0 }), 2],
-    'only others have jobs': [cluster({ ...queue('default'), ...queue('staging', { waiting: 900 }) }, two), 0],
+    'only others have jobs': [
+      cluster({ ...queue('default'), ...queue('staging', { waiting: 900 }) }, two),
+      0,
+    ],
   };
   const trials = Object.entries(histories).flatMap(([name, [targets, jobs]]) =>
-    LAYOUTS.map((layout) => ({ name, layout, targets, checks: [{ expr: queries[0]!, expected: { '{}': jobs } }] })),
+    LAYOUTS.map((layout) => ({
+      name,
+      layout,
+      targets,
+      checks: [{ expr: queries[0]!, expected: { '{}': jobs } }],
+    })),
   );
   t.equal(faultsOf(testDir(t), trials, false), '');
 });

@@ -10,9 +10,9 @@ import {
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
 import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
-import { RECEIPT_LEVEL } from '../engine-levels.ts';
+import { KEY_OWNER_LEVEL, RECEIPT_LEVEL } from '../engine-levels.ts';
 import type { ApplyMeta } from '../state-machine.ts';
-import { isSameCommand, KEY_OWNER_LEVEL, NO_OWNER, ownerOf, withOwner } from './key-owners.ts';
+import { isSameCommand, NO_OWNER, ownerOf, withOwner } from './key-owners.ts';
 import { type KeyedAnswer, KeyedAnswers } from './keyed-answers.ts';
 import type { MachineChanges, StateFailure } from './machine-changes.ts';
 import { DIGEST_BYTES, RECEIPT_KIND } from './receipt.ts';
@@ -210,7 +210,8 @@ export class CommandRunner {
     if (body < 0) return malformed(out, 'an idempotency key has 1 to 255 bytes');
     const digest = this.digestOf(bytes, body, end);
     const run = (): number => this.#changes.apply(bytes, body, end, out, meta);
-    const owner = this.#changes.engineLevel >= KEY_OWNER_LEVEL ? ownerOf(namespaceOfRequest(bytes, body, end)) : NO_OWNER;
+    const owner =
+      this.#changes.engineLevel >= KEY_OWNER_LEVEL ? ownerOf(namespaceOfRequest(bytes, body, end)) : NO_OWNER;
     return this.#once(bytes.subarray(start + 2, body), digest, out, run, owner);
   }
 

@@ -6,9 +6,7 @@ import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
  * `| SHA-256 of the command, cut to 22 bytes | MARK u32 | owner u48 |`. Snapshots keep their format that way.
  */
 
-/** The level of the engine from which answers are tagged. */
-export const KEY_OWNER_LEVEL = 4;
-/** Owns the keys of the namespace `default`, and all that were used below that level. */
+/** Owns the keys of the namespace `default`, and all that were used below `KEY_OWNER_LEVEL`. */
 export const NO_OWNER = 0;
 
 const MARK_AT = 22;

@@ -120,14 +120,16 @@ export class KeyedAnswers {
   #largestBy(measure: 'count' | 'bytes'): Share {
     let largest!: Share;
     for (const share of this.#shares.values())
-      if (largest === undefined || (share[measure] - largest[measure] || share.owner - largest.owner) > 0) largest = share;
+      if (largest === undefined || (share[measure] - largest[measure] || share.owner - largest.owner) > 0)
+        largest = share;
     return largest;
   }
 
   #dropOldestOf(share: Share): void {
     const { entry } = this.#answers;
     for (;;) {
-      if (!this.#answers.seek(this.#keyOf(share.oldestId), 0, ID_BYTES)) throw new Error('a keyed answer is missing');
+      if (!this.#answers.seek(this.#keyOf(share.oldestId), 0, ID_BYTES))
+        throw new Error('a keyed answer is missing');
       share.oldestId = this.#foundId + 1;
       if (getU64(entry.page, entry.headAt + Head.owner) === share.owner) break;
     }

@@ -37,7 +37,8 @@ export class NamespaceCheck {
       const { hasIdleWorker: _, ...queue } = next.value;
       this.#count++;
       if (hasBacklog(queue)) this.#backlogs++;
-      if (this.#kept.push({ ...queue, troubles: troublesOf(queue, this.#timeMs) }) >= 1.5 * this.#maxKept) this.#trim();
+      if (this.#kept.push({ ...queue, troubles: troublesOf(queue, this.#timeMs) }) >= 1.5 * this.#maxKept)
+        this.#trim();
     }
     return most;
   }
@@ -57,7 +58,8 @@ export class NamespaceCheck {
 
   #trim(): void {
     if (this.#kept.length <= this.#maxKept) return;
-    const needOf = (queue: QueueHealth): number => Number(queue.troubles.length > 0) + 2 * Number(hasBacklog(queue));
+    const needOf = (queue: QueueHealth): number =>
+      Number(queue.troubles.length > 0) + 2 * Number(hasBacklog(queue));
     this.#kept = this.#kept.sort((a, b) => needOf(b) - needOf(a) || byUrgency(a, b)).slice(0, this.#maxKept);
   }
 }

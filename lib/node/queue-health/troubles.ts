@@ -73,7 +73,9 @@ function hasNoWorker(queue: QueueReport, nowMs: number): boolean {
 export function findingsOf(queues: readonly QueueHealth[]): Finding[] {
   const troubled = queues.filter(({ troubles }) => troubles.length > 0);
   return TROUBLES.flatMap((code) => {
-    const namespaces = byNamespace(troubled.filter(({ troubles }) => troubles.some((one) => one.code === code)));
+    const namespaces = byNamespace(
+      troubled.filter(({ troubles }) => troubles.some((one) => one.code === code)),
+    );
     const most = namespaces.length > MAX_FINDINGS_PER_CODE ? 1 : MAX_FINDINGS_PER_CODE;
     return namespaces.flatMap((all) =>
       all.slice(0, most).map((queue, i) => findingOf(queue, code, i === most - 1 ? all.length - most : 0)),
@@ -81,7 +83,11 @@ export function findingsOf(queues: readonly QueueHealth[]): Finding[] {
   });
 }
 
-function findingOf({ type, namespace, name, troubles }: QueueHealth, code: Trouble['code'], others: number): Finding {
+function findingOf(
+  { type, namespace, name, troubles }: QueueHealth,
+  code: Trouble['code'],
+  others: number,
+): Finding {
   const where = namespace === undefined ? '' : ` in the namespace ${namespace}`;
   const rest = others > 0 ? ` (and ${counted(others, 'more queue')} like it)` : '';
   const { text } = troubles.find((one) => one.code === code)!;

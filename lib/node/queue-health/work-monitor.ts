@@ -30,7 +30,11 @@ export interface WorkSurvey {
   /** Whether queues are left out, because a namespace has too many. Those without trouble or jobs go first. */
   readonly partial: boolean;
   /** @internal How many are left out, and how many of these have a backlog. */
-  readonly omitted?: readonly { readonly namespace: string | undefined; readonly queues: number; readonly backlogs: number }[];
+  readonly omitted?: readonly {
+    readonly namespace: string | undefined;
+    readonly queues: number;
+    readonly backlogs: number;
+  }[];
 }
 
 export interface WorkFilter {
@@ -98,7 +102,9 @@ export class WorkMonitor {
   refresh(): Promise<void> {
     this.#beginChecks();
     if (!this.#isChecking) return Promise.resolve();
-    return new Promise((resolve) => this.#waiting.push({ until: this.#checkedQueues + MAX_AWAITED, resolve }));
+    return new Promise((resolve) =>
+      this.#waiting.push({ until: this.#checkedQueues + MAX_AWAITED, resolve }),
+    );
   }
 
   get #timeMs(): number {
@@ -107,7 +113,10 @@ export class WorkMonitor {
 
   #surveyOf(namespaces: readonly (string | undefined)[]): WorkSurvey {
     const known = namespaces.filter((name) => this.#namespaces.has(name));
-    return surveyOf(known.map((name) => [name, this.#namespaces.get(name)!.latest]), this.#timeMs);
+    return surveyOf(
+      known.map((name) => [name, this.#namespaces.get(name)!.latest]),
+      this.#timeMs,
+    );
   }
 
   #beginChecks(): void {
@@ -117,7 +126,10 @@ export class WorkMonitor {
     const maxKept = Math.max(MIN_KEPT, Math.min(MAX_KEPT, Math.floor(ALL_KEPT / large)));
     this.#isUnreadable = false;
     try {
-      const all = workByNamespace(state.machine, { timeMs, waiters: core.role === 'leader' ? waiters.waiting() : null });
+      const all = workByNamespace(state.machine, {
+        timeMs,
+        waiters: core.role === 'leader' ? waiters.waiting() : null,
+      });
       this.#namespaces = new Map();
       for (const [namespace, reports] of all) {
         const watched = before.get(namespace) ?? { latest: null, check: null, currentUntilMs: 0 };
@@ -136,7 +148,7 @@ export class WorkMonitor {
     const { loop, runtime } = this.#node;
     const ended: Watched[] = [];
     this.#isChecking = true;
-    for (let inSlice = 0; ; ) {
+    for (let inSlice = 0; ;) {
       const due = [...this.#namespaces.values()].filter(({ check }) => check !== null);
       if (due.length === 0 || loop.stopped) break;
       for (const watched of due) {
@@ -174,11 +186,14 @@ export class WorkMonitor {
 
   /** Decides how long the results of these checks are reused. A small namespace is checked often, also beside a large one. */
   #pace(ended: readonly Watched[]): void {
-    const counts = [...this.#namespaces.values()].map(({ latest }) => latest?.count ?? 0).filter((count) => count > 0);
+    const counts = [...this.#namespaces.values()]
+      .map(({ latest }) => latest?.count ?? 0)
+      .filter((count) => count > 0);
     const total = counts.reduce((sum, count) => sum + count, 0);
     const nowMs = this.#node.runtime.now();
     for (const watched of ended)
-      watched.currentUntilMs = total <= ALWAYS_FRESH ? 0 : nowMs + Math.min(total, watched.latest!.count * counts.length);
+      watched.currentUntilMs =
+        total <= ALWAYS_FRESH ? 0 : nowMs + Math.min(total, watched.latest!.count * counts.length);
   }
 
   #release(checkedQueues: number): void {
@@ -189,7 +204,8 @@ export class WorkMonitor {
   /** A machine that cannot be read, as on a failing disk, must not hide the state of its node. */
   #warn(error: unknown): void {
     // Once, because every scrape and every open dashboard asks again.
-    if (!this.#hasWarned) this.#node.logger.warn({ err: error }, 'the queues cannot be read, so they are not monitored');
+    if (!this.#hasWarned)
+      this.#node.logger.warn({ err: error }, 'the queues cannot be read, so they are not monitored');
     this.#hasWarned = true;
   }
 
@@ -203,7 +219,8 @@ export class WorkMonitor {
   /** With a `namespace`, lists only its queues; `''` is the default one. */
   async list({ search = '', limit = 100, after }: WorkFilter, namespace?: string): Promise<WorkList> {
     await this.refresh();
-    const { omitted: _, ...survey } = namespace === undefined ? this.#latest : this.#surveyOf([namespace || undefined]);
+    const { omitted: _, ...survey } =
+      namespace === undefined ? this.#latest : this.#surveyOf([namespace || undefined]);
     let queues = survey.queues.filter(({ name }) => name.includes(search));
     if (namespace !== undefined)
       queues = queues.flatMap(({ namespace: own = '', ...queue }) => (own === namespace ? [queue] : []));
@@ -241,7 +258,10 @@ function worstOfEachFirst(sorted: readonly QueueHealth[]): QueueHealth[] {
   return [...first, ...sorted.filter((queue) => !first.has(queue))];
 }
 
-function surveyOf(all: readonly (readonly [string | undefined, NamespaceWork | null])[], nowMs: number): WorkSurvey {
+function surveyOf(
+  all: readonly (readonly [string | undefined, NamespaceWork | null])[],
+  nowMs: number,
+): WorkSurvey {
   const found = all.flatMap(([namespace, work]) => (work === null ? [] : [{ namespace, ...work }]));
   return {
     timeMs: found.length === 0 ? nowMs : Math.max(...found.map(({ timeMs }) => timeMs)),
@@ -249,6 +269,10 @@ function surveyOf(all: readonly (readonly [string | undefined, NamespaceWork | n
     partial: found.length < all.length || found.some(({ partial }) => partial),
     omitted: found
       .filter(({ queues, count }) => queues.length < count)
-      .map(({ namespace, queues, count, omittedBacklogs }) => ({ namespace, queues: count - queues.length, backlogs: omittedBacklogs })),
+      .map(({ namespace, queues, count, omittedBacklogs }) => ({
+        namespace,
+        queues: count - queues.length,
+        backlogs: omittedBacklogs,
+      })),
   };
 }

@@ -64,13 +64,15 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
     to.gauge(
       `cordwood_schedule_${name}`,
       help,
-      schedules
-        .flatMap(({ queue, schedule }) =>
-          seriesOf({ ...labelsOf(queue), schedule: schedule.name }, valueOf(schedule)),
-        ),
+      schedules.flatMap(({ queue, schedule }) =>
+        seriesOf({ ...labelsOf(queue), schedule: schedule.name }, valueOf(schedule)),
+      ),
     );
   to.gauge('cordwood_work_omitted', 'Queues and schedules that have no metrics of their own.', [
-    [{ kind: 'queue' }, omitted.reduce((sum, one) => sum + one.queues, queues.length - shown.length - backlogs.length)],
+    [
+      { kind: 'queue' },
+      omitted.reduce((sum, one) => sum + one.queues, queues.length - shown.length - backlogs.length),
+    ],
     [{ kind: 'schedule' }, allSchedules.flat().length - schedules.length],
   ]);
   to.gauge(
@@ -78,7 +80,10 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
     'Queues that have no metrics although jobs wait or run.',
     namespaces.map((own) => {
       const { namespace } = own[0]!;
-      return [{ namespace: namespace ?? 'default' }, omitted.find((one) => one.namespace === namespace)?.backlogs ?? 0];
+      return [
+        { namespace: namespace ?? 'default' },
+        omitted.find((one) => one.namespace === namespace)?.backlogs ?? 0,
+      ];
     }),
   );
   to.gauge('cordwood_work_partial', '1: some queues are not monitored.', Number(partial));

@@ -137,8 +137,15 @@ t.test("one app's connections do not lock out another app", async (t) => {
 
 t.test('a drop takes the idempotency keys of its namespace with it, and no others', async (t) => {
   const clients = await Promise.all([blog.connect(), shop.connect(), operator.connect()]);
-  const add = (): Promise<number[]> => Promise.all(clients.map((client) => client.counter('once').add(1, { idempotencyKey: 'same' })));
-  t.strictSame([await add(), await add()], [[1, 1, 1], [1, 1, 1]]);
+  const add = (): Promise<number[]> =>
+    Promise.all(clients.map((client) => client.counter('once').add(1, { idempotencyKey: 'same' })));
+  t.strictSame(
+    [await add(), await add()],
+    [
+      [1, 1, 1],
+      [1, 1, 1],
+    ],
+  );
   await clients[2].send([NamespaceOp.drop, 'blog'], { idempotencyKey: 'drop' });
   await add();
   t.strictSame(await Promise.all(clients.map((client) => client.counter('once').get())), [1, 1, 1]);

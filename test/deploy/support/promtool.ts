@@ -59,7 +59,10 @@ export function faultsOf(directory: string, trials: readonly Trial[], rules: boo
     ),
   }));
   const file = path.join(directory, 'trials.json');
-  writeFileSync(file, JSON.stringify({ rule_files: rules ? [path.join(root, 'deploy/alerts.yaml')] : [], tests }));
+  writeFileSync(
+    file,
+    JSON.stringify({ rule_files: rules ? [path.join(root, 'deploy/alerts.yaml')] : [], tests }),
+  );
   const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
   return status === 0 ? '' : stdout + stderr;
 }
@@ -75,12 +78,20 @@ function seriesOf({ instance, metrics, from = 0, until = NOW }: Target, trial: T
     const own = layout === 'kubernetes' ? given?.replace('namespace=', 'exported_namespace=') : given;
     const hasOwn = layout === 'plain' || (layout === 'honored' && given?.includes('namespace=') === true);
     // The name that is most easily confused with one of Cordwood's.
-    const labels = [own, `job="${jobOf(trial)}"`, `instance="${instance}"`, hasOwn ? undefined : 'namespace="default"'];
+    const labels = [
+      own,
+      `job="${jobOf(trial)}"`,
+      `instance="${instance}"`,
+      hasOwn ? undefined : 'namespace="default"',
+    ];
     const samples = Array.from({ length: NOW + 1 }, (_, minute) =>
       minute < from || minute > until ? null : typeof course === 'number' ? course : course(minute),
     );
     const values = samples.map((value, i) => value ?? ((samples[i - 1] ?? null) === null ? '_' : 'stale'));
-    return { series: `cordwood_${name}{${labels.filter((label) => label !== undefined).join()}}`, values: values.join(' ') };
+    return {
+      series: `cordwood_${name}{${labels.filter((label) => label !== undefined).join()}}`,
+      values: values.join(' '),
+    };
   });
 }
 
@@ -99,10 +110,21 @@ export const LEADS = 'role{role="leader"}';
 /** Returns the series of one queue. `figures` has those that are not 0, by the ends of their names, or by state. */
 export function queue(namespace: string, figures: Metrics = {}, type = 'queues'): Metrics {
   const labels = `namespace="${namespace}",type="${type}",queue="mail"`;
-  const names = ['unserved', 'paused', 'oldest_waiting_seconds', 'pushed_total', 'done_total', 'failed_total', 'failed_attempts_total'];
+  const names = [
+    'unserved',
+    'paused',
+    'oldest_waiting_seconds',
+    'pushed_total',
+    'done_total',
+    'failed_total',
+    'failed_attempts_total',
+  ];
   return Object.fromEntries([
     ...names.map((name) => [`queue_${name}{${labels}}`, figures[name] ?? 0]),
-    ...['waiting', 'taken', 'failed'].map((state) => [`queue_jobs{${labels},state="${state}"}`, figures[state] ?? 0]),
+    ...['waiting', 'taken', 'failed'].map((state) => [
+      `queue_jobs{${labels},state="${state}"}`,
+      figures[state] ?? 0,
+    ]),
   ]) as Metrics;
 }
 

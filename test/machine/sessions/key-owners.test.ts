@@ -34,7 +34,8 @@ t.test('a replica that has read a snapshot drops the same keys', async (t) => {
   const namespaces = ['shop', 'blog', 'default', 'chat'];
   for (let key = 0; key < 300; key++) add(original, namespaces[key % 4]!, key);
   for (const namespace of namespaces.toReversed())
-    for (const key of keysOf(original, namespace).reverse()) restored.insert(original.get(Buffer.from(`${namespace} ${key}`))!);
+    for (const key of keysOf(original, namespace).reverse())
+      restored.insert(original.get(Buffer.from(`${namespace} ${key}`))!);
   restored.nextId = original.nextId;
   for (const answers of [original, restored]) for (let key = 300; key < 331; key++) add(answers, 'new', key);
   for (const namespace of namespaces) t.strictSame(keysOf(restored, namespace), keysOf(original, namespace));

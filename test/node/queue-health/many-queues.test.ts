@@ -13,7 +13,16 @@ function part(count: number, waitingIn: (i: number) => number): object {
     *[WORK](): Iterable<QueueReport> {
       for (let i = 0; i < count; i++) {
         const jobs = { waiting: waitingIn(i), delayed: 1, taken: 0, failed: 0 };
-        yield { type: 'queues', name: `q${i}`, jobs, paused: false, limited: false, oldestWaitingMs: 0, totals, schedules: [] };
+        yield {
+          type: 'queues',
+          name: `q${i}`,
+          jobs,
+          paused: false,
+          limited: false,
+          oldestWaitingMs: 0,
+          totals,
+          schedules: [],
+        };
       }
     },
   };
@@ -33,7 +42,11 @@ t.test('the small one is current at once, and the large one keeps its backlogs',
     loop: { stopped: false },
     runtime: { ...systemRuntime, now: () => nowMs },
   } as unknown as ConstructorParameters<typeof WorkMonitor>[0]);
-  t.match(await monitor.list({}), { total: 1, partial: true, queues: [{ namespace: 'shop' }] }, 'nobody waits for the large one');
+  t.match(
+    await monitor.list({}),
+    { total: 1, partial: true, queues: [{ namespace: 'shop' }] },
+    'nobody waits for the large one',
+  );
   await monitor.refresh();
   const { queues, omitted } = monitor.survey();
   t.equal(queues.filter(({ jobs }) => jobs.waiting > 0).length, 20_001);

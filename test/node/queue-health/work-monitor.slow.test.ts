@@ -123,7 +123,10 @@ t.test("one app's queues hide neither another's trouble nor a backlog of its own
   await app.clock.advance(MINUTE_MS);
   const series = await app.scrape();
   t.equal(series.get('cordwood_queue_unserved{namespace="shop",type="queues",queue="invoices"}'), '1');
-  t.equal([...series.keys()].filter((name) => /^cordwood_queue_jobs.*"chat".*"waiting"/.test(name)).length, 600);
+  t.equal(
+    [...series.keys()].filter((name) => /^cordwood_queue_jobs.*"chat".*"waiting"/.test(name)).length,
+    600,
+  );
   t.equal([...series.keys()].filter((name) => /^cordwood_queue_paused.*"chat"/.test(name)).length, 200);
   t.ok(troubles(app).includes('QUEUE_NO_WORKER invoices'));
   t.match((await app.client.admin.work({ limit: 2 })).queues, [{ namespace: 'chat' }, { namespace: 'shop' }]);
