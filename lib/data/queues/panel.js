@@ -1,35 +1,25 @@
-import { asText, ask } from '../../server/ui/page/api.js';
+import { asText, Refused } from '../../server/ui/page/api.js';
 import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
 import { count, counted, duration, moment } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
-import { button, buttons } from '../../server/ui/page/widgets.js';
+import { askQueue, LONG, openFailures } from '../../server/ui/page/queues/failures.js';
+import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 
+/** @import { JobAttempt, JobDetails } from './client/job-types.ts' */
+
 /** @typedef {'waiting' | 'delayed' | 'taken' | 'failed'} State */
-/** @typedef {Named & { readonly [state in State]: number }} Queue */
+/** @typedef {Named & { readonly [state in State]: number } & { readonly namespace?: string | undefined }} Queue */
 /** @typedef {Readonly<Record<string, number | undefined>>} Settings */
-/** @typedef {Named & Readonly<Record<'waiting' | 'taken' | 'started' | 'maxTaken' | 'perMinute', number>>} Group */
-/**
- * @typedef {object} Job
- * @property {number} id
- * @property {State} state
- * @property {number} tries
- * @property {number} priority
- * @property {unknown} progress
- * @property {number} [pushedMs]
- * @property {number} [untilMs]
- * @property {number} [failedMs]
- * @property {string} [key]
- * @property {string} [group]
- * @property {string} [reason]
- * @property {string} [stack]
- */
+/** @typedef {Named & Readonly<Record<'waiting' | 'taken' | 'started' | 'maxTaken' | 'perMinute', number>> & { readonly paused?: true }} Group */
+/** @typedef {Omit<JobDetails, 'attempts' | 'omittedAttempts'>} Job */
+/** @typedef {{ text: string, isId: boolean, jobs: readonly Job[], next: Record<string, number | null> }} Found */
 
 /** @type {Kind<Queue>} */
-export const panel = { title: 'Queues', path: 'queues', facts, open: openQueue };
+export const panel = { title: 'Queues', path: 'queues', facts, open: openQueue, follow, hasReasons: true };
 
 /** @type {readonly (readonly [state: State, text: string, title: string])[]} */
 const STATES = [
@@ -38,6 +28,15 @@ const STATES = [
   ['taken', 'Being worked on', 'Taken jobs'],
   ['failed', 'Failed permanently', 'Failed jobs'],
 ];
+/** @type {Readonly<Record<JobAttempt['outcome'], string>>} */
+const OUTCOMES = {
+  running: 'Running',
+  done: 'Done',
+  failed: 'Failed',
+  lost: 'Lease ended',
+  excused: 'Not counted',
+  givenBack: 'Given back',
+};
 const PAGE = 20;
 const MAX_PROGRESS_SHOWN = 80;
 
@@ -48,14 +47,39 @@ function facts(queue) {
 }
 
 /**
- * Shows the number of jobs in each state, the jobs of one state, and the groups.
+ * Opens `#queues/NAME?job=ID`, or `?find=TEXT` for an id, a key or a group.
+ *
+ * @param {string} name
+ * @param {URLSearchParams} query
+ * @param {readonly string[]} rights
+ */
+function follow(name, query, rights) {
+  const queue = {
+    name,
+    namespace: query.get('namespace') ?? undefined,
+    waiting: 0,
+    delayed: 0,
+    taken: 0,
+    failed: 0,
+  };
+  openQueue(queue, rights, () => undefined, query);
+}
+
+/**
+ * Shows the number of jobs in each state, the jobs of one state or those that were searched for, and the groups.
  *
  * @param {Queue} queue
  * @param {readonly string[]} rights
  * @param {(queue: Queue | null) => void} onNews
+ * @param {URLSearchParams} [linked]
  */
-function openQueue({ name, failed }, rights, onNews) {
-  const path = `v1/queues/${encodeURIComponent(name)}`;
+function openQueue({ name, namespace, failed }, rights, onNews, linked) {
+  const place = { type: 'queues', name, ...(namespace !== undefined && { namespace }) };
+  const ask = (/** @type {string} */ part, options = {}) => askQueue(place, part, options);
+  const pathOf = (/** @type {string} */ part) =>
+    `v1/queues/${encodeURIComponent(name)}${part}${namespace === undefined ? '' : `?namespace=${encodeURIComponent(namespace)}`}`;
+  const linkTo = (/** @type {Record<string, string>} */ query) =>
+    `#queues/${encodeURIComponent(name)}?${new URLSearchParams({ ...query, ...(namespace !== undefined && { namespace }) })}`;
   const mayWrite = rights.includes('write');
   /** @type {(Queue & { readonly settings: Settings }) | null} */
   let queue = null;
@@ -67,35 +91,71 @@ function openQueue({ name, failed }, rights, onNews) {
   let groups = { groups: [], next: null };
   /** @type {number | undefined} when the oldest waiting job was pushed */
   let oldestMs;
-  /** @type {{ readonly id: number, readonly value: string } | null} */
+  /** @type {{ readonly job: JobDetails, readonly value: string } | null} */
   let chosen = null;
+  /** @type {Found | null} */
+  let found = null;
   /** The job that the next click removes. */
   let doomed = 0;
 
   const moreJobs = async () => {
-    const { jobs, next } = await ask(`${path}/jobs?state=${shown}&limit=${PAGE}&after=${page.next}`);
+    const { jobs, next } = await ask(`jobs?state=${shown}&limit=${PAGE}&after=${page.next}`);
     page = { jobs: [...page.jobs, ...jobs], next };
   };
   const moreGroups = async () => {
-    const more = await ask(`${path}/groups?limit=${PAGE}&after=${encodeURIComponent(groups.next ?? '')}`);
+    const more = await ask(`groups?limit=${PAGE}&after=${encodeURIComponent(groups.next ?? '')}`);
     groups = { groups: [...groups.groups, ...more.groups], next: more.next };
   };
   const load = async (state = shown) => {
-    const parts = ['', `/jobs?state=${state}&limit=${PAGE}`, `/groups?limit=${PAGE}`, '/jobs?limit=1'];
-    const answers = await Promise.all(parts.map((part) => ask(path + part)));
+    const parts = ['', `jobs?state=${state}&limit=${PAGE}`, `groups?limit=${PAGE}`, 'jobs?limit=1'];
+    const answers = await Promise.all(parts.map((part) => ask(part)));
     [queue, page, groups] = answers;
     oldestMs = answers[3].jobs[0]?.pushedMs;
     shown = state;
     onNews(queue);
   };
   const show = async (/** @type {number} */ id) => {
-    chosen = { id, value: valueIn(await ask(`${path}/jobs/${id}`, { read: asText })) };
+    const answer = await ask(`jobs/${id}/attempts`, { read: asText });
+    chosen = { job: JSON.parse(answer), value: valueIn(answer) };
+  };
+  /** Looks for `text` as an id, and as each field of `next` that has further jobs. */
+  const search = async (
+    /** @type {string} */ text,
+    /** @type {Found['next']} */ next = { key: 0, group: 0 },
+    /** @type {readonly Job[]} */ before = [],
+  ) => {
+    const fields = Object.keys(next).filter((one) => next[one] !== null);
+    const byField = (/** @type {string} */ one) =>
+      ask(`find?${one}=${encodeURIComponent(text)}&after=${next[one]}&limit=${PAGE}`, LONG);
+    const [byId, ...pages] = await Promise.all([
+      before.length === 0 && /^[1-9]\d{0,14}$/.test(text)
+        ? ask(`jobs/${text}/attempts`).catch(unlessMissing)
+        : [],
+      ...fields.map(byField),
+    ]);
+    const all = new Map([before, byId, ...pages.map(({ jobs }) => jobs)].flat().map((job) => [job.id, job]));
+    found = {
+      text,
+      isId: Object.keys(next).length === 0,
+      jobs: [...all.values()],
+      next: Object.fromEntries(fields.map((one, i) => [one, pages[i].next])),
+    };
+    chosen = null;
+    if (all.size === 1) await show([...all.keys()][0]);
+  };
+  const refresh = async () => {
+    await load();
+    if (found !== null) await search(found.text, found.isId ? {} : undefined);
   };
   const change = async (/** @type {string} */ part, /** @type {string} */ method, body = {}) => {
-    await ask(path + part, method === 'POST' ? { method, body } : { method });
-    await load();
+    await ask(part, method === 'POST' ? { ...LONG, method, body } : { method });
+    await refresh();
   };
-  const action = (/** @type {string} */ text, /** @type {() => Promise<void>} */ run, props = {}) => {
+  const action = (
+    /** @type {Parameters<typeof button>[0]} */ text,
+    /** @type {() => Promise<void>} */ run,
+    props = {},
+  ) => {
     const onclick = () => {
       doomed = 0;
       return attempt(run);
@@ -109,7 +169,7 @@ function openQueue({ name, failed }, rights, onNews) {
     if (doomed !== id)
       return action(verb, async () => void (doomed = id), { 'aria-label': `${verb} job ${id}` });
     const remove = () =>
-      state === 'taken' ? change('/cancel', 'POST', { id }) : change(`/jobs/${id}`, 'DELETE');
+      state === 'taken' ? change('cancel', 'POST', { id }) : change(`jobs/${id}`, 'DELETE');
     return action(`${verb} job ${id} permanently`, remove, { class: 'danger' });
   };
 
@@ -121,25 +181,40 @@ function openQueue({ name, failed }, rights, onNews) {
       h(
         'div',
         null,
-        h('p', null, h('strong', null, `Job ${id}`), reason !== undefined && [': ', h('bdi', null, reason)]),
+        h(
+          'p',
+          null,
+          h('a', { href: linkTo({ job: String(id) }) }, h('strong', null, `Job ${id}`)),
+          reason !== undefined && [': ', h('bdi', null, reason)],
+        ),
         h(
           'small',
           null,
-          factsOf(job, Date.now()).map((fact, i) => [i > 0 && ' · ', h('bdi', null, fact)]),
+          [
+            ...(found === null ? [] : [job.state]),
+            ...factsOf(chosen?.job.id === id ? chosen.job : job, Date.now()),
+          ].map((fact, i) => [i > 0 && ' · ', h('bdi', null, fact)]),
         ),
       ),
       buttons(
         // The button stays, so that a double click does not hit the next one.
-        chosen?.id === id
+        chosen?.job.id === id
           ? action('Hide', async () => void (chosen = null), { 'aria-label': `Hide job ${id}` })
           : action('Show', () => show(id), { 'aria-label': `Show job ${id}` }),
         mayWrite &&
           job.state === 'failed' &&
-          action('Retry', () => change('/failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
-        mayWrite && removal(job),
+          action('Retry', () => change('failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
+        mayWrite &&
+          job.state === 'delayed' &&
+          job.untilMs !== undefined &&
+          action('Run now', () => change('delayed/promote', 'POST', { id }), {
+            'aria-label': `Run job ${id} now`,
+          }),
+        mayWrite && job.state !== 'done' && removal(job),
       ),
-      chosen?.id === id && [
-        valueView(chosen.value),
+      chosen?.job.id === id && [
+        job.state !== 'done' && valueView(chosen.value),
+        attemptsView(chosen.job),
         stack !== undefined && h('pre', { tabindex: '0', 'aria-label': 'Stack' }, stack.replace(/^ +/gm, '')),
       ],
     );
@@ -149,42 +224,89 @@ function openQueue({ name, failed }, rights, onNews) {
     h(
       'li',
       { key: state },
-      action(text, () => load(state), { class: 'plain', 'aria-pressed': String(state === shown) }),
+      action(text, () => ((found = null), load(state)), {
+        class: 'plain',
+        'aria-pressed': String(found === null && state === shown),
+      }),
       state === 'waiting' &&
         oldestMs !== undefined &&
         h('small', null, `oldest pushed ${ago(oldestMs, Date.now())}`),
       h('span', null, count(queue?.[state] ?? 0)),
     );
 
+  const foundView = (/** @type {Found} */ { text, isId, jobs, next }) => [
+    h(
+      'h3',
+      { id: 'found' },
+      h('a', { href: linkTo({ [isId ? 'job' : 'find']: text }) }, 'Found for ', h('bdi', null, text)),
+    ),
+    jobs.length === 0
+      ? h(
+          'p',
+          { role: 'status' },
+          'There is no such job. A job that is done stays only as long as its result is kept.',
+        )
+      : h('ul', { class: 'names jobs', 'aria-labelledby': 'found' }, jobs.map(jobView)),
+    Object.values(next).some((after) => after !== null) &&
+      buttons(action(`Next ${PAGE}`, () => search(text, next, jobs))),
+  ];
+
+  const groupItem = (/** @type {Group} */ group) => {
+    const verb = group.paused ? 'Resume' : 'Pause';
+    const toggle = () => change(verb.toLowerCase(), 'POST', { group: group.name });
+    return h(
+      'li',
+      { key: group.name },
+      action(h('bdi', null, group.name), () => search(group.name, { group: 0 }), { class: 'plain' }),
+      h('span', null, groupText(group)),
+      mayWrite && action(verb, toggle, { 'aria-label': `${verb} group ${group.name}` }),
+    );
+  };
+
   const confirmation = { expected: name, label: 'Type the name of the queue to continue' };
   const attempt = openDialog(name, () => [
     queue !== null && [
       h('ul', { class: 'names states', 'aria-label': 'Jobs' }, STATES.map(stateView)),
       h('p', { class: 'small' }, settingsText(queue.settings)),
-    ],
-    page.jobs.length > 0 && [
-      h('h3', { id: 'jobs' }, STATES.find(([state]) => state === shown)?.[2]),
-      h('ul', { class: 'names jobs', 'aria-labelledby': 'jobs' }, page.jobs.map(jobView)),
-      buttons(
-        page.next !== null && action(`Next ${PAGE}`, moreJobs),
-        mayWrite &&
-          shown === 'failed' && [
-            action('Retry all that failed', () => change('/failed/retry', 'POST')),
-            removeButton('Discard all that failed …', {
-              ...confirmation,
-              title: `Discard the failed jobs of ${name}`,
-              warning: 'Nothing brings them back.',
-              action: 'Discard them',
-              path: `${path}/failed`,
-              done: 'The failed jobs are gone.',
-              onDone: () => onNews(queue && { ...queue, failed: 0 }),
-            }),
-          ],
+      form(
+        { role: 'search', class: 'search', key: 'search' },
+        (data) =>
+          attempt(async () =>
+            data.get('job') === '' ? void (found = null) : search(String(data.get('job'))),
+          ),
+        field('job-search', 'Id, key or group of a job', { name: 'job' }),
+        h('button', null, 'Find'),
       ),
     ],
+    found !== null && foundView(found),
+    found === null &&
+      page.jobs.length > 0 && [
+        h('h3', { id: 'jobs' }, STATES.find(([state]) => state === shown)?.[2]),
+        h('ul', { class: 'names jobs', 'aria-labelledby': 'jobs' }, page.jobs.map(jobView)),
+        buttons(
+          page.next !== null && action(`Next ${PAGE}`, moreJobs),
+          shown === 'failed' && button('By reason', () => openFailures(place, mayWrite)),
+          mayWrite &&
+            shown === 'delayed' &&
+            action('Run all retries now', () => change('delayed/promote', 'POST', { onlyRetries: true })),
+          mayWrite &&
+            shown === 'failed' && [
+              action('Retry all that failed', () => change('failed/retry', 'POST')),
+              removeButton('Discard all that failed …', {
+                ...confirmation,
+                title: `Discard the failed jobs of ${name}`,
+                warning: 'Nothing brings them back.',
+                action: 'Discard them',
+                path: pathOf('/failed'),
+                done: 'The failed jobs are gone.',
+                onDone: () => onNews(queue && { ...queue, failed: 0 }),
+              }),
+            ],
+        ),
+      ],
     groups.groups.length > 0 && [
       h('h3', { id: 'groups' }, 'Groups'),
-      h('ul', { class: 'names', 'aria-labelledby': 'groups' }, groups.groups.map(groupView)),
+      h('ul', { class: 'names groups', 'aria-labelledby': 'groups' }, groups.groups.map(groupItem)),
       groups.next !== null && action(`Next ${PAGE} groups`, moreGroups),
     ],
     closeView(
@@ -194,14 +316,57 @@ function openQueue({ name, failed }, rights, onNews) {
           title: `Drop ${name}`,
           warning: 'All its jobs and schedules are lost, and nothing brings them back.',
           action: 'Drop it with all jobs',
-          path,
+          path: pathOf(''),
           done: 'The queue is gone.',
           onDone: () => onNews(null),
         }),
-      action('Look again', load),
+      action('Look again', refresh),
     ),
   ]);
-  void attempt(load);
+  void attempt(async () => {
+    const [id, text] = [linked?.get('job'), linked?.get('find')];
+    await load();
+    if (id || text) await search(id || text || '', id ? {} : undefined);
+  });
+}
+
+/** @param {unknown} error */
+function unlessMissing(error) {
+  if (error instanceof Refused && error.code === 'NOT_FOUND') return [];
+  throw error;
+}
+
+/** @param {JobDetails} job */
+function attemptsView({ attempts, omittedAttempts }) {
+  const view = (/** @type {JobAttempt} */ { outcome, startedMs, durationMs, worker, reason, lines }) => {
+    const parts = [
+      startedMs !== undefined && moment(startedMs, Date.now()),
+      durationMs !== undefined && `for ${duration(durationMs)}`,
+      worker !== undefined && `on ${worker}`,
+    ];
+    return h(
+      'li',
+      null,
+      h(
+        'p',
+        null,
+        h('strong', null, OUTCOMES[outcome]),
+        reason !== undefined && [': ', h('bdi', null, reason)],
+      ),
+      h('small', null, h('bdi', null, parts.filter((part) => part !== false).join(' · '))),
+      lines.length > 0 && h('pre', { tabindex: '0', 'aria-label': 'Log' }, lines.join('\n')),
+    );
+  };
+  return (
+    attempts.length > 0 &&
+    h(
+      'ol',
+      { class: 'attempts', 'aria-label': 'Attempts' },
+      omittedAttempts > 0 &&
+        h('li', { class: 'small' }, `${counted(omittedAttempts, 'more attempt')} not kept`),
+      attempts.map(view),
+    )
+  );
 }
 
 /**
@@ -221,7 +386,8 @@ function factsOf({ state, tries, pushedMs, untilMs, failedMs, group, priority, k
   return [
     failedMs !== undefined && `failed ${ago(failedMs, now)} after ${triesText}`,
     state === 'delayed' && untilMs !== undefined && `due ${moment(untilMs, now)}`,
-    state === 'taken' ? `attempt ${tries}` : failedMs === undefined && tries > 0 && `${triesText} so far`,
+    state === 'taken' && `attempt ${tries}`,
+    (state === 'waiting' || state === 'delayed') && tries > 0 && `${triesText} so far`,
     pushedMs !== undefined && `pushed ${ago(pushedMs, now)}`,
     group !== undefined && `group ${group}`,
     priority !== 0 && `priority ${priority}`,
@@ -239,6 +405,8 @@ function settingsText({
   perMinute,
   groupMaxTaken,
   groupPerMinute,
+  maxFailed,
+  keepFailedMs,
 }) {
   const limits = (/** @type {number | undefined} */ atATime, /** @type {number | undefined} */ rate) =>
     [atATime && `${count(atATime)} at a time`, rate && `${count(rate)} a minute`]
@@ -251,7 +419,11 @@ function settingsText({
     `A job is tried ${counted(maxTries, 'time')}${timeLimitMs ? `, for at most ${duration(timeLimitMs)} each` : ''}.`,
     forAll && `At most ${forAll}.`,
     forGroups && `Each group: at most ${forGroups}.`,
-  ].join(' ');
+    maxFailed && `The last ${counted(maxFailed, 'failed job')} are kept.`,
+    keepFailedMs && `Failed jobs are removed after ${duration(keepFailedMs)}.`,
+  ]
+    .filter(Boolean)
+    .join(' ');
 }
 
 /**
@@ -259,17 +431,12 @@ function settingsText({
  *
  * @param {Group} group
  */
-function groupView({ name, waiting, taken, started, maxTaken, perMinute }) {
+function groupText({ paused, waiting, taken, started, maxTaken, perMinute }) {
   const limit =
     (maxTaken > 0 && taken >= maxTaken && `${count(maxTaken)} at a time`) ||
     (perMinute > 0 && started >= perMinute && `${count(perMinute)} a minute`);
-  const held = waiting > 0 && limit ? `, at its limit of ${limit}` : '';
-  return h(
-    'li',
-    { key: name },
-    h('bdi', null, name),
-    h('span', null, `${count(waiting)} waiting, ${count(taken)} taken${held}`),
-  );
+  const held = paused ? ', paused' : waiting > 0 && limit ? `, at its limit of ${limit}` : '';
+  return `${count(waiting)} waiting, ${count(taken)} taken${held}`;
 }
 
 /**

@@ -55,6 +55,8 @@ export function closeDialog() {
 element.addEventListener('close', () => {
   shown = null;
   render(element);
+  // Otherwise the link that has opened it could not be followed again.
+  if (location.hash.includes('/')) history.replaceState(null, '', location.pathname + location.search);
 });
 
 /**

@@ -85,9 +85,19 @@ async function begin() {
   if (session.login === 'done' && login.isOpen)
     login.fault = `${session.name ?? ''} does not have the permission "read".`;
   if (!login.isOpen) void work.load();
+  followLink();
   // The overview is about the whole cluster.
   if (!login.isOpen && session.namespace === undefined) feed.start();
   update();
+}
+
+/** Opens what the address names after its `#`, as soon as the user may read. */
+function followLink() {
+  const [, path, name = '', query] = /^#(\w+)\/([^?]+)\??(.*)$/.exec(location.hash) ?? [];
+  const follow = panels.find((panel) => panel.path === path)?.follow;
+  if (follow === undefined || login.isOpen || !session.rights.includes('read')) return;
+  // Unlike `decodeURIComponent`, this does not throw if a chat has cut the link within an escape.
+  follow(new URLSearchParams(`name=${name}`).get('name') ?? '', new URLSearchParams(query), session.rights);
 }
 
 /** @param {string} token */
@@ -211,6 +221,7 @@ function otherPages({ nodes, node }) {
 }
 
 void begin();
+addEventListener('hashchange', followLink);
 // Updates the text that shows how long ago the last message arrived.
 setInterval(() => {
   if (feed.isStale) update();

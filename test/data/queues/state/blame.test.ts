@@ -30,17 +30,26 @@ function fill(jobs: RecordedJobs, worker: string, slots: number): Held[] {
 }
 
 t.test('of a thousand jobs, only those that kill their worker fail', async (t) => {
-  for (const [slots, poison] of [[10, [504]], [1000, [999]], [2, [0]], [50, [3, 4, 700]]] as const) {
+  for (const [slots, poison] of [
+    [10, [504]],
+    [1000, [999]],
+    [2, [0]],
+    [50, [3, 4, 700]],
+  ] as const) {
     const jobs = withJobs(1000);
     let crashes = 0;
-    for (let running; (running = fill(jobs, `worker ${crashes}`, slots)).length > 0; ) {
+    for (let running; (running = fill(jobs, `worker ${crashes}`, slots)).length > 0;) {
       if (running.some(({ value }) => (poison as readonly unknown[]).includes(value))) {
         crashes++;
         jobs.pass(LEASE_MS);
         await jobs.restart();
       } else for (const job of running) jobs.ack(job);
     }
-    t.strictSame(jobs.list('failed').map(({ value }) => value), poison, `${slots} at a time`);
+    t.strictSame(
+      jobs.list('failed').map(({ value }) => value),
+      poison,
+      `${slots} at a time`,
+    );
     t.match(jobs.stats()!.totals, { done: 1000 - poison.length, failedTries: poison.length });
     t.ok(crashes <= 7 * poison.length, `${crashes} crashes`);
   }
@@ -88,7 +97,13 @@ t.test('takers without a name get smaller takes, until a job is alone', async (t
     jobs.pass(LEASE_MS);
     return length;
   });
-  t.strictSame([sizes, jobs.counts], [[4, 2, 1], [3, 0, 0, 1]]);
+  t.strictSame(
+    [sizes, jobs.counts],
+    [
+      [4, 2, 1],
+      [3, 0, 0, 1],
+    ],
+  );
 });
 
 t.test('a take that may have had no answer is free, but a job that kills the leader fails', async (t) => {
@@ -143,7 +158,14 @@ t.test('each attempt has its time, worker, reason and lines', async (t) => {
   jobs.pass(40);
   await jobs.restart();
   t.strictSame(jobs.inspect(1).attempts, [
-    { outcome: 'failed', startedMs, durationMs: 250, worker: 'pod-1', reason: 'refused', lines: ['connecting', 'sending'] },
+    {
+      outcome: 'failed',
+      startedMs,
+      durationMs: 250,
+      worker: 'pod-1',
+      reason: 'refused',
+      lines: ['connecting', 'sending'],
+    },
     { outcome: 'running', startedMs: startedMs + 250, durationMs: 40, worker: 'pod-2', lines: ['again'] },
   ]);
 });
@@ -159,7 +181,10 @@ t.test('a record is bounded, and keeps the last lines and the failures', async (
   }
   const { attempts, omittedAttempts } = jobs.inspect(1);
   t.equal(attempts[0]!.reason, '€'.repeat(341));
-  t.strictSame(attempts.at(-1)!.lines, numbers(20).map((i) => `${i + 10} ${'é'.repeat(100)}`));
+  t.strictSame(
+    attempts.at(-1)!.lines,
+    numbers(20).map((i) => `${i + 10} ${'é'.repeat(100)}`),
+  );
   t.equal(attempts.length + omittedAttempts, 51);
   t.ok(jobs.bytes - empty < MAX_ATTEMPTS_BYTES + 3200, 'the job has its last reason whole, too');
 });
@@ -172,22 +197,34 @@ t.test('a job that succeeds at once stores nothing more than before', async (t) 
   t.equal(now.bytes - before.bytes, 19, 'one entry for the whole take');
 });
 
-t.test('each permanent failure goes to one caller, and to the next if that one does not confirm it', async (t) => {
-  const jobs = new RecordedJobs().withQueue({ maxTries: 1 });
-  const claim = (count: number): Held[] => (jobs.send(Table.takeFailed, { count })?.['jobs'] ?? []) as never;
-  jobs.addFailed('thrown');
-  jobs.add('v', { key: 'k', group: 'g' });
-  jobs.take();
-  jobs.pass(LEASE_MS);
-  const [[first], [second], none] = [claim(1), claim(9), claim(9)];
-  t.match([first, second], [{ reason: 'thrown' }, { reason: /lease ended/, value: 'v', key: 'k', group: 'g' }]);
-  t.strictSame(none, []);
-  t.strictSame(jobs.send(Table.ackFailed, { values: [first!.id, first!.token, second!.id, 1] }), { left: [1] });
-  await jobs.restart();
-  jobs.pass(LEASE_MS);
-  t.strictSame(claim(9).map(({ id }) => id), [second!.id]);
-  t.strictSame(jobs.counts, [0, 0, 0, 2]);
-});
+t.test(
+  'each permanent failure goes to one caller, and to the next if that one does not confirm it',
+  async (t) => {
+    const jobs = new RecordedJobs().withQueue({ maxTries: 1 });
+    const claim = (count: number): Held[] =>
+      (jobs.send(Table.takeFailed, { count })?.['jobs'] ?? []) as never;
+    jobs.addFailed('thrown');
+    jobs.add('v', { key: 'k', group: 'g' });
+    jobs.take();
+    jobs.pass(LEASE_MS);
+    const [[first], [second], none] = [claim(1), claim(9), claim(9)];
+    t.match(
+      [first, second],
+      [{ reason: 'thrown' }, { reason: /lease ended/, value: 'v', key: 'k', group: 'g' }],
+    );
+    t.strictSame(none, []);
+    t.strictSame(jobs.send(Table.ackFailed, { values: [first!.id, first!.token, second!.id, 1] }), {
+      left: [1],
+    });
+    await jobs.restart();
+    jobs.pass(LEASE_MS);
+    t.strictSame(
+      claim(9).map(({ id }) => id),
+      [second!.id],
+    );
+    t.strictSame(jobs.counts, [0, 0, 0, 2]);
+  },
+);
 
 t.test('jitter spreads retries, also at the ceiling', async (t) => {
   const jobs = withJobs(200, { backoffMs: 60_000, maxBackoffMs: 10_000, jitterPercent: 50 });

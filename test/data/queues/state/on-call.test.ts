@@ -6,7 +6,8 @@ import { patternOf } from '../../../../lib/data/queues/reason-pattern.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { RecordedJobs } from '../support/attempts.ts';
 
-const idsOf = async (jobs: RecordedJobs, query: Fields): Promise<number[]> => (await jobs.find(query)).map(({ id }) => id);
+const idsOf = async (jobs: RecordedJobs, query: Fields): Promise<number[]> =>
+  (await jobs.find(query)).map(({ id }) => id);
 
 t.test('jobs are found by key and by group, in every state', async (t) => {
   const jobs = new RecordedJobs();
@@ -23,9 +24,18 @@ t.test('jobs are found by key and by group, in every state', async (t) => {
   for (const query of [{ key: 'k' }, { group: 'g' }, { key: 'k', group: 'g', limit: 1 }])
     t.strictSame(
       (await jobs.find(query)).map(({ id, state, key, group }) => [id, state, key, group]),
-      [[failed, 'failed', 'k', 'g'], [done, 'done', 'k', 'g'], [running, 'taken', 'k', 'g'], [next, 'delayed', 'k', 'g']],
+      [
+        [failed, 'failed', 'k', 'g'],
+        [done, 'done', 'k', 'g'],
+        [running, 'taken', 'k', 'g'],
+        [next, 'delayed', 'k', 'g'],
+      ],
     );
-  t.type(jobs.send(Table.findStep, { from: 1, group: 'g' })!['from'], 'number', 'one step does not read them all');
+  t.type(
+    jobs.send(Table.findStep, { from: 1, group: 'g' })!['from'],
+    'number',
+    'one step does not read them all',
+  );
   t.strictSame(await idsOf(jobs, { group: 'g', state: 'done' }), [done]);
   t.strictSame(await idsOf(jobs, { group: 'g', state: 'failed', reason: 'n' }), [failed]);
   t.strictSame(await idsOf(jobs, { key: 'k', group: 'g2' }), []);
@@ -34,26 +44,40 @@ t.test('jobs are found by key and by group, in every state', async (t) => {
   t.strictSame(await idsOf(jobs, { key: 'k' }), [failed, running, next]);
 });
 
-t.test('a summary says only what is true of all its jobs, and its patterns choose exactly these', async (t) => {
-  const jobs = new RecordedJobs();
-  for (let i = 0; i < 4500; i++)
-    jobs.addFailed(`550 no mailbox <c${i}@example.org> at 10.0.0.1\n    at send (a.js:1:1)`, { group: `g${i % 2}` });
-  jobs.addFailed('timeout');
-  jobs.addFailed('timeout of the bank');
-  const { reasons } = (await jobs.carryOut(Table.reasons)) as unknown as FailureSummary;
-  t.strictSame(reasons.map(({ jobs: count, reason }) => [count, reason]), [
-    [4500, '550 no mailbox … at 10.0.0.1'],
-    [1, 'timeout'],
-    [1, 'timeout of the bank'],
-  ]);
-  t.match(await jobs.carryOut(Table.reasons, { group: 'g1' }), { reasons: [{ jobs: 2250, lastId: 4500 }] });
-  t.strictSame(await jobs.carryOut(Table.discard, { pattern: reasons[1]!.pattern }), { discarded: 1 });
-  t.strictSame(await jobs.carryOut(Table.discard, { reason: 'a.js' }), { discarded: 0 }, 'not by the stack');
-  t.strictSame(await jobs.carryOut(Table.retry, { pattern: reasons[0]!.pattern, group: 'g0' }), { retried: 2250 });
-  t.strictSame(await jobs.carryOut(Table.discard, { reason: 'mailbox' }), { discarded: 2250 });
-  t.strictSame(jobs.counts, [2250, 0, 0, 1]);
-  await t.rejects(jobs.carryOut(Table.discard, { id: 1, group: 'g0' }), { code: 'MALFORMED' });
-});
+t.test(
+  'a summary says only what is true of all its jobs, and its patterns choose exactly these',
+  async (t) => {
+    const jobs = new RecordedJobs();
+    for (let i = 0; i < 4500; i++)
+      jobs.addFailed(`550 no mailbox <c${i}@example.org> at 10.0.0.1\n    at send (a.js:1:1)`, {
+        group: `g${i % 2}`,
+      });
+    jobs.addFailed('timeout');
+    jobs.addFailed('timeout of the bank');
+    const { reasons } = (await jobs.carryOut(Table.reasons)) as unknown as FailureSummary;
+    t.strictSame(
+      reasons.map(({ jobs: count, reason }) => [count, reason]),
+      [
+        [4500, '550 no mailbox … at 10.0.0.1'],
+        [1, 'timeout'],
+        [1, 'timeout of the bank'],
+      ],
+    );
+    t.match(await jobs.carryOut(Table.reasons, { group: 'g1' }), { reasons: [{ jobs: 2250, lastId: 4500 }] });
+    t.strictSame(await jobs.carryOut(Table.discard, { pattern: reasons[1]!.pattern }), { discarded: 1 });
+    t.strictSame(
+      await jobs.carryOut(Table.discard, { reason: 'a.js' }),
+      { discarded: 0 },
+      'not by the stack',
+    );
+    t.strictSame(await jobs.carryOut(Table.retry, { pattern: reasons[0]!.pattern, group: 'g0' }), {
+      retried: 2250,
+    });
+    t.strictSame(await jobs.carryOut(Table.discard, { reason: 'mailbox' }), { discarded: 2250 });
+    t.strictSame(jobs.counts, [2250, 0, 0, 1]);
+    await t.rejects(jobs.carryOut(Table.discard, { id: 1, group: 'g0' }), { code: 'MALFORMED' });
+  },
+);
 
 t.test('patterns never change, because commands in the log choose jobs by them', async (t) => {
   for (const [reason, pattern] of [

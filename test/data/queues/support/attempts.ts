@@ -7,7 +7,12 @@ import { Queues as Table } from '../../../../lib/data/queues/operations.ts';
 import { QueuePart } from '../../../../lib/data/queues/state/queue-part.ts';
 import { featureOfLevel } from '../../../../lib/machine/features.ts';
 import { machineError } from '../../../../lib/machine/shared/answer-value.ts';
-import { AS_OBJECTS, asRecord, readAnswer, writeRequest } from '../../../../lib/machine/shared/operation-codec.ts';
+import {
+  AS_OBJECTS,
+  asRecord,
+  readAnswer,
+  writeRequest,
+} from '../../../../lib/machine/shared/operation-codec.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';
 import { NewJobs, type Taken } from './queues.ts';
 
@@ -77,7 +82,7 @@ export class RecordedJobs extends NewJobs {
 
   async find(query: Fields): Promise<JobDetails[]> {
     const found: JobDetails[] = [];
-    for (let after: unknown = 0; after !== null; ) {
+    for (let after: unknown = 0; after !== null;) {
       const { jobs, next } = await this.carryOut(Table.find, { ...query, after });
       found.push(...(jobs as unknown as JobDetails[]));
       after = next;

@@ -94,7 +94,7 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
     (await states.allTextContents()).map((text) => /\d+$/.exec(text)?.[0]),
     ['1', '1', '0', '2'],
   );
-  const failed = dialog.getByRole('list', { name: 'Failed jobs' }).getByRole('listitem');
+  const failed = dialog.getByRole('list', { name: 'Failed jobs' }).locator('> li');
   t.match(await failed.first().textContent(), /no such host: "value":<img.*after 1 attempt/);
   t.equal(await dialog.getByLabel('Value').count(), 0, 'no value is shown by itself');
   await failed
@@ -196,7 +196,7 @@ t.test('a user with the right to read sees everything but cannot change it', { s
     const dialog = await look(page, title, name);
     await dialog.getByText(fact).waitFor();
     const buttons = (await dialog.getByRole('button').allTextContents()).filter(
-      (text) => !/^(Show|Waiting for|Being worked on|Failed permanently)/.test(text),
+      (text) => !/^(Show|Find|By reason|Waiting for|Being worked on|Failed permanently)/.test(text),
     );
     t.strictSame(buttons, title === 'Counters' ? ['Close'] : ['Look again', 'Close'], title);
     await page.keyboard.press('Escape');

@@ -16,6 +16,9 @@ import { button, faultView, field, form } from '../widgets.js';
  * @property {(item: Item) => string} facts the text beside the name
  * @property {(item: Item, rights: readonly string[], onNews: (item: Item | null) => void) => void} open shows one item,
  * and reports its new state, or null if it has been deleted
+ * @property {(name: string, query: URLSearchParams, rights: readonly string[]) => void} [follow] opens the link
+ * `#PATH/NAME?QUERY`. A kind that has links can also open an item that names another `namespace`.
+ * @property {boolean} [hasReasons] whether its queues answer `failed/reasons`, and retry or discard by `pattern`
  */
 
 const PAGE = 100;

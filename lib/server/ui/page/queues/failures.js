@@ -2,86 +2,122 @@ import { ask } from '../api.js';
 import { closeView, openConfirmation, openDialog } from '../dialog.js';
 import { h } from '../element.js';
 import { count, counted } from '../format.js';
+import { panels } from '../panels.js';
 import { button, buttons } from '../widgets.js';
 
 /** @import { QueueHealth } from '../../../../node/queue-health/troubles.ts' */
-/** @typedef {{ readonly reason: string, readonly ids: (number | string)[] }} FailureGroup */
+/** @typedef {Pick<QueueHealth, 'type' | 'name' | 'namespace'>} Place */
+/**
+ * Jobs with one kind of reason. The node chooses them by `pattern` if it can, and otherwise the page by their `ids`.
+ *
+ * @typedef {{ reason: string, jobs: number, readonly pattern?: string, readonly ids?: (number | string)[] }} FailureGroup
+ */
 
 const MOST_JOBS = 1000;
 const MOST_GROUPS = 20;
 const AT_ONCE = 20;
+const NO_REASON = 'no reason given';
+/** For a request that goes through all jobs of a queue. */
+export const LONG = { timeoutMs: 60_000 };
 
 /**
  * Sends a request about a queue. Every data type that has queues offers the same paths for these.
  *
- * @param {QueueHealth} queue
+ * @param {Place} queue
  * @param {string} part
  * @param {Parameters<typeof ask>[1]} [options]
  */
 export function askQueue({ type, name, namespace }, part, options) {
-  const where = namespace === undefined ? '' : `${part.includes('?') ? '&' : '?'}namespace=${namespace}`;
-  return ask(`v1/${type}/${encodeURIComponent(name)}/${part}${where}`, options);
+  const where =
+    namespace === undefined
+      ? ''
+      : `${part.includes('?') ? '&' : '?'}namespace=${encodeURIComponent(namespace)}`;
+  return ask(`v1/${type}/${encodeURIComponent(name)}${part && '/'}${part}${where}`, options);
 }
 
 /**
- * Groups failed jobs by their reasons, the largest group first. Reasons that differ only in numbers and ids are one.
+ * Groups the first failed jobs by their reasons, the largest group first. Reasons that differ only in numbers, ids and
+ * addresses are one. A group shows only the words that all its reasons have, so that no customer is blamed for the others.
  *
- * @param {QueueHealth} queue
+ * @param {Place} queue
  * @param {number} limit
  * @returns {Promise<FailureGroup[]>}
  */
-export async function failureGroups(queue, limit) {
+export async function sampleFailures(queue, limit) {
   /** @type {Map<string, FailureGroup>} */
   const groups = new Map();
   for (const { id, reason } of (await askQueue(queue, `failed?limit=${limit}`)).jobs) {
-    const key = reason.replace(/\b[\da-f-]{8,}\b|\d+/gi, '#');
-    const group = groups.get(key) ?? {
-      reason: reason || 'no reason given',
-      ids: /** @type {string[]} */ ([]),
-    };
-    group.ids.push(id);
+    const words = /** @type {string} */ (reason || NO_REASON).split(' ');
+    const key = words.map((word) => (/[\d@/]/.test(word) ? '…' : word)).join(' ');
+    const group = groups.get(key) ?? { reason: words.join(' '), jobs: 0, ids: /** @type {string[]} */ ([]) };
+    group.reason = group.reason
+      .split(' ')
+      .map((word, i) => (word === words[i] ? word : '…'))
+      .join(' ');
+    group.jobs++;
+    group.ids?.push(id);
     groups.set(key, group);
   }
-  return [...groups.values()].sort((a, b) => b.ids.length - a.ids.length);
+  return [...groups.values()].sort((a, b) => b.jobs - a.jobs);
 }
 
 /**
  * Shows why the jobs of a queue have failed, and retries or discards those with one reason.
  *
- * @param {QueueHealth} queue
+ * @param {Place} queue
  * @param {boolean} mayWrite
  * @param {() => Promise<void>} [first] runs before the jobs are read
  */
 export function openFailures(queue, mayWrite, first) {
   /** @type {FailureGroup[] | null} */
   let groups = null;
+  let otherJobs = 0;
+  const hasReasons = panels.some((panel) => panel.path === queue.type && panel.hasReasons === true);
   /**
    * @param {FailureGroup} group
-   * @param {(id: number | string) => Promise<unknown>} change
+   * @param {(pattern: string) => Promise<unknown>} changeAll
+   * @param {(id: number | string) => Promise<unknown>} changeOne
    */
-  const changeAll = ({ ids }, change) =>
+  const change = ({ pattern, ids = [] }, changeAll, changeOne) =>
     openFailures(queue, mayWrite, async () => {
+      if (pattern !== undefined) await changeAll(pattern);
       for (let at = 0; at < ids.length; at += AT_ONCE)
-        await Promise.all(ids.slice(at, at + AT_ONCE).map(change));
+        await Promise.all(ids.slice(at, at + AT_ONCE).map(changeOne));
     });
   const retry = (/** @type {FailureGroup} */ group) =>
-    changeAll(group, (id) => askQueue(queue, 'failed/retry', { method: 'POST', body: { id } }));
+    change(
+      group,
+      (pattern) => askQueue(queue, 'failed/retry', { ...LONG, method: 'POST', body: { pattern } }),
+      (id) => askQueue(queue, 'failed/retry', { method: 'POST', body: { id } }),
+    );
   const discard = (/** @type {FailureGroup} */ group) =>
     openConfirmation(
-      `Discard ${counted(group.ids.length, 'job')} of ${queue.name}`,
-      h('p', null, 'They failed with: ', h('bdi', null, group.reason), '. Nothing brings them back.'),
+      `Discard ${counted(group.jobs, 'job')} of ${queue.name}`,
+      h(
+        'p',
+        null,
+        'They failed with: ',
+        h('bdi', null, group.reason || NO_REASON),
+        '. Nothing brings them back.',
+      ),
       {
         expected: queue.name.trim(),
         label: 'Type the name of the queue to continue',
         action: 'Discard them',
       },
-      () => changeAll(group, (id) => askQueue(queue, `jobs/${encodeURIComponent(id)}`, { method: 'DELETE' })),
+      () =>
+        change(
+          group,
+          (pattern) =>
+            askQueue(queue, `failed?pattern=${encodeURIComponent(pattern)}`, { ...LONG, method: 'DELETE' }),
+          (id) => askQueue(queue, `jobs/${encodeURIComponent(id)}`, { method: 'DELETE' }),
+        ),
     );
   const groupView = (/** @type {FailureGroup} */ group) =>
     h(
       'li',
-      { key: group.reason },
-      h('p', null, h('strong', null, `${count(group.ids.length)} × `), h('bdi', null, group.reason)),
+      { key: group.pattern ?? group.reason },
+      h('p', null, h('strong', null, `${count(group.jobs)} × `), h('bdi', null, group.reason || NO_REASON)),
       mayWrite &&
         buttons(
           button('Retry', () => retry(group)),
@@ -89,7 +125,7 @@ export function openFailures(queue, mayWrite, first) {
         ),
     );
   const attempt = openDialog(`Failed jobs of ${queue.name}`, () => {
-    const read = groups?.reduce((sum, { ids }) => sum + ids.length, 0) ?? 0;
+    const read = groups?.reduce((sum, { jobs }) => sum + jobs, otherJobs) ?? 0;
     const hidden = (groups?.length ?? 0) - MOST_GROUPS;
     return [
       read === 0 && h('p', { role: 'status' }, groups === null ? 'Working …' : 'There are no failed jobs.'),
@@ -98,12 +134,17 @@ export function openFailures(queue, mayWrite, first) {
         { class: 'names jobs reasons', 'aria-label': 'Reasons' },
         groups?.slice(0, MOST_GROUPS).map(groupView),
       ),
-      hidden > 0 && h('p', { class: 'small' }, `And ${counted(hidden, 'rarer reason')}.`),
+      hidden > 0 &&
+        h(
+          'p',
+          { class: 'small' },
+          `And ${otherJobs > 0 ? 'more than ' : ''}${counted(hidden, 'rarer reason')}.`,
+        ),
       read > 0 &&
         h(
           'p',
           { class: 'small' },
-          `This covers ${counted(read, 'job')}. If there are more, they follow when these are gone.`,
+          `This covers ${counted(read, 'job')}.${hasReasons ? '' : ' If there are more, they follow when these are gone.'}`,
         ),
       closeView(),
     ];
@@ -112,7 +153,8 @@ export function openFailures(queue, mayWrite, first) {
     try {
       await first?.();
     } finally {
-      groups = await failureGroups(queue, MOST_JOBS);
+      if (hasReasons) ({ reasons: groups, otherJobs } = await askQueue(queue, 'failed/reasons', LONG));
+      else groups = await sampleFailures(queue, MOST_JOBS);
     }
   });
 }

@@ -4,7 +4,7 @@ import { count, counted, duration, moment, short } from '../format.js';
 import { panels } from '../panels.js';
 import { symbolOf } from '../verdict.js';
 import { button, buttons, cardTable, cell, faultView, field } from '../widgets.js';
-import { askQueue, failureGroups, openFailures } from './failures.js';
+import { askQueue, openFailures, sampleFailures } from './failures.js';
 import { Trend } from './trend.js';
 
 /** @import { ScheduleReport } from '../../../../machine/work-report.ts' */
@@ -130,7 +130,7 @@ export class Work {
           this.#update();
         };
         // The row does without a reason. Its dialog says why there is none.
-        failureGroups(queue, REASON_SAMPLE).then(
+        sampleFailures(queue, REASON_SAMPLE).then(
           ([first]) => show(first?.reason ?? null),
           () => show(null),
         );
@@ -147,10 +147,11 @@ export class Work {
     const { type, name, namespace, jobs, paused, workers = 0, oldestWaitingMs, troubles, schedules } = queue;
     const { trend, reason } = /** @type {Seen} */ (this.#seen.get(keyOf(queue)));
     const mayWrite = rights.includes('write');
-    // Panels show only the user's own namespace.
-    const panel = namespace === undefined ? panels.find(({ path }) => path === type) : undefined;
+    const panel = panels.find(
+      ({ path, follow }) => path === type && (namespace === undefined || follow !== undefined),
+    );
     const title = h('bdi', null, name);
-    const open = () => panel?.open({ name, ...jobs }, rights, () => void this.load());
+    const open = () => panel?.open({ name, namespace, ...jobs }, rights, () => void this.load());
     const rate = (/** @type {keyof QueueHealth['totals']} */ total) => {
       const value = trend.perMinute(total);
       return value === null ? '–' : short(value);
