@@ -39,12 +39,7 @@ t.test('every kind of client is told the levels, and hears of an activation', as
   const deployment = new Deployment({ seed: 1, features: BEFORE_LEVELS.features });
   await deployment.run(async () => {
     await deployment.ready();
-    for (const node of deployment.nodes) {
-      await deployment.stop(node);
-      deployment.upgraded.add(node.id);
-      deployment.start(node);
-      await deployment.ready();
-    }
+    await deployment.upgradeNodes();
     const leader = await deployment.ready();
     const follower = deployment.nodes.find((node) => node !== leader)!;
     const { addresses } = deployment;

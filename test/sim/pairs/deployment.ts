@@ -203,6 +203,17 @@ export class Deployment {
     node.start();
   }
 
+  /** Restarts one node after the other with this version. It activates nothing. */
+  async upgradeNodes(): Promise<void> {
+    for (const node of this.nodes) {
+      await this.stop(node);
+      this.upgraded.add(node.id);
+      await this.sleep(this.rng.between(0, 500));
+      this.start(node);
+      await this.ready();
+    }
+  }
+
   inNode<T>(node: SimNode, action: (raft: RaftNode) => Promise<T>): Promise<T> {
     return this.within(node, () => action(node.raft!));
   }

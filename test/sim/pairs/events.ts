@@ -226,13 +226,7 @@ function rollingUpgrade(name: string, release: Release): ClusterEvent {
     losesNodes: true,
     errors: ['MEMORY_FULL'],
     async happen(deployment, run) {
-      for (const node of deployment.nodes) {
-        await deployment.stop(node);
-        deployment.upgraded.add(node.id);
-        await deployment.sleep(deployment.rng.between(0, 500));
-        deployment.start(node);
-        await deployment.ready();
-      }
+      await deployment.upgradeNodes();
       // From here on, any command of a new level would succeed, and take away the way back.
       await deployment.sleep(1000);
       for (const { memory } of deployment.nodes) memory.fill();
