@@ -13,6 +13,7 @@ export const DATA_DOCUMENTS: readonly string[] = [
   'locks',
   'map',
   'merged',
+  'on-call',
   'queue',
   'stacks',
   'transactions',
