@@ -108,6 +108,8 @@ export class Client extends StackClient {
   map<Value = unknown>(name: string): ReplicatedMap<Value>;
   /** Returns a handle for one map, which refuses values that do not fit a Standard Schema with `BAD_OPTION`. */
   map<Input, Value>(name: string, options: WithSchema<Input, Value>): ReplicatedMap<Value, Input>;
+  /** Either of the two. `Parameters` and `ReturnType` see only the last signature. */
+  map<Input, Value>(name: string, options?: WithSchema<Input, Value>): ReplicatedMap<Value, Input>;
   map(name: string, options?: unknown): ReplicatedMap {
     const schema = schemaIn(options);
     return schema === undefined
@@ -179,6 +181,11 @@ export class Client extends StackClient {
   queue<Input, Value, Result = unknown>(
     name: string,
     options: WithSchema<Input, Value>,
+  ): JobQueue<Value, Result, Input>;
+  /** Either of the two. `Parameters` and `ReturnType` see only the last signature. */
+  queue<Input, Value, Result = unknown>(
+    name: string,
+    options?: WithSchema<Input, Value>,
   ): JobQueue<Value, Result, Input>;
   queue(name: string, options?: unknown): JobQueue {
     const schema = schemaIn(options);

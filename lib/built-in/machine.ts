@@ -25,7 +25,8 @@ export interface BuiltInMachineOptions {
  * await Client.local(node).for(shop).send('place', order);
  */
 export function builtInMachine(): StateMachine;
-export function builtInMachine(options: BuiltInMachineOptions): StateMachine;
+/** The same, with further data types or machines of your own. */
+export function builtInMachine(options?: BuiltInMachineOptions): StateMachine;
 export function builtInMachine(options: BuiltInMachineOptions = {}): StateMachine {
   // `machine: builtInMachine` is called with a node's id.
   const given = typeof options === 'object' ? options : {};

@@ -1,8 +1,8 @@
 import type { Exported, Member, PublishedApi } from './published-api.ts';
 
 /** Types whose values callers make: one more member that they must give breaks their programs. */
-const MADE_BY_CALLERS =
-  /Options$|Definition$|^(StateMachine|SnapshotView|Logger|Runtime|NewMember|Member|MembershipTarget|GivenLimits|SequentialModel|Operation|Requests|Sink|VersionRange)$/;
+export const MADE_BY_CALLERS: RegExp =
+  /Options$|Definition$|^(StateMachine|MachinePart|Calendar|DryRun|DataType|Recurrence|RateLimit|SnapshotView|Logger|Runtime|NewMember|Member|MembershipTarget|GivenLimits|SequentialModel|Operation|Requests|Sink|VersionRange)$/;
 
 /** A line for everything of `before` that a program written against it would miss in `now`. */
 export function missingApi(before: PublishedApi, now: PublishedApi): string[] {

@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
-import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
+import { badArgument, CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { MAX_COUNTER_NAME_BYTES } from '../counters/operations.ts';
 import { MAX_TTL_MS } from '../maps/operations.ts';
 import { checkOptions, required, type Rule, type Rules, wholeNumber } from '../../util/check-options.ts';
 import { warnOnce } from '../../util/warn-once.ts';
 import { Counter } from '../counters/client/counter.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
-import type { CommandOptions } from '../../client/options.ts';
+import type { CallOptions, CommandOptions } from '../../client/options.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
 
 /** Options of `client.rateLimiter`. */
@@ -37,11 +37,17 @@ const NAME: Rule = {
   fits: (value) => typeof value === 'string' && /^[^/]+$/.test(value) && Buffer.byteLength(value) <= 128,
 };
 
-/** The errors of a cluster without maps, and of a program that may use only counters. */
-const NO_MAP = new Set(['BAD_COMMAND', 'UNSUPPORTED', 'UNAUTHORIZED']);
 const MAX_KNOWN_NAMES = 10_000;
-/** For each client: the window that each name was first used with. Programs often make a handle for each request. */
-const firstWindows = new WeakMap<PartCalls, Map<string, number>>();
+
+/** The window that a name was first used with. */
+interface FirstWindow {
+  readonly perMs: number;
+  /** False while only this client's own limiters count, because the cluster has no active maps. */
+  readonly isFinal: boolean;
+}
+
+/** For each client, by name. Programs often make a handle for each request. */
+const firstWindows = new WeakMap<PartCalls, Map<string, FirstWindow>>();
 
 /**
  * Limits how often each key may do something, counted over all replicas in the counters `limit:NAME/KEY`. Made by
@@ -81,34 +87,59 @@ export class RateLimiter {
   }
 
   get #firstWindowMs(): number | undefined {
-    return firstWindows.get(this.#calls)?.get(this.name);
+    const first = firstWindows.get(this.#calls)?.get(this.name);
+    return first?.isFinal === false && this.#hasMaps ? undefined : first?.perMs;
+  }
+
+  /** In a machine without maps, a put would go to the program's own commands. Activating maps would finalize an upgrade. */
+  get #hasMaps(): boolean {
+    return this.#calls.level('map') > 0;
   }
 
   async #findFirstWindow(options: CommandOptions | undefined): Promise<number> {
-    const { perMs } = this.#rule;
-    const map = new ReplicatedMap<number>(this.#calls, `limit:${this.name}`);
     const how = { signal: options?.signal, timeoutMs: options?.timeoutMs };
-    let firstMs = perMs;
+    let recordedMs: number | undefined;
+    let isFinal: boolean;
     try {
-      await map.put('perMs', perMs, { ...how, ifRevision: 0 });
+      await this.#learnLevels(how);
+      isFinal = this.#hasMaps;
+      if (isFinal) recordedMs = await this.#recordWindow(how);
     } catch (error) {
       if (!CordwoodError.is(error)) throw error;
-      if (error.code === 'CONFLICT') firstMs = (await map.get('perMs', how)) ?? perMs;
-      else if (NO_MAP.has(error.code)) {
-        firstMs = this.#firstWindowMs ?? perMs;
-        if (error.code === 'UNAUTHORIZED')
-          warnOnce(
-            'CORDWOOD_RATE_LIMITER',
-            `the rate limiter ${JSON.stringify(this.name)} cannot keep apart the windows of different programs: ${error.message}`,
-          );
-      }
       // The call has not been counted, whatever has become of the put.
-      else throw new CordwoodError(error.code, error.message, { outcome: 'not_applied', cause: error });
+      throw new CordwoodError(error.code, error.message, { outcome: 'not_applied', cause: error });
     }
-    const known = firstWindows.get(this.#calls) ?? new Map<string, number>();
+    const known = firstWindows.get(this.#calls) ?? new Map<string, FirstWindow>();
+    const perMs = recordedMs ?? known.get(this.name)?.perMs ?? this.#rule.perMs;
     if (known.size >= MAX_KNOWN_NAMES) known.clear();
-    firstWindows.set(this.#calls, known.set(this.name, firstMs));
-    return firstMs;
+    firstWindows.set(this.#calls, known.set(this.name, { perMs, isFinal }));
+    return perMs;
+  }
+
+  async #learnLevels(how: CallOptions): Promise<void> {
+    const known = this.#calls.whenLevelsKnown(how.timeoutMs);
+    if (known === null) return;
+    // That wait has no signal, and does not say why no node answers. A read does.
+    await new Counter(this.#calls, `limit:${this.name}`).get(how).catch(unlessUnauthorized);
+    await known;
+  }
+
+  /** Returns the window that the map has recorded, which is this one if it had none. */
+  async #recordWindow(how: CallOptions): Promise<number | undefined> {
+    const { perMs } = this.#rule;
+    const map = new ReplicatedMap<number>(this.#calls, `limit:${this.name}`);
+    try {
+      await map.put('perMs', perMs, { ...how, ifRevision: 0 });
+      return perMs;
+    } catch (error) {
+      if (CordwoodError.is(error) && error.code === 'CONFLICT') return map.get('perMs', how);
+      unlessUnauthorized(error);
+      warnOnce(
+        'CORDWOOD_RATE_LIMITER',
+        `the rate limiter ${JSON.stringify(this.name)} cannot keep apart the windows of different programs: ${messageOf(error)}`,
+      );
+      return undefined;
+    }
   }
 
   #counterOf(key: string, firstWindowMs: number): Counter {
@@ -121,4 +152,9 @@ export class RateLimiter {
     // Keys often come from requests, and a long one must not turn the limit into an error.
     return new Counter(this.#calls, prefix + createHash('sha256').update(key).digest('hex'));
   }
+}
+
+/** A program may have the permission for the limiter's counters alone. */
+function unlessUnauthorized(error: unknown): void {
+  if (!CordwoodError.is(error) || error.code !== 'UNAUTHORIZED') throw error;
 }

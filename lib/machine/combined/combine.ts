@@ -32,7 +32,7 @@ import { warnOnce } from '../../util/warn-once.ts';
  * arrays `[op, …]`, and that gets only those whose op is in its range. Its methods are called only after it has been
  * activated, so revisions and timers are always available. For advanced use: most programs need only `defineMachine`.
  */
-export interface MachinePart extends Omit<StateMachine, 'apply' | 'query'>, Abilities {
+export interface MachinePart extends Omit<StateMachine, 'apply' | 'query'> {
   /**
    * Identifies the part in snapshots, and is the name of the feature that all members must have. At most 32 characters;
    * must never change.
@@ -53,6 +53,10 @@ export interface MachinePart extends Omit<StateMachine, 'apply' | 'query'>, Abil
   /** For such a part: returns the start and the end of each command or query within this one, in turn. */
   stepsOf?(bytes: Uint8Array, start: number, end: number): readonly number[];
 }
+
+/** @internal Lets the compiler check the abilities of this package's parts. */
+// eslint-disable-next-line @typescript-eslint/no-empty-object-type -- it is merged with the declaration above
+export interface MachinePart extends Abilities {}
 
 /** The base and the parts of one combined machine. */
 export interface Siblings {

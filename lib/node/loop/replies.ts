@@ -19,8 +19,11 @@ export interface Sink {
   flush(): void;
   /** Whether too many answers wait to be sent. Answers that can be given later are then given later. */
   readonly full?: boolean;
-  /** Whether the client still has the permission for a query frame that has waited. Otherwise it is refused. */
-  mayRead?(frame: Uint8Array): boolean;
+  /**
+   * Whether the client still has the permission for a query that has waited: for all of them, or as a function for one
+   * frame. Otherwise the query is refused.
+   */
+  mayRead?: boolean | ((frame: Uint8Array) => boolean);
   /**
    * Set if the requests come from another node, which took this one for the leader. They are not passed on a second
    * time: two nodes that take each other for the leader would pass them back and forth forever.

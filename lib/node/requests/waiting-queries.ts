@@ -122,7 +122,7 @@ export class WaitingQueries {
     const { frame, recipient, dueMs, checked } = query;
     const { sink } = recipient;
     if (sink === null) return 0;
-    if (sink.mayRead?.(frame) === false) {
+    if ((typeof sink.mayRead === 'function' ? sink.mayRead(frame) : sink.mayRead) === false) {
       const message = 'permission to read was taken away while this query waited';
       replies.refuseRun(frame, 0, frame.length, sink, Status.unauthorized, message);
       return 0;

@@ -1,5 +1,8 @@
 import t from 'tap';
-import { Client } from '../../../lib/index.ts';
+import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
+import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
+import { Client, combine, defineMachine, type StateMachine } from '../../../lib/index.ts';
+import { MemoryCluster } from '../../node/support/memory-cluster.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 import { until } from '../../support/until.ts';
 
@@ -42,4 +45,29 @@ t.test('limiters of one name with different windows do not share a count', async
     2,
     'the first window keeps the name that it has always had',
   );
+});
+
+t.test("beside a program's own machine, the window is recorded only if there are maps", async (t) => {
+  for (const hasMaps of [false, true]) {
+    const machineOf = (): StateMachine => {
+      const base = defineMachine<unknown[], unknown>({
+        name: 'journal',
+        version: 1,
+        initial: () => [],
+        apply: (lines, line) => lines.push(line),
+        query: (lines) => lines,
+      });
+      return combine({
+        name: 'journal',
+        base,
+        parts: [new CounterPart(), ...(hasMaps ? [new MapPart()] : [])],
+      });
+    };
+    const own = Client.local(await (await MemoryCluster.start(t, 1, { machineOf })).leader());
+    for (const perMs of [600_000, 900_000])
+      t.match(await own.rateLimiter('logins', { limit: 5, perMs }).take('ann'), { remaining: 4 });
+    t.strictSame(await own.ask(null), [], 'the machine has got no command');
+    if (hasMaps) t.equal(await own.map('limit:logins').get('perMs'), 600_000);
+    await own.close();
+  }
 });
