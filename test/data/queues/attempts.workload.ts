@@ -10,11 +10,12 @@ import type { Program } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
 const POISON = 'poison';
-const BACKLOG = Array.from({ length: 1000 }, (_, i) => (i === 421 ? POISON : `backlog-${i}`));
 const ONCE = { maxTries: 1 };
 
 interface Kind {
   readonly name: string;
+  /** How many jobs wait at the start, one of them poison. Default 200: a job takes milliseconds to simulate. */
+  readonly backlog?: number;
   /** Its jobs have keys, and replace each other. */
   readonly debounces?: boolean;
   /** Its handler adds 1 to the counter `done` together with the ack. */
@@ -29,10 +30,11 @@ interface Kind {
 const single: Kind['work'] = (client, handle, options) => client.queue<string>('q').work(handle, options);
 
 const KINDS: readonly Kind[] = [
-  { name: 'plain', work: single },
+  { name: 'plain', backlog: 1000, work: single },
   { name: 'debounced', debounces: true, work: single },
   {
     name: 'batch',
+    backlog: 1000,
     work: (client, handle, options) =>
       client.queue<string>('q').workInBatches(
         async (jobs) => {
@@ -61,6 +63,9 @@ const oracle = (kind: Kind): Workload => ({
   since: '0.3.0',
   canEmbed: true,
   create() {
+    const backlog = Array.from({ length: kind.backlog ?? 200 }, (_, i) =>
+      i === 121 ? POISON : `backlog-${i}`,
+    );
     const ledger = new Ledger();
     const finished = new Set<string>();
     const told = new Set<string>();
@@ -88,7 +93,7 @@ const oracle = (kind: Kind): Workload => ({
         const queue = client.queue<string>('q');
         // The rule needs the new level, and this workload must not be what finalizes the upgrade.
         while (client.partCalls.level('queue') < QueueLevel.attempts) await sleep(200);
-        await program.insist(() => queue.pushMany(BACKLOG, { ...ONCE, idempotencyKey: 'backlog' }));
+        await program.insist(() => queue.pushMany(backlog, { ...ONCE, idempotencyKey: 'backlog' }));
         const key = kind.debounces === true ? program.unique() : undefined;
         const options = { ...ONCE, priority: 1, key, debounce: kind.debounces };
         await Promise.all([
@@ -116,7 +121,7 @@ const oracle = (kind: Kind): Workload => ({
         }
         assert(failed.has(POISON), 'the poison job has not failed');
         const lost = [
-          ...BACKLOG.filter((value) => !finished.has(value)),
+          ...backlog.filter((value) => !finished.has(value)),
           ...(kind.debounces === true ? [] : ledger.missing),
         ];
         assert.deepEqual(
