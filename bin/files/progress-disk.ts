@@ -5,7 +5,7 @@ import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { oneLine } from '../../lib/util/text.ts';
 
 /** A step that takes no longer than this is not reported. */
-const PATIENCE_MS = 2_000;
+const QUIET_MS = 2_000;
 /** Interval between two reports on a terminal, and between two lines elsewhere. */
 const TERMINAL_MS = 200;
 const LINE_MS = 10_000;
@@ -17,7 +17,7 @@ export class StepProgress {
   readonly #totalBytes: number | null;
   readonly #stream: Pick<NodeJS.WriteStream, 'isTTY' | 'write'>;
   #doneBytes = 0;
-  #nextMs: number = performance.now() + PATIENCE_MS;
+  #nextMs: number = performance.now() + QUIET_MS;
   #isShown = false;
 
   /** `totalBytes` may be an estimate, or null if there is none. */

@@ -250,14 +250,14 @@ export function withoutFields<Options extends object>(
 }
 
 /** How much later a node's answer to a query that waits may come. */
-const PATIENCE_MS = 10_000;
+const ANSWER_GRACE_MS = 10_000;
 
 /** Returns the options of a query that waits for a change. Only a node's own state can be waited for. */
 export function whileWaiting(
   waitMs: number,
   signal: AbortSignal | undefined,
 ): { readonly level: 'local'; readonly signal: AbortSignal | undefined; readonly timeoutMs: number } {
-  return { level: 'local', signal, timeoutMs: waitMs + PATIENCE_MS };
+  return { level: 'local', signal, timeoutMs: waitMs + ANSWER_GRACE_MS };
 }
 
 /** For `catch` of a wait for news about a job. The node may be out of date, so any answer merely says to ask again. */

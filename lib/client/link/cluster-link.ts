@@ -25,7 +25,7 @@ const PROVEN_MS = 100;
  * How long a client hopes for its login to be accepted again, if its token can change. It may get a new token up to 10 s
  * before a node reads the new `--auth` file, and it tries each node every 5 s.
  */
-const TOKEN_PATIENCE_MS = 20_000;
+const TOKEN_GRACE_MS = 20_000;
 
 /** The events of a link, for the object that sends calls over it. */
 export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
@@ -95,10 +95,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
 
   /** Whether nodes refuse the login, and a new token is not to be expected. */
   isShutOut(now: number): boolean {
-    const patienceMs = this.#settings.tokenMayChange === true ? TOKEN_PATIENCE_MS : 0;
+    const graceMs = this.#settings.tokenMayChange === true ? TOKEN_GRACE_MS : 0;
     // Nodes answer many failed logins from one address so late that the client gives up without hearing why.
-    if (now - this.#revokedSince >= patienceMs) return true;
-    return now - this.#refusedSince >= patienceMs && this.book.refusal === 'UNAUTHENTICATED';
+    if (now - this.#revokedSince >= graceMs) return true;
+    return now - this.#refusedSince >= graceMs && this.book.refusal === 'UNAUTHENTICATED';
   }
 
   /** Finds connections that are silent although requests wait on them. Called periodically. */
