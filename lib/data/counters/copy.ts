@@ -1,0 +1,23 @@
+import { type DataCopy, encoded, namesIn, runOn, tryOn } from '../../operations/data-copy.ts';
+import { CounterOp, Counters } from './operations.ts';
+
+/** No counter lives this long, so one that is given this time had none. */
+const FOREVER_MS = 2 ** 40;
+
+/** A counter's value is added to what the cluster has. One with a time to live ends when it would have. */
+export const copy: DataCopy = {
+  noun: 'counter',
+  item: 'value',
+  names: (source) => namesIn(source, Counters.counters),
+  *steps(source, name, { as }) {
+    // No query tells the time to live.
+    const { value: by, remainingMs } = runOn(source, Counters.addExpiring, { name, by: 0, ttlMs: FOREVER_MS })!;
+    const ttlMs = source.timeMs + (remainingMs as number) - source.nowMs;
+    if (remainingMs === FOREVER_MS) yield { body: encoded(Counters.add, { name: as, by }), items: 1 };
+    else if (ttlMs > 0) yield { body: encoded(Counters.addExpiring, { name: as, by, ttlMs }), items: 1 };
+  },
+  exists: async (client, name) => ((await tryOn(client, Counters.get, { name }))?.['value'] ?? 0) !== 0,
+  remove: async (client, name) => void (await tryOn(client, Counters.delete, { name })),
+  destructive: [CounterOp.delete],
+  describe: ([, name]) => `counter delete ${String(name)}`,
+};

@@ -1,0 +1,26 @@
+import { Status } from '../../../protocol/constants.ts';
+import { type DataCopy, encoded, itemsIn, namesIn, tryOn } from '../../operations/data-copy.ts';
+import { runOperation } from '../../operations/run-operation.ts';
+import { MapOp, Maps } from './operations.ts';
+
+/** Entries get new revisions, and end when they would have. A key that the map has is newer, and stays. */
+export const copy: DataCopy = {
+  noun: 'map',
+  item: 'key',
+  names: (source) => namesIn(source, Maps.maps),
+  *steps(source, name, { as }) {
+    for (const { key, value, endMs } of itemsIn(source, Maps.list, { name, withValues: true })) {
+      const ttlMs = typeof endMs === 'number' ? endMs - source.nowMs : undefined;
+      if (ttlMs !== undefined && ttlMs <= 0) continue;
+      const body = encoded(Maps.put, { name: as, key, value, ifRevision: 0, ttlMs });
+      yield { body, items: 1, kept: ({ status }) => Number(status === Status.conflict) };
+    }
+  },
+  exists: async (client, name) => (await tryOn(client, Maps.count, { name }))!['count'] !== 0,
+  remove: async (client, name) => void (await runOperation(client, { operation: Maps.clear, fields: { name } }, {})),
+  destructive: [MapOp.clear],
+  describe([, name, prefix, after]) {
+    if (after !== undefined && after !== null) return null;
+    return `map clear ${String(name)} ${typeof prefix === 'string' ? prefix : ''}`.trim();
+  },
+};

@@ -1,0 +1,35 @@
+import { randomUUID } from 'node:crypto';
+import { arrayLength } from '../../bytes/msgpack-in-place.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { type CopySource, type DataCopy, encoded, namesIn, runOn, tryOn } from '../../operations/data-copy.ts';
+import { StackOp, Stacks } from './operations.ts';
+
+const AT_ONCE = 1000;
+
+/** The values are pushed on top of what the cluster has. */
+export const copy: DataCopy = {
+  noun: 'stack',
+  item: 'value',
+  names: (source) => namesIn(source, Stacks.list),
+  *steps(source, name, { as }) {
+    yield { body: encoded(Stacks.create, { name: as }), items: 0 };
+    // A stack can be read only from its top, so it is turned over first.
+    const turned = randomUUID();
+    for (const values of popAll(source, name)) runOn(source, Stacks.pushMany, { name: turned, values });
+    for (const values of popAll(source, turned))
+      yield { body: encoded(Stacks.pushMany, { name: as, values }), items: arrayLength(values, 0, values.length) };
+  },
+  exists: async (client, name) => ((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0) !== 0,
+  remove: async (client, name) => void (await tryOn(client, Stacks.drop, { name })),
+  destructive: [StackOp.drop],
+  describe: ([, name]) => `drop ${String(name)}`,
+};
+
+/** Yields msgpack arrays of values, from the top down. */
+function* popAll(source: CopySource, name: string): Generator<Uint8Array> {
+  for (;;) {
+    const { status, body } = source.run(encoded(Stacks.popMany, { name, count: AT_ONCE }), 'write');
+    if (status !== Status.ok || arrayLength(body, 0, body.length) <= 0) return;
+    yield body;
+  }
+}

@@ -1,0 +1,86 @@
+import { ByteWriter } from '../../protocol/byte-writer.ts';
+import { Status } from '../../protocol/constants.ts';
+import { afterOf, type Fields, type Operation, type Result } from '../../protocol/operations/operation.ts';
+import type { Answer } from '../client/client-core.ts';
+import type { Client } from '../client/client.ts';
+import type { Askable } from '../machine/router.ts';
+import { AS_BYTES, writeRequest } from '../machine/shared/operation-codec.ts';
+import { MAX_PAGE_LENGTH, resultOf } from './run-operation.ts';
+
+/** One namespace of a state that was computed from a backup. It is a private copy, which may be changed. */
+export interface CopySource {
+  /** The parts of its machine. */
+  readonly parts: readonly Askable[];
+  /** Runs a command or a query, at the time of the backup. */
+  run(body: Uint8Array, right: 'read' | 'write'): Answer;
+  /** The time of the backup, and the present time. */
+  readonly timeMs: number;
+  readonly nowMs: number;
+}
+
+export interface CopyOptions {
+  /** The name in the running cluster. */
+  readonly as: string;
+  readonly isPaused: boolean;
+  /** Whether the namespace may have been dropped, and so has forgotten the ids that it gave. */
+  readonly skipsIds: boolean;
+}
+
+/** A command of a copy, and how many keys, jobs or values it holds. */
+export interface CopyStep {
+  readonly body: Uint8Array;
+  readonly items: number;
+  /** Returns how many of them were not written, because the cluster has newer ones. Default: a refusal is an error. */
+  readonly kept?: (answer: Answer) => number;
+}
+
+/**
+ * How `cordwood restore` copies one map, queue, … from a backup into a running cluster: with ordinary commands, so that
+ * permissions, quotas, watches and backpressure all apply. And which commands `cordwood inspect` lists as destructive.
+ */
+export interface DataCopy {
+  /** What one of them is called, and what it holds: `map` and `key`. */
+  readonly noun: string;
+  readonly item: string;
+  names(source: CopySource): Iterable<string>;
+  steps(source: CopySource, name: string, options: CopyOptions): Iterable<CopyStep>;
+  /** Whether the running cluster has data under this name. */
+  exists(client: Client, name: string): Promise<boolean>;
+  remove(client: Client, name: string): Promise<void>;
+  /** The ops of the commands that delete much at once. */
+  readonly destructive: readonly number[];
+  /** Describes a command with such an op, given its elements; null if it is harmless, or continues an earlier one. */
+  describe(command: readonly unknown[]): string | null;
+}
+
+/** Encodes an operation whose values are msgpack bytes. */
+export function encoded(operation: Operation, fields: Fields): Uint8Array {
+  const out = new ByteWriter(256);
+  writeRequest(out, operation, fields, AS_BYTES);
+  return out.take();
+}
+
+export function runOn(source: CopySource, operation: Operation, fields: Fields): Result | null {
+  return resultOf(operation, fields, source.run(encoded(operation, fields), operation.right === 'read' ? 'read' : 'write'));
+}
+
+/** Yields the items of all pages of a list. */
+export function* itemsIn(source: CopySource, operation: Operation, fields: Fields = {}): Generator<Result> {
+  for (let page = { ...fields, limit: MAX_PAGE_LENGTH }; ; ) {
+    const items = runOn(source, operation, page)![operation.lists!] as readonly Result[];
+    if (items.length === 0) return;
+    yield* items;
+    page = { ...page, ...{ after: afterOf(operation, items.at(-1)!) } };
+  }
+}
+
+export function* namesIn(source: CopySource, list: Operation): Generator<string> {
+  for (const { name } of itemsIn(source, list)) yield name as string;
+}
+
+/** Sends an operation; resolves to null if what it names does not exist. */
+export async function tryOn(client: Client, operation: Operation, fields: Fields): Promise<Result | null> {
+  const body = encoded(operation, fields);
+  const answer = await (operation.right === 'read' ? client.query(body) : client.command(body));
+  return answer.status === Status.notFound ? null : resultOf(operation, fields, answer);
+}
