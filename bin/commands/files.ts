@@ -1,6 +1,9 @@
-import type { Command } from 'commander';
-import { clusterOptions } from '../../lib/command-line/cluster-options.ts';
-import { integer } from '../../lib/command-line/numbers.ts';
+import type { Command, Option } from 'commander';
+import { COPY_IMPORTS } from '../../lib/built-in/copy-imports.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import type { RestoreIntoOptions } from '../files/restore-into.ts';
+import { clusterOptions, connectionOptions } from '../../lib/command-line/cluster-options.ts';
+import { integer, time } from '../../lib/command-line/numbers.ts';
 import type { BackupCommandOptions } from '../files/backup.ts';
 import type { InspectOptions } from '../files/inspect.ts';
 import type { RecoverOptions } from '../files/recover.ts';
@@ -25,6 +28,7 @@ function registerBackup(program: Command): void {
     )
     .argument('<file>', 'file to write; with --keep, the directory for it')
     .option('--force', 'replace an existing file, or the target of a link')
+    .option('--namespace <name>', 'back up only this namespace')
     .option(
       '--keep <n>',
       'name the file after the time, and then delete all but the newest n backups in the directory',
@@ -36,34 +40,56 @@ function registerBackup(program: Command): void {
   });
 }
 
+const FOR_NEW_CLUSTER = ['--cluster', '--data', '--id', '--new-id', '--reuse-ids'];
+
 function registerRestore(program: Command): void {
   const command = program
     .command('restore')
-    .summary('create a new cluster from a backup')
+    .summary('create a new cluster from a backup, or restore a part into a running one')
     .description(
       'Writes the data directories of a new cluster that starts with the state in a backup. The new cluster has its own ' +
-        'id, so nodes and clients of the old cluster cannot connect to it.',
+        'id, so nodes and clients of the old cluster cannot connect to it. With --namespace, --map, --queue or the like, it copies only that into a running cluster instead.',
     )
     .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
     .option('--to <time>', 'a time with its zone, or the index of an entry (default: the latest state)');
-  newClusterOptions(sourceOptions(command), 'backup').action(
-    async (source: string, options: RestoreOptions) => {
-      const { restore } = await import('../files/restore.ts');
-      process.exitCode = await restore(source, options);
-    },
-  );
+  newClusterOptions(sourceOptions(command), 'backup');
+  const before = command.options.length;
+  command.option('--namespace <name>', 'restore this namespace into a running cluster; with the next options, look in it');
+  for (const kind of Object.keys(COPY_IMPORTS)) command.option(`--${kind} <name>`, `restore only the ${kind} data of this name`);
+  const parts = command.options.slice(before);
+  command
+    .option('--as <name>', 'give it this name')
+    .option('--merge', 'if the cluster has data under that name, add to it; keys that a map has stay as they are')
+    .option('--replace', 'if the cluster has data under that name, delete that first');
+  connectionOptions(command).option('--timeout <ms>', 'time limit of each command', time('--timeout', { min: 1, max: 3_600_000 }), 30_000);
+  const forRunning = command.options.slice(before);
+  command.action(async (source: string, options: RestoreOptions & RestoreIntoOptions) => {
+    const isGiven = (option: Option): boolean => command.getOptionValueSource(option.attributeName()) === 'cli';
+    const isPart = parts.some(isGiven);
+    const stray = (isPart ? command.options.filter(({ long }) => FOR_NEW_CLUSTER.includes(long!)) : forRunning).find(isGiven);
+    if (stray !== undefined) {
+      const use = isPart ? 'a new cluster, and a part is restored into a running one' : 'a part of the data: add --namespace, --map or --queue';
+      throw new UsageError(`${stray.long} is for ${use}`);
+    }
+    process.exitCode = await (isPart
+      ? import('../files/restore-into.ts').then(({ restoreInto }) => restoreInto(source, options))
+      : import('../files/restore.ts').then(({ restore }) => restore(source, options)));
+  });
 }
 
 function registerInspect(program: Command): void {
-  program
+  const command = program
     .command('inspect')
-    .summary("read a stopped node's directory and verify every checksum")
+    .summary("verify a backup or a stopped node's directory")
     .description(
       "Reads a stopped node's data directory, or a backup file, verifies every checksum in it, and prints what it " +
-        'contains. Changes nothing. Exit status 1 if data is damaged or missing.',
+        'contains. Of a continuous backup, it lists the times that can be restored, and the commands that have deleted data. Changes nothing. Exit status 1 if data is damaged or missing.',
     )
-    .argument('<path>', 'data directory, or a file written by cordwood backup')
+    .argument('<path>', 'data directory, file written by cordwood backup, or the URL or directory given to --backup-to')
     .option('--records', 'list every record of the log')
+    .option('--verify', 'read every object of a continuous backup; files and directories are always read whole')
+    .option('--since <time>', 'list deletions from this time on (default: those in the newest part of the log)');
+  sourceOptions(command)
     .option('--json', 'print JSON; with --records a line for each record first')
     .action(async (path: string, options: InspectOptions) => {
       const { inspect } = await import('../files/inspect.ts');

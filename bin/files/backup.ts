@@ -12,6 +12,7 @@ import { errorIn, HttpAsker, readText } from '../cluster/ask-node.ts';
 import { connectOptions } from '../../lib/command-line/connect-options.ts';
 import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { ExitCode, isOfDisk, UsageError, describeFailure } from '../../lib/command-line/exit-codes.ts';
+import { toStderr } from '../../lib/command-line/numbers.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { renameWhenUnshared } from '../../lib/log/disk/sharing.ts';
 import { endBySignal, SIGNALS } from '../../lib/command-line/stop-signals.ts';
@@ -30,7 +31,7 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
   // this process. If two processes that back up to one file shared the name, the one that is refused would remove the
   // other's file.
   const unfinished = `${file}.${process.pid}.unfinished`;
-  const forget = removeOnSignal(unfinished);
+  const forget = removeOnSignal(() => fs.rmSync(unfinished, { force: true }));
   try {
     // Created before a node is asked for a backup, so that no backup is made that cannot be stored.
     fs.closeSync(fs.openSync(unfinished, 'w', 0o600));
@@ -61,10 +62,10 @@ function placeOf(given: string, force: boolean): string {
   return fs.realpathSync(file);
 }
 
-/** Removes the unfinished file if the command is interrupted. Returns a function that stops this. */
-function removeOnSignal(file: string): () => void {
+/** Calls `remove` if the command is interrupted. Returns a function that stops this. */
+export function removeOnSignal(remove: () => void): () => void {
   const onSignal = (signal: NodeJS.Signals): void => {
-    fs.rmSync(file, { force: true });
+    remove();
     forget();
     endBySignal(signal);
   };
@@ -107,10 +108,13 @@ function pruneSeries(newest: string, keep: number): void {
 async function fetchBackup(file: string, options: ClusterOptions): Promise<void> {
   let told: CordwoodError | null = null;
   const connect = connectOptions(options);
+  // A variable that is set for other commands must not make a nightly backup lack most of the data.
+  if (connect.namespace !== options.namespace)
+    toStderr('this backup holds all namespaces, whatever CORDWOOD_NAMESPACE says: --namespace chooses one');
   const asker = new HttpAsker(connect);
   for (const address of connect.addresses) {
     try {
-      const response = await request(asker, address, options.timeout);
+      const response = await request(asker, address, options);
       const progress = new StepProgress(`receiving a backup from ${address}`, null);
       const written = pipeline(response, fs.createWriteStream(file, { flags: 'w', mode: 0o600 }));
       response.on('data', ({ length }: Buffer) => progress.add(length));
@@ -135,13 +139,18 @@ async function fetchBackup(file: string, options: ClusterOptions): Promise<void>
   throw told!;
 }
 
-async function request(asker: HttpAsker, address: string, timeoutMs: number): Promise<IncomingMessage> {
-  const headers = { 'x-timeout-ms': String(timeoutMs) };
+async function request(asker: HttpAsker, address: string, options: ClusterOptions): Promise<IncomingMessage> {
+  const { namespace, timeout: timeoutMs } = options;
+  const headers = { 'x-timeout-ms': String(timeoutMs), ...(namespace && { 'cordwood-namespace': namespace }) };
   const { request: asked, response } = await asker.send(address, '/v1/admin/backup', timeoutMs, { headers });
   // This limits the time without any data, not the total time: a backup may take as long as it needs.
   asked.setTimeout(timeoutMs + 2_000, () => asked.destroy(new Error('no answer in time')));
   const answer = await response;
-  if (answer.statusCode === 200) return answer;
+  if (answer.statusCode === 200) {
+    if (answer.headers['cordwood-namespace'] === namespace) return answer;
+    answer.destroy();
+    throw new CordwoodError('UNSUPPORTED', `${address} runs an older version, which would send all namespaces`);
+  }
   const error = errorIn((await readText(answer)) ?? '');
   if (error !== null) throw new CordwoodError(error.code, `${address}: ${error.message}`);
   throw new CordwoodError('PROTOCOL_ERROR', `${address} answers with HTTP ${answer.statusCode ?? 0}`);

@@ -13,15 +13,22 @@ import { pageBytesOf } from '../../lib/log/pages/named-pages.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
+import { isContinuous, refuseContinuousOptions } from './backup-source.ts';
+import type { InspectContinuousOptions } from './inspect-continuous.ts';
 import { inspectedBytes, ProgressDisk } from './progress-disk.ts';
 
-export interface InspectOptions {
-  readonly json?: boolean;
+export interface InspectOptions extends InspectContinuousOptions {
   readonly records?: boolean;
 }
 
 /** `cordwood inspect PATH`. Resolves to the exit status. */
 export async function inspect(given: string, options: InspectOptions): Promise<number> {
+  if (isContinuous(given)) {
+    if (options.records === true) throw new UsageError('--records needs a data directory');
+    const { inspectContinuous } = await import('./inspect-continuous.ts');
+    return inspectContinuous(given, options);
+  }
+  refuseContinuousOptions(given, options, ['since', 'history', 'backupKeyFile']);
   const target = path.resolve(given);
   const status = statSync(target, { throwIfNoEntry: false });
   if (status === undefined) throw new UsageError(`${given} does not exist`);

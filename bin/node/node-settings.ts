@@ -14,6 +14,7 @@ import { givenOf } from '../../lib/util/check-options.ts';
 import { counted } from '../../lib/util/text.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
 import { oneAddress, peerAddress, peerList } from '../../lib/command-line/addresses.ts';
+import { pathOf } from '../../lib/command-line/arguments.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { dataDirOf, type NumberedOptions, setByFlags, type StartOptions } from './start-options.ts';
 
@@ -87,7 +88,7 @@ function clientTls(tls: ServerTlsOptions): ServerTlsOptions | undefined {
 
 function backupSettings(options: StartOptions): BackupSettings | undefined {
   const { url, ...others } = { ...setByFlags('backup', options), ...givenOf({ keepMs: options.backupKeep }) };
-  if (url !== undefined) return { url, ...others };
+  if (url !== undefined) return { url: url.includes('://') ? url : pathOf(url, '--backup-to'), ...others };
   if (isAnyOn(others))
     throw new UsageError(
       '--backup-key-file, --backup-keep, --backup-interval-ms and --restore-if-empty need --backup-to URL',

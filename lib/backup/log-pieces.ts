@@ -11,7 +11,9 @@ import { pipelined, type Repository } from './repository.ts';
 export type Chain = readonly Piece[];
 
 /** Small pieces are fetched many at a time, because each takes a round trip. */
-const downloadsLike = ({ bytes }: Piece): number => (bytes > 1 << 20 ? 4 : 32);
+export function downloadsLike({ bytes }: Piece): number {
+  return bytes > 1 << 20 ? 4 : 32;
+}
 
 /** Yields where each record begins. */
 export function* recordsIn(bytes: Uint8Array): Generator<number, void, undefined> {

@@ -10,6 +10,7 @@ import type { Repository } from './repository.ts';
 export interface RestorePoint {
   readonly history: History;
   /** See `chooseHistory`. */
+  readonly extent: Extent;
   readonly passedOver: readonly Extent[];
   readonly base: Image<AboutBase>;
   readonly end: Mark;
@@ -44,6 +45,7 @@ export async function findRestorePoint(repository: Repository, target: Target): 
   const used = chain.filter(({ first, index }) => index > base.index && first <= end.index);
   return {
     history,
+    extent: chosen,
     passedOver,
     base: image,
     end,

@@ -1,5 +1,5 @@
 import type { PartView } from './read-views.ts';
-import type { ChangeMeta, MachineContext, MachineVersion } from './state-machine.ts';
+import type { ChangeMeta, MachineContext, MachineVersion, SnapshotView } from './state-machine.ts';
 import type { QueueReport, WorkContext } from './work-report.ts';
 import type { Footprint } from './write-holds.ts';
 
@@ -130,6 +130,8 @@ export interface NamespaceUsage {
 /** The whole machines that a part holds, one for each namespace. They have the features of the machine around them. */
 export interface NestedMachines {
   usage(): NamespaceUsage[];
+  /** Returns a view of the part that holds them, as if it had no other namespace. */
+  snapshotOf(namespace: string): SnapshotView;
   /** Cheap enough for each run of requests. */
   bytesOf(namespace: string): number;
   /** Like the members of `StateMachine`, with the names that the features have in the machine around the part. */

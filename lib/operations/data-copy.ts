@@ -30,6 +30,8 @@ export interface CopyOptions {
 export interface CopyStep {
   readonly body: Uint8Array;
   readonly items: number;
+  /** It is sent when everything else has been copied, as what lets workers begin must be. */
+  readonly isLast?: boolean;
   /** Returns how many of them were not written, because the cluster has newer ones. Default: a refusal is an error. */
   readonly kept?: (answer: Answer) => number;
 }

@@ -3,6 +3,9 @@ import { type DataCopy, encoded, itemsIn, namesIn, tryOn } from '../../operation
 import { runOperation } from '../../operations/run-operation.ts';
 import { MapOp, Maps } from './operations.ts';
 
+/** For all pieces of a map together. */
+const CLEAR_MS = 3_600_000;
+
 /** Entries get new revisions, and end when they would have. A key that the map has is newer, and stays. */
 export const copy: DataCopy = {
   noun: 'map',
@@ -17,7 +20,7 @@ export const copy: DataCopy = {
     }
   },
   exists: async (client, name) => (await tryOn(client, Maps.count, { name }))!['count'] !== 0,
-  remove: async (client, name) => void (await runOperation(client, { operation: Maps.clear, fields: { name } }, {})),
+  remove: async (client, name) => void (await runOperation(client, { operation: Maps.clear, fields: { name } }, { timeoutMs: CLEAR_MS })),
   destructive: [MapOp.clear],
   describe([, name, prefix, after]) {
     if (after !== undefined && after !== null) return null;

@@ -58,6 +58,7 @@ import {
   MAX_LOG_BYTES,
   MAX_PROGRESS_BYTES,
   MAX_REASON_BYTES,
+  MAX_TRIES,
 } from './limits.ts';
 import { type OnCallOperation, onCallOperations } from './on-call-operations.ts';
 import { QueueOp } from './op-numbers.ts';
@@ -69,6 +70,13 @@ export { DETAILED_TAKE, QUEUE_OPS, QueueOp } from './op-numbers.ts';
 const since = QueueLevel.attempts;
 /** Selects the forms `takeFailed` and `ackFailed`. */
 const ofFailed = flag('ofFailed', { since });
+/** For `cordwood restore`: the job has failed permanently already. */
+const AS_FAILED = [
+  integer('failedTries', { max: MAX_TRIES, since }),
+  text('reason', { min: 0, max: MAX_REASON_BYTES, since }),
+].map((field) => optional(field));
+/** For the same: ids continue as in a restored cluster, because the namespace may have given higher ones before a drop. */
+const skipsIds = optional(flag('skipsIds', { since }));
 const pairs = values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE });
 const lines = text('lines', { max: MAX_LOG_BYTES, since, help: 'the text, which may have several lines' });
 const progress = value({ max: MAX_PROGRESS_BYTES, word: 'progress', json: 'progress' });
@@ -114,6 +122,7 @@ export const Queues: Operations<
         traceparent,
         ...BACKOFF_OPTIONS,
         maxWaitMs,
+        ...AS_FAILED,
       ],
       {
         inTransactions: true,
@@ -419,7 +428,7 @@ export const Queues: Operations<
       line: 'jobs <name>',
       at: { ...AS_JSON, line: { reply: (result) => JSON.stringify({ name: result['name'], ...result }) } },
     }),
-    set: write([name, data('settings', { names: 'none' })], {
+    set: write([name, data('settings', { names: 'none' }), skipsIds], {
       summary: 'change the settings',
       help: 'Changes settings. Those that are left out stay as they are.',
       takes: [name, ...QUEUE_SETTINGS],

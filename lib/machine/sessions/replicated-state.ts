@@ -24,6 +24,8 @@ import {
   type Stock,
   unpagedBytesOf,
 } from '../state-machine.ts';
+import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
+import { KeyedAnswers } from './keyed-answers.ts';
 import { Lookahead } from './lookahead.ts';
 import { PlainBytes } from './plain-bytes.ts';
 import {
@@ -40,7 +42,7 @@ import type { WriteHolds } from '../write-holds.ts';
 import { CommandRunner } from './command-runner.ts';
 import { type ChangeObserver, MachineChanges, StateFailure } from './machine-changes.ts';
 import { prefetchFrames } from './prefetch-frames.ts';
-import { defaultSessionLimits, type SessionLimits } from './session-table.ts';
+import { defaultSessionLimits, type SessionLimits, SessionTable } from './session-table.ts';
 import { readState, StateSnapshot } from './state-snapshot.ts';
 import { adapt } from '../published/adapt.ts';
 
@@ -455,7 +457,18 @@ export class ReplicatedState {
     return this.#viewWith(() => checkpoint.capture(() => this.machine.snapshot()));
   }
 
-  #viewWith(viewOfMachine: () => SnapshotView): SnapshotView {
+  /** @internal Like `snapshot`, with one namespace only. It has no sessions and no keys, whose answers may be of any. */
+  snapshotOfNamespace(namespace: string): SnapshotView {
+    const sessions = new SessionTable();
+    sessions.numberByClock();
+    const view = (): SnapshotView => snapshotOfNamespace(this.machine, this.features, namespace);
+    return this.#viewWith(view, { sessions, keyed: new KeyedAnswers() });
+  }
+
+  #viewWith(
+    viewOfMachine: () => SnapshotView,
+    { sessions, keyed }: Pick<CommandRunner, 'sessions' | 'keyed'> = this.#runner,
+  ): SnapshotView {
     if (this.pager.failure !== null) throw this.pager.failure;
     this.#failure.check();
     const { name, version } = this.machine;
@@ -472,8 +485,8 @@ export class ReplicatedState {
         features: this.features,
         restored: { idFloor, restoredRevision, pending },
       },
-      this.#runner.sessions,
-      this.#runner.keyed,
+      sessions,
+      keyed,
       machine,
     );
   }

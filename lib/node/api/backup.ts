@@ -1,5 +1,6 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { journalSnapshotMeta } from '../../log/journal-format.ts';
 import { encodeJournalEnd } from '../../log/snapshots/backup-file.ts';
@@ -20,6 +21,8 @@ export interface BackupOptions {
    * How long to wait until a leader has confirmed a position in the log and this node has reached it. Default 5,000.
    */
   readonly timeoutMs?: number | undefined;
+  /** Back up only this namespace. Such a backup has no sessions and no idempotency keys. Default: everything. */
+  readonly namespace?: string | undefined;
   /** Ends the backup, even while it is being read. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -39,7 +42,11 @@ export interface Backup extends AsyncIterable<Uint8Array> {
   close(): void;
 }
 
-const RULES: Rules<BackupOptions> = { timeoutMs: timeMs, signal };
+const RULES: Rules<BackupOptions> = {
+  timeoutMs: timeMs,
+  signal,
+  namespace: { form: `a name that ${NAMESPACE_FORM}`, fits: isNamespace },
+};
 
 /** The owner of a file that belongs to no data directory. */
 const NO_OWNER = 0;
@@ -68,7 +75,7 @@ export class Backups {
     try {
       await this.#catchUp(options);
       // In the same turn in which the state was found to be up to date, so that the views show exactly that state.
-      return this.#freeze(options.signal);
+      return this.#freeze(options);
     } catch (error) {
       this.#running = false;
       throw error;
@@ -96,11 +103,15 @@ export class Backups {
     }
   }
 
-  #freeze(signal: AbortSignal | undefined): Backup {
+  #freeze({ namespace, signal }: BackupOptions): Backup {
     const { id: nodeId, core, state, loop, clusterId } = this.#deps;
     throwIfAborted(signal);
     const index = state.appliedIndex;
-    const meta = core.snapshotMetaAt(index);
+    // CRDTs exist only in the default namespace, and the decisions about them have their names.
+    const hasJournal = (namespace ?? DEFAULT_NAMESPACE) === DEFAULT_NAMESPACE;
+    const whole = core.snapshotMetaAt(index);
+    const { decisions: _, ...config } = whole.config;
+    const meta = hasJournal ? whole : { ...whole, config };
     const { name: machine, version: machineVersion } = state.machine;
     const origin = {
       clusterId,
@@ -109,8 +120,14 @@ export class Backups {
       machine,
       machineVersion,
     };
-    const journal = this.#deps.services.backup();
-    const view = viewOf(state);
+    const journal = hasJournal ? this.#deps.services.backup() : null;
+    let view: SnapshotView;
+    try {
+      view = viewOf(state, namespace);
+    } catch (error) {
+      journal?.release();
+      throw error;
+    }
     let isOpen = true;
     let hasBegun = false;
 
@@ -187,9 +204,9 @@ async function* snapshotFile(
 }
 
 /** Returns a view of the state. This fails if the machine holds something that it cannot save. */
-function viewOf(state: ReplicatedState): SnapshotView {
+function viewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
   try {
-    return state.snapshot();
+    return namespace === undefined ? state.snapshot() : state.snapshotOfNamespace(namespace);
   } catch (cause) {
     if (CordwoodError.is(cause)) throw cause;
     const { name } = state.machine;

@@ -204,17 +204,18 @@ export class RulesPart extends CollectionPart {
   /** Idle workers wait for `[BULL_OP, 'take', [queue]]`. */
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
     const name = commandName(bytes, start, end) === 'take' ? queueIn(bytes, start, end) : null;
-    return name === null ? null : this.#look(name, (store, queue) => this.#idle.stock(store, queue));
+    return name === null ? null : this.look(name, (store, queue) => this.#idle.stock(store, queue));
   }
 
   /** @internal */
   [SUPPLIES](bytes: Uint8Array, start: number, end: number): number {
     const command = commandName(bytes, start, end);
     const name = command === 'add' || command === 'batch' ? queueIn(bytes, start, end) : null;
-    return name === null ? 0 : this.#look(name, (store, queue) => supplies(store, queue, bytes, start, end));
+    return name === null ? 0 : this.look(name, (store, queue) => supplies(store, queue, bytes, start, end));
   }
 
-  #look<T>(name: string, look: (store: Store, queue: QueueRecord) => T): T {
+  /** @internal Reads a queue, and changes nothing. */
+  look<T>(name: string, look: (store: Store, queue: QueueRecord) => T): T {
     return this.read((tables) => {
       const store = new Store(tables as unknown as Tables, NO_TIME, this.#level.inForce);
       return look(store, store.queue(name));

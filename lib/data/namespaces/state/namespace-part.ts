@@ -78,6 +78,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     this.#newMachine = newMachine;
     this[NESTED] = {
       usage: () => [...this.#tenants.byName.values()].map(usageOf),
+      snapshotOf: (name) => snapshotOf([this.#tenants.byName.get(name) ?? []].flat(), new Map()),
       bytesOf: (name) => bytesOf(this.#tenants.byName.get(name)),
       featureOf: (bytes, start, end) => {
         const inner = this.#wrapper.read(bytes, start, end);
@@ -211,11 +212,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   }
 
   snapshot(): SnapshotView {
-    const tenants = [...this.#tenants.byName.values()];
-    return new CombinedSnapshot(tenants.map(sectionOf), [
-      ...tenants.map(({ name, commands }) => `+${name} ${commands}`),
-      ...[...this.#drops].map(([name, revision]) => `-${name} ${revision}`),
-    ]);
+    return snapshotOf([...this.#tenants.byName.values()], this.#drops);
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -309,6 +306,13 @@ function bytesOf(tenant: Tenant | undefined): number {
 function usageOf(tenant: Tenant): NamespaceUsage {
   const { name, commands, queries } = tenant;
   return { name, bytes: bytesOf(tenant), commands, queries };
+}
+
+function snapshotOf(tenants: readonly Tenant[], drops: ReadonlyMap<string, number>): SnapshotView {
+  return new CombinedSnapshot(tenants.map(sectionOf), [
+    ...tenants.map(({ name, commands }) => `+${name} ${commands}`),
+    ...[...drops].map(([name, revision]) => `-${name} ${revision}`),
+  ]);
 }
 
 function sectionOf({ name, machine }: Tenant): Section {

@@ -263,6 +263,12 @@ export class JobMoves {
     }
   }
 
+  /** Makes a job that was just pushed one that has failed permanently, as it was in a backup. */
+  markFailed(job: JobCursor, nowMs: number, tries: number, reason: Uint8Array): void {
+    job.tries = tries;
+    this.#bury(job, nowMs, reason);
+  }
+
   /** Moves a failed job back to the waiting ones, with its count of attempts reset. Returns false if it is superseded. */
   retry(job: JobCursor, nowMs: number): boolean {
     job.tries = 0;

@@ -11,6 +11,8 @@ import { FULL, refuse } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
 import { Head, State } from './queue-head.ts';
 
+const NO_REASON = new Uint8Array(0);
+
 /** Carries out `push` and `pushMany`. */
 export class PushCommands {
   readonly #jobs: JobStore;
@@ -73,6 +75,8 @@ export class PushCommands {
       if (hasNotes) noteOptions(job, command, firstPushMs);
       at = next;
     }
+    if (isOne && command.failedTries.isGiven)
+      moves.markFailed(job, nowMs, command.failedTries.number, command.reason.isGiven ? command.reason.text : NO_REASON);
     return Status.ok;
   }
 

@@ -51,6 +51,8 @@ export class QueueCommand extends CommandReader {
   readonly onlyRetries: Slot = this.slot('onlyRetries');
   readonly from: Slot = this.slot('from');
   readonly pattern: Slot = this.slot('pattern');
+  readonly failedTries: Slot = this.slot('failedTries');
+  readonly skipsIds: Slot = this.slot('skipsIds');
 
   /** Whether the command that is being applied begins with `DETAILED_TAKE`. */
   asksForDetails = false;

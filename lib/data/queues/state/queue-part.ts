@@ -1,4 +1,5 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { QueueLevel } from '../levels.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp, Queues } from '../operations.ts';
 import {
@@ -38,6 +39,7 @@ import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts'
 import { topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
 import { JobStore, TOPIC_OF_NOTICES, topicOfJob } from './job-store.ts';
+import { pushOfJob } from './push-of-job.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
@@ -226,6 +228,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     const isPush =
       (op === QueueOp.push || op === QueueOp.pushMany) && this.#command.command(bytes, start, end) >= 0;
     return isPush ? this.#queries.supplies(op, this.#command) : 0;
+  }
+
+  /** @internal See `pushOfJob`. */
+  pushOf(name: string, id: number): Fields | null {
+    return pushOfJob(this.#jobs, name, id);
   }
 
   /** @internal */

@@ -187,17 +187,18 @@ export function backupRoute(node: Requests): Route {
     path: '/v1/admin/backup',
     right: 'backup',
     lasts: true,
-    handle: async ({ incoming, call }) => {
+    handle: async ({ incoming, call, namespace }) => {
       if (node.backup === undefined) return errorReply(400, 'UNSUPPORTED', 'this node makes no backups');
       const gone = new AbortController();
       const leave = (): void => gone.abort();
       incoming.socket.once('close', leave);
       try {
-        const backup = await node.backup({ timeoutMs: call.timeoutMs, signal: gone.signal });
+        const backup = await node.backup({ timeoutMs: call.timeoutMs, signal: gone.signal, namespace });
         const name = `cordwood-${backup.origin.clusterId.slice(0, 8)}-${backup.index}.backup`;
         const headers = {
           'content-disposition': `attachment; filename="${name}"`,
           'x-cordwood-index': String(backup.index),
+          ...(namespace === undefined ? {} : { 'cordwood-namespace': namespace }),
         };
         return { status: 200, type: BYTES, stream: backup, headers };
       } finally {

@@ -1,0 +1,144 @@
+// A shop makes a mistake, and takes it back: whole, and in parts while it keeps running.
+import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import t from 'tap';
+import { Client, RaftNode } from '../../../lib/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { KEY } from '../../backup/support/memory-store.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { cordwood, type Finished } from '../../support/run-program.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
+
+const dir = testDir(t);
+const [backup, keyFile] = [`${dir}/backup`, `${dir}/key`];
+writeFileSync(keyFile, `${KEY}\n`);
+const [port] = await freePorts(1);
+const cluster = [`127.0.0.1:${port}`];
+const backupTo = { url: backup, keyFile, intervalMs: 10 };
+const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/old`, backupTo });
+const server = await startServer({ node, listen: { port: 0 } });
+const [client, shop, copy] = [undefined, 'shop', 'copy'].map((namespace) => Client.local(node, { namespace })) as [Client, Client, Client];
+t.teardown(async () => {
+  for (const each of [client, shop, copy, server, node]) await each.close();
+});
+
+function filesIn(folder: string): string[] {
+  return readdirSync(backup, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile() && entry.parentPath.includes(`${path.sep}${folder}${path.sep}`))
+    .map(({ parentPath, name }) => path.join(parentPath, name))
+    .sort();
+}
+
+const withKey = (...args: string[]): Promise<Finished> => cordwood([...args, '--backup-key-file', keyFile]);
+const into = (...args: string[]): Promise<Finished> => withKey('restore', backup, '--addr', server.address, ...args);
+
+for (let n = 1; n <= 3; n++) await client.map('orders').put(`order-${n}`, { n });
+await client.map('other').put('secret', 'of another app');
+await until('the first base', () => node.metrics().backup!.shippedIndex > 0);
+await client.merged.counter('views').add(7);
+await shop.map('carts').put('ann', ['tea'], { ttlMs: 3_600_000 });
+await shop.pushMany('undo', [1, 2, 3]);
+await shop.counter('visits').add(12);
+const mails = shop.queue('mails');
+await mails.set({ maxTries: 9 });
+await mails.push('broken', { key: 'k', maxTries: 1 });
+await (await mails.take())!.fail('no such address');
+await mails.push('taken');
+await mails.take();
+await mails.push('urgent', { priority: 5, group: 'ann', key: 'u' });
+await mails.push('later', { delayMs: 3_600_000 });
+await mails.schedule('digest', { everyMs: 86_400_000 }, 'digest');
+await until('the CRDTs', () => filesIn('journals').length > 0);
+
+await client.map('orders').clear();
+await client.map('orders').put('order-3', 'newer');
+const watched = await client.map('orders').put('order-4', 'newer');
+const lostId = await mails.push('lost');
+const { token: lostToken } = await client.lock('ledger').acquire();
+await fetch(`http://${server.address}/v1/namespaces/shop`, { method: 'DELETE' });
+const { commitIndex } = node.status();
+await until('the backup', () => node.metrics().backup!.shippedIndex >= commitIndex);
+
+interface Listed {
+  readonly histories: [{ readonly destructive: { index: number; timeMs: number; command: string }[] }];
+}
+const listed = await withKey('inspect', backup, '--json', '--verify');
+const { destructive } = (JSON.parse(listed.stdout) as Listed).histories[0];
+const before = String(destructive[0]!.index - 1);
+
+await t.test('inspect finds the moment', async (t) => {
+  t.equal(listed.code, 0);
+  t.same(destructive.map(({ command }) => command), ['map clear orders', 'namespace drop shop']);
+  t.match((await cordwood(['inspect', backup])).stdout, /^restores .* entries \d+ to \d+\n.*--backup-key-file/m);
+});
+
+await t.test('one map comes back, and what was written since stays', async (t) => {
+  t.match(await into('--to', before, '--map', 'orders'), { code: 1, stderr: /CONFLICT the map orders is not empty/ });
+  t.match(await into('--to', before, '--map', 'orders', '--merge'), { code: 0, stdout: /map orders: 2 keys; 1 more/ });
+  const values = await Promise.all([1, 2, 3, 4].map((n) => client.map('orders').get(`order-${n}`)));
+  t.same(values, [{ n: 1 }, { n: 2 }, 'newer', 'newer']);
+});
+
+await t.test('a namespace comes back under another name', async (t) => {
+  t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), { code: 0, stderr: '' });
+  t.match(await copy.map('carts').entry('ann'), { value: ['tea'] });
+  t.same(await copy.popMany('undo', 5), [3, 2, 1]);
+  t.equal(await copy.counter('visits').get(), 12);
+  const queue = copy.queue('mails');
+  t.match(await queue.status(), { waiting: 2, delayed: 1, taken: 0, failed: 1, settings: { maxTries: 9 } });
+  t.match(await queue.schedules(), [{ name: 'digest' }]);
+  t.match(await queue.failed(), [{ value: 'broken', reason: 'no such address', tries: 1 }]);
+  const jobs = [(await queue.take())!, (await queue.take())!];
+  t.same(jobs.map(({ value }) => value).sort(), ['taken', 'urgent']);
+  t.ok(jobs.every(({ id }) => id > lostId), 'its ids are new');
+  await queue.retry();
+  t.match(await (await queue.take())!.fail('again').then(() => queue.status()), { failed: 1 }, 'a job keeps its own options');
+});
+
+await t.test('a backup of one namespace holds no other', async (t) => {
+  const file = `${dir}/copy.backup`;
+  t.match(await cordwood(['backup', file, '--namespace', 'copy', '--addr', server.address]), { code: 0 });
+  t.match(readFileSync(file, 'latin1'), /carts/);
+  t.notMatch(readFileSync(file, 'latin1'), /another app|orders|views|shop/);
+  const args = ['restore', file, '--addr', server.address, '--namespace', 'copy', '--as', 'shop'];
+  t.match(await cordwood(args), { code: 0 });
+  t.equal(await shop.counter('visits').get(), 12);
+  const ofDefault = await fetch(`http://${server.address}/v1/admin/backup?namespace=default`).then((answer) => answer.text());
+  t.ok(ofDefault.includes('another app') && !ofDefault.includes('carts'));
+  t.equal((await fetch(`http://${server.address}/v1/admin/backup?namespace=none`)).status, 404);
+});
+
+await t.test('the whole cluster comes back paused, and hands out nothing again', async (t) => {
+  const made = await withKey('restore', backup, '--to', before, '--cluster', cluster[0]!, '--data', `${dir}/new`, '--paused');
+  t.match(made, { code: 0, stdout: new RegExp(`at entry ${before}, of 20`) });
+  const restored = await RaftNode.start({ id: 1, cluster, dataDir: `${dir}/new/1` });
+  const [again, itsShop, later] = [undefined, 'shop', 'later'].map((namespace) => Client.local(restored, { namespace })) as [Client, Client, Client];
+  t.teardown(async () => {
+    for (const each of [again, itsShop, later, restored]) await each.close();
+  });
+  t.same(await again.map('orders').get('order-3'), { n: 3 });
+  t.equal(await again.merged.counter('views').get(), 7);
+  t.equal(await itsShop.queue('mails').take(), undefined);
+  await itsShop.queue('mails').resume();
+  t.ok(await itsShop.queue('mails').take());
+  t.ok((await itsShop.queue('mails').push('new')) > lostId);
+  t.ok((await later.queue('mails').push('new')) > 1e9, 'nor in a namespace that the backup lacks');
+  const lock = await again.lock('ledger').acquire();
+  await lock.release();
+  t.ok(lock.token > lostToken);
+  const watch = again.map('orders').watch('', { after: watched });
+  await t.rejects(watch.next(), { code: 'COMPACTED' }, 'a watcher learns that what it has seen is gone');
+});
+
+await t.test('a missing or altered object, or a wrong key, gives an error and no directory', async (t) => {
+  const pieces = filesIn('log');
+  const args = ['restore', backup, '--cluster', cluster[0]!, '--data', `${dir}/refused`];
+  t.match(await cordwood(args), { code: 2, stderr: /WRONG_KEY/ });
+  writeFileSync(pieces[0]!, readFileSync(pieces[0]!).subarray(0, -1));
+  t.match(await withKey(...args), { code: 5, stderr: /BACKUP_DAMAGED .* cut short or altered/ });
+  t.match(await withKey('inspect', backup, '--verify'), { code: 1, stdout: /^DAMAGED .* cut short/m });
+  rmSync(pieces[0]!);
+  t.match(await withKey(...args), { code: 5, stderr: /BACKUP_DAMAGED the entries \d+ to \d+ are missing/ });
+  t.same(readdirSync(`${dir}/refused`), []);
+});
