@@ -54,21 +54,38 @@ function registerRestore(program: Command): void {
     .option('--to <time>', 'a time with its zone, or the index of an entry (default: the latest state)');
   newClusterOptions(sourceOptions(command), 'backup');
   const before = command.options.length;
-  command.option('--namespace <name>', 'restore this namespace into a running cluster; with the next options, look in it');
-  for (const kind of Object.keys(COPY_IMPORTS)) command.option(`--${kind} <name>`, `restore only the ${kind} data of this name`);
+  command.option(
+    '--namespace <name>',
+    'restore this namespace into a running cluster; with the next options, look in it',
+  );
+  for (const kind of Object.keys(COPY_IMPORTS))
+    command.option(`--${kind} <name>`, `restore only the ${kind} data of this name`);
   const parts = command.options.slice(before);
   command
     .option('--as <name>', 'give it this name')
-    .option('--merge', 'if the cluster has data under that name, add to it; keys that a map has stay as they are')
+    .option(
+      '--merge',
+      'if the cluster has data under that name, add to it; keys that a map has stay as they are',
+    )
     .option('--replace', 'if the cluster has data under that name, delete that first');
-  connectionOptions(command).option('--timeout <ms>', 'time limit of each command', time('--timeout', { min: 1, max: 3_600_000 }), 30_000);
+  connectionOptions(command).option(
+    '--timeout <ms>',
+    'time limit of each command',
+    time('--timeout', { min: 1, max: 3_600_000 }),
+    30_000,
+  );
   const forRunning = command.options.slice(before);
   command.action(async (source: string, options: RestoreOptions & RestoreIntoOptions) => {
-    const isGiven = (option: Option): boolean => command.getOptionValueSource(option.attributeName()) === 'cli';
+    const isGiven = (option: Option): boolean =>
+      command.getOptionValueSource(option.attributeName()) === 'cli';
     const isPart = parts.some(isGiven);
-    const stray = (isPart ? command.options.filter(({ long }) => FOR_NEW_CLUSTER.includes(long!)) : forRunning).find(isGiven);
+    const stray = (
+      isPart ? command.options.filter(({ long }) => FOR_NEW_CLUSTER.includes(long!)) : forRunning
+    ).find(isGiven);
     if (stray !== undefined) {
-      const use = isPart ? 'a new cluster, and a part is restored into a running one' : 'a part of the data: add --namespace, --map or --queue';
+      const use = isPart
+        ? 'a new cluster, and a part is restored into a running one'
+        : 'a part of the data: add --namespace, --map or --queue';
       throw new UsageError(`${stray.long} is for ${use}`);
     }
     process.exitCode = await (isPart
@@ -85,10 +102,19 @@ function registerInspect(program: Command): void {
       "Reads a stopped node's data directory, or a backup file, verifies every checksum in it, and prints what it " +
         'contains. Of a continuous backup, it lists the times that can be restored, and the commands that have deleted data. Changes nothing. Exit status 1 if data is damaged or missing.',
     )
-    .argument('<path>', 'data directory, file written by cordwood backup, or the URL or directory given to --backup-to')
+    .argument(
+      '<path>',
+      'data directory, file written by cordwood backup, or the URL or directory given to --backup-to',
+    )
     .option('--records', 'list every record of the log')
-    .option('--verify', 'read every object of a continuous backup; files and directories are always read whole')
-    .option('--since <time>', 'list deletions from this time on (default: those in the newest part of the log)');
+    .option(
+      '--verify',
+      'read every object of a continuous backup; files and directories are always read whole',
+    )
+    .option(
+      '--since <time>',
+      'list deletions from this time on (default: those in the newest part of the log)',
+    );
   sourceOptions(command)
     .option('--json', 'print JSON; with --records a line for each record first')
     .action(async (path: string, options: InspectOptions) => {

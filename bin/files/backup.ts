@@ -141,7 +141,10 @@ async function fetchBackup(file: string, options: ClusterOptions): Promise<void>
 
 async function request(asker: HttpAsker, address: string, options: ClusterOptions): Promise<IncomingMessage> {
   const { namespace, timeout: timeoutMs } = options;
-  const headers = { 'x-timeout-ms': String(timeoutMs), ...(namespace && { 'cordwood-namespace': namespace }) };
+  const headers = {
+    'x-timeout-ms': String(timeoutMs),
+    ...(namespace && { 'cordwood-namespace': namespace }),
+  };
   const { request: asked, response } = await asker.send(address, '/v1/admin/backup', timeoutMs, { headers });
   // This limits the time without any data, not the total time: a backup may take as long as it needs.
   asked.setTimeout(timeoutMs + 2_000, () => asked.destroy(new Error('no answer in time')));
@@ -149,7 +152,10 @@ async function request(asker: HttpAsker, address: string, options: ClusterOption
   if (answer.statusCode === 200) {
     if (answer.headers['cordwood-namespace'] === namespace) return answer;
     answer.destroy();
-    throw new CordwoodError('UNSUPPORTED', `${address} runs an older version, which would send all namespaces`);
+    throw new CordwoodError(
+      'UNSUPPORTED',
+      `${address} runs an older version, which would send all namespaces`,
+    );
   }
   const error = errorIn((await readText(answer)) ?? '');
   if (error !== null) throw new CordwoodError(error.code, `${address}: ${error.message}`);

@@ -37,8 +37,12 @@ export class DestructiveCommands {
 
   static async load(): Promise<DestructiveCommands> {
     const copies = await Promise.all(Object.values(COPY_IMPORTS).map((load) => load()));
-    const describers = new Map(copies.flatMap(({ copy }) => copy.destructive.map((op) => [op, copy.describe] as const)));
-    return new DestructiveCommands(describers.set(NamespaceOp.drop, ([, name]) => `namespace drop ${String(name)}`));
+    const describers = new Map(
+      copies.flatMap(({ copy }) => copy.destructive.map((op) => [op, copy.describe] as const)),
+    );
+    return new DestructiveCommands(
+      describers.set(NamespaceOp.drop, ([, name]) => `namespace drop ${String(name)}`),
+    );
   }
 
   private constructor(describers: ReadonlyMap<number, DataCopy['describe']>) {
@@ -73,20 +77,24 @@ export class DestructiveCommands {
       end = at + 4 + readU32(bytes, at);
       const kind = bytes[at + 4];
       if (end - at > MAX_COMMAND_BYTES || (kind !== Kind.command && kind !== Kind.keyedCommand)) continue;
-      const body = kind === Kind.command ? at + WRITE_HEADER_BYTES : keyEnd(bytes, at + WRITE_HEADER_BYTES, end);
+      const body =
+        kind === Kind.command ? at + WRITE_HEADER_BYTES : keyEnd(bytes, at + WRITE_HEADER_BYTES, end);
       const inner = body < 0 ? -1 : this.#wrapper.read(bytes, body, end);
       const command = body < 0 ? null : this.#describe(bytes, inner < 0 ? body : inner, end);
       if (command === null) continue;
       const namespace = inner < 0 ? DEFAULT_NAMESPACE : this.#wrapper.name(bytes, inner);
       const key = `${namespace} ${command}`;
-      if (timeMs - (this.#lastSeenMs.get(key) ?? -Infinity) > SAME_MS) this.found.push({ index, timeMs, namespace, command });
+      if (timeMs - (this.#lastSeenMs.get(key) ?? -Infinity) > SAME_MS)
+        this.found.push({ index, timeMs, namespace, command });
       this.#lastSeenMs.set(key, timeMs);
     }
   }
 
   #describe(bytes: Uint8Array, start: number, end: number): string | null {
     try {
-      return this.#describers.get(opOf(bytes, start, end))?.(decodeValue(bytes, start, end) as unknown[]) ?? null;
+      return (
+        this.#describers.get(opOf(bytes, start, end))?.(decodeValue(bytes, start, end) as unknown[]) ?? null
+      );
     } catch {
       // A client may have sent anything, and the machine has refused it.
       return null;

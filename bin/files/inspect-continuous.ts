@@ -45,7 +45,9 @@ interface HistoryReport {
 export async function inspectContinuous(url: string, options: InspectContinuousOptions): Promise<number> {
   const sinceMs = options.since === undefined ? null : timeIn(options.since, '--since');
   const repository = openRepository(url, options);
-  const extents = (await listExtents(repository)).filter(({ history }) => history.name === (options.history ?? history.name));
+  const extents = (await listExtents(repository)).filter(
+    ({ history }) => history.name === (options.history ?? history.name),
+  );
   if (extents.length === 0) {
     const what = options.history === undefined ? 'complete backup' : `history ${options.history}`;
     throw new CordwoodError('NOT_FOUND', `${repository.shown} holds no ${what}`);
@@ -54,7 +56,8 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
   const histories: HistoryReport[] = [];
   for (const extent of extents) histories.push(await reportOf(repository, extent, verified, sinceMs));
   const whole = histories.every(({ problems }) => problems.length === 0);
-  if (options.json === true) printLine(JSON.stringify({ backup: repository.shown, whole, verified, histories }));
+  if (options.json === true)
+    printLine(JSON.stringify({ backup: repository.shown, whole, verified, histories }));
   else {
     printLine(`backup      ${oneLine(repository.shown)}`);
     for (const report of histories) print(report);
@@ -65,14 +68,23 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
   return whole ? ExitCode.ok : ExitCode.negative;
 }
 
-async function reportOf(given: Repository, extent: Extent, verifies: boolean, sinceMs: number | null): Promise<HistoryReport> {
+async function reportOf(
+  given: Repository,
+  extent: Extent,
+  verifies: boolean,
+  sinceMs: number | null,
+): Promise<HistoryReport> {
   const { history, bases } = extent;
   const repository = history.isEncrypted ? given : given.with({ keys: [] });
   if (verifies) checkEncryption(repository, history);
   const progress = new StepProgress(`reading ${history.name}`, null);
   const onBytes = (bytes: number): void => progress.add(bytes);
   try {
-    const { pieces, problems: found, ranges } = await surveyHistory(repository, extent, verifies ? onBytes : null);
+    const {
+      pieces,
+      problems: found,
+      ranges,
+    } = await surveyHistory(repository, extent, verifies ? onBytes : null);
     const problems = [...found];
     const listed = {
       history: history.name,
@@ -99,14 +111,21 @@ async function reportOf(given: Repository, extent: Extent, verifies: boolean, si
     const commands = await DestructiveCommands.load();
     commands.beginAfter(about?.meta.config.decisions?.at(-1)?.number ?? 0);
     const reader = new PieceReader(repository, history);
-    for await (const records of pipelined(searched, downloadsLike, (piece) => reader.read(piece).catch(noting))) {
+    for await (const records of pipelined(searched, downloadsLike, (piece) =>
+      reader.read(piece).catch(noting),
+    )) {
       if (records === null) continue;
       onBytes(records.length);
       commands.read(records);
     }
     const destructive = commands.found.filter(({ timeMs }) => timeMs >= (sinceMs ?? 0));
     const skipped = all[all.length - searched.length - 1];
-    return { ...listed, ...whose, ...(skipped && { searchedSinceMs: sinceMs ?? skipped.timeMs }), destructive };
+    return {
+      ...listed,
+      ...whose,
+      ...(skipped && { searchedSinceMs: sinceMs ?? skipped.timeMs }),
+      destructive,
+    };
   } finally {
     progress.end();
   }
@@ -120,17 +139,25 @@ function newest(pieces: readonly Piece[]): readonly Piece[] {
 
 function print(report: HistoryReport): void {
   const { clusterId, destructive, machine, searchedSinceMs } = report;
-  const whose = clusterId === undefined ? '' : `, of cluster ${oneLine(clusterId)} with the machine ${oneLine(machine!)}`;
+  const whose =
+    clusterId === undefined ? '' : `, of cluster ${oneLine(clusterId)} with the machine ${oneLine(machine!)}`;
   printLine(`history     ${report.history}${report.encrypted ? ', encrypted' : ''}${whose}`);
-  printLine(`            ${counted(report.bases, 'base')}, the newest of ${report.baseBytes} bytes; ${report.logBytes} bytes of log`);
+  printLine(
+    `            ${counted(report.bases, 'base')}, the newest of ${report.baseBytes} bytes; ${report.logBytes} bytes of log`,
+  );
   for (const { fromMs, toMs, firstIndex, lastIndex } of report.ranges)
     printLine(`restores    ${isoTime(fromMs)} to ${isoTime(toMs)}, entries ${firstIndex} to ${lastIndex}`);
   for (const { index, timeMs, namespace, command } of destructive ?? []) {
     const where = namespace === DEFAULT_NAMESPACE ? '' : ` in ${oneLine(namespace)}`;
-    printLine(`deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: --to ${index - 1}`);
+    printLine(
+      `deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: --to ${index - 1}`,
+    );
   }
   if (searchedSinceMs !== undefined)
-    printLine(`            deletions before ${isoTime(searchedSinceMs)} are not listed: --since goes further back`);
-  if (report.encrypted && clusterId === undefined) printLine('            deletions are listed with --backup-key-file');
+    printLine(
+      `            deletions before ${isoTime(searchedSinceMs)} are not listed: --since goes further back`,
+    );
+  if (report.encrypted && clusterId === undefined)
+    printLine('            deletions are listed with --backup-key-file');
   for (const problem of report.problems) printLine(`DAMAGED     ${oneLine(problem)}`);
 }

@@ -16,7 +16,14 @@ import { CordwoodError, errorCodeOfStatus, messageOf } from '../../protocol/erro
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
 import { openBackup, removeOnSignal } from './backup.ts';
-import { describePoint, isContinuous, openRepository, refuseContinuousOptions, type SourceOptions, targetOf } from './backup-source.ts';
+import {
+  describePoint,
+  isContinuous,
+  openRepository,
+  refuseContinuousOptions,
+  type SourceOptions,
+  targetOf,
+} from './backup-source.ts';
 import { type PastContent, PastState } from './past-state.ts';
 import { ProgressDisk, StepProgress } from './progress-disk.ts';
 
@@ -45,7 +52,8 @@ interface Item {
 export async function restoreInto(given: string, options: RestoreIntoOptions): Promise<number> {
   const [kind, second] = Object.keys(COPY_IMPORTS).filter((each) => each in options);
   if (second !== undefined) throw new UsageError(`give --${kind} or --${second}, not both`);
-  if (options.replace === true && options.merge === true) throw new UsageError('give --replace or --merge, not both');
+  if (options.replace === true && options.merge === true)
+    throw new UsageError('give --replace or --merge, not both');
   const from = connectOptions(options).namespace ?? DEFAULT_NAMESPACE;
   const to = kind === undefined ? (options.as ?? from) : from;
   if (!isNamespace(to)) throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
@@ -70,36 +78,59 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
 }
 
 /** Resolves to a description of what was read. */
-async function withContent(given: string, options: SourceOptions, use: (content: PastContent) => Promise<void>): Promise<string> {
+async function withContent(
+  given: string,
+  options: SourceOptions,
+  use: (content: PastContent) => Promise<void>,
+): Promise<string> {
   if (isContinuous(given)) {
     const repository = openRepository(given, options);
     const point = await findRestorePoint(repository, targetOf(options));
     // A warning would come too late: this changes the cluster.
-    if (point.passedOver.length > 0) throw severalHistories(repository.shown, [point.extent, ...point.passedOver]);
+    if (point.passedOver.length > 0)
+      throw severalHistories(repository.shown, [point.extent, ...point.passedOver]);
     const { base, bytes } = point;
-    await use({ machine: base.about.machine, bytes, content: () => base.content(), entries: () => point.entries() });
+    await use({
+      machine: base.about.machine,
+      bytes,
+      content: () => base.content(),
+      entries: () => point.entries(),
+    });
     return describePoint(point);
   }
   refuseContinuousOptions(given, options, ['to', 'history', 'backupKeyFile']);
   const { backup } = await openBackup(new ProgressDisk(), path.resolve(given));
   try {
     const { fileBytes: bytes, meta, origin } = backup;
-    await use({ machine: origin.machine, bytes, content: () => Readable.from(backup.content()), entries: () => [] });
+    await use({
+      machine: origin.machine,
+      bytes,
+      content: () => Readable.from(backup.content()),
+      entries: () => [],
+    });
     return `a backup of cluster ${origin.clusterId} at entry ${meta.index}`;
   } finally {
     backup.close();
   }
 }
 
-async function itemsOf(source: CopySource, only: string | undefined, options: RestoreIntoOptions): Promise<Item[]> {
+async function itemsOf(
+  source: CopySource,
+  only: string | undefined,
+  options: RestoreIntoOptions,
+): Promise<Item[]> {
   const items: Item[] = [];
   for (const kind of only === undefined ? Object.keys(COPY_IMPORTS) : [only]) {
     const { copy } = await COPY_IMPORTS[kind]!();
     const wanted = Reflect.get(options, kind) as string | undefined;
     for (const name of copy.names(source))
-      if (name === (wanted ?? name)) items.push({ kind, copy, name, as: (wanted && options.as) ?? name, written: 0, kept: 0 });
+      if (name === (wanted ?? name))
+        items.push({ kind, copy, name, as: (wanted && options.as) ?? name, written: 0, kept: 0 });
     if (wanted !== undefined && items.length === 0)
-      throw new CordwoodError('NOT_FOUND', `the backup has no ${copy.noun} ${wanted} at that time: choose an earlier one`);
+      throw new CordwoodError(
+        'NOT_FOUND',
+        `the backup has no ${copy.noun} ${wanted} at that time: choose an earlier one`,
+      );
   }
   return items;
 }
@@ -109,18 +140,30 @@ async function forAll(items: readonly Item[], work: (item: Item) => Promise<void
   for (let at = 0; at < items.length; at += WINDOW) await Promise.all(items.slice(at, at + WINDOW).map(work));
 }
 
-async function makeRoom(client: Client, items: readonly Item[], { merge, replace }: RestoreIntoOptions): Promise<void> {
+async function makeRoom(
+  client: Client,
+  items: readonly Item[],
+  { merge, replace }: RestoreIntoOptions,
+): Promise<void> {
   if (merge === true) return;
   await forAll(items, async ({ copy, as }) => {
     if (replace === true) await copy.remove(client, as).catch(partly);
     else if (await copy.exists(client, as)) {
       const choices = '--as restores beside it, --merge adds to it, and --replace deletes it first';
-      throw new CordwoodError('CONFLICT', `the ${copy.noun} ${as} is not empty, and nothing was changed: ${choices}`);
+      throw new CordwoodError(
+        'CONFLICT',
+        `the ${copy.noun} ${as} is not empty, and nothing was changed: ${choices}`,
+      );
     }
   });
 }
 
-async function copyAll(client: Client, source: CopySource, items: readonly Item[], options: Omit<CopyOptions, 'as'>): Promise<void> {
+async function copyAll(
+  client: Client,
+  source: CopySource,
+  items: readonly Item[],
+  options: Omit<CopyOptions, 'as'>,
+): Promise<void> {
   const progress = new StepProgress('writing to the cluster', null);
   const last: [Item, CopyStep][] = [];
   let sent: Promise<void>[] = [];
@@ -130,7 +173,10 @@ async function copyAll(client: Client, source: CopySource, items: readonly Item[
     const kept = step.kept?.(answer) ?? 0;
     const code = answer.status === Status.ok || kept > 0 ? undefined : errorCodeOfStatus(answer.status);
     if (code !== undefined)
-      throw new CordwoodError(code, `the ${item.copy.noun} ${item.as}: ${JSON.stringify(decodeValue(answer.body))}`);
+      throw new CordwoodError(
+        code,
+        `the ${item.copy.noun} ${item.as}: ${JSON.stringify(decodeValue(answer.body))}`,
+      );
     item.kept += kept;
     item.written += step.items - kept;
   };
@@ -158,7 +204,10 @@ async function copyAll(client: Client, source: CopySource, items: readonly Item[
 
 function partly(error: unknown): never {
   const message = `${messageOf(error)}. A part may have been restored: repeat the command with --replace`;
-  throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, { outcome: 'unknown', cause: error });
+  throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
+    outcome: 'unknown',
+    cause: error,
+  });
 }
 
 function report(origin: string, namespace: string, items: readonly Item[], json: boolean): void {

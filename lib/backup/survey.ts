@@ -29,14 +29,22 @@ export async function surveyHistory(
   onVerified: ((bytes: number) => void) | null,
 ): Promise<Survey> {
   const problems: string[] = [];
-  async function whole<Item>(items: readonly Item[], ahead: (item: Item) => number, read: (item: Item) => Promise<unknown>): Promise<Item[]> {
+  async function whole<Item>(
+    items: readonly Item[],
+    ahead: (item: Item) => number,
+    read: (item: Item) => Promise<unknown>,
+  ): Promise<Item[]> {
     if (onVerified === null) return [...items];
     const good: Item[] = [];
     const check = (item: Item): Promise<Item | null> =>
       read(item).then(
         () => item,
         (error: unknown) => {
-          if (!CordwoodError.is(error) || (error.code !== 'BACKUP_DAMAGED' && error.code !== 'SNAPSHOT_DAMAGED')) throw error;
+          if (
+            !CordwoodError.is(error) ||
+            (error.code !== 'BACKUP_DAMAGED' && error.code !== 'SNAPSHOT_DAMAGED')
+          )
+            throw error;
           problems.push(error.message);
           return null;
         },
@@ -50,22 +58,33 @@ export async function surveyHistory(
       yield chunk;
     }
   }
-  const bases = await whole(allBases, () => 1, async (base) => {
-    const image = await readBase(repository, history, base);
-    await describeState(counted(image.content()));
-    if (image.about.hasJournal) await readJournal(repository, history, base);
-  });
+  const bases = await whole(
+    allBases,
+    () => 1,
+    async (base) => {
+      const image = await readBase(repository, history, base);
+      await describeState(counted(image.content()));
+      if (image.about.hasJournal) await readJournal(repository, history, base);
+    },
+  );
   const reader = new PieceReader(repository, history);
   const listed = await Pieces.all(repository, history);
-  const pieces = await whole(listed, downloadsLike, async (piece) => onVerified?.((await reader.read(piece)).length));
+  const pieces = await whole(listed, downloadsLike, async (piece) =>
+    onVerified?.((await reader.read(piece)).length),
+  );
   const journals = onVerified === null ? [] : await Journals.all(repository, history);
-  await whole(journals, () => 4, async (copy) => drain(counted((await readJournal(repository, history, copy)).content())));
+  await whole(
+    journals,
+    () => 4,
+    async (copy) => drain(counted((await readJournal(repository, history, copy)).content())),
+  );
 
   const ranges = rangesOf(bases, pieces);
   const lastIndex = Math.max(listed.at(-1)?.index ?? 0, allBases.at(-1)!.index);
   for (const [i, range] of ranges.entries()) {
     const until = (ranges[i + 1]?.firstIndex ?? lastIndex + 1) - 1;
-    if (until > range.lastIndex) problems.push(`the entries ${range.lastIndex + 1} to ${until} cannot be restored`);
+    if (until > range.lastIndex)
+      problems.push(`the entries ${range.lastIndex + 1} to ${until} cannot be restored`);
   }
   return { ranges, pieces, problems };
 }
@@ -76,7 +95,9 @@ function rangesOf(bases: readonly Base[], pieces: readonly Piece[]): Range[] {
   let next = 0;
   for (const base of bases) {
     const isContinued = base.index <= (ranges.at(-1)?.lastIndex ?? -1);
-    const range = isContinued ? ranges.pop()! : { fromMs: base.takenMs, toMs: 0, firstIndex: base.index, lastIndex: base.index };
+    const range = isContinued
+      ? ranges.pop()!
+      : { fromMs: base.takenMs, toMs: 0, firstIndex: base.index, lastIndex: base.index };
     let { lastIndex } = range;
     let toMs = Math.max(range.toMs, base.takenMs);
     for (; next < byFirst.length && byFirst[next]!.first <= lastIndex + 1; next++) {

@@ -63,12 +63,16 @@ export function encoded(operation: Operation, fields: Fields): Uint8Array {
 }
 
 export function runOn(source: CopySource, operation: Operation, fields: Fields): Result | null {
-  return resultOf(operation, fields, source.run(encoded(operation, fields), operation.right === 'read' ? 'read' : 'write'));
+  return resultOf(
+    operation,
+    fields,
+    source.run(encoded(operation, fields), operation.right === 'read' ? 'read' : 'write'),
+  );
 }
 
 /** Yields the items of all pages of a list. */
 export function* itemsIn(source: CopySource, operation: Operation, fields: Fields = {}): Generator<Result> {
-  for (let page = { ...fields, limit: MAX_PAGE_LENGTH }; ; ) {
+  for (let page = { ...fields, limit: MAX_PAGE_LENGTH }; ;) {
     const items = runOn(source, operation, page)![operation.lists!] as readonly Result[];
     if (items.length === 0) return;
     yield* items;

@@ -12,7 +12,9 @@ const DELETED = [
   ...['lib/data/crdts', 'test/data/crdts'],
 ];
 const LISTS = [
-  ...['data-types', 'protocol-imports', 'command-imports', 'copy-imports', 'client'].map((name) => `lib/built-in/${name}.ts`),
+  ...['data-types', 'protocol-imports', 'command-imports', 'copy-imports', 'client'].map(
+    (name) => `lib/built-in/${name}.ts`,
+  ),
   ...['lib/client/index.ts', 'lib/primitives/index.ts'],
 ];
 /** The getter `client.merged`, and each line that names one of the two. */

@@ -13,12 +13,21 @@ import { schedulerOf } from './state/scheduling.ts';
 import { firstOf, type Store } from './state/store.ts';
 
 /** Active jobs become waiting ones, and were ahead of those. */
-const LISTS = [List.active, List.wait, List.prioritized, List.delayed, List.waitingChildren, List.completed, List.failed];
+const LISTS = [
+  List.active,
+  List.wait,
+  List.prioritized,
+  List.delayed,
+  List.waitingChildren,
+  List.completed,
+  List.failed,
+];
 /** Jobs, lines or links in one command, and about the most characters. */
 const PAGE = 100;
 const PAGE_SIZE = 256 << 10;
 
-const call = (name: string, queue: string, ...inputs: unknown[]): Uint8Array => encodeValue([BULL_OP, name, [queue, ...inputs]]);
+const call = (name: string, queue: string, ...inputs: unknown[]): Uint8Array =>
+  encodeValue([BULL_OP, name, [queue, ...inputs]]);
 const setup = (...parts: Parameters<typeof call>): CopyStep => ({ body: call(...parts), items: 0 });
 
 /** A queue is named `<prefix>:<queue>`. Jobs keep their ids, states, logs and flows; events and metrics are not copied. */
@@ -28,21 +37,27 @@ export const copy: DataCopy = {
   names: (source) => partOf(source).look('', ({ tables }) => [...tables.queues.keys()]),
   *steps(source, name, { as, isPaused, skipsIds }) {
     const part = partOf(source);
-    const [lastId, wasPaused, settings] = part.look(name, (store, queue) => [
-      queue.lastId,
-      queue.isPaused,
-      store.tables.settings.get(name) ?? [],
-    ] as const);
-    yield setup('reserveIds', as, skipsIds ? Math.max(lastId, skippedAhead(0, 0, source.nowMs).idFloor) : lastId);
+    const [lastId, wasPaused, settings] = part.look(
+      name,
+      (store, queue) => [queue.lastId, queue.isPaused, store.tables.settings.get(name) ?? []] as const,
+    );
+    yield setup(
+      'reserveIds',
+      as,
+      skipsIds ? Math.max(lastId, skippedAhead(0, 0, source.nowMs).idFloor) : lastId,
+    );
     yield setup('configure', as, settings);
     // A job must not end before its log and its links are there.
     yield setup('pause', as, true);
     const schedulers = part.look(name, (store, queue) =>
-      Array.from(store.tables.lists.entries({ prefix: `${List.schedulers}${name}\0` }), ([, id]) => [id, schedulerOf(store, queue, id)]),
+      Array.from(store.tables.lists.entries({ prefix: `${List.schedulers}${name}\0` }), ([, id]) => [
+        id,
+        schedulerOf(store, queue, id),
+      ]),
     );
     for (const [id, scheduler] of schedulers) yield setup('importScheduler', as, id, scheduler);
     for (const list of LISTS)
-      for (let after: string | undefined, isDone = false; !isDone; )
+      for (let after: string | undefined, isDone = false; !isDone;)
         yield* part.look(name, (store, queue) => {
           const jobs = store.jobs(queue, list, PAGE, { after });
           after = jobs.at(-1)?.place;
@@ -51,14 +66,17 @@ export const copy: DataCopy = {
         });
     if (!isPaused && !wasPaused) yield { ...setup('pause', as, false), isLast: true };
   },
-  exists: async (client, name) => (answerOf(await client.query(call('counts', name, null))) as number[]).some(Boolean),
+  exists: async (client, name) =>
+    (answerOf(await client.query(call('counts', name, null))) as number[]).some(Boolean),
   async remove(client, name) {
     answerOf(await client.command(call('pause', name, true)));
     while (answerOf(await client.command(call('obliterate', name, true, 1000))) === 'more');
   },
   destructive: [BULL_OP],
   describe([, name, inputs]) {
-    return ['obliterate', 'drain', 'clean'].includes(name as string) ? `BullMQ ${String(name)} ${String((inputs as unknown[])[0])}` : null;
+    return ['obliterate', 'drain', 'clean'].includes(name as string)
+      ? `BullMQ ${String(name)} ${String((inputs as unknown[])[0])}`
+      : null;
   },
 };
 
@@ -67,26 +85,31 @@ function partOf({ parts }: CopySource): RulesPart {
 }
 
 function answerOf({ status, body }: Answer): unknown {
-  if (status !== Status.ok) throw new CordwoodError('BAD_COMMAND', `BullMQ's store refuses: ${String(decodeValue(body))}`);
+  if (status !== Status.ok)
+    throw new CordwoodError('BAD_COMMAND', `BullMQ's store refuses: ${String(decodeValue(body))}`);
   return decodeValue(body);
 }
 
 function* jobSteps(store: Store, jobs: readonly JobRecord[], as: string, nowMs: number): Generator<CopyStep> {
   const kept = (answer: Answer): number =>
-    answer.status === Status.ok ? (decodeValue(answer.body) as boolean[]).filter((isOwn) => !isOwn).length : 0;
+    answer.status === Status.ok
+      ? (decodeValue(answer.body) as boolean[]).filter((isOwn) => !isOwn).length
+      : 0;
   for (const page of pagesOf(jobs.map((job) => importOf(store, job, nowMs))))
     yield { body: call('importJobs', as, page), items: page.length, kept };
   const { children, logs } = store.tables;
   for (const { id, details, shelf } of jobs) {
     let first = 0;
-    const lines = details?.logs === undefined ? [] : Array.from(logs.entries({ prefix: shelf }), ([, line]) => line);
+    const lines =
+      details?.logs === undefined ? [] : Array.from(logs.entries({ prefix: shelf }), ([, line]) => line);
     for (const page of pagesOf(lines)) {
       yield setup('importLogs', as, id, first, page);
       first += page.length;
     }
     if (details?.isParent !== true) continue;
     const links = firstOf(children.entries({ prefix: shelf }), Infinity).map(
-      ([key, stored]) => [key[shelf.length] as Standing, ...readLink(key.slice(shelf.length + 1), stored)] as const,
+      ([key, stored]) =>
+        [key[shelf.length] as Standing, ...readLink(key.slice(shelf.length + 1), stored)] as const,
     );
     for (const page of pagesOf(links)) yield setup('importChildren', as, id, page);
   }
@@ -94,7 +117,8 @@ function* jobSteps(store: Store, jobs: readonly JobRecord[], as: string, nowMs: 
 
 function importOf(store: Store, job: JobRecord, nowMs: number): ImportedJob {
   const id = job.details?.deduplicationId;
-  const [holder, endMs = 0] = (id === undefined ? undefined : store.lease(claimKey(store, job.queue, id))) ?? [];
+  const [holder, endMs = 0] =
+    (id === undefined ? undefined : store.lease(claimKey(store, job.queue, id))) ?? [];
   const claimMs = holder !== job.id || (endMs !== 0 && endMs <= nowMs) ? null : Math.max(0, endMs - nowMs);
   return [store.show(job), job.state!, numberAt(job.place, 0), claimMs];
 }

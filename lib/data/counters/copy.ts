@@ -11,7 +11,11 @@ export const copy: DataCopy = {
   names: (source) => namesIn(source, Counters.counters),
   *steps(source, name, { as }) {
     // No query tells the time to live.
-    const { value: by, remainingMs } = runOn(source, Counters.addExpiring, { name, by: 0, ttlMs: FOREVER_MS })!;
+    const { value: by, remainingMs } = runOn(source, Counters.addExpiring, {
+      name,
+      by: 0,
+      ttlMs: FOREVER_MS,
+    })!;
     const ttlMs = source.timeMs + (remainingMs as number) - source.nowMs;
     if (remainingMs === FOREVER_MS) yield { body: encoded(Counters.add, { name: as, by }), items: 1 };
     else if (ttlMs > 0) yield { body: encoded(Counters.addExpiring, { name: as, by, ttlMs }), items: 1 };

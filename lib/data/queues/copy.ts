@@ -1,5 +1,14 @@
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
-import { type CopySource, type CopyStep, type DataCopy, encoded, itemsIn, namesIn, runOn, tryOn } from '../../operations/data-copy.ts';
+import {
+  type CopySource,
+  type CopyStep,
+  type DataCopy,
+  encoded,
+  itemsIn,
+  namesIn,
+  runOn,
+  tryOn,
+} from '../../operations/data-copy.ts';
 import { EARLIER_SETTINGS } from './job-fields.ts';
 import { QUEUE_SETTINGS, QueueOp, Queues } from './operations.ts';
 import { QueuePart } from './state/queue-part.ts';
@@ -14,11 +23,17 @@ export const copy: DataCopy = {
   names: (source) => namesIn(source, Queues.queues),
   *steps(source, name, { as, isPaused, skipsIds }) {
     const part = source.parts.find((each) => each instanceof QueuePart)!;
-    const [details] = runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })!['queues'] as Result[];
+    const [details] = runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })![
+      'queues'
+    ] as Result[];
     if (isPaused || details!['paused'] === true) yield setup(Queues.pause, { name: as });
     const settings = runOn(source, Queues.info, { name })!['settings'] as Result;
     // A queue may hold more jobs than its limit, if that was lowered.
-    yield setup(Queues.set, { name: as, settings: listOf({ ...settings, maxJobs: 0 }), ...(skipsIds && { skipsIds }) });
+    yield setup(Queues.set, {
+      name: as,
+      settings: listOf({ ...settings, maxJobs: 0 }),
+      ...(skipsIds && { skipsIds }),
+    });
     yield* groupSteps(source, name, as, settings);
     for (const state of STATES)
       for (const { id } of itemsIn(source, Queues.jobs, { name, state })) {
@@ -26,7 +41,9 @@ export const copy: DataCopy = {
         if (push !== null) yield { body: encoded(Queues.push, { ...push, name: as }), items: 1 };
       }
     yield setup(Queues.set, { name: as, settings: listOf(settings) });
-    for (const { name: schedule, rule, value } of runOn(source, Queues.schedules, { name })!['schedules'] as Result[])
+    for (const { name: schedule, rule, value } of runOn(source, Queues.schedules, { name })![
+      'schedules'
+    ] as Result[])
       yield setup(Queues.schedule, { name: as, schedule, rule, value });
   },
   async exists(client, name) {

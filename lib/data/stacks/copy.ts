@@ -1,7 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import { arrayLength } from '../../bytes/msgpack-in-place.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { type CopySource, type DataCopy, encoded, namesIn, runOn, tryOn } from '../../operations/data-copy.ts';
+import {
+  type CopySource,
+  type DataCopy,
+  encoded,
+  namesIn,
+  runOn,
+  tryOn,
+} from '../../operations/data-copy.ts';
 import { StackOp, Stacks } from './operations.ts';
 
 const AT_ONCE = 1000;
@@ -17,7 +24,10 @@ export const copy: DataCopy = {
     const turned = randomUUID();
     for (const values of popAll(source, name)) runOn(source, Stacks.pushMany, { name: turned, values });
     for (const values of popAll(source, turned))
-      yield { body: encoded(Stacks.pushMany, { name: as, values }), items: arrayLength(values, 0, values.length) };
+      yield {
+        body: encoded(Stacks.pushMany, { name: as, values }),
+        items: arrayLength(values, 0, values.length),
+      };
   },
   exists: async (client, name) => ((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0) !== 0,
   remove: async (client, name) => void (await tryOn(client, Stacks.drop, { name })),

@@ -12,7 +12,11 @@ import { CombinedSnapshot, type Section } from './combined-snapshot.ts';
  *
  * @throws CordwoodError `NOT_FOUND`; `UNSUPPORTED` for a machine with a part of which no empty one can be made
  */
-export function snapshotOfNamespace(machine: StateMachine, features: readonly string[], namespace: string): SnapshotView {
+export function snapshotOfNamespace(
+  machine: StateMachine,
+  features: readonly string[],
+  namespace: string,
+): SnapshotView {
   const own = membersOf(machine);
   const nested = own.find((member) => member[NESTED] !== undefined)?.[NESTED];
   const isDefault = namespace === DEFAULT_NAMESPACE;
@@ -27,7 +31,10 @@ export function snapshotOfNamespace(machine: StateMachine, features: readonly st
     const { name, version } = member;
     return { name, version, snapshot: () => nested!.snapshotOf(namespace), restore: () => Promise.resolve() };
   });
-  return new CombinedSnapshot(sections, ofMachine.filter((feature) => !isLevel(feature) && !isShared(feature)));
+  return new CombinedSnapshot(
+    sections,
+    ofMachine.filter((feature) => !isLevel(feature) && !isShared(feature)),
+  );
 }
 
 /** Returns the base and the active parts of a combined machine, which may be wrapped. */
@@ -40,7 +47,10 @@ function membersOf(machine: Askable): Askable[] {
 function emptyLike(machine: StateMachine, features: readonly string[]): StateMachine {
   const empty = factoryOf(machine)?.();
   if (empty === undefined)
-    throw new CordwoodError('UNSUPPORTED', 'a machine with a class of your own can be backed up only as a whole');
+    throw new CordwoodError(
+      'UNSUPPORTED',
+      'a machine with a class of your own can be backed up only as a whole',
+    );
   for (const feature of features) empty.activate?.(feature);
   return empty;
 }

@@ -18,7 +18,9 @@ const cluster = [`127.0.0.1:${port}`];
 const backupTo = { url: backup, keyFile, intervalMs: 10 };
 const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/old`, backupTo });
 const server = await startServer({ node, listen: { port: 0 } });
-const [client, shop, copy] = [undefined, 'shop', 'copy'].map((namespace) => Client.local(node, { namespace })) as [Client, Client, Client];
+const [client, shop, copy] = [undefined, 'shop', 'copy'].map((namespace) =>
+  Client.local(node, { namespace }),
+) as [Client, Client, Client];
 t.teardown(async () => {
   for (const each of [client, shop, copy, server, node]) await each.close();
 });
@@ -31,7 +33,8 @@ function filesIn(folder: string): string[] {
 }
 
 const withKey = (...args: string[]): Promise<Finished> => cordwood([...args, '--backup-key-file', keyFile]);
-const into = (...args: string[]): Promise<Finished> => withKey('restore', backup, '--addr', server.address, ...args);
+const into = (...args: string[]): Promise<Finished> =>
+  withKey('restore', backup, '--addr', server.address, ...args);
 
 for (let n = 1; n <= 3; n++) await client.map('orders').put(`order-${n}`, { n });
 await client.map('other').put('secret', 'of another app');
@@ -69,31 +72,53 @@ const before = String(destructive[0]!.index - 1);
 
 await t.test('inspect finds the moment', async (t) => {
   t.equal(listed.code, 0);
-  t.same(destructive.map(({ command }) => command), ['map clear orders', 'namespace drop shop']);
-  t.match((await cordwood(['inspect', backup])).stdout, /^restores .* entries \d+ to \d+\n.*--backup-key-file/m);
+  t.same(
+    destructive.map(({ command }) => command),
+    ['map clear orders', 'namespace drop shop'],
+  );
+  t.match(
+    (await cordwood(['inspect', backup])).stdout,
+    /^restores .* entries \d+ to \d+\n.*--backup-key-file/m,
+  );
 });
 
 await t.test('one map comes back, and what was written since stays', async (t) => {
-  t.match(await into('--to', before, '--map', 'orders'), { code: 1, stderr: /CONFLICT the map orders is not empty/ });
-  t.match(await into('--to', before, '--map', 'orders', '--merge'), { code: 0, stdout: /map orders: 2 keys; 1 more/ });
+  t.match(await into('--to', before, '--map', 'orders'), {
+    code: 1,
+    stderr: /CONFLICT the map orders is not empty/,
+  });
+  t.match(await into('--to', before, '--map', 'orders', '--merge'), {
+    code: 0,
+    stdout: /map orders: 2 keys; 1 more/,
+  });
   const values = await Promise.all([1, 2, 3, 4].map((n) => client.map('orders').get(`order-${n}`)));
   t.same(values, [{ n: 1 }, { n: 2 }, 'newer', 'newer']);
 });
 
 await t.test('a namespace comes back under another name', async (t) => {
-  t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), { code: 0, stderr: '' });
+  t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), {
+    code: 0,
+    stderr: '',
+  });
   t.match(await copy.map('carts').entry('ann'), { value: ['tea'] });
   t.same(await copy.popMany('undo', 5), [3, 2, 1]);
   t.equal(await copy.counter('visits').get(), 12);
   const queue = copy.queue('mails');
   t.match(await queue.status(), { waiting: 2, delayed: 1, taken: 0, failed: 1, settings: { maxTries: 9 } });
   t.match(await queue.schedules(), [{ name: 'digest' }]);
-  t.match(await queue.failed(), [{ value: 'broken', reason: 'no such address', tries: 1 }]);
+  t.match((await queue.failed().next()).value, { value: 'broken', reason: 'no such address', tries: 1 });
   const jobs = [(await queue.take())!, (await queue.take())!];
   t.same(jobs.map(({ value }) => value).sort(), ['taken', 'urgent']);
-  t.ok(jobs.every(({ id }) => id > lostId), 'its ids are new');
+  t.ok(
+    jobs.every(({ id }) => id > lostId),
+    'its ids are new',
+  );
   await queue.retry();
-  t.match(await (await queue.take())!.fail('again').then(() => queue.status()), { failed: 1 }, 'a job keeps its own options');
+  t.match(
+    await (await queue.take())!.fail('again').then(() => queue.status()),
+    { failed: 1 },
+    'a job keeps its own options',
+  );
 });
 
 await t.test('a backup of one namespace holds no other', async (t) => {
@@ -104,16 +129,30 @@ await t.test('a backup of one namespace holds no other', async (t) => {
   const args = ['restore', file, '--addr', server.address, '--namespace', 'copy', '--as', 'shop'];
   t.match(await cordwood(args), { code: 0 });
   t.equal(await shop.counter('visits').get(), 12);
-  const ofDefault = await fetch(`http://${server.address}/v1/admin/backup?namespace=default`).then((answer) => answer.text());
+  const ofDefault = await fetch(`http://${server.address}/v1/admin/backup?namespace=default`).then((answer) =>
+    answer.text(),
+  );
   t.ok(ofDefault.includes('another app') && !ofDefault.includes('carts'));
   t.equal((await fetch(`http://${server.address}/v1/admin/backup?namespace=none`)).status, 404);
 });
 
 await t.test('the whole cluster comes back paused, and hands out nothing again', async (t) => {
-  const made = await withKey('restore', backup, '--to', before, '--cluster', cluster[0]!, '--data', `${dir}/new`, '--paused');
+  const made = await withKey(
+    'restore',
+    backup,
+    '--to',
+    before,
+    '--cluster',
+    cluster[0]!,
+    '--data',
+    `${dir}/new`,
+    '--paused',
+  );
   t.match(made, { code: 0, stdout: new RegExp(`at entry ${before}, of 20`) });
   const restored = await RaftNode.start({ id: 1, cluster, dataDir: `${dir}/new/1` });
-  const [again, itsShop, later] = [undefined, 'shop', 'later'].map((namespace) => Client.local(restored, { namespace })) as [Client, Client, Client];
+  const [again, itsShop, later] = [undefined, 'shop', 'later'].map((namespace) =>
+    Client.local(restored, { namespace }),
+  ) as [Client, Client, Client];
   t.teardown(async () => {
     for (const each of [again, itsShop, later, restored]) await each.close();
   });

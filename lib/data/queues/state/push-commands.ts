@@ -76,7 +76,12 @@ export class PushCommands {
       at = next;
     }
     if (isOne && command.failedTries.isGiven)
-      moves.markFailed(job, nowMs, command.failedTries.number, command.reason.isGiven ? command.reason.text : NO_REASON);
+      moves.markFailed(
+        job,
+        nowMs,
+        command.failedTries.number,
+        command.reason.isGiven ? command.reason.text : NO_REASON,
+      );
     return Status.ok;
   }
 
