@@ -7,7 +7,7 @@ import type { QuorumSettings } from '../node/members/quorum-settings.ts';
 import type { MembersView } from '../node/status/status.ts';
 import type { CallOptions, CommandOptions } from './options.ts';
 import type { AdminRoute } from './calls/routes.ts';
-import type { WorkFilter, WorkList } from '../node/queue-health/work-monitor.ts';
+import type { WorkFilter, WorkList } from '../../protocol/client/work-list.ts';
 
 export interface ChangeCallOptions extends CommandOptions {
   /** Check and return the plan, but change nothing. */

@@ -1,6 +1,7 @@
 import type { PartView } from './read-views.ts';
 import type { ChangeMeta, MachineContext, MachineVersion, SnapshotView } from './state-machine.ts';
-import type { QueueReport, WorkContext } from './work-report.ts';
+import type { QueueReport } from '../../protocol/client/work-list.ts';
+import type { WorkContext } from './work-context.ts';
 import type { Footprint } from './write-holds.ts';
 
 /*

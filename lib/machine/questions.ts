@@ -12,7 +12,8 @@ import {
 import { ask, type Askable, descend, type Having, holdersOf, NOBODY, route } from './router.ts';
 import type { MachineContext, MachineVersion } from './state-machine.ts';
 import { inScope } from './topics.ts';
-import type { CommandWaiters, QueueReport, WorkContext } from './work-report.ts';
+import type { CommandWaiters, WorkContext } from './work-context.ts';
+import type { QueueReport } from '../../protocol/client/work-list.ts';
 
 /* The questions to a whole machine whose answers take more than `ask`. */
 

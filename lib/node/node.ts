@@ -30,7 +30,7 @@ import { resolveOptions } from './options/options.ts';
 import { autopilotService } from './replicas/autopilot.ts';
 import { isReplica, type ReplicaOptions } from './replicas/replica-options.ts';
 import { startReplica } from './replicas/start-replica.ts';
-import type { AdminOp, ServiceDefinition, ServiceStatus } from './services/node-service.ts';
+import type { AdminOp, NodeService, ServiceDefinition, ServiceStatus } from './services/node-service.ts';
 import { type OpenEnvironment, openNode } from './start/bootstrap.ts';
 import { EarlyEvents } from './start/early-events.ts';
 import { openSystemEnvironment } from './start/system-environment.ts';
@@ -38,7 +38,6 @@ import type { Explanation } from './status/explain.ts';
 import { logOutages } from './status/log-outages.ts';
 import type { MembersView, NodeMetrics, NodeStatus } from './status/status.ts';
 import type { Telemetry } from './telemetry/telemetry.ts';
-import type { WorkSurvey } from './queue-health/work-monitor.ts';
 
 /** The events of a node, with the arguments of their listeners. */
 export interface NodeEvents {
@@ -291,14 +290,9 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.services.statusOf(name);
   }
 
-  /** @internal Resolves when `surveyWork` is current. */
-  refreshWork(): Promise<void> {
-    return this.#driver.view.work.refresh();
-  }
-
-  /** @internal For metrics: the queues in this node's replica. */
-  surveyWork(): WorkSurvey {
-    return this.#driver.view.work.survey();
+  /** @internal Returns the service with this name, for the layer that has defined it. */
+  service(name: string): NodeService | undefined {
+    return this.#driver.services.named(name);
   }
 
   /** @internal For the server: the operations of `admin` frames, including those of services. */

@@ -14,6 +14,7 @@ import { describeNamespaces } from '../../lib/data/namespaces/metrics.ts';
 import { readIdentities } from '../../lib/server/access/identities.ts';
 import { describeWork } from '../../lib/server/metrics/describe-work.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
+import { workMonitorOf } from '../../lib/work-health/work-monitor.ts';
 
 interface Alarms {
   readonly groups: readonly {
@@ -63,7 +64,7 @@ t.before(async () => {
   const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
   await client.queue('mail').schedule('daily', { everyMs: 86_400_000 }, null);
   describeNamespaces(sink, metrics, node.replica?.machine);
-  describeWork(sink, node.surveyWork());
+  describeWork(sink, workMonitorOf(node)!.survey());
   const httpTotals = new HttpTotals();
   for (const method of ['GET', 'POST', 'PUT', 'DELETE'])
     for (const status of [200, 400, 404, 503]) httpTotals.add(method, '/sTop', status);

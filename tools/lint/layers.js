@@ -26,6 +26,7 @@ const LAYERS = [
   'lib/backup',
   'lib/node',
   'lib/client',
+  'lib/work-health',
   'lib/operations',
   'lib/server',
   'lib/command-line',

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
-import type { QueueHealth } from '../../node/queue-health/troubles.ts';
+import type { QueueHealth } from '../../../protocol/client/work-list.ts';
 import type { OperationRequest } from '../../operations/operation-request.ts';
 import { eachPage, type RunOptions } from '../../operations/run-operation.ts';
 

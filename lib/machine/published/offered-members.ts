@@ -2,7 +2,7 @@ import { PREFETCH, SUPPLIES } from '../abilities.ts';
 import { attach, lacksMakesRoom, topicIn, workOf } from '../questions.ts';
 import { ask, type Askable, CONTENTS, endsOf, holdersOf, route } from '../router.ts';
 import { type MachineContext, type StateMachine, unpagedBytesOf } from '../state-machine.ts';
-import type { WorkContext } from '../work-report.ts';
+import type { WorkContext } from '../work-context.ts';
 
 /*
  * Programs call the members of this package's machines by name, above all in wrappers that are written by hand. The

@@ -22,7 +22,6 @@ import { endOfWait, stopWaiting, type WaitOpsDeps, waitToTake } from '../request
 import type { AdminCall, AdminOp } from '../services/node-service.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
-import { MAX_LISTED } from '../queue-health/work-monitor.ts';
 
 /** The parts that carry out admin requests. */
 export interface AdminDeps
@@ -49,20 +48,6 @@ const OF_CHANGES = ['dryRun', 'force', 'expectedConfigIndex', 'timeoutMs'];
 const OPS: Readonly<Record<string, EngineOp>> = {
   members: { right: 'read', fields: [], isLocal: true, run: (_, { view }) => view.members() },
   explain: { right: 'read', fields: [], isLocal: true, run: (_, { view }) => view.explain() },
-  work: {
-    right: 'read',
-    fields: ['search', 'limit', 'after', 'namespace'],
-    isRoutine: true,
-    run(request, { core, view }) {
-      mustLead(core);
-      const [search, after, namespace] = ['search', 'after', 'namespace'].map((field) =>
-        request.has(field) ? request.string(field, 1024) : undefined,
-      );
-      const limit = request.has('limit') ? request.integer('limit', MAX_LISTED) : undefined;
-      if (limit === 0) throw badValue('limit must be at least 1');
-      return view.work.list({ search, after, limit }, namespace);
-    },
-  },
   waitToTake: {
     right: 'write',
     fields: ['command', 'waitMs', 'waitedMs', 'ticket', 'key'],

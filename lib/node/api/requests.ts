@@ -12,7 +12,7 @@ import type { Explanation } from '../status/explain.ts';
 import type { NodeMetrics, NodeStatus } from '../status/status.ts';
 import type { Telemetry } from '../telemetry/telemetry.ts';
 import type { Backup, BackupOptions } from './backup.ts';
-import type { WorkSurvey } from '../queue-health/work-monitor.ts';
+import type { NodeService } from '../services/node-service.ts';
 
 /**
  * The interface of a node for the server and in-process clients. `RaftNode` implements it; tests may provide a
@@ -54,10 +54,8 @@ export interface Requests {
   status(): NodeStatus;
   /** See `RaftNode.metrics`. Absent if this object counts nothing. */
   metrics?(): NodeMetrics;
-  /** @internal See `RaftNode.surveyWork`. */
-  surveyWork?(): WorkSurvey;
-  /** @internal See `RaftNode.refreshWork`. */
-  refreshWork?(): Promise<void>;
+  /** @internal See `RaftNode.service`. */
+  service?(name: string): NodeService | undefined;
   /** See `merged` of the `RaftNode` of `cordwood`. Absent if there are no CRDTs here. */
   merged?(): ServiceStatus | null;
   /** @internal See `RaftNode.adminOps`. Absent if there are no services. */

@@ -1,7 +1,7 @@
 import { sessionIdIn } from '../../../protocol/client/wait-ticket.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { CommandWaiters } from '../../machine/work-report.ts';
+import type { CommandWaiters } from '../../machine/work-context.ts';
 
 /** How long a client that was called may take to send its command before the next one is called, too. */
 const CALL_MS = 500;

@@ -3,7 +3,7 @@ import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
 import { FairShares } from '../../util/fair-shares.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { covers, neededFor } from '../../machine/features.ts';
-import type { CommandWaiters } from '../../machine/work-report.ts';
+import type { CommandWaiters } from '../../machine/work-context.ts';
 import { type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
 import { type Watch, Watchlist } from './watchlist.ts';
 

@@ -18,6 +18,15 @@ import type { Membership } from '../members/membership.ts';
 import type { BarrierDeps } from '../requests/catch-up.ts';
 import type { Waiters } from '../requests/waiters.ts';
 
+export const SERVICE: unique symbol = Symbol.for('cordwood.service');
+
+declare module '../../machine/abilities.ts' {
+  interface Abilities {
+    /** @internal A service that each node with this part runs. Several parts may name the same one. */
+    readonly [SERVICE]?: ServiceDefinition | undefined;
+  }
+}
+
 /** How a node gets a service. One definition serves any number of nodes. */
 export interface ServiceDefinition {
   /** The name under which the node reports the service's status. */

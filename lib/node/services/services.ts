@@ -1,17 +1,20 @@
 import type { Index, NodeId } from '../../core/types.ts';
+import { holdersOf } from '../../machine/router.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { everyStep } from '../../util/every-step.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { WaitLimits } from '../loop/turn-loop.ts';
-import type {
-  AdminOp,
-  BackupStatus,
-  FrameHandler,
-  NodeService,
-  ServiceDefinition,
-  ServiceDeps,
-  ServiceStatus,
+import { noWork } from './no-work.ts';
+import {
+  SERVICE,
+  type AdminOp,
+  type BackupStatus,
+  type FrameHandler,
+  type NodeService,
+  type ServiceDefinition,
+  type ServiceDeps,
+  type ServiceStatus,
 } from './node-service.ts';
 import { unownedJournal } from './unowned-journal.ts';
 
@@ -29,7 +32,10 @@ export class Services {
   readonly #peerFrames: ReadonlyMap<number, Having<'peerFrames'>['peerFrames']['handle']>;
   readonly #clientFrames: ReadonlyMap<number, Having<'clientFrames'>['clientFrames']['handle']>;
 
-  constructor(node: ServiceDeps, given: readonly ServiceDefinition[]) {
+  constructor(node: ServiceDeps, ofNode: readonly ServiceDefinition[]) {
+    const ofParts = [...holdersOf(node.machine, SERVICE)].map(({ machine }) => machine[SERVICE]);
+    const given = [...new Set([...ofNode, ...ofParts])];
+    if (!given.some(({ name }) => name === noWork.name)) given.push(noWork);
     const [owner = unownedJournal, second] = given.filter(({ journal }) => journal !== undefined);
     if (second !== undefined)
       throw new Error(`the services ${owner.name} and ${second.name} claim the journal`);
@@ -42,6 +48,10 @@ export class Services {
     this.#peerFrames = byKind(this.#having('peerFrames').map(({ peerFrames }) => peerFrames));
     this.#clientFrames = byKind(this.#having('clientFrames').map(({ clientFrames }) => clientFrames));
     this.adminOps = uniqueMap(this.#all.flatMap(({ adminOps = {} }) => Object.entries(adminOps)));
+  }
+
+  named(name: string): NodeService | undefined {
+    return this.#byName.get(name);
   }
 
   async start(): Promise<void> {

@@ -9,7 +9,6 @@ import { quorumOf } from '../members/quorum-view.ts';
 import type { DescribedNode } from './described-node.ts';
 import { explain, type Explanation, whyNoLeader } from './explain.ts';
 import type { MembersView, MemberView, NodeMetrics, NodeStatus } from './status.ts';
-import { WorkMonitor } from '../queue-health/work-monitor.ts';
 
 /**
  * Reports the state of a node: to the program that embeds it, to clients and to the `cordwood` command.
@@ -20,13 +19,11 @@ import { WorkMonitor } from '../queue-health/work-monitor.ts';
  * not cost a whole status.
  */
 export class NodeView {
-  readonly work: WorkMonitor;
   readonly #node: DescribedNode;
   readonly #sources = new Set<() => readonly Finding[]>();
 
   constructor(node: DescribedNode) {
     this.#node = node;
-    this.work = new WorkMonitor(node);
   }
 
   /** Replicas that share a directory have names in the configuration. People need their addresses. */
@@ -146,10 +143,7 @@ export class NodeView {
   }
 
   explain(): Explanation {
-    return explain(this.#node, () => [
-      ...[...this.#sources].flatMap((source) => source()),
-      ...this.work.findings(),
-    ]);
+    return explain(this.#node, () => [...this.#sources].flatMap((source) => source()));
   }
 
   addFindings(source: () => readonly Finding[]): () => void {

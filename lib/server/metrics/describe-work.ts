@@ -1,6 +1,7 @@
-import type { ScheduleReport } from '../../machine/work-report.ts';
-import { byNamespace, hasBacklog, isFailing, type QueueHealth } from '../../node/queue-health/troubles.ts';
-import type { WorkSurvey } from '../../node/queue-health/work-monitor.ts';
+import type { ScheduleReport } from '../../../protocol/client/work-list.ts';
+import { byNamespace, hasBacklog, isFailing } from '../../work-health/troubles.ts';
+import type { QueueHealth } from '../../../protocol/client/work-list.ts';
+import type { WorkSurvey } from '../../../protocol/client/work-list.ts';
 import type { Labels, MetricSink } from '../../operations/metric-sink.ts';
 
 /** Programs that make a queue for each customer must not overwhelm the monitoring system. */

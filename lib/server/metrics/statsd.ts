@@ -14,6 +14,7 @@ import type { ServerCounts } from './server-counts.ts';
 import { type LineFormat, StatsdLines, StatsdTotals } from './statsd-lines.ts';
 import { STATSD_PORT, type StatsdSettings } from './statsd-settings.ts';
 import { describeWork } from './describe-work.ts';
+import { workMonitorOf } from '../../work-health/work-monitor.ts';
 
 const INTERVAL_MS = 10_000;
 /** The daemon's host name is looked up again after this time, and not for each datagram. */
@@ -101,7 +102,7 @@ export class Statsd {
     const metrics = node.metrics?.();
     if (metrics !== undefined) {
       describeNode(lines, metrics, server);
-      describeWork(lines, node.surveyWork?.());
+      describeWork(lines, workMonitorOf(node)?.survey());
       describeMachine(lines, metrics);
     }
     describeServer(lines, server);

@@ -22,6 +22,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';
 import { until } from '../../support/until.ts';
+import { workMonitorOf } from '../../../lib/work-health/work-monitor.ts';
 
 const NAMES_OF_0_2 = [
   ...'name version apply query snapshot restore'.split(' '),
@@ -79,10 +80,14 @@ for (const [kind, wrap] of Object.entries(WRAPPERS)) {
     }
     const taken = blog.queue('idle').take({ waitMs: 60_000 });
     await blog.queue('idle').set({ maxTries: 2 });
-    await until('the taker waits', () => node.surveyWork().queues.some(({ workers }) => workers === 1));
+    await until('the taker waits', () =>
+      workMonitorOf(node)!
+        .survey()
+        .queues.some(({ workers }) => workers === 1),
+    );
     t.strictSame(
-      node
-        .surveyWork()
+      workMonitorOf(node)!
+        .survey()
         .queues.map(({ namespace, name, jobs, workers }) => [namespace, name, jobs.waiting, workers])
         .sort(),
       [

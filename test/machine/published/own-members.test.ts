@@ -8,6 +8,7 @@ import { MEMBER_FORMS } from '../../../lib/machine/published/member-forms.ts';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { workMonitorOf } from '../../../lib/work-health/work-monitor.ts';
 
 const warnings: string[] = [];
 process.removeAllListeners('warning').on('warning', ({ message }) => warnings.push(message));
@@ -79,7 +80,7 @@ for (const [kind, machineOf] of Object.entries(MACHINES))
     t.equal(await client.ask('a', { level: 'local' }), 1);
     await node.snapshot();
     t.strictSame(
-      [node.surveyWork().queues, node.metrics().machine, node.failure, called],
+      [workMonitorOf(node)!.survey().queues, node.metrics().machine, node.failure, called],
       [[], {}, null, []],
     );
     await client.close();

@@ -29,7 +29,10 @@ import { spaceUseOf } from './space-use.ts';
 import { firstOf, Store, type Tables } from './store.ts';
 import { dueMs, tick } from './upkeep.ts';
 import * as workerCommands from './worker-commands.ts';
-import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
+import type { QueueReport } from '../../../../protocol/client/work-list.ts';
+import type { WorkContext } from '../../../machine/work-context.ts';
+import { SERVICE, type ServiceDefinition } from '../../../node/services/node-service.ts';
+import { workHealth } from '../../../work-health/work-monitor.ts';
 import { QueueReports } from './queue-reports.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
 
@@ -220,6 +223,11 @@ export class RulesPart extends CollectionPart {
       const store = new Store(tables as unknown as Tables, NO_TIME, this.#level.inForce);
       return look(store, store.queue(name));
     });
+  }
+
+  /** @internal */
+  get [SERVICE](): ServiceDefinition {
+    return workHealth;
   }
 
   /** @internal */

@@ -1,4 +1,4 @@
-import type { QueueReport, ScheduleReport } from '../../../machine/work-report.ts';
+import type { QueueReport, ScheduleReport } from '../../../../protocol/client/work-list.ts';
 import { List } from './calls.ts';
 import { listPrefix } from './encoding.ts';
 import { clients } from './queries.ts';

@@ -47,7 +47,10 @@ import { levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.t
 import { QueueQueries } from './queue-queries.ts';
 import { queueView } from './queue-view.ts';
 import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
-import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
+import type { QueueReport } from '../../../../protocol/client/work-list.ts';
+import type { WorkContext } from '../../../machine/work-context.ts';
+import { SERVICE, type ServiceDefinition } from '../../../node/services/node-service.ts';
+import { workHealth } from '../../../work-health/work-monitor.ts';
 import { reportQueues } from './queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
@@ -149,6 +152,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
       queue_allocated_bytes: store.allocatedBytes,
       ...this.#changes.moves.totals,
     };
+  }
+
+  /** @internal */
+  get [SERVICE](): ServiceDefinition {
+    return workHealth;
   }
 
   /** @internal */

@@ -10,6 +10,7 @@ import { describeServer, describeMachine, describeNode } from '../../metrics/des
 import type { ServerCounts } from '../../metrics/server-counts.ts';
 import type { DataType } from '../../../operations/data-type.ts';
 import { describeWork } from '../../metrics/describe-work.ts';
+import { workMonitorOf } from '../../../work-health/work-monitor.ts';
 
 interface HelpForData {
   readonly routes: readonly Route[];
@@ -192,11 +193,11 @@ export function metricsRoute(node: Requests, server: ServerCounts, warn: (messag
     handle: async () => {
       if (node.metrics === undefined) return errorReply(400, 'UNSUPPORTED', 'this node has no metrics');
       const { PrometheusText: Text } = await loadPrometheus();
-      await node.refreshWork?.();
+      await workMonitorOf(node)?.refresh();
       const text = new Text();
       const metrics = node.metrics();
       describeNode(text, metrics, server);
-      describeWork(text, node.surveyWork?.());
+      describeWork(text, workMonitorOf(node)?.survey());
       const news = describeMachine(text, metrics).filter((each) => !warned.has(each));
       for (const each of news) if (warned.size < MAX_WARNED) warned.add(each);
       if (news.length > 0 && warned.size < MAX_WARNED)

@@ -5,7 +5,7 @@ import { count, counted } from '../format.js';
 import { panels } from '../panels.js';
 import { button, buttons } from '../widgets.js';
 
-/** @import { QueueHealth } from '../../../../node/queue-health/troubles.ts' */
+/** @import { QueueHealth } from '../../../../../protocol/client/work-list.ts' */
 /** @typedef {Pick<QueueHealth, 'type' | 'name' | 'namespace'>} Place */
 /**
  * Jobs with one kind of reason. The node chooses them by `pattern` if it can, and otherwise the page by their `ids`.

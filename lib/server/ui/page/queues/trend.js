@@ -1,7 +1,7 @@
 import { h } from '../element.js';
 import { count } from '../format.js';
 
-/** @import { QueueHealth } from '../../../../node/queue-health/troubles.ts' */
+/** @import { QueueHealth } from '../../../../../protocol/client/work-list.ts' */
 
 const KEPT_MS = 300_000;
 const RATE_MS = 60_000;

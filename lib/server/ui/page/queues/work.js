@@ -7,9 +7,9 @@ import { button, buttons, cardTable, cell, faultView, field } from '../widgets.j
 import { askQueue, openFailures, sampleFailures } from './failures.js';
 import { Trend } from './trend.js';
 
-/** @import { ScheduleReport } from '../../../../machine/work-report.ts' */
-/** @import { QueueHealth } from '../../../../node/queue-health/troubles.ts' */
-/** @import { WorkList } from '../../../../node/queue-health/work-monitor.ts' */
+/** @import { ScheduleReport } from '../../../../../protocol/client/work-list.ts' */
+/** @import { QueueHealth } from '../../../../../protocol/client/work-list.ts' */
+/** @import { WorkList } from '../../../../../protocol/client/work-list.ts' */
 
 const EVERY_MS = 2000;
 const FIRST_ROWS = 10;

@@ -1,5 +1,6 @@
-import type { QueueReport } from '../../machine/work-report.ts';
-import { byUrgency, hasBacklog, type QueueHealth, troublesOf } from './troubles.ts';
+import type { QueueReport } from '../../protocol/client/work-list.ts';
+import { byUrgency, hasBacklog, troublesOf } from './troubles.ts';
+import type { QueueHealth } from '../../protocol/client/work-list.ts';
 
 /** What was found in one namespace. */
 export interface NamespaceWork {

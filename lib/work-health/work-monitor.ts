@@ -1,11 +1,20 @@
-import { workByNamespace } from '../../machine/questions.ts';
-import type { QueueReport } from '../../machine/work-report.ts';
-import type { Finding } from '../../util/finding.ts';
-import type { CommonDeps } from '../common-deps.ts';
-import type { Waiters } from '../requests/waiters.ts';
+import type {
+  QueueHealth,
+  QueueReport,
+  WorkFilter,
+  WorkList,
+  WorkSurvey,
+} from '../../protocol/client/work-list.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { workByNamespace } from '../machine/questions.ts';
+import type { Requests } from '../node/api/requests.ts';
+import { mustLead } from '../node/members/config-change.ts';
+import { WORK_REQUEST, WORK_SERVICE } from '../node/services/no-work.ts';
+import type { AdminOp, NodeService, ServiceDefinition, ServiceDeps } from '../node/services/node-service.ts';
+import type { Finding } from '../util/finding.ts';
+import { yieldToIo } from '../util/runtime.ts';
 import { NamespaceCheck, type NamespaceWork } from './namespace-check.ts';
-import { byUrgency, findingsOf, type QueueHealth } from './troubles.ts';
-import { yieldToIo } from '../../util/runtime.ts';
+import { byUrgency, findingsOf } from './troubles.ts';
 
 /** How many queues of a namespace a survey has at most. It has fewer if many namespaces are that large. */
 const [MIN_KEPT, MAX_KEPT, ALL_KEPT] = [500, 20_000, 100_000];
@@ -17,47 +26,23 @@ const TURN = 250;
 const SLICE = 2500;
 /** A survey of more queues than this is reused for a millisecond for each, so that it takes about 1% of the time. */
 const ALWAYS_FRESH = 100;
-export const MAX_LISTED = 500;
+const MAX_LISTED = 500;
 /** Keeps a list within a frame. */
 const MAX_LISTED_SCHEDULES = 2000;
 
-/** The queues of a cluster. */
-export interface WorkSurvey {
-  /** When it was made, by the cluster's clock. */
-  readonly timeMs: number;
-  /** The troubled ones first, then those that have jobs. */
-  readonly queues: readonly QueueHealth[];
-  /** Whether queues are left out, because a namespace has too many. Those without trouble or jobs go first. */
-  readonly partial: boolean;
-  /** @internal How many are left out, and how many of these have a backlog. */
-  readonly omitted?: readonly {
-    readonly namespace: string | undefined;
-    readonly queues: number;
-    readonly backlogs: number;
-  }[];
-}
+type WorkMonitorDeps = Pick<
+  ServiceDeps,
+  'core' | 'state' | 'clock' | 'loop' | 'runtime' | 'logger' | 'waiters'
+>;
 
-export interface WorkFilter {
-  /** Only queues whose name contains this. */
-  readonly search?: string | undefined;
-  /** Default 100, at most 500. */
-  readonly limit?: number | undefined;
-  /** Lists by name, not by trouble: `''` for the first page, then the `next` of the one before. */
-  readonly after?: string | undefined;
-}
+/** The service that monitors queues. The parts that keep queues bring it to their node. */
+export const workHealth: ServiceDefinition = { name: WORK_SERVICE, create: (node) => new WorkMonitor(node) };
 
-/** The answer to `GET /v1/work`. */
-export interface WorkList extends WorkSurvey {
-  /** How many queues match, and how many of these are in trouble. */
-  readonly total: number;
-  readonly troubled: number;
-  /** With `after`: where the next page begins; null after the last. */
-  readonly next: string | null;
+/** Returns the monitor of a node; undefined if the node can have no queues. */
+export function workMonitorOf(node: Pick<Requests, 'service'>): WorkMonitor | undefined {
+  const service = node.service?.(WORK_SERVICE);
+  return service !== undefined && 'survey' in service ? (service as WorkMonitor) : undefined;
 }
-
-type WorkMonitorDeps = Pick<CommonDeps, 'core' | 'state' | 'clock' | 'loop' | 'runtime' | 'logger'> & {
-  readonly waiters: Waiters;
-};
 
 /** The monitoring of one namespace. */
 interface Watched {
@@ -71,7 +56,21 @@ interface Watched {
  * Finds out whether jobs are being done. It reads this node's replica, and only when somebody asks. Namespaces are checked
  * in turns, each at its own pace, so that one with a million queues neither hides nor delays those of the others.
  */
-export class WorkMonitor {
+export class WorkMonitor implements NodeService {
+  readonly adminOps: Readonly<Record<string, AdminOp>> = {
+    work: {
+      ...WORK_REQUEST,
+      run: (request) => {
+        mustLead(this.#node.core);
+        const [search, after, namespace] = ['search', 'after', 'namespace'].map((field) =>
+          request.has(field) ? request.string(field, 1024) : undefined,
+        );
+        const limit = request.has('limit') ? request.integer('limit', MAX_LISTED) : undefined;
+        if (limit === 0) throw new CordwoodError('BAD_OPTION', 'limit must be at least 1');
+        return this.list({ search, after, limit }, namespace);
+      },
+    },
+  };
   readonly #node: WorkMonitorDeps;
   #namespaces = new Map<string | undefined, Watched>();
   /** Null if a check has ended since it was made. */

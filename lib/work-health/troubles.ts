@@ -1,6 +1,6 @@
-import type { QueueReport, ScheduleReport } from '../../machine/work-report.ts';
-import { type Finding, type FindingCode, info, warning } from '../../util/finding.ts';
-import { counted } from '../../util/text.ts';
+import type { QueueHealth, QueueReport, ScheduleReport, Trouble } from '../../protocol/client/work-list.ts';
+import { type Finding, info, warning } from '../util/finding.ts';
+import { counted } from '../util/text.ts';
 
 /** Workers that are restarted, or that follow a new leader, are back within this time. */
 const NO_WORKER_MS = 10_000;
@@ -19,20 +19,6 @@ export const TROUBLES: readonly Trouble['code'][] = [
   'QUEUE_FAILED_JOBS',
   'QUEUE_PAUSED',
 ];
-
-/** A reason why the work of a queue is not being done. */
-export interface Trouble {
-  /** The code of its finding. */
-  readonly code: Extract<FindingCode, `QUEUE_${string}` | `SCHEDULE_${string}`>;
-  /** For people. It continues a sentence that begins with the queue. The size of a backlog follows a colon. */
-  readonly text: string;
-}
-
-/** A queue, and what is wrong with it. */
-export interface QueueHealth extends QueueReport {
-  /** The worst first. */
-  readonly troubles: readonly Trouble[];
-}
 
 export function troublesOf(queue: QueueReport, nowMs: number): Trouble[] {
   const { jobs, paused, oldestWaitingMs, lastFailedMs = nowMs } = queue;

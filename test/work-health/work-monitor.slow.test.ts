@@ -3,13 +3,13 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
-import { Client } from '../../../lib/built-in/client.ts';
-import { ask } from '../../server/support/http.ts';
-import { fail, MINUTE_MS, QUIET, start, troubles } from '../support/monitored-app.ts';
-import { root } from '../../support/root.ts';
-import { testDir } from '../../support/test-dir.ts';
-import { until } from '../../support/until.ts';
-import type { Overview } from '../../../lib/server/overview/overview.ts';
+import { Client } from '../../lib/built-in/client.ts';
+import { ask } from '../server/support/http.ts';
+import { fail, MINUTE_MS, QUIET, start, troubles } from '../node/support/monitored-app.ts';
+import { root } from '../support/root.ts';
+import { testDir } from '../support/test-dir.ts';
+import { until } from '../support/until.ts';
+import type { Overview } from '../../lib/server/overview/overview.ts';
 
 t.test('a stopped worker, a handler that throws and a failing cron job', async (t) => {
   const app = await start(t);

@@ -1,10 +1,10 @@
 // A namespace with more queues than a survey keeps, beside a small one.
 import t from 'tap';
-import { WORK } from '../../../lib/machine/abilities.ts';
-import { CONTENTS } from '../../../lib/machine/router.ts';
-import type { QueueReport } from '../../../lib/machine/work-report.ts';
-import { WorkMonitor } from '../../../lib/node/queue-health/work-monitor.ts';
-import { systemRuntime } from '../../../lib/util/runtime.ts';
+import { WORK } from '../../lib/machine/abilities.ts';
+import { CONTENTS } from '../../lib/machine/router.ts';
+import type { QueueReport } from '../../protocol/client/work-list.ts';
+import { WorkMonitor } from '../../lib/work-health/work-monitor.ts';
+import { systemRuntime } from '../../lib/util/runtime.ts';
 
 const totals = { pushed: 0, done: 0, failedTries: 0, failed: 0 };
 

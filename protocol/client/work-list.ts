@@ -1,3 +1,5 @@
+/* The admin request `work`, and its answer. */
+
 /** What a machine tells monitoring about one queue of jobs, whichever data type keeps it. Times are ms since 1970. */
 export interface QueueReport {
   /**
@@ -39,18 +41,55 @@ export interface ScheduleReport {
   readonly failures: number;
 }
 
-/** Clients that wait at the leader until `command` has something to take. */
-export interface CommandWaiters {
-  readonly command: Uint8Array;
-  readonly count: number;
-  /** The sessions of those that have named theirs. */
-  readonly sessionIds?: readonly number[] | undefined;
+/** A reason why the work of a queue is not being done. */
+export interface Trouble {
+  /** The code of its finding. */
+  readonly code:
+    | 'QUEUE_NO_WORKER'
+    | 'SCHEDULE_FAILING'
+    | 'QUEUE_BACKLOG'
+    | 'QUEUE_FAILED_JOBS'
+    | 'QUEUE_PAUSED';
+  /** For people. It continues a sentence that begins with the queue. The size of a backlog follows a colon. */
+  readonly text: string;
 }
 
-/** What only the node knows. */
-export interface WorkContext {
-  /** The cluster's clock. */
+/** A queue, and what is wrong with it. */
+export interface QueueHealth extends QueueReport {
+  /** The worst first. */
+  readonly troubles: readonly Trouble[];
+}
+
+/** The queues of a cluster. */
+export interface WorkSurvey {
+  /** When it was made, by the cluster's clock. */
   readonly timeMs: number;
-  /** Null unless the node leads. */
-  readonly waiters: readonly CommandWaiters[] | null;
+  /** The troubled ones first, then those that have jobs. */
+  readonly queues: readonly QueueHealth[];
+  /** Whether queues are left out, because a namespace has too many. Those without trouble or jobs go first. */
+  readonly partial: boolean;
+  /** @internal How many are left out, and how many of these have a backlog. */
+  readonly omitted?: readonly {
+    readonly namespace: string | undefined;
+    readonly queues: number;
+    readonly backlogs: number;
+  }[];
+}
+
+export interface WorkFilter {
+  /** Only queues whose name contains this. */
+  readonly search?: string | undefined;
+  /** Default 100, at most 500. */
+  readonly limit?: number | undefined;
+  /** Lists by name, not by trouble: `''` for the first page, then the `next` of the one before. */
+  readonly after?: string | undefined;
+}
+
+/** The answer to `GET /v1/work`. */
+export interface WorkList extends WorkSurvey {
+  /** How many queues match, and how many of these are in trouble. */
+  readonly total: number;
+  readonly troubled: number;
+  /** With `after`: where the next page begins; null after the last. */
+  readonly next: string | null;
 }
