@@ -7,7 +7,7 @@ export const RECOMMENDED = `
   Client ClientOptions LocalClientOptions ClientEvents ClientTlsOptions TokenOption ClusterAdmin
   CallOptions CommandOptions QueryOptions TakeOptions ReadLevelName CordwoodError ErrorCode Outcome WithSchema
   Transaction TransactionOptions MapInTransaction CounterInTransaction StackInTransaction QueueInTransaction
-  JobQueue Job JobInfo JobOptions JobState PushOptions TakeJobOptions JobsOptions WorkOptions BatchWorkOptions
+  JobQueue Job JobInfo JobOptions JobState PushOptions TakeJobOptions JobsOptions WorkOptions BatchWorkOptions OnFailed
   FailOptions ResultOptions FailedJob UnrecoverableError QueueInfo QueueSettings QueueStats QueueStatus GroupInfo
   JobDetails JobAttempt JobFilter JobQuery DelayedJobFilter FailureReason FailureSummary
   GroupLimits Recurrence Schedule ScheduleOptions ScheduleStats CronJob CronOptions CronWork

@@ -48,6 +48,7 @@ export type { Recurrence } from '../data/queues/recurrence/recurrence.ts';
 export { JobQueue } from '../data/queues/client/job-queue.ts';
 export type { Job } from '../data/queues/client/job.ts';
 export { UnrecoverableError } from '../data/queues/client/failure.ts';
+export type { OnFailed } from '../data/queues/client/worker/failed-jobs.ts';
 export type { BatchWorkOptions, WorkOptions } from '../data/queues/client/work.ts';
 export type { CronJob, CronOptions, CronWork } from '../data/queues/client/cron-job.ts';
 export type { Transaction } from '../built-in/transaction.ts';

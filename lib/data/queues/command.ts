@@ -1,12 +1,13 @@
 import { isUtf8 } from 'node:buffer';
 import { clearInterval, setInterval } from 'node:timers';
 import type { Command } from 'commander';
-import { lostResult } from './client/batch-results.ts';
+import { lostResult } from './client/worker/batch-results.ts';
 import type { Job } from './client/job.ts';
 import { JobQueue } from './client/job-queue.ts';
 import { valueBytes } from '../../operations/encoded-value.ts';
 import { wordOf } from '../../operations/words.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { QueueLevel } from './levels.ts';
 import { MAX_LEASE_MS } from './limits.ts';
 import { QUEUE_SETTINGS } from './operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -61,7 +62,7 @@ export function register(queue: Command): void {
   clusterOptions(namespaceOption(work)).action(runWork);
 }
 
-/** How much of a program's stderr is kept, to find its last line. */
+/** How much of a program's stderr is kept, for the job's history and to find its last line. */
 const MAX_LINE_LENGTH = 1000;
 /** How much a program may print as the result of a job. */
 const MAX_RESULT_BYTES = 1 << 20;
@@ -89,9 +90,10 @@ async function runWork(
     fault = error;
     stop();
   };
-  const handle = async (job: Job): Promise<unknown> => {
+  const handle = async (job: Job, keepsLogs: boolean): Promise<unknown> => {
     try {
-      const { why, printed } = await run(program, args, job);
+      const { why, said, printed } = await run(program, args, job);
+      if (why !== null && said !== '' && keepsLogs) job.log('%s', said);
       // Ctrl-C also reaches the programs. They were stopped, and did not fail, also if they catch it and exit with 130.
       if (why !== null && ending.signal.aborted) await job.giveBack();
       else if (why !== null) throw failure(why);
@@ -115,7 +117,7 @@ async function runWork(
         ? setInterval(() => void isEmpty(jobs).then((is) => is && stop(), fail), LOOK_MS)
         : undefined;
       try {
-        await jobs.work(handle, {
+        await jobs.work((job) => handle(job, client.partCalls.level('queue') >= QueueLevel.attempts), {
           concurrency: options.concurrency,
           leaseMs: options.lease,
           signal: ending.signal,
@@ -150,6 +152,8 @@ function failure(message: string): Error {
 interface Ended {
   /** Why it has failed; null if it has exited with 0. */
   readonly why: string | null;
+  /** The end of its stderr. */
+  readonly said: string;
   /** Its stdout, if the job's result is kept; null if that is too long. */
   readonly printed: Buffer | null;
 }
@@ -200,6 +204,7 @@ function run(program: string, args: readonly string[], job: Job): Promise<Ended>
       const lastLine = said.trimEnd().split('\n').at(-1) || `exit status ${code}`;
       resolve({
         why: code === 0 ? null : killedBy === null ? lastLine : `ended by ${killedBy}`,
+        said: said.trimEnd(),
         printed: printedBytes > MAX_RESULT_BYTES ? null : Buffer.concat(printed),
       });
     });

@@ -170,3 +170,36 @@ t.test('nc has lines for queues', async (t) => {
   t.match(answers[4], /^\{"name":"lines","waiting":1,/);
   t.equal(answers[5], 'ERR MALFORMED usage: enqueue QUEUE VALUE');
 });
+
+t.test('a program that has done its work is not run again because it prints too much', async (t) => {
+  const queue = Client.local(node).queue('verbose');
+  const id = await queue.push(0, { keepResultMs: 600_000 });
+  const program = [process.execPath, '-e', 'process.stdout.write("x".repeat(2 ** 20 + 1))'];
+  await host.run(['queue', 'work', 'verbose', '--until-empty', '--', ...program], env);
+  await t.rejects(queue.result(id), { code: 'NOT_FOUND', message: /is done, .* more than 1 MiB/ });
+});
+
+t.test('what a program that fails has said is in the history of its job', async (t) => {
+  const id = await Client.local(node).queue('says').push(0, { maxTries: 1 });
+  const program = [process.execPath, '-e', 'console.error("connecting\\nrefused"); process.exit(3)'];
+  await host.run(['queue', 'work', 'says', '--until-empty', '--', ...program], env);
+  await check(t, `inspect says ${id} --json`, 0, /"reason":"refused","lines":\["connecting","refused"\]/);
+});
+
+t.test('a program that catches Ctrl-C and exits with 130 costs no attempt', async (t) => {
+  const queue = Client.local(node).queue('caught');
+  const id = await queue.push(0, { maxTries: 1 });
+  const heard = "process.once('SIGINT', () => setImmediate(() => console.log('heard')))";
+  const script =
+    'process.on("SIGINT", () => process.exit(130)); setTimeout(() => {}, 60000); fs.writeSync(1, `${process.pid}\\n`)';
+  const args = [`--import=data:text/javascript,${heard}`, PROGRAM, 'queue', 'work', 'caught', '--'];
+  const worker = start(process.execPath, [...args, process.execPath, '-e', script], {
+    env: { ...process.env, ...env },
+  });
+  await until('the program runs', () => worker.stdout() !== '');
+  worker.child.kill('SIGINT');
+  await until('the worker has heard', () => worker.stdout().includes('heard'));
+  process.kill(parseInt(worker.stdout()), 'SIGINT');
+  await worker.finished;
+  t.hasStrict(await queue.job(id), { state: 'waiting', tries: 0 });
+});

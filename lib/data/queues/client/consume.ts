@@ -1,5 +1,5 @@
 import { leavable } from '../../../client/leavable.ts';
-import { JobFeed } from './job-feed.ts';
+import { JobFeed } from './worker/job-feed.ts';
 import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
 import type { Job } from './job.ts';

@@ -4,7 +4,7 @@ import { assertKnown } from '../../../util/check-options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import { QueueLevel } from '../levels.ts';
-import type { OnFailed } from './failed-jobs.ts';
+import type { OnFailed } from './worker/failed-jobs.ts';
 import { JobQueue } from './job-queue.ts';
 import type { Job } from './job.ts';
 

@@ -32,7 +32,7 @@ import { runningTimer } from '../../../client/calls/running-clock.ts';
 import { retry } from '../../../client/retry.ts';
 import { consume } from './consume.ts';
 import { jobTimeout } from './failure.ts';
-import { checkWhole } from './job-feed.ts';
+import { checkWhole } from './worker/job-feed.ts';
 import { JobSource, type Typed } from './job-source.ts';
 import type { Job } from './job.ts';
 import { findJobs, groupName, moveJobs, reasonsOf } from './on-call.ts';

@@ -15,7 +15,7 @@ import type { Cancellations } from './cancellations.ts';
 import { isUnrecoverable, jobTimeout, reasonOf } from './failure.ts';
 import { JobLog } from './job-log.ts';
 import type { FailOptions } from './job-types.ts';
-import type { Standing } from './outcomes.ts';
+import type { Standing } from './worker/outcomes.ts';
 import { wholeMs } from './push-options.ts';
 import type { SharedAcks } from './shared-acks.ts';
 

@@ -1,14 +1,14 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
-import { withResults } from './batch-results.ts';
-import { FailedJobs, type OnFailed } from './failed-jobs.ts';
+import { withResults } from './worker/batch-results.ts';
+import { FailedJobs, type OnFailed } from './worker/failed-jobs.ts';
 import { describeFailure } from './failure.ts';
-import { checkWhole } from './job-feed.ts';
+import { checkWhole } from './worker/job-feed.ts';
 import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
 import type { Job } from './job.ts';
-import { type Routine, Worker } from './worker.ts';
+import { type Routine, Worker } from './worker/worker.ts';
 
 /** Options of `queue.work`. */
 export interface WorkOptions<Value = unknown> extends JobsOptions {

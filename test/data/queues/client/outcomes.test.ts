@@ -9,7 +9,7 @@ import {
   UnrecoverableError,
   type WorkOptions,
 } from '../../../../lib/client/index.ts';
-import { endingOf, OUTCOMES } from '../../../../lib/data/queues/client/outcomes.ts';
+import { endingOf, OUTCOMES } from '../../../../lib/data/queues/client/worker/outcomes.ts';
 import { call } from '../../../../lib/client/part-calls.ts';
 import { Queues } from '../../../../lib/data/queues/operations.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
@@ -272,3 +272,26 @@ t.test('the test clock reaches a time limit that is longer than the lease', asyn
   await clock.advance(20_001, { handlerMs: 0 });
   t.match(signal.reason, { code: 'TIMEOUT' });
 });
+
+t.test(
+  'onFailed may begin before its queue exists, and a cron run that is retried keeps its time',
+  async (t) => {
+    await using own = await startTestNode();
+    const told: (number | undefined)[] = [];
+    const early = own.client.queue('later').work(never, { onFailed: () => undefined });
+    const runs: (number | undefined)[] = [];
+    const options = {
+      onError: () => undefined,
+      onFailed: ({ dueMs }: { dueMs?: number }) => told.push(dueMs),
+    };
+    const { queue, nextMs } = await own.client.cron('@hourly', options, ({ dueMs }) => {
+      if (runs.push(dueMs) === 1) throw new UnrecoverableError('no data yet');
+    });
+    await own.clock.advance(nextMs - own.clock.now() + HOUR_MS + 1000);
+    await queue.retry();
+    await until('the retry', () => runs.length === 3);
+    t.strictSame([runs, told], [[nextMs, nextMs + HOUR_MS, nextMs], [nextMs]]);
+    await own.client.close();
+    await t.resolves(early);
+  },
+);

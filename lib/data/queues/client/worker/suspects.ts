@@ -1,8 +1,8 @@
 import { hostname } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { PartCalls } from '../../../client/part-calls.ts';
-import type { Job } from './job.ts';
+import type { PartCalls } from '../../../../client/part-calls.ts';
+import type { Job } from '../job.ts';
 
 /** Suspects are rare, so whoever waits because of them looks again after this time. That costs other jobs nothing. */
 export const LOOK_MS = 20;

@@ -1,18 +1,19 @@
 import { AsyncResource } from 'node:async_hooks';
-import { CordwoodError } from '../../../../protocol/errors.ts';
-import { call } from '../../../client/part-calls.ts';
-import { isRetryable } from '../../../client/retry.ts';
-import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
-import { inEmptyContext } from '../../../util/empty-context.ts';
-import { isTracing } from '../../../util/open-telemetry.ts';
-import { pause } from '../../../util/runtime.ts';
-import { Queues } from '../operations.ts';
-import { describeFailure } from './failure.ts';
+import { CordwoodError } from '../../../../../protocol/errors.ts';
+import { call } from '../../../../client/part-calls.ts';
+import { isRetryable } from '../../../../client/retry.ts';
+import { AS_OBJECTS, writeRequest } from '../../../../machine/shared/operation-codec.ts';
+import { inEmptyContext } from '../../../../util/empty-context.ts';
+import { isTracing } from '../../../../util/open-telemetry.ts';
+import { pause } from '../../../../util/runtime.ts';
+import { warnOnce } from '../../../../util/warn-once.ts';
+import { Queues } from '../../operations.ts';
+import { describeFailure } from '../failure.ts';
 import { PAUSE_MS } from './free-slots.ts';
 import type { JobFeed } from './job-feed.ts';
-import type { JobSource } from './job-source.ts';
-import type { FailedJob } from './job-types.ts';
-import { traceAttempt } from './tracing.ts';
+import type { JobSource } from '../job-source.ts';
+import type { FailedJob } from '../job-types.ts';
+import { traceAttempt } from '../tracing.ts';
 
 /** Gets a job that has failed permanently. `dueMs` is that of a job which a schedule has added. */
 export type OnFailed<Value> = (
@@ -64,6 +65,11 @@ export class FailedJobs<Value> {
       } catch (error) {
         const isTooOld = CordwoodError.is(error) && ['UNSUPPORTED', 'BAD_COMMAND'].includes(error.code);
         if (!isTooOld && !isRetryable(error) && !isStopped()) throw error;
+        if (isTooOld)
+          warnOnce(
+            'CORDWOOD_ON_FAILED_LATER',
+            `onFailed is not called until all nodes are upgraded: ${error.message}`,
+          );
         await pause(calls.runtime, isTooOld ? UPGRADE_PAUSE_MS : PAUSE_MS, signal);
       }
     }

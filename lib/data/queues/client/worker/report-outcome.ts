@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CordwoodError } from '../../../../protocol/errors.ts';
-import { isRetryable } from '../../../client/retry.ts';
-import { QueueLevel } from '../levels.ts';
-import { QueueOp } from '../operations.ts';
-import { describeFailure, isUnrecoverable, reasonOf } from './failure.ts';
+import { CordwoodError } from '../../../../../protocol/errors.ts';
+import { isRetryable } from '../../../../client/retry.ts';
+import { QueueLevel } from '../../levels.ts';
+import { QueueOp } from '../../operations.ts';
+import { describeFailure, isUnrecoverable, reasonOf } from '../failure.ts';
 import { PAUSE_MS } from './free-slots.ts';
-import type { JobSource } from './job-source.ts';
-import type { Job } from './job.ts';
+import type { JobSource } from '../job-source.ts';
+import type { Job } from '../job.ts';
 
 export type OnError<Value> = (error: unknown, job: Job<Value>) => void;
 

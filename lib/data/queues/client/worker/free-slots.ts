@@ -1,10 +1,10 @@
 import { setTimeout } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isRetryable } from '../../../client/retry.ts';
-import { soon } from '../../../util/runtime.ts';
-import type { JobSource } from './job-source.ts';
-import type { TakeJobOptions } from './job-types.ts';
-import type { Job } from './job.ts';
+import { isRetryable } from '../../../../client/retry.ts';
+import { soon } from '../../../../util/runtime.ts';
+import type { JobSource } from '../job-source.ts';
+import type { TakeJobOptions } from '../job-types.ts';
+import type { Job } from '../job.ts';
 import { LOOK_MS, type Suspects } from './suspects.ts';
 
 export const PAUSE_MS = 200;

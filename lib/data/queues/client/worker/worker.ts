@@ -1,20 +1,20 @@
 import { AsyncResource } from 'node:async_hooks';
-import { CordwoodError } from '../../../../protocol/errors.ts';
-import { MovableTimer } from '../../../util/movable-timer.ts';
-import { isTracing, type Trace } from '../../../util/open-telemetry.ts';
-import { pause } from '../../../util/runtime.ts';
-import { MAX_LEASE_MS } from '../limits.ts';
+import { CordwoodError } from '../../../../../protocol/errors.ts';
+import { MovableTimer } from '../../../../util/movable-timer.ts';
+import { isTracing, type Trace } from '../../../../util/open-telemetry.ts';
+import { pause } from '../../../../util/runtime.ts';
+import { MAX_LEASE_MS } from '../../limits.ts';
 import { isThenable } from './batch-results.ts';
 import { JobFeed } from './job-feed.ts';
-import type { JobSource } from './job-source.ts';
-import type { JobsOptions } from './job-types.ts';
-import { type Job, timeLimitError } from './job.ts';
+import type { JobSource } from '../job-source.ts';
+import type { JobsOptions } from '../job-types.ts';
+import { type Job, timeLimitError } from '../job.ts';
 import { type Ending, endingOf, isError, OUTCOMES, type Report, type Standing } from './outcomes.ts';
 import { type OnError, Reporter } from './report-outcome.ts';
-import type { AckListener } from './shared-acks.ts';
+import type { AckListener } from '../shared-acks.ts';
 import { StartQueue } from './start-queue.ts';
 import { suspectsOf } from './suspects.ts';
-import { traceAttempt } from './tracing.ts';
+import { traceAttempt } from '../tracing.ts';
 
 /** What a worker does in each of its slots. A single job is a batch of one. */
 export interface Routine<Value> {
@@ -224,7 +224,8 @@ export class Worker<Value> {
   /** Resolves when the slot may take its next job. */
   async #reportOthers(all: readonly [Job<Value>, Report][], ending: Ending, error: unknown): Promise<void> {
     const reporter = this.#reporter;
-    const together = all.filter(([, report]) => report === 'fail').length;
+    // The error may also be that of a job which was cancelled meanwhile.
+    const together = all.filter(([, report]) => report !== 'nothing').length;
     const rests = all.some(([, report]) => report === 'postpone');
     const restMs = this.#restMs;
     if (rests) this.#restMs = Math.min(2 * restMs, LONGEST_REST_MS);

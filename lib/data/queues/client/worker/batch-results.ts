@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import type { Job } from './job.ts';
+import type { Job } from '../job.ts';
 
 const NONE: readonly unknown[] = [];
 const REORDERING = ['sort', 'reverse', 'pop'] as const;

@@ -1,13 +1,13 @@
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
-import { assertOptions } from '../../../client/calls/check-call.ts';
-import type { PartCalls } from '../../../client/part-calls.ts';
-import { MAX_TIMER_MS } from '../../../util/check-options.ts';
+import { badArgument, CordwoodError } from '../../../../../protocol/errors.ts';
+import { assertOptions } from '../../../../client/calls/check-call.ts';
+import type { PartCalls } from '../../../../client/part-calls.ts';
+import { MAX_TIMER_MS } from '../../../../util/check-options.ts';
 import { FreeSlots, type SlotListener } from './free-slots.ts';
-import type { JobSource } from './job-source.ts';
-import type { JobsOptions } from './job-types.ts';
-import type { Job, JobKeeper } from './job.ts';
+import type { JobSource } from '../job-source.ts';
+import type { JobsOptions } from '../job-types.ts';
+import type { Job, JobKeeper } from '../job.ts';
 import { type Suspects, suspectsOf } from './suspects.ts';
 
 const CLOSE_GRACE_MS = 3000;
