@@ -13,7 +13,7 @@ import { checkListener, EventSource } from '../util/listeners.ts';
 import type { Backup, BackupOptions } from './api/backup.ts';
 import { isReadyNow, type ReadyOptions, waitUntilReady } from './api/ready.ts';
 import type { Requests } from './api/requests.ts';
-import { stayForWorkers } from './peers/stay-for-workers.ts';
+import { stayForWorkers } from './members/stay-for-workers.ts';
 import { backupService } from './backup/backup-service.ts';
 import { restoreIfEmpty } from './backup/restore-if-empty.ts';
 import { Driver } from './driver/driver.ts';

@@ -1,6 +1,6 @@
 import { isBytes, isDate, isPlainObject } from '../../protocol/msgpack/encodable.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import type { SchemaIssue, SchemaResult, StandardSchema } from './standard-schema.ts';
+import type { SchemaIssue, SchemaResult, StandardSchema } from './schema-interface.ts';
 import { warnOnce } from './warn-once.ts';
 
 /*

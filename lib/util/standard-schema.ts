@@ -1,25 +1,9 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import { isPending, noteAsynchronous, warnOfLostTypes } from './schema-types.ts';
 import { warnOnce } from './warn-once.ts';
+import type { SchemaIssue, SchemaResult, StandardSchema } from './schema-interface.ts';
 
-/** A schema of any library that implements Standard Schema, such as Zod, Valibot or ArkType. */
-export interface StandardSchema<Input = unknown, Output = Input> {
-  readonly '~standard': {
-    readonly version: 1;
-    readonly vendor: string;
-    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
-    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
-  };
-}
-
-export type SchemaResult<Output> =
-  | { readonly value: Output; readonly issues?: undefined }
-  | { readonly issues: readonly SchemaIssue[] };
-
-export interface SchemaIssue {
-  readonly message: string;
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
-}
+export type { SchemaIssue, SchemaResult, StandardSchema };
 
 /** Gives a handle a schema. Values are checked before they are sent, and the schema's output is what is stored. */
 export interface WithSchema<Input, Output> {

@@ -59,8 +59,10 @@ export class CallOutcomes {
   expired(call: Call): void {
     const { calls, routes, link, runtime } = this.#carriers;
     const nowMs = runtime.now();
-    if (call.awaitsAnswer && call.mayHaveRun && !link.isShutOut(nowMs))
-      return calls.prolong(call, PROLONG_MS);
+    if (call.awaitsAnswer && call.mayHaveRun && !link.isShutOut(nowMs)) {
+      calls.prolong(call, PROLONG_MS);
+      return;
+    }
     const error = timeoutError(call, routes, link, nowMs);
     if (error.code === 'UNAUTHENTICATED' && !link.isShutOut(nowMs)) markRetryable(error);
     this.end(call, error);

@@ -1,11 +1,15 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { format } from 'node:util';
-import { call } from '../../../client/part-calls.ts';
+import { call, type PartCalls } from '../../../client/part-calls.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import { QueueLevel } from '../levels.ts';
 import { MAX_LOG_BYTES } from '../limits.ts';
 import { Queues } from '../operations.ts';
-import type { JobOrigin } from './job.ts';
+
+interface JobOrigin {
+  readonly calls: PartCalls;
+  readonly queue: string;
+}
 
 /** Lines that are logged within this time share a command. */
 const GATHER_MS = 200;
@@ -45,11 +49,13 @@ export class JobLog {
     this.#bytes = 0;
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    if (calls.level('queue') < QueueLevel.attempts)
-      return warnOnce(
+    if (calls.level('queue') < QueueLevel.attempts) {
+      warnOnce(
         'CORDWOOD_JOB_LOG',
         "the lines of job.log are not kept until the cluster's upgrade is finalized",
       );
+      return;
+    }
     const answered = (): number => this.#unanswered--;
     this.#unanswered++;
     call(calls, Queues.log, { name, id, token, lines }, undefined).then(answered, answered);

@@ -235,9 +235,9 @@ export class Job<Value = unknown> implements AsyncDisposable {
     await new Promise<unknown>((resolve, reject) => {
       acks.keepOrder();
       acks.add(this, undefined, (_job, _note, isSettled, error) => {
-        if (isSettled) resolve(this.markSettled());
-        else if (error === undefined) resolve(this.settle(QueueOp.ack, NO_FIELDS));
-        else reject(error);
+        if (isSettled) this.markSettled();
+        if (error !== undefined) reject(error);
+        else resolve(isSettled ? null : this.settle(QueueOp.ack, NO_FIELDS));
       });
     });
   }
@@ -421,7 +421,10 @@ export class Job<Value = unknown> implements AsyncDisposable {
   #watch(): void {
     if (this.#leaseTimer !== undefined || this.#state !== null) return;
     const nowMs = performance.now();
-    if (Math.min(this.#endMs, this.#limitMs) <= nowMs) return this.#lapse();
+    if (Math.min(this.#endMs, this.#limitMs) <= nowMs) {
+      this.#lapse();
+      return;
+    }
     if (this.#limitMs < Infinity)
       this.#limitTimer ??= new MovableTimer(this.#origin.calls.clusterId?.(), this.#limitMs - nowMs, () =>
         this.lose('timedOut', timeLimitError()),

@@ -22,7 +22,7 @@ interface Acked {
  * Hears what has become of an ack. Unless `isSettled`, the job needs an `ack` of its own, which finds out why. `error` is
  * that of the shared command, if it concerns all its jobs.
  */
-export type AckListener<Job, Note> = (job: Job, note: Note, isSettled: boolean, error?: unknown) => void;
+export type AckListener<Job, Note> = (job: Job, note: Note, isSettled: boolean, error?: Error) => void;
 
 /** Gathers the acks for one queue that are made together, and sends them in one command. They carry no results. */
 export class SharedAcks {
@@ -65,7 +65,7 @@ export class SharedAcks {
     this.#jobs = [];
     this.#notes = [];
     this.#listeners = [];
-    const tell = (left: ReadonlySet<number> | null, error?: unknown): void => {
+    const tell = (left: ReadonlySet<number> | null, error?: Error): void => {
       for (let i = 0; i < jobs.length; i++) listeners[i]!(jobs[i]!, notes[i], left?.has(i) === false, error);
     };
     if (jobs.length === 1 || this.#calls.level('queue') < QueueLevel.debounce) tell(null);
@@ -88,6 +88,6 @@ export class SharedAcks {
   }
 }
 
-function isAboutAll(error: unknown): boolean {
+function isAboutAll(error: unknown): error is Error {
   return !CordwoodError.is(error) || error.outcome === 'unknown' || !TRY_ALONE.has(error.code);
 }

@@ -90,7 +90,8 @@ export class FailedJobs<Value> {
         );
       } catch (error) {
         const text = `onFailed has thrown for job ${job.id}, and will get it again: ${describeFailure(error)}`;
-        return process.emitWarning(text, { code: 'CORDWOOD_ON_FAILED' });
+        process.emitWarning(text, { code: 'CORDWOOD_ON_FAILED' });
+        return;
       }
       await call(calls, Queues.ackFailed, { name, values: [job.id, token] }, undefined);
     };

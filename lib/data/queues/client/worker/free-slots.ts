@@ -127,7 +127,8 @@ export class FreeSlots<Value> {
     if (!this.#stopAsking(slots)) {
       onLateJobs(jobs);
       this.takes--;
-      return onAnswer();
+      onAnswer();
+      return;
     }
     const filled = Math.ceil(jobs.length / (batchSize ?? 1));
     this.#idle += slots - filled;

@@ -44,7 +44,10 @@ export class Reporter<Value> {
     let fault: unknown;
     const send = async (): Promise<void> => {
       try {
-        if (fault === undefined) return await this.#ackWith(job, result);
+        if (fault === undefined) {
+          await this.#ackWith(job, result);
+          return;
+        }
       } catch (error) {
         if (result === undefined || !isAboutResult(error)) throw error;
         fault = error ?? String(error);

@@ -137,7 +137,8 @@ export class Worker<Value> {
         );
     } catch (error) {
       limit?.check();
-      return this.#end(jobs, endingOf(error), error, trace, limit);
+      this.#end(jobs, endingOf(error), error, trace, limit);
+      return;
     }
     this.#end(jobs, 'returned', running, trace, limit);
   }
