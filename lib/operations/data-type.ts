@@ -10,7 +10,7 @@ import type { RunOptions } from './run-options.ts';
 import type { MetricSink } from './metric-sink.ts';
 import type { NodeMetrics } from '../node/status/status.ts';
 import type { OperationRequest } from './operation-request.ts';
-import { withRecipe } from '../machine/recipes.ts';
+import { withFactory } from '../machine/factories.ts';
 
 /** Carries out an operation that needs more of a client than its table can say. */
 export type Run = (client: Client, fields: Fields, call: RunOptions) => Promise<Result | null>;
@@ -101,7 +101,7 @@ export function machineOf(
 ): StateMachine {
   const base = types.find((type) => type.base !== undefined)?.base!();
   const machine = combine({ name, base, parts: [...partsOf(types), ...others] });
-  return withRecipe(machine, (remake) => machineOf(name, types, others.map(remake)), others);
+  return withFactory(machine, (remake) => machineOf(name, types, others.map(remake)), others);
 }
 
 /** Returns the data type that an operation belongs to; undefined if there is only its table. */

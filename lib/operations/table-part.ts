@@ -17,7 +17,7 @@ import { synchronous } from '../machine/defined/defined-machine.ts';
 import type { Collections, CollectionTypes } from '../machine/defined/machine-types.ts';
 import { Level } from '../machine/level.ts';
 import type { ChangeMeta } from '../machine/state-machine.ts';
-import { withRecipe } from '../machine/recipes.ts';
+import { withFactory } from '../machine/factories.ts';
 
 /** What a data type does, for `tablePart`. */
 export interface TablePartDefinition<Name extends string, Types extends CollectionTypes> {
@@ -45,7 +45,7 @@ export function tablePart<Name extends string, Types extends CollectionTypes>(
   definition: TablePartDefinition<Name, Types>,
 ): MachinePart {
   const part = new TablePart(operations, definition as unknown as Definition, { status: Status.ok });
-  return withRecipe(part, () => tablePart(operations, definition));
+  return withFactory(part, () => tablePart(operations, definition));
 }
 
 type Definition = TablePartDefinition<string, CollectionTypes>;

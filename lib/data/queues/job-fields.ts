@@ -74,7 +74,7 @@ const jitterPercent = optional(
 export const waitMs: Field = optional(
   time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for a job' }),
 );
-export const patience: Field = {
+export const waitForEnd: Field = {
   ...waitMs,
   help: 'how long to wait until the job is done or has failed permanently',
 };

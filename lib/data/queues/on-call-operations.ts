@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/operations/fields.ts';
 import { type Declared, inPieces, read, write } from '../../../protocol/operations/operation.ts';
 import { AS_JSON, details, name } from './common-fields.ts';
-import { group, id, job, jobPage, key, limit, notFound, patience, reason, state } from './job-fields.ts';
+import { group, id, job, jobPage, key, limit, notFound, waitForEnd, reason, state } from './job-fields.ts';
 import { describeJob } from './job-text.ts';
 import { QueueLevel } from './levels.ts';
 import { MAX_REASON_BYTES, MOVED_AT_ONCE } from './limits.ts';
@@ -94,7 +94,7 @@ export const onCallOperations: Readonly<
     http: 'GET /v1/queues/:name/jobs',
     command: 'queue jobs <name> [state]',
   }),
-  inspect: read([name, id, patience, optional(integer('seen')), { ...details, fallback: true }], {
+  inspect: read([name, id, waitForEnd, optional(integer('seen')), { ...details, fallback: true }], {
     op: QueueOp.job,
     summary: 'print a job with its attempts',
     help: 'Prints a job with each attempt: when, on which worker, how long, why it failed, and the lines that it logged.',

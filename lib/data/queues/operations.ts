@@ -37,7 +37,7 @@ import {
   most,
   notFound,
   pageLimit,
-  patience,
+  waitForEnd,
   prefix,
   QUEUE_SETTINGS,
   queueDetails,
@@ -381,17 +381,17 @@ export const Queues: Operations<
       command: 'queue resume <name>',
       at: AS_JSON,
     }),
-    job: read([name, id, patience, optional(integer('seen')), details], {
+    job: read([name, id, waitForEnd, optional(integer('seen')), details], {
       summary: 'print a job',
       help: 'Prints id, state, attempts and value of a job; with --json also its progress, result and last failure.',
-      takes: [name, id, patience],
+      takes: [name, id, waitForEnd],
       answers: job,
       text: '{id}\t{state}\t{tries}\t{value}',
       http: 'GET /v1/queues/:name/jobs/:id',
       command: 'queue job <name> <id>',
       at: AS_JSON,
     }),
-    result: read([name, id, patience], {
+    result: read([name, id, waitForEnd], {
       summary: 'print the result of a job',
       help: 'Prints the result of a job. Exit status 1 if the job is not done, has failed, or no result is kept.',
       answers: value(),

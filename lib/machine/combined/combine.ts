@@ -22,7 +22,7 @@ import {
   type TickMeta,
 } from '../state-machine.ts';
 import { COMBINED_VERSION, CombinedSnapshot, readSections, unknownVersion } from './combined-snapshot.ts';
-import { withRecipe } from '../recipes.ts';
+import { withFactory } from '../factories.ts';
 import { adapt } from '../published/adapt.ts';
 import { INSIDE, offerFormerNames, offerMembersOfChildren } from '../published/offered-members.ts';
 import { warnOnce } from '../../util/warn-once.ts';
@@ -106,7 +106,7 @@ export function combine(options: CombineOptions): StateMachine;
 export function combine(options: CombineOptions): StateMachine {
   const machine = new CombinedMachine(options);
   const { name, base, parts } = options;
-  return withRecipe(
+  return withFactory(
     machine,
     (remake) => combine({ name, base: base && remake(base), parts: parts.map(remake) }),
     [base, ...parts],

@@ -18,7 +18,7 @@ import type {
 import { readPlain } from '../defined/plain-values.ts';
 import { isLevel, isOfEngine, isShared } from '../features.ts';
 import type { MachinePart } from './combine.ts';
-import { withRecipe } from '../recipes.ts';
+import { withFactory } from '../factories.ts';
 
 /** The definition of a part, for `definePart`. */
 export interface PartDefinition<
@@ -71,7 +71,7 @@ export function definePart<
       if (!Object.hasOwn(commands, name))
         throw invalid(`features: there is no command ${JSON.stringify(name)}.`);
   }
-  return withRecipe(new CollectionPart(untyped, definition), () => new CollectionPart(untyped, definition));
+  return withFactory(new CollectionPart(untyped, definition), () => new CollectionPart(untyped, definition));
 }
 
 /** What a part has besides the definition of a machine. */

@@ -2,7 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import { NESTED } from '../abilities.ts';
 import { isLevel, isOfEngine, isShared } from '../features.ts';
-import { factoryOf } from '../recipes.ts';
+import { factoryOf } from '../factories.ts';
 import { type Askable, CONTENTS } from '../router.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
 import { CombinedSnapshot, type Section } from './combined-snapshot.ts';

@@ -21,7 +21,7 @@ import {
   type WholeStateDefinition,
   WholeStateMachine,
 } from './whole-state-machine.ts';
-import { withRecipe } from '../recipes.ts';
+import { withFactory } from '../factories.ts';
 
 /**
  * Declares a collection of a machine. In TypeScript, its type parameter is the type of the values.
@@ -92,11 +92,11 @@ export function defineMachine(definition: unknown): StateMachine {
   if ('collections' in definition) {
     checkCollectionDefinition(definition as CollectionDefinition);
     const make = (): StateMachine => new CollectionMachine(definition as CollectionDefinition);
-    return withRecipe(make(), make);
+    return withFactory(make(), make);
   }
   checkWholeStateDefinition(definition as WholeStateDefinition);
   const make = (): StateMachine => new WholeStateMachine(definition as WholeStateDefinition);
-  return withRecipe(make(), make);
+  return withFactory(make(), make);
 }
 
 /** @internal */

@@ -4,7 +4,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import { unusable } from '../../log/directory/data-directory.ts';
 import type { Identity } from '../../log/directory/identity.ts';
-import { factoryOf } from '../../machine/recipes.ts';
+import { factoryOf } from '../../machine/factories.ts';
 import { loggerOf } from '../../util/logger.ts';
 import { chooseId, type Outlook, type OwnId } from '../auto-id/choose-id.ts';
 import { positionOf } from '../auto-id/next-step.ts';

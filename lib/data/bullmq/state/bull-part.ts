@@ -34,7 +34,7 @@ import type { WorkContext } from '../../../machine/work-context.ts';
 import { SERVICE, type ServiceDefinition } from '../../../node/services/node-service.ts';
 import { workHealth } from '../../../work-health/work-monitor.ts';
 import { QueueReports } from './queue-reports.ts';
-import { withRecipe } from '../../../machine/recipes.ts';
+import { withFactory } from '../../../machine/factories.ts';
 
 /*
  * The rules in this folder follow those of BullMQ's Redis store: see NOTICE.md.
@@ -267,7 +267,7 @@ export class RulesPart extends CollectionPart {
 export const BullPart: new () => MachinePart = class BullPart extends RulesPart {
   constructor() {
     super(COMMANDS_BY_RULES);
-    if (new.target === BullPart) withRecipe(this, () => new BullPart());
+    if (new.target === BullPart) withFactory(this, () => new BullPart());
   }
 };
 

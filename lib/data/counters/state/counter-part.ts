@@ -17,7 +17,7 @@ import { DueTimes } from '../../../machine/shared/due-times.ts';
 import { KeyedPartView, listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import type { ChangeMeta, DryRun, SnapshotView, TickMeta } from '../../../machine/state-machine.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
-import { withRecipe } from '../../../machine/recipes.ts';
+import { withFactory } from '../../../machine/factories.ts';
 
 /** Below level 3, the limit for the size of all names and values. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -71,7 +71,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
 
   constructor() {
     super(new Level(CounterLevel.unlimited, SINCE_RELEASE_2));
-    if (new.target === CounterPart) withRecipe(this, () => new CounterPart());
+    if (new.target === CounterPart) withFactory(this, () => new CounterPart());
   }
 
   get storedBytes(): number {

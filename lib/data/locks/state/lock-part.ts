@@ -37,7 +37,7 @@ import { topicOf, type Topics } from '../../../machine/topics.ts';
 import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { ClaimKey, TIME_BYTES, ZERO_IN_NAME } from './claim.ts';
 import { LockTable } from './lock-table.ts';
-import { withRecipe } from '../../../machine/recipes.ts';
+import { withFactory } from '../../../machine/factories.ts';
 
 /** Limit for the size of all claims. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -100,7 +100,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
 
   constructor() {
     super(new Level(LockLevel.withdrawal, SINCE_RELEASE_2));
-    if (new.target === LockPart) withRecipe(this, () => new LockPart());
+    if (new.target === LockPart) withFactory(this, () => new LockPart());
   }
 
   get storedBytes(): number {

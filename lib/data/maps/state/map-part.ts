@@ -65,7 +65,7 @@ import {
 } from './map-entries.ts';
 import { getEntry, listEntries, rangeUpToLast } from './map-reads.ts';
 import { WatchHistory } from './watch-history.ts';
-import { withRecipe } from '../../../machine/recipes.ts';
+import { withFactory } from '../../../machine/factories.ts';
 
 /**
  * Below level 3, the limit for the size of all keys and values, plus 16 bytes for each entry. It affects results, so it must never change.
@@ -164,7 +164,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   constructor({ recentBytes, locks }: MapPartOptions = {}) {
     super(new Level(KEEP_TTL_LEVEL, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
     if (new.target === MapPart)
-      withRecipe(this, (remake) => new MapPart({ recentBytes, locks: locks && remake(locks) }), [locks]);
+      withFactory(this, (remake) => new MapPart({ recentBytes, locks: locks && remake(locks) }), [locks]);
     this.#changes = new WatchHistory(() => {
       const budgetBytes = this.#entries.store.pool.pager?.budgetBytes ?? Infinity;
       return recentBytes ?? Math.min(RECENT_BYTES, Math.max(MIN_RECENT_BYTES, budgetBytes / 8));

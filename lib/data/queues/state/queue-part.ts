@@ -53,7 +53,7 @@ import { SERVICE, type ServiceDefinition } from '../../../node/services/node-ser
 import { workHealth } from '../../../work-health/work-monitor.ts';
 import { reportQueues } from './queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
-import { withRecipe } from '../../../machine/recipes.ts';
+import { withFactory } from '../../../machine/factories.ts';
 
 /**
  * Queues of jobs, for `combine`. A worker takes a job for a limited time, its lease, and acknowledges the job when it
@@ -77,7 +77,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
 
   constructor() {
     super(new Level(QueueLevel.attempts, SINCE_RELEASE_2), [MAX_TAKEN]);
-    if (new.target === QueuePart) withRecipe(this, () => new QueuePart());
+    if (new.target === QueuePart) withFactory(this, () => new QueuePart());
   }
 
   levelOf(bytes: Uint8Array, start: number, end: number): number {

@@ -50,7 +50,7 @@ import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
 import { stackBytes, StackTable } from './stack-table.ts';
 import { StackView } from './stack-view.ts';
-import { withRecipe } from '../../../machine/recipes.ts';
+import { withFactory } from '../../../machine/factories.ts';
 
 /**
  * Limits of the stack machine. They affect results, so **they must be the same on every node of a cluster, and never
@@ -107,7 +107,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** @throws CordwoodError `BAD_OPTION` */
   constructor(limits: { readonly [Name in keyof StackLimits]?: StackLimits[Name] | undefined } = {}) {
     super(new Level(StackLevel.unlimited, SINCE_RELEASE_2));
-    if (new.target === StackMachine) withRecipe(this, () => new StackMachine(limits));
+    if (new.target === StackMachine) withFactory(this, () => new StackMachine(limits));
     // The limits affect the results of commands and can never change, so a misspelt one must be refused.
     for (const name of Object.keys(limits))
       if (!Object.hasOwn(defaultStackLimits, name))

@@ -28,7 +28,7 @@ import { HOLDS_LEVEL, MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } 
 import { Reservations } from './reservations.ts';
 import { spaceUseOfChanges } from './space-use.ts';
 import { ViewQueries } from './view-queries.ts';
-import { withRecipe } from '../../../machine/recipes.ts';
+import { withFactory } from '../../../machine/factories.ts';
 
 /** The reader has checked the depth of the whole list. */
 const ANY_DEPTH = 128;
@@ -78,7 +78,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
 
   constructor() {
     super(new Level(HOLDS_LEVEL));
-    if (new.target === TransactionPart) withRecipe(this, () => new TransactionPart());
+    if (new.target === TransactionPart) withFactory(this, () => new TransactionPart());
   }
 
   join(siblings: Siblings): void {

@@ -5,7 +5,7 @@ import { MapPart } from '../../lib/data/maps/state/map-part.ts';
 import { QueuePart } from '../../lib/data/queues/state/queue-part.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { collection, combine, defineMachine, definePart } from '../../lib/index.ts';
-import { factoryOf, withRecipe } from '../../lib/machine/recipes.ts';
+import { factoryOf, withFactory } from '../../lib/machine/factories.ts';
 
 const definition = { name: 'shop', collections: { orders: collection() }, commands: { place: () => 1 } };
 
@@ -38,7 +38,7 @@ t.test('a subclass is not made again, nor a machine that contains one', async (t
 t.test('a shared part is made once for each new machine', async (t) => {
   const shared = new LockPart();
   const factory = factoryOf(
-    withRecipe([shared, shared], (remake) => [remake(shared), remake(shared)], [shared]),
+    withFactory([shared, shared], (remake) => [remake(shared), remake(shared)], [shared]),
   )!;
   const [one, two] = [factory(), factory()];
   t.equal(one[0], one[1]);
