@@ -57,8 +57,14 @@ export const MAX_KEYS_IN_RANGES = 20_000;
 
 /** Maximum number of stored keys that one transaction clears. */
 export const MAX_CLEARED_KEYS = 10_000;
-/** The level with `keepTtl` and `clearAtOnce`. */
-export const KEEP_TTL_LEVEL = 4;
+/** The levels of the maps, each named for what it added. */
+export const MapLevel = {
+  clear: 2,
+  /** No limit on the size of all maps. */
+  unlimited: 3,
+  /** `keepTtl` and `clearAtOnce`. */
+  keepTtl: 4,
+} as const;
 
 const name = text('name', { max: MAX_MAP_NAME_BYTES, word: 'map', help: 'name of the map' });
 const key = text('key', { max: MAX_MAP_KEY_BYTES, help: 'the key' });
@@ -73,7 +79,7 @@ const ifLock = optional(
 );
 const keepTtl = optional(
   flag('keepTtl', {
-    since: KEEP_TTL_LEVEL,
+    since: MapLevel.keepTtl,
     help: 'an entry that expires keeps its time; a TTL then applies only to others',
   }),
 );
@@ -194,7 +200,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       help:
         'Deletes all keys of a map, or those with a prefix, and prints their number. This is done in pieces, so others ' +
         'may see a part of it; after an error, repeat it.',
-      since: 2,
+      since: MapLevel.clear,
       includes: ['clearAtOnce'],
       makesRoom: true,
       takes: [name, cleared, ifLock],
@@ -206,7 +212,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     clearAtOnce: write([name, cleared], {
       summary: 'delete all keys of a map, or those with a prefix, in one step',
-      since: KEEP_TTL_LEVEL,
+      since: MapLevel.keepTtl,
       inTransactions: true,
       inTransactionsSince: 3,
       makesRoom: true,

@@ -1,9 +1,9 @@
 import { ByteWriter, getU64 } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import {
-  KEEP_TTL_LEVEL,
   MAP_OPS,
   MAX_CLEARED_KEYS,
+  MapLevel,
   MapOp,
   Maps,
   MAX_KEYS_IN_RANGES,
@@ -162,7 +162,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #ended = 0;
 
   constructor({ recentBytes, locks }: MapPartOptions = {}) {
-    super(new Level(KEEP_TTL_LEVEL, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
+    super(new Level(MapLevel.keepTtl, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
     if (new.target === MapPart)
       withFactory(this, (remake) => new MapPart({ recentBytes, locks: locks && remake(locks) }), [locks]);
     this.#changes = new WatchHistory(() => {
@@ -355,7 +355,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
       },
       change: (bytes, start, end, out) => {
         const op = opOf(bytes, start, end);
-        const isClear = op === MapOp.clearAtOnce && this.level.inForce >= KEEP_TTL_LEVEL;
+        const isClear = op === MapOp.clearAtOnce && this.level.inForce >= MapLevel.keepTtl;
         if (op !== MapOp.put && op !== MapOp.delete && !isClear) return null;
         if (reader.command(bytes, start, end) < 0) return reader.refuse(out);
         if (isClear) {
@@ -452,7 +452,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   #exceedsLimit(moreBytes: number): boolean {
-    return this.level.inForce < 3 && this.#entries.entries.bytes + moreBytes > MAX_BYTES;
+    return this.level.inForce < MapLevel.unlimited && this.#entries.entries.bytes + moreBytes > MAX_BYTES;
   }
 
   /** Answers the get or list that was read. */
