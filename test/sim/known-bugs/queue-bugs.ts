@@ -6,7 +6,9 @@ export const queueBugs: readonly Bug[] = [
     name: 'a job goes with the worker that has taken it',
     seenIn: 'go-redis #697, Redis #949',
     file: 'data/queues/state/job-moves',
-    change: [["this.#endTry(job, nowMs, LEASE_ENDED, 0, 'lost');", 'this.#remove(job, nowMs);']],
+    change: [
+      ['if (lease === null || isToBlame(lease))', 'if (true) this.#remove(job, nowMs); else if (false)'],
+    ],
     within: 30,
     foundBy: 2,
   },
@@ -22,7 +24,12 @@ export const queueBugs: readonly Bug[] = [
     name: 'a group keeps its turn as long as it has jobs',
     seenIn: 'a plausible mistake',
     file: 'data/queues/state/groups/job-groups',
-    change: [['this.#leaveLine(group);\n        this.countAttempt', 'this.countAttempt']],
+    change: [
+      [
+        'useTurn(group, nowMs, level) {',
+        'useTurn(group, nowMs, level) { return this.countAttempt(group, nowMs, level);',
+      ],
+    ],
     within: 10,
     foundBy: 2,
   },
@@ -32,6 +39,6 @@ export const queueBugs: readonly Bug[] = [
     file: 'data/queues/state/groups/job-groups',
     change: [['isAfterPlain ? 0 :', 'false ? 0 :']],
     within: 30,
-    foundBy: 2,
+    foundBy: 8,
   },
 ];
