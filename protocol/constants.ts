@@ -162,7 +162,7 @@ export const Status = {
   unauthorized: 135,
   /** Not applied: this node does not know the frame's kind or level. */
   unsupported: 136,
-  /** The leader refused an admin request; the code in the body says why. Nothing was changed. */
+  /** An admin request was refused, or a request needs data that is lost; the code in the body says why. Nothing was changed. */
   refused: 137,
 } as const;
 export type Status = (typeof Status)[keyof typeof Status];
@@ -242,6 +242,11 @@ export const PeerKind = {
   effectsAnswer: 0x28,
   /** Asks the leader for a snapshot, because the sender's state is wrong although its log is right. */
   snapshotWanted: 0x29,
+  /** Asks for what damaged pages held. */
+  repairQuestion: 0x2a,
+  repairAnswer: 0x2b,
+  /** Says which entry the sender cannot apply because of a damaged page. */
+  repairNotice: 0x2c,
   /** What a node's clocks show, to compare them with the receiver's. */
   clock: 0x2f,
   snapshotBegin: 0x30,

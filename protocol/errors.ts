@@ -34,6 +34,7 @@ export const ErrorCodes = [
   'COMPACTED',
   'JOB_FAILED',
   'NOT_FOUND',
+  'DATA_LOST',
   // changing members
   'NOT_LEADER',
   'CHANGE_PENDING',

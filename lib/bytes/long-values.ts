@@ -52,6 +52,13 @@ export class LongValues {
     }
   }
 
+  /** Returns all slabs of the value of `bytes` bytes that begins with `slab`. It reads none. */
+  slabsOf(slab: Slab, bytes: number): Slab[] {
+    const slabs = [slab];
+    for (; bytes > MAX_SLAB_BYTES; bytes -= MAX_SLAB_BYTES) slabs.push((slab = this.#next.get(slab)!));
+    return slabs;
+  }
+
   /** Frees the memory as soon as no view refers to the value. */
   free(slab: Slab, bytes: number): void {
     for (; bytes > MAX_SLAB_BYTES; bytes -= MAX_SLAB_BYTES, slab = this.#next.get(slab)!)

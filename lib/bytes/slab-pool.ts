@@ -3,7 +3,8 @@ import { allocate, Chunk, chunkBytesOf, NO_SLAB, OpenChunks, type SlabHolder } f
 import { Loans } from './paging/loans.ts';
 import type { Checkpoint } from './paging/checkpoint.ts';
 import { type Address, recordBytes, UNIT_BYTES } from './paging/page-record.ts';
-import type { PagedPool, Pager } from './paging/pager.ts';
+import type { PagedPool } from './paging/paged-pool.ts';
+import type { Pager } from './paging/pager.ts';
 import {
   MAX_SLAB_BYTES,
   MIN_SLAB_BYTES,
@@ -12,8 +13,9 @@ import {
   SLAB_BYTES,
   UNUSED_NUMBER,
 } from './paging/slab-sizes.ts';
-import { PLACE_BYTES, SlabPlaces } from './paging/slab-places.ts';
+import { PLACE_BYTES, type SizeClasses, SlabPlaces } from './paging/slab-places.ts';
 import { SlabTable, type TabledPool } from './paging/slab-table.ts';
+import type { PoolContent } from './repair/pool-content.ts';
 
 export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder };
 
@@ -60,6 +62,8 @@ export class SlabPool implements PagedPool, TabledPool {
   allocatedBytes = 0;
   /** Whether any slab has ever been written to disk. */
   hasSpilled = false;
+  /** Set by an owner whose bad pages other nodes can supply. */
+  content: PoolContent | null = null;
   /** The address of a number that is not in use is the next such number plus one. */
   readonly #places = new SlabPlaces();
   /** How many numbers have been given out, how many are in use, and the last one that came back, or −1. */
@@ -97,6 +101,14 @@ export class SlabPool implements PagedPool, TabledPool {
   /** This pool's number in the pager's files. */
   get number(): number {
     return this.#number;
+  }
+
+  get numbers(): number {
+    return this.#numbers;
+  }
+
+  get isRetired(): boolean {
+    return this.#isRetired;
   }
 
   get usedTableBytes(): number {
@@ -155,8 +167,7 @@ export class SlabPool implements PagedPool, TabledPool {
     const bytes = this.bytes(slab);
     const end = Math.min(start + count, bytes);
     let frame = this.#places.frame(slab);
-    if (frame === 0 && (isScan || !this.#pager!.hasRoom))
-      return this.#pager!.read(this.#places.address(slab), bytes).subarray(start, end);
+    if (frame === 0 && (isScan || !this.#pager!.hasRoom)) return this.#read(slab).subarray(start, end);
     if (!isScan) frame = this.#frameOf(slab);
     const base = placeOf(frame) * bytes;
     return this.#chunks[frame >>> CHUNK_SHIFT]!.memory.subarray(base + start, base + end);
@@ -322,10 +333,13 @@ export class SlabPool implements PagedPool, TabledPool {
     if (!isHot && !stays) this.#release(chunk);
   }
 
+  addressOf(slab: Slab): Address {
+    return this.#places.sizeClass(slab) === UNUSED_NUMBER ? 0 : this.#places.address(slab);
+  }
+
   isAt(slab: Slab, address: Address): boolean {
     // The number is from a record, which may be of an earlier state.
-    if (slab >= this.#numbers) return false;
-    return this.#places.address(slab) === address && this.#places.sizeClass(slab) !== UNUSED_NUMBER;
+    return slab < this.#numbers && this.addressOf(slab) === address;
   }
 
   leaveFile(slab: Slab, bytes: Uint8Array): void {
@@ -337,6 +351,24 @@ export class SlabPool implements PagedPool, TabledPool {
   load(slab: Slab, bytes: Uint8Array): void {
     this.#fill(slab, 0, bytes, 0);
     this.allocatedBytes -= bytes.length;
+    this.#pager!.bad.forget(this.#places.address(slab), this);
+  }
+
+  /** Gives a slab this content, followed by zeros, without reading it. All open views may refer to it. */
+  refill(slab: Slab, content: Uint8Array): void {
+    const bytes = allocate(this.bytes(slab));
+    bytes.set(content);
+    if (!this.isInMemory(slab)) this.load(slab, bytes);
+    else this.bytesOf(slab, 0, bytes.length).set(bytes);
+    this.willChange(slab);
+    this.backdate(slab);
+    this.#views.slabsMoved?.();
+  }
+
+  /** Declares that views which were opened before a slab was taken may refer to it. It must be in memory. */
+  backdate(slab: Slab): void {
+    const frame = this.#places.frame(slab);
+    this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)] = 0;
   }
 
   /**
@@ -345,10 +377,15 @@ export class SlabPool implements PagedPool, TabledPool {
    */
   capture(): SlabTable | null {
     const checkpoint = this.#pager?.capturing ?? null;
-    if (checkpoint === null) return null;
-    const table = new SlabTable(this, checkpoint, this.#places.copySizeClasses(this.#numbers));
-    for (const loans of [...this.#lent.values(), ...this.#due]) loans.forEach((slab) => table.omit(slab));
-    return table;
+    return checkpoint === null ? null : new SlabTable(this, checkpoint, this.inventory());
+  }
+
+  /** Returns the size classes of the slabs that are in use now, without those that only views refer to. */
+  inventory(): SizeClasses {
+    const slabs = this.#places.copySizeClasses(this.#numbers);
+    for (const loans of [...this.#lent.values(), ...this.#due])
+      loans.forEach((slab) => slabs.set(slab, UNUSED_NUMBER));
+    return slabs;
   }
 
   save(slab: Slab, bytes: number, checkpoint: Checkpoint): Address {
@@ -356,7 +393,11 @@ export class SlabPool implements PagedPool, TabledPool {
     const address = this.#places.address(slab);
     if (address !== 0 && !checkpoint.files.fileOf(address).isDamaged) return address;
     const frame = this.#places.frame(slab);
-    if (frame === 0) this.#write(slab, this.#pager!.read(address, bytes), 0);
+    if (frame === 0 && (this.#pager!.bad.at(address)?.missing ?? null) !== null) {
+      checkpoint.keep(checkpoint.files.fileOf(address));
+      return address;
+    }
+    if (frame === 0) this.#write(slab, this.#read(slab), 0);
     else {
       const chunk = this.#chunks[frame >>> CHUNK_SHIFT]!;
       // Otherwise the holder would go on changing the slab, and its copy on disk would count as current.
@@ -399,10 +440,20 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   #use(slab: Slab, frame: Frame): Frame {
-    if (frame === 0) this.load(slab, this.#pager!.read(this.#places.address(slab), this.bytes(slab)));
+    if (frame === 0) this.load(slab, this.#read(slab));
     const used = this.#places.frame(slab) | USED;
     this.#places.setFrame(slab, used);
     return used;
+  }
+
+  #read(slab: Slab): Uint8Array {
+    try {
+      return this.#pager!.read(this, slab);
+    } catch (error) {
+      // A search has got only half way, and must not be taken for the last one.
+      this.#views.slabsMoved?.();
+      throw error;
+    }
   }
 
   /** Gives a slab a new place in memory, and its content. */
@@ -436,7 +487,7 @@ export class SlabPool implements PagedPool, TabledPool {
   #newChunk(sizeClass: number): Chunk {
     const bytes = chunkBytesOf(sizeClass, this.allocatedBytes);
     const number = this.#freeChunkNumbers.pop() ?? this.#chunks.length;
-    const chunk = new Chunk(number, sizeClass, this.#pager?.allocate(bytes) ?? allocate(bytes));
+    const chunk = new Chunk(number, sizeClass, this.#pager?.spares.take(bytes) ?? allocate(bytes));
     this.#chunks[number] = chunk;
     this.allocatedBytes += bytes;
     this.#pager?.addChunk(chunk, this);
@@ -452,7 +503,7 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   #freeCopy(slab: Slab): void {
-    this.#pager!.free(this.#places.address(slab), this.bytes(slab));
+    this.#pager!.free(this, this.#places.address(slab), this.bytes(slab));
     this.#places.setAddress(slab, 0);
   }
 

@@ -234,14 +234,19 @@ export interface SnapshotStore {
   readonly latest: StoredSnapshot | null;
   /** Starts writing a snapshot; it counts only after `commit()`. */
   create(meta: SnapshotMeta, incoming?: IncomingPages): Promise<SnapshotWriter>;
-  /** Opens a durable snapshot. It is kept until the returned reader is closed, even when newer ones arrive. */
-  open(snapshot: StoredSnapshot): Promise<SnapshotReader>;
+  /**
+   * Opens a durable snapshot. It is kept until the returned reader is closed, even when newer ones arrive. The page files
+   * in `damagedSlots` are read as they are.
+   */
+  open(snapshot: StoredSnapshot, damagedSlots?: readonly number[]): Promise<SnapshotReader>;
 }
 
 /** The page files that follow the content of another node's snapshot, with the numbers that they are to have here. */
 export interface IncomingPages {
   readonly afterBytes: number;
   readonly pages: readonly NamedPageFile[];
+  /** The files that are known to be damaged. They are kept as they come. */
+  readonly damagedSlots?: readonly number[] | undefined;
 }
 
 /** What a node with page files needs of its snapshots besides. */

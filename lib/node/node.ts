@@ -176,6 +176,11 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.telemetry;
   }
 
+  /** @internal For the simulator's checkers. */
+  get isRewinding(): boolean {
+    return this.#driver.pageRepair.rewind.isWanted;
+  }
+
   /** @internal For the simulator's checkers: the replicated state. Do not change it. */
   get state(): ReplicatedState {
     return this.#driver.state;

@@ -33,6 +33,7 @@ export const FindingCodes = [
   'DISK_LOW',
   'DISK_FULL',
   'DISK_STALLED',
+  'PAGES_DAMAGED',
   // writes
   'SATURATED',
   'COPIES_UNREACHABLE',

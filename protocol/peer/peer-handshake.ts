@@ -30,6 +30,8 @@ export const PeerFeature = {
   memory: 'memory',
   /** The node answers `mergedClose` with `mergedClosed`, and understands that answer. */
   closed: 'closed',
+  /** The node answers `repairQuestion`, and understands `repairNotice`. */
+  repair: 'repair',
   /** The node understands the flags of a `report` about the workers in the sender's process. */
   workers: 'workers',
 } as const;

@@ -109,6 +109,8 @@ export interface SnapshotManifest {
   readonly digest: string;
   /** The list of the page files that follow the content. Absent if there are none, as before the engine's level 3. */
   readonly pageList?: Uint8Array;
+  /** The slots of the page files with records that do not verify, and that no node could supply. Absent if there are none. */
+  readonly damagedSlots?: readonly number[];
 }
 
 export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest): void {
@@ -122,6 +124,7 @@ export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest)
     sizeBytes: manifest.sizeBytes,
     digest: manifest.digest,
     ...(manifest.pageList === undefined ? {} : { pages: manifest.pageList }),
+    ...(manifest.damagedSlots === undefined ? {} : { damaged: manifest.damagedSlots }),
   });
 }
 
@@ -150,7 +153,11 @@ export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: numbe
   if (!fields.has('pages')) return manifest;
   const pages = fields.get('pages');
   if (!(pages instanceof Uint8Array)) throw peerError('snapshotBegin: the page files are no list');
-  return { ...manifest, pageList: copyOf(pages) };
+  const damaged = fields.get('damaged');
+  if (damaged === undefined) return { ...manifest, pageList: copyOf(pages) };
+  if (!Array.isArray(damaged) || !damaged.every(Number.isInteger))
+    throw peerError('snapshotBegin: the damaged files are no list');
+  return { ...manifest, pageList: copyOf(pages), damagedSlots: damaged as number[] };
 }
 
 /** Fields of a snapshotChunk. Its content is in `bytes[start + CHUNK_HEADER_BYTES, end)` of the frame. */

@@ -1,112 +1,10 @@
 // Whole nodes that keep nothing in memory from one command to the next.
-import assert from 'node:assert/strict';
 import t from 'tap';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
-import { inspectSnapshots } from '../../lib/log/snapshots/snapshot-files.ts';
 import { engineFeature, ENGINE_LEVEL, supportedFeatures } from '../../lib/machine/features.ts';
-import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation, type SimulationOptions } from '../../lib/testing/cluster/simulation.ts';
-import { cacheBytesOf } from '../../lib/testing/scenario.ts';
-import type { CordwoodError } from '../../protocol/errors.ts';
-
-const SEED = 500_000_001;
-assert.equal(cacheBytesOf(SEED), 0);
-const valueOf = (n: number): Buffer => Buffer.alloc(3000, `${n} `);
+import { damageAll, pageBytesOf, PagedCluster, pageFilesOf, valueOf } from './support/paged-cluster.ts';
 
 const BEFORE_THE_LEVEL = supportedFeatures(builtInMachine());
-
-const pageFilesOf = ({ storage }: SimNode): string[] =>
-  storage.disk.files().filter((path) => path.endsWith('.pages'));
-const pageBytesOf = (node: SimNode): number =>
-  pageFilesOf(node).reduce((sum, path) => sum + node.storage.disk.content(path).length, 0);
-
-function damageAll({ storage }: SimNode, paths: readonly string[]): void {
-  for (const path of paths)
-    for (let at = 0; at < storage.disk.content(path).length; at += 1000) storage.disk.corrupt(path, at, 4);
-  storage.tainted = true;
-  storage.damages++;
-}
-
-class PagedCluster {
-  readonly simulation: Simulation;
-  readonly #map;
-  #count = 0;
-
-  /** The numbers below this one have been removed. */
-  #first = 0;
-
-  constructor(nodes: number, more: Partial<SimulationOptions> = {}) {
-    this.simulation = new Simulation({ seed: SEED, nodes, machine: () => builtInMachine(), ...more });
-    this.#map = this.simulation.client({ timeoutMs: 60_000 }).map('m');
-  }
-
-  get leader(): SimNode {
-    return this.simulation.leader!;
-  }
-
-  /** Lets time pass until `calls` have ended. With `restarts`, nodes that stop are started again. */
-  async done<T>(calls: Promise<T>[], restarts = true): Promise<T[]> {
-    let hasEnded = false;
-    const all = Promise.all(calls);
-    all.finally(() => (hasEnded = true)).catch(() => undefined);
-    const look = (): boolean => {
-      if (restarts) for (const node of this.simulation.nodes) node.start();
-      return hasEnded;
-    };
-    await this.simulation.until('the calls', look, 60_000);
-    return all;
-  }
-
-  async put(count: number, restarts = true): Promise<void> {
-    const numbers = Array.from({ length: count }, () => this.#count++);
-    const put = (n: number): Promise<unknown> =>
-      this.#map.put(`${n}`, valueOf(n)).catch((error: unknown) => {
-        if ((error as CordwoodError).code === 'DISK_FULL') return put(n);
-        throw error;
-      });
-    await this.done(numbers.map(put), restarts);
-  }
-
-  async remove(count: number): Promise<void> {
-    await this.done(Array.from({ length: count }, () => this.#map.delete(`${this.#first++}`)));
-  }
-
-  /** Makes the log longer by so many blocks of 30 kB, and the data no larger. Starts no node. */
-  async churn(count: number): Promise<void> {
-    for (let i = 0; i < count; i++) await this.done([this.#map.put('churn', Buffer.alloc(30_000, i))], false);
-  }
-
-  /** Resolves to the page files that a node's snapshot names, once that holds everything. */
-  async save(node: SimNode): Promise<string[]> {
-    await this.simulation.run(500);
-    node.run(() => node.raft!.snapshot());
-    await this.simulation.until(
-      'the snapshot',
-      () => node.raft!.status().snapshotIndex === node.core.lastIndex,
-      5000,
-    );
-    await this.simulation.run(100);
-    const [newest] = inspectSnapshots(node.storage.disk, 'data/snapshots', 0);
-    return (newest!.snapshot!.pages ?? []).map(({ number }) => `data/pages/${number}.pages`);
-  }
-
-  /** Checks every value, and that all nodes come to the same state. */
-  async verify(): Promise<void> {
-    const values = await this.done(Array.from({ length: this.#count }, (_, n) => this.#map.get(`${n}`)));
-    for (const [n, value] of values.entries())
-      assert.ok(n < this.#first ? value === undefined : valueOf(n).equals(value as Buffer), `value ${n}`);
-    const { nodes } = this.simulation;
-    const areEqual = (): boolean =>
-      nodes.every(
-        ({ raft }) =>
-          raft?.core.installing === false &&
-          raft.state.pager.lost === null &&
-          raft.state.appliedIndex === this.simulation.leader?.core.lastIndex,
-      );
-    await this.simulation.until('all nodes to apply everything', areEqual, 60_000);
-    assert.equal(new Set(nodes.map(({ raft }) => raft!.state.hash())).size, 1);
-  }
-}
 
 t.test('a single node loses nothing, at whichever call its disk or its power fails', async (t) => {
   const cluster = new PagedCluster(1);
@@ -181,7 +79,7 @@ for (const who of ['leader', 'follower'])
     await cluster.simulation.until('the repair', () => !node.storage.hasDamagedPages(), 30_000);
     await cluster.verify();
     t.equal(cluster.simulation.counts.get('starts'), 3);
-    t.equal(cluster.simulation.counts.get('snapshots installed'), 1);
+    t.equal(cluster.simulation.counts.get('snapshots installed'), undefined);
     t.strictSame(
       pageFilesOf(node).filter((path) => damaged.includes(path)),
       [],
@@ -203,35 +101,24 @@ t.test('two nodes with different damage are repaired by the third', async (t) =>
   t.equal(cluster.simulation.counts.get('starts'), 3);
 });
 
-t.test(
-  'a single node names the backup that it needs, unless the damaged pages are in its memory',
-  async (t) => {
-    const cluster = new PagedCluster(1);
-    await cluster.put(30);
-    const node = cluster.leader;
-    const named = await cluster.save(node);
-    node.crash(false);
-    node.memory.imposedCacheBytes = 1 << 20;
-    await cluster.put(1);
-    await cluster.simulation.run(100);
-    await cluster.verify();
-    t.ok(node.raft!.state.pager.status.misses < 10, 'the cache was filled in the background');
-    damageAll(node, named);
-    await cluster.simulation.until('new files', () => !node.storage.hasDamagedPages(), 30_000);
-    await cluster.save(node);
-
-    node.crash(true);
-    node.memory.imposedCacheBytes = 0;
-    await cluster.verify();
-    const { raft } = node;
-    damageAll(node, await cluster.save(node));
-    await cluster.simulation.until('the stop', () => !node.up, 30_000);
-    t.match(raft!.failure, {
-      code: 'LOG_DAMAGED',
-      message: /pages\/\d+\.pages is damaged.*Restore the newest backup of cluster simulation.*entry \d+/,
-    });
-  },
-);
+t.test('a single node replaces damaged pages that are in its memory', async (t) => {
+  const cluster = new PagedCluster(1);
+  await cluster.put(30);
+  const node = cluster.leader;
+  const named = await cluster.save(node);
+  node.crash(false);
+  node.memory.imposedCacheBytes = 1 << 20;
+  await cluster.put(1);
+  await cluster.simulation.run(100);
+  await cluster.verify();
+  t.ok(node.raft!.state.pager.status.misses < 10, 'the cache was filled in the background');
+  damageAll(node, named);
+  await cluster.simulation.until('new files', () => !node.storage.hasDamagedPages(), 30_000);
+  await cluster.save(node);
+  node.crash(true);
+  node.memory.imposedCacheBytes = 0;
+  await cluster.verify();
+});
 
 t.test('a follower gets the log after a short absence, and the page files after a long one', async (t) => {
   const cluster = new PagedCluster(3);

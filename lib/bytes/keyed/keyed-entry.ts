@@ -1,5 +1,6 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { type ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
 import type { LongValues } from '../long-values.ts';
+import { UnreadablePage } from '../paging/bad-pages.ts';
 import { bytesOf, copyWords } from '../short-copy.ts';
 import { CELL_HEADER_BYTES, MARK } from './page.ts';
 
@@ -61,10 +62,8 @@ export class KeyedEntry {
   }
 
   copyValue(out: ByteWriter): void {
-    const at = this.#valueAt;
-    const bytes = this.valueBytes;
-    if (this.#isLong) this.#longValues.copyTo(out, this.#firstSlab, bytes, this.#isScan);
-    else this.#copy(out, at, bytes);
+    if (this.#isLong) this.#copyLong(out);
+    else this.#copy(out, this.#valueAt, this.valueBytes);
   }
 
   /** @internal Copies key, head and value, one after the other. */
@@ -103,6 +102,17 @@ export class KeyedEntry {
 
   get #firstSlab(): number {
     return this.page.getUint32(this.#valueAt + 4, true);
+  }
+
+  #copyLong(out: ByteWriter): void {
+    try {
+      this.#longValues.copyTo(out, this.#firstSlab, this.valueBytes, this.#isScan);
+    } catch (error) {
+      // Otherwise a repair must read all leaves to find out whose value that is.
+      if (error instanceof UnreadablePage)
+        error.page.key ??= copyOf(bytesOf(this.page, this.keyAt, this.headAt));
+      throw error;
+    }
   }
 
   #copy(out: ByteWriter, at: number, bytes: number): void {

@@ -7,8 +7,8 @@ import {
   CELL_HEADER_BYTES,
   cellAt,
   insertCell,
+  isLongValue,
   markCell,
-  MAX_CELL_BYTES,
   removeCell,
   resizeCell,
   search,
@@ -18,8 +18,6 @@ import type { UndoLog } from './undo-log.ts';
 
 /** Keys of this length still leave space for a few others in a page. */
 export const MAX_KEY_BYTES = 1024;
-/** Longer values are stored outside the pages, so that a page holds enough entries. */
-const MAX_VALUE_BYTES_IN_PAGE = 512;
 export const MAX_HEAD_BYTES = 64;
 
 const keys = new LastView();
@@ -53,7 +51,7 @@ export class KeyedMap {
     this.#journal = journal;
     this.headBytes = headBytes;
     this.tree = new PageTree(memory.pool, memory.views);
-    memory.trees.push(this.tree);
+    memory.maps.push(this);
     this.entry = new KeyedEntry(headBytes, memory.longValues);
   }
 
@@ -99,9 +97,7 @@ export class KeyedMap {
     const keyView = keys.of(key);
     const valueView = end > start ? values.of(value) : keyView;
     const keyBytes = keyEnd - keyStart;
-    const isLong =
-      end - start > MAX_VALUE_BYTES_IN_PAGE ||
-      CELL_HEADER_BYTES + keyBytes + headBytes + end - start > MAX_CELL_BYTES;
+    const isLong = isLongValue(keyBytes, headBytes, end - start);
     const tailBytes = headBytes + (isLong ? LONG_VALUE_BYTES : end - start);
     const index = tree.open(keyView, keyStart, keyEnd);
     let cell: number;

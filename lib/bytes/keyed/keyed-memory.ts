@@ -3,15 +3,29 @@ import type { ChunkReader } from '../chunk-reader.ts';
 import { LongValues } from '../long-values.ts';
 import { OpenViews } from '../open-views.ts';
 import { readSlabTable, type SlabTable } from '../paging/slab-table.ts';
+import { TreeContent } from '../repair/tree-content.ts';
 import { SlabPool } from '../slab-pool.ts';
 import { MAX_STAMP } from './page.ts';
+
+interface Tree {
+  readonly root: number;
+  readonly height: number;
+  uproot(): void;
+  replant(): void;
+}
 
 /** The memory of a store's maps, and the views that may refer to it. */
 export class KeyedMemory {
   readonly views: OpenViews = new OpenViews();
   readonly pool: SlabPool = new SlabPool(this.views);
   readonly longValues: LongValues = new LongValues(this.pool);
-  readonly trees: { uproot(): void; replant(): void }[] = [];
+  readonly maps: { readonly headBytes: number; readonly tree: Tree }[] = [];
+  /** What the maps are called, if a program has chosen them. Otherwise their order must be the same in all releases. */
+  names: readonly string[] = [];
+
+  constructor() {
+    this.pool.content = new TreeContent(this);
+  }
 
   /**
    * Yields where the slabs of the view `viewId` are: `| table | viewId u32 | links |`. Its pages are stamped with the
@@ -26,10 +40,10 @@ export class KeyedMemory {
 
   /** Reads the output of `writePages`. All trees must be empty, and stay so. */
   async readPages(reader: ChunkReader): Promise<void> {
-    for (const tree of this.trees) tree.uproot();
+    for (const { tree } of this.maps) tree.uproot();
     await readSlabTable(reader, this.pool);
     this.views.lastId = await reader.u32();
     await this.longValues.readLinks(reader);
-    for (const tree of this.trees) tree.replant();
+    for (const { tree } of this.maps) tree.replant();
   }
 }

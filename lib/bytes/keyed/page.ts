@@ -40,6 +40,16 @@ export const MAX_CELL_BYTES: number = Math.floor((PAGE_BYTES - SLOTS) / 3) - SLO
 /** Maximum size of all cells of a page with their slots. */
 export const ROOM_BYTES: number = PAGE_BYTES - SLOTS;
 
+/** Longer values are stored outside the pages, so that a page holds enough entries. */
+const MAX_VALUE_BYTES_IN_PAGE = 512;
+
+export function isLongValue(keyBytes: number, headBytes: number, valueBytes: number): boolean {
+  return (
+    valueBytes > MAX_VALUE_BYTES_IN_PAGE ||
+    CELL_HEADER_BYTES + keyBytes + headBytes + valueBytes > MAX_CELL_BYTES
+  );
+}
+
 export function clearPage(page: DataView, base: number, stamp: number): void {
   setStamp(page, base, stamp);
   page.setUint16(base + COUNT, 0, true);

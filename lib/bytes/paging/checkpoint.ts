@@ -25,6 +25,8 @@ export class Checkpoint {
   readonly #sync: SyncPages;
   /** With the function that unpins each. */
   readonly #named = new Map<PageFile, () => void>();
+  /** The damaged files that are named only for their bad pages. */
+  readonly #kept = new Set<PageFile>();
 
   constructor(pager: CheckpointPager, files: PageFiles, sync: SyncPages) {
     this.#pager = pager;
@@ -46,6 +48,13 @@ export class Checkpoint {
     if (!this.#named.has(file)) this.#named.set(file, this.#pager.pin([file.number]));
   }
 
+  /** Names a damaged file for a page that no node could supply. It was durable before it was damaged. */
+  keep(file: PageFile): void {
+    // If it is named already, that was for other slabs, which may be bad, too.
+    if (!this.#named.has(file)) this.#kept.add(file);
+    this.name(file);
+  }
+
   /**
    * Waits until the blocks that are full have been written, and syncs the files that have `syncBlocks` or more to sync.
    * Call it between two chunks of the snapshot: one large sync at the end would make the log's own wait.
@@ -58,17 +67,20 @@ export class Checkpoint {
       () => this.files.queuedBytes === 0 || this.files.writtenBytes >= writtenBytes + queuedBytes,
     );
     for (const file of this.#named.keys())
-      if (file.writtenBytes - file.syncedBytes > (syncBlocks - 1) * blockBytes)
+      if (!this.#kept.has(file) && file.writtenBytes - file.syncedBytes > (syncBlocks - 1) * blockBytes)
         await this.#syncTo(file, file.writtenBytes);
   }
 
   /** Makes all records durable that the tables have named, and resolves to their files. */
   async finish(): Promise<NamedPageFile[]> {
-    const ends = Array.from(this.#named.keys(), (file) => ({ file, bytes: file.bytes }));
+    const ends = Array.from(this.#named.keys(), (file) => ({
+      file,
+      bytes: this.#kept.has(file) ? file.syncedBytes : file.bytes,
+    }));
     this.#pager.flush();
     await this.#pager.until(() => ends.every(({ file, bytes }) => file.writtenBytes >= bytes));
     for (const { file, bytes } of ends) if (file.syncedBytes < bytes) await this.#syncTo(file, bytes);
-    for (const { file } of ends) if (file.isDamaged) throw damagedFile(file);
+    for (const { file } of ends) if (file.isDamaged && !this.#kept.has(file)) throw damagedFile(file);
     return ends.map(({ file, bytes }) => named(file, bytes));
   }
 

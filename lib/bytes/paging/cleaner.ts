@@ -23,12 +23,15 @@ export interface CleanerDeps {
 /** Empties the files that hold most garbage. It changes only the pools' tables, and knows nothing of trees or stacks. */
 export class Cleaner {
   readonly #files: PageFiles;
-  readonly #visitor: RecordVisitor<RecordOwner>;
+  readonly #visitor: RecordVisitor<readonly RecordOwner[]>;
   #scan: FileScan | null = null;
 
-  constructor(files: PageFiles, ownerOf: RecordVisitor<RecordOwner>['ownerOf']) {
+  constructor(files: PageFiles, ownerOf: RecordVisitor<readonly RecordOwner[]>['ownerOf']) {
     this.#files = files;
-    this.#visitor = { ownerOf, visit: (pool, slab, bytes) => pool.leaveFile(slab, bytes) };
+    this.#visitor = {
+      ownerOf,
+      visit: (pools, slab, bytes) => pools.forEach((pool) => pool.leaveFile(slab, bytes)),
+    };
   }
 
   /** Cleans one block, if there is reason to. Returns how many bytes it has looked at. */

@@ -42,8 +42,10 @@ export interface PageFile extends NamedPageFile {
   exists: boolean;
   /** `loading`: a snapshot's tables are still claiming its records. `retained`: only snapshots need it. */
   use: 'loading' | 'live' | 'retained';
-  /** No further snapshot may name it. Its other records can still be read. */
+  /** Further snapshots name it only for bad pages that cannot be replaced. Its other records can still be read. */
   isDamaged: boolean;
+  /** Whether the state has its slabs in this file from a snapshot, so that the log cannot bring them back. */
+  isRestored: boolean;
 }
 
 export interface PageFileEvents {
@@ -73,6 +75,8 @@ export class PageFiles {
   writtenBytes = 0;
   /** Whether the last job found no space. Nothing is written until `retry` is called or a file was removed. */
   isFull = false;
+  /** After a `read` that returned null: whether the disk delivered all bytes. */
+  wasReadWhole = false;
   readonly sizes: PageFileSizes;
   readonly device: PageDevice;
   readonly readAhead: ReadAhead;
@@ -143,7 +147,7 @@ export class PageFiles {
   }
 
   /** Returns the slab of `bytes` at `address`, valid until the next call; null if it is damaged. Throws if the disk fails. */
-  read(address: Address, bytes: number): Uint8Array | null {
+  read(address: Address, bytes: number, insists = false): Uint8Array | null {
     const file = this.fileOf(address);
     const position = positionOf(address);
     const length = RECORD_HEADER_BYTES + bytes;
@@ -156,8 +160,9 @@ export class PageFiles {
     }
     let record = this.readAhead.read(file.number, position, length, file.writtenBytes);
     if (isIntact(record, 0, bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
-    // The bad sector may have been elsewhere in a larger read, and giving up costs a transfer of all data.
-    record = this.device.read(file.number, position, length);
+    // The bad sector may have been elsewhere in a larger read, and what was read ahead may be from a passing fault.
+    record = this.device.read(file.number, position, length, insists);
+    this.wasReadWhole = record.length === length;
     return isIntact(record, 0, bytes, seed) ? record.subarray(RECORD_HEADER_BYTES) : null;
   }
 
@@ -200,8 +205,13 @@ export class PageFiles {
 
   /** Takes over a file of a snapshot, under a slot that is free here. Call `endLoading` once its records are claimed. */
   adopt({ number, seed, bytes }: NamedPageFile): PageFile {
-    if (this.byNumber.has(number)) throw new Error(`page file ${number} is in use already`);
-    return this.#add(number, seed, bytes, 'loading');
+    // The node's own snapshot shares its files with the state that it replaces.
+    const file = this.byNumber.get(number) ?? this.#add(number, seed, bytes, 'loading');
+    if (file.seed !== seed || file.syncedBytes < bytes) throw new Error(`page file ${number} is another one`);
+    if (file.use === 'retained') this.retainedBytes -= file.bytes;
+    file.use = 'loading';
+    file.isRestored = true;
+    return file;
   }
 
   endLoading(file: PageFile): void {
@@ -268,7 +278,16 @@ export class PageFiles {
     if (slot >= SLOTS)
       throw new CordwoodError('DISK_FULL', 'The page files have reached their limit of 128 GiB.');
     const sizes = { bytes, writtenBytes: bytes, syncedBytes: bytes, liveBytes: 0 };
-    const file = { number, slot, seed, ...sizes, exists: bytes > 0, use, isDamaged: false };
+    const file = {
+      number,
+      slot,
+      seed,
+      ...sizes,
+      exists: bytes > 0,
+      use,
+      isDamaged: false,
+      isRestored: false,
+    };
     this.bytes += bytes;
     this.byNumber.set(number, file);
     return (this.#bySlot[slot] = file);

@@ -1,13 +1,16 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { allocate, type Chunk } from './chunk.ts';
+import { type BadPage, BadPages, UnreadablePage } from './bad-pages.ts';
+import type { Chunk } from './chunk.ts';
 import { Checkpoint, type SyncPages } from './checkpoint.ts';
-import { Cleaner, type RecordOwner } from './cleaner.ts';
+import { Cleaner } from './cleaner.ts';
 import { FileScan } from './file-scan.ts';
 import type { PageDevice } from './page-device.ts';
 import { DEFAULT_SIZES, type PageFile, PageFiles, type PageFileSizes } from './page-files.ts';
-import { type Address, type NamedPageFile, positionOf } from './page-record.ts';
+import type { Address, NamedPageFile } from './page-record.ts';
+import type { PagedPool } from './paged-pool.ts';
 import { Prefetch } from './prefetch.ts';
 import type { Slab } from './slab-sizes.ts';
+import { SpareMemory } from './spare-memory.ts';
 
 const MIB = 1 << 20;
 /** However large the slab tables grow, they leave this much of the budget to the cache. */
@@ -22,8 +25,6 @@ const STEPS_WHILE_STUCK = 64;
 const QUEUED_BLOCKS = 8;
 /** How far the cache may exceed its budget, so that commands that make room still run when the disk is full. */
 const OVERDRAFT_BYTES = 16 * MIB;
-/** Memory of released chunks that is kept for new ones. The garbage collector would free it tens of megabytes late. */
-const SPARE_BYTES = 2 * MIB;
 /** Data of this many small files is worth a snapshot by reference. Less is quickly copied, and then needs no thread. */
 const FILES_WORTH_NAMING = 16;
 /** The share of the cache that is filled in the background after a snapshot has been opened. */
@@ -32,35 +33,6 @@ const WARM_SHARE = 0.9;
 const CLEANING_RATE = 3;
 /** Each round of a prefetch gets one step further: inner pages, a leaf, a value. */
 const PREFETCH_ROUNDS = 4;
-
-/** What a pager needs of a `SlabPool`. */
-export interface PagedPool extends RecordOwner {
-  readonly number: number;
-  /** Memory that says where the slabs are that are in use. */
-  readonly usedTableBytes: number;
-  pageTo(pager: Pager): void;
-  leavePager(): void;
-  /**
-   * Removes a chunk from memory, unless much of it has been used since the last call. Slabs that have been used move to
-   * other chunks. Without `mayWrite`, slabs that have no copy on disk stay, and their chunk with them.
-   */
-  evict(chunk: Chunk, mayWrite: boolean): void;
-  /** Whether the record at `address` is the copy of this slab. */
-  isAt(slab: Slab, address: Address): boolean;
-  isInMemory(slab: Slab): boolean;
-  /** Puts a slab into memory that is only on disk, with the content `bytes`. It does not count as used. */
-  load(slab: Slab, bytes: Uint8Array): void;
-  /** Reclaims some slabs of closed views. Returns whether more are left. */
-  settleSome(): boolean;
-  /** Frees everything as soon as no view is open. */
-  retire(): void;
-}
-
-/** A slab that is needed, and whose only copy on this node is damaged. */
-export interface LostPage {
-  readonly file: number;
-  readonly position: number;
-}
 
 /** How much of a node's data is in memory and on disk. Sizes in bytes. */
 export interface PagingStatus {
@@ -89,12 +61,14 @@ export class Pager {
   needsMaintenance = false;
   /** Why a slab could not be read or written. The state may be half changed then, and must not be used any more. */
   failure: Error | null = null;
-  /** Set with the `failure` if that is damage, and the disk still works. Restoring another snapshot clears both. */
-  lost: LostPage | null = null;
+  /** Set with the `failure` if that is a bad page, and the disk still works. Restoring a snapshot clears both. */
+  lost: BadPage | null = null;
+  /** Whether the state may be in the middle of a change. Otherwise a bad page fails only whoever has asked for it. */
+  isChanging = true;
   /** How full the disk is: when `low`, garbage is cleaned early; when `full`, the rest is left to the log. */
   space: 'ample' | 'low' | 'full' = 'ample';
   freeBytes: number = Infinity;
-  /** Called with the number of a damaged file. The next snapshot by reference moves its slabs to another. */
+  /** Called with the number of a damaged file. The next snapshot by reference moves its good slabs to another. */
   onDamage: (file: number) => void = () => undefined;
   /** Called when `work` may have something to do, and after a failure. */
   onWork: () => void = () => undefined;
@@ -126,11 +100,15 @@ export class Pager {
   readonly #unsettled = new Set<PagedPool>();
   /** All chunks in the order in which they come up for eviction. */
   readonly #chunks = new Map<Chunk, PagedPool>();
-  readonly #spares = new Map<number, Uint8Array[]>();
-  #spareBytes = 0;
+  /** @internal */
+  readonly spares: SpareMemory = new SpareMemory();
+  readonly bad: BadPages = new BadPages(this.#pools);
   #jobWaiters: (() => void)[] = [];
-  readonly #ownerOf = (number: number, slab: Slab, address: Address): PagedPool | undefined =>
-    this.#byNumber.get(number)?.find((pool) => pool.isAt(slab, address));
+  /** After a rewind, the old state and the new one have the same records, for as long as views of the old one are open. */
+  readonly #ownersOf = (number: number, slab: Slab, address: Address): PagedPool[] | undefined => {
+    const owners = this.#byNumber.get(number)?.filter((pool) => pool.isAt(slab, address));
+    return owners?.length === 0 ? undefined : owners;
+  };
 
   get isConnected(): boolean {
     return this.#files !== null;
@@ -139,9 +117,12 @@ export class Pager {
   connect(device: PageDevice, sizes: PageFileSizes = DEFAULT_SIZES): void {
     this.#files = new PageFiles(device, sizes, {
       onJobEnd: () => this.#wake(),
-      onDamage: ({ number }) => this.onDamage(number),
+      onDamage: (file) => {
+        this.bad.check(file);
+        this.onDamage(file.number);
+      },
     });
-    this.#cleaner = new Cleaner(this.#files, this.#ownerOf);
+    this.#cleaner = new Cleaner(this.#files, this.#ownersOf);
   }
 
   /** Lets go of all pools, so that another pager can have them. Nothing may have been evicted. */
@@ -161,7 +142,7 @@ export class Pager {
 
   /** All memory that this pager and its pools hold, apart from a few megabytes of buffers. */
   get memoryBytes(): number {
-    return this.#cacheBytes + this.tableBytes + this.#spareBytes + (this.#files?.queuedBytes ?? 0);
+    return this.#cacheBytes + this.tableBytes + this.spares.bytes + (this.#files?.queuedBytes ?? 0);
   }
 
   /** The part of that memory which the data needs, and which cannot be moved to disk. */
@@ -237,9 +218,9 @@ export class Pager {
   }
 
   /** Pages these pools from now on, and retires all others: a restore has replaced them, or has failed to. */
-  keepOnly(pools: readonly PagedPool[]): void {
+  keepOnly(pools: readonly (PagedPool & { pageTo(pager: Pager): void })[]): void {
     for (const pool of pools) pool.pageTo(this);
-    const kept = new Set(pools);
+    const kept = new Set<PagedPool>(pools);
     for (const pool of this.#pools) if (!kept.has(pool)) pool.retire();
   }
 
@@ -276,6 +257,7 @@ export class Pager {
       for (const pool of this.#unsettled) if (!pool.settleSome()) this.#unsettled.delete(pool);
       const hasMore = this.#unsettled.size > 0 || (this.needsMaintenance && this.#cacheBytes < before);
       files.advance(false);
+      if (this.loading === null && this.lost === null && this.bad.step(files)) return true;
       return (files.queuedBytes === 0 && (this.#clean() > 0 || this.#warm())) || hasMore;
     } catch (error) {
       throw this.#fail(error);
@@ -340,6 +322,8 @@ export class Pager {
   async restoring<T>(named: readonly NamedPageFile[], restore: () => Promise<T>): Promise<T> {
     const files = this.#files!;
     if (this.lost !== null) this.lost = this.failure = null;
+    const { isChanging } = this;
+    this.isChanging = true;
     const loading = new Map<number, PageFile>();
     try {
       // The files of the old state, which may be damaged, can then be removed whole.
@@ -350,6 +334,8 @@ export class Pager {
       return await restore();
     } finally {
       this.loading = null;
+      this.isChanging = isChanging;
+      this.bad.startAgain(files);
       for (const file of loading.values()) files.endLoading(file);
       this.#warming = Array.from(loading.values(), (file) => new FileScan(files, file));
     }
@@ -362,6 +348,11 @@ export class Pager {
       unpin();
       this.onWork();
     };
+  }
+
+  /** @internal For tests. */
+  fileOf(address: Address): PageFile {
+    return this.#files!.fileOf(address);
   }
 
   isPinned(number: number): boolean {
@@ -388,6 +379,11 @@ export class Pager {
       this.#fail(error);
     }
     return file !== undefined;
+  }
+
+  /** Tries to read a bad page again. Returns whether that has worked. */
+  reread(page: BadPage): boolean {
+    return this.#guarded((files) => this.bad.reread(files, page));
   }
 
   /** @internal Passes everything that has been appended on to the disk. */
@@ -428,14 +424,6 @@ export class Pager {
     this.onWork();
   }
 
-  /** @internal Returns memory for a chunk. */
-  allocate(bytes: number): Uint8Array {
-    const spare = this.#spares.get(bytes)?.pop();
-    if (spare === undefined) return allocate(bytes);
-    this.#spareBytes -= bytes;
-    return spare;
-  }
-
   /** @internal */
   addChunk(chunk: Chunk, pool: PagedPool): void {
     this.#chunks.set(chunk, pool);
@@ -448,15 +436,7 @@ export class Pager {
     const { memory } = chunk;
     this.#chunks.delete(chunk);
     this.#cacheBytes -= memory.length;
-    // Start afresh, or sizes that are no longer asked for would keep the others out.
-    if (this.#spareBytes + memory.length > SPARE_BYTES) {
-      this.#spares.clear();
-      this.#spareBytes = 0;
-    }
-    const spares = this.#spares.get(memory.length);
-    if (spares === undefined) this.#spares.set(memory.length, [memory]);
-    else spares.push(memory);
-    this.#spareBytes += memory.length;
+    this.spares.give(memory);
   }
 
   /** @internal */
@@ -471,22 +451,27 @@ export class Pager {
     }
   }
 
-  /** @internal Returns the slab of `bytes` at `address`, valid until the next call. */
-  read(address: Address, bytes: number): Uint8Array {
+  /** @internal Returns a slab that is only on disk, valid until the next call. Throws `UnreadablePage`, or the `failure`. */
+  read(pool: PagedPool, slab: Slab): Uint8Array {
     if (this.failure !== null) throw this.failure;
     this.#misses++;
+    const address = pool.addressOf(slab);
+    let page: BadPage;
     try {
-      const slab = this.#files!.read(address, bytes);
-      if (slab !== null) return slab;
-      const file = this.#files!.fileOf(address);
-      this.lost = { file: file.number, position: positionOf(address) };
-      throw new CordwoodError(
-        'LOG_DAMAGED',
-        `Page file ${file.number} is damaged at byte ${this.lost.position}.`,
-      );
+      const insists = this.isChanging && (this.bad.at(address)?.missing ?? null) === null;
+      const bytes = this.#files!.read(address, pool.bytes(slab), insists);
+      if (bytes !== null) {
+        this.bad.forget(address, pool);
+        return bytes;
+      }
+      page = this.bad.add(this.#files!, pool, slab);
     } catch (error) {
       throw this.#fail(error);
     }
+    this.onWork();
+    if (!this.isChanging) throw new UnreadablePage(page);
+    this.lost = page;
+    throw this.#fail(new UnreadablePage(page));
   }
 
   /** @internal Counts `count` records from `address` on as the slabs, of `bytes` each, of a restored pool. */
@@ -496,8 +481,9 @@ export class Pager {
   }
 
   /** @internal */
-  free(address: Address, bytes: number): void {
+  free(pool: PagedPool, address: Address, bytes: number): void {
     try {
+      this.bad.forget(address, pool);
       this.#files!.free(address, bytes);
     } catch (error) {
       throw this.#fail(error);
@@ -555,17 +541,17 @@ export class Pager {
     while (scans.at(-1)?.isOver === true) scans.pop();
     scans.at(-1)?.step({
       ownerOf: (number, slab, address) => {
-        const pool = this.#ownerOf(number, slab, address);
-        return pool?.isInMemory(slab) === false ? pool : undefined;
+        const pool = this.#ownersOf(number, slab, address)?.at(-1);
+        return pool?.isInMemory(slab) === false && !pool.isRetired ? pool : undefined;
       },
       visit: (pool, slab, bytes) => pool.load(slab, bytes),
     });
     return scans.length > 0;
   }
 
-  #guarded(action: (files: PageFiles) => void): void {
+  #guarded<T>(action: (files: PageFiles) => T): T {
     try {
-      action(this.#files!);
+      return action(this.#files!);
     } catch (error) {
       throw this.#fail(error);
     }

@@ -14,6 +14,7 @@ import { isLoss, pageFilePath } from './page-directory.ts';
 const ENTRY_BYTES = 20;
 export const MAX_PAGE_LIST_BYTES: number = ENTRY_BYTES * SLOTS;
 const PIECE_BYTES = 1 << 20;
+const SECTOR_BYTES = 4096;
 
 export function encodePageList(files: readonly NamedPageFile[]): Uint8Array {
   const out = new ByteWriter(64);
@@ -124,6 +125,8 @@ export function syncPageFile(disk: Disk, dataPath: string, file: NamedPageFile, 
 
 /** Reads a snapshot's page files as one run of bytes, for another node or directory. It is quickest from start to end. */
 export class PageStreamReader {
+  /** These files are not verified, and have zeros for what cannot be read. Their records still have their checksums. */
+  damagedSlots: readonly number[] = [];
   readonly #disk: Disk;
   readonly #dataPath: string;
   readonly #files: readonly NamedPageFile[];
@@ -140,6 +143,13 @@ export class PageStreamReader {
     const place = placeOf(this.#files, offset);
     if (place === null) return into.subarray(0, 0);
     const { file, position } = place;
+    if (this.damagedSlots.includes(file.slot))
+      return readDamaged(
+        this.#disk,
+        pageFilePath(this.#dataPath, file.number),
+        position,
+        into.subarray(0, file.bytes - position),
+      );
     if (this.#reader?.file !== file || this.#reader.position > position) {
       this.close();
       this.#reader = new PageFileReader(this.#disk, this.#dataPath, file);
@@ -154,6 +164,23 @@ export class PageStreamReader {
   }
 }
 
+function readDamaged(disk: Disk, path: string, position: number, into: Uint8Array): Uint8Array {
+  into.fill(0);
+  const read = (at: number, bytes: number): boolean => {
+    try {
+      withFile(disk, disk.open(path, 'read'), (fd) => readFully(disk, fd, into, at, bytes, position + at));
+      return true;
+    } catch (error) {
+      if (!isLoss(error)) throw error;
+      return false;
+    }
+  };
+  if (!read(0, into.length))
+    for (let at = 0, bytes; at < into.length; at += bytes)
+      read(at, (bytes = Math.min(SECTOR_BYTES - ((position + at) % SECTOR_BYTES), into.length - at)));
+  return into;
+}
+
 /**
  * Writes that run of bytes to new files. Each is synced and read back when it is complete. Smaller syncs would delay
  * this node's log less, but take a third longer. That log matters only while the node repairs a page.
@@ -166,8 +193,15 @@ export class PageStreamWriter {
   #index = 0;
   #fd: number | null = null;
   #position = 0;
+  readonly #damagedSlots: readonly number[];
 
-  constructor(disk: Disk, dataPath: string, files: readonly NamedPageFile[]) {
+  constructor(
+    disk: Disk,
+    dataPath: string,
+    files: readonly NamedPageFile[],
+    damagedSlots: readonly number[] = [],
+  ) {
+    this.#damagedSlots = damagedSlots;
     this.#disk = disk;
     this.#dataPath = dataPath;
     this.#files = files;
@@ -192,7 +226,7 @@ export class PageStreamWriter {
       if (this.#position < file.bytes) continue;
       disk.datasync(this.#fd);
       this.close();
-      verifyPageFile(disk, this.#dataPath, file);
+      if (!this.#damagedSlots.includes(file.slot)) verifyPageFile(disk, this.#dataPath, file);
       this.#index++;
       this.#position = 0;
     }

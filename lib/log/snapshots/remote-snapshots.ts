@@ -101,8 +101,8 @@ export class RemoteSnapshots implements PagedSnapshotStore {
     await this.#call('syncPages', file, from);
   }
 
-  async open({ meta }: StoredSnapshot): Promise<SnapshotReader> {
-    const { handle, snapshot } = await this.#call('open', meta).catch((error: unknown) =>
+  async open({ meta }: StoredSnapshot, damagedSlots: readonly number[] = []): Promise<SnapshotReader> {
+    const { handle, snapshot } = await this.#call('open', meta, damagedSlots).catch((error: unknown) =>
       this.#report(error),
     );
     // Answers come in order, so a snapshot that replaces this one has not been adopted yet.

@@ -92,6 +92,11 @@ export class SnapshotFileReader {
     }
   }
 
+  /** Lets `read` pass on these page files as they are. */
+  acceptDamageIn(slots: readonly number[]): void {
+    this.#pages.damagedSlots = slots;
+  }
+
   /** See `SnapshotReader.read`. The caller owns the bytes. */
   read(offset: number, maxBytes: number, into?: SharedArrayBuffer): Uint8Array {
     const { sizeBytes } = this.snapshot;
@@ -287,8 +292,13 @@ export function* contentOf(reader: SnapshotFileReader): Generator<Uint8Array, vo
 }
 
 /** Like `contentOf`, for a file that is opened only for this purpose. */
-export function* contentOfFile(disk: Disk, file: string): Generator<Uint8Array, void, undefined> {
+export function* contentOfFile(
+  disk: Disk,
+  file: string,
+  damagedSlots: readonly number[] = [],
+): Generator<Uint8Array, void, undefined> {
   const reader = new SnapshotFileReader(disk, file);
+  reader.acceptDamageIn(damagedSlots);
   try {
     yield* contentOf(reader);
   } finally {

@@ -142,7 +142,7 @@ export class SnapshotFiles {
   }
 
   create(meta: SnapshotMeta, incoming?: IncomingPages): number {
-    const { afterBytes = Infinity, pages = [] } = incoming ?? {};
+    const { afterBytes = Infinity, pages = [], damagedSlots } = incoming ?? {};
     const handle = this.#nextHandle++;
     const path = `${this.#directory}/${snapshotName(meta.index, meta.term)}.${handle}.tmp`;
     this.#remove(path);
@@ -151,7 +151,7 @@ export class SnapshotFiles {
       meta,
       contentBytesLeft: afterBytes,
       pages,
-      pageWriter: new PageStreamWriter(this.#disk, this.#dataPath, pages),
+      pageWriter: new PageStreamWriter(this.#disk, this.#dataPath, pages, damagedSlots),
     });
     return handle;
   }
@@ -224,8 +224,12 @@ export class SnapshotFiles {
     return true;
   }
 
-  open(meta: SnapshotMeta): { handle: number; snapshot: StoredSnapshot } {
+  open(
+    meta: SnapshotMeta,
+    damagedSlots: readonly number[] = [],
+  ): { handle: number; snapshot: StoredSnapshot } {
     const reader = new SnapshotFileReader(this.#disk, this.#path(meta));
+    reader.acceptDamageIn(damagedSlots);
     const handle = this.#nextHandle++;
     this.#readers.set(handle, reader);
     return { handle, snapshot: reader.snapshot };

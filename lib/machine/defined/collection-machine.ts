@@ -158,7 +158,12 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       };
     if (dueMs !== undefined && tick !== undefined)
       this.setTimers(
-        () => this.#with('read', () => dueMs(this.#state)),
+        () => {
+          const ask = (): number | null => this.#with('read', () => dueMs(this.#state));
+          // The answer is kept, and decides when `tick` runs. It must not rest on an error that `dueMs` has caught.
+          const { pager } = this.#store.pool;
+          return pager === null ? ask() : pager.bad.strictly(ask);
+        },
         (meta) => {
           this.#access.effects?.name(this.#internedTick);
           return this.#with<unknown>('write', () =>
@@ -352,6 +357,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   /** @param maps one for each of `#names` */
   #use(maps: readonly KeyedMap[]): void {
     this.#maps = maps;
+    if (maps.length > 0) maps[0]!.memory.names = this.#names;
     this.#templates = new KeyTemplates();
     const collections = this.#names.map((name, i) => [
       name,

@@ -28,7 +28,7 @@ import { endsOf } from '../router.ts';
 import { Topics } from '../topics.ts';
 import { NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
 import { WriteHolds } from '../write-holds.ts';
-import { checksumOf, isMachineStatus } from './response-frame.ts';
+import { checksumOf, isMachineStatus, refuseLost } from './response-frame.ts';
 
 /** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
 export interface ChangeObserver {
@@ -47,6 +47,8 @@ export class MachineChanges implements MachineContext {
   /** Index of the last entry at which a new version of a defined machine began; 0 if none has been applied here. */
   versionIndex = 0;
   sessionId = 0;
+  /** Whether the present command is one of `ReplicatedState.refused`. */
+  refuses = false;
   idFloor = 0;
   restoredRevision = 0;
   /** See `Restored.pending`. */
@@ -115,6 +117,7 @@ export class MachineChanges implements MachineContext {
       ? { index: meta.index, timeMs: meta.timeMs, revision: ++this.revision }
       : meta;
     if (this.#hasEarlyOps && this.#isEarly(bytes, start, end)) return unknownOperation(out);
+    if (this.refuses) return refuseLost(out);
     const { effects } = this;
     const body = out.position;
     effects?.beginChange();

@@ -2,7 +2,9 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeErrorResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { messageOf } from '../../../protocol/errors.ts';
+import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { writeNil } from '../../bytes/msgpack-in-place.ts';
+import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { PageDevice } from '../../bytes/paging/page-device.ts';
 import type { PageFileSizes } from '../../bytes/paging/page-files.ts';
@@ -33,6 +35,7 @@ import {
   answerRest,
   finishResponse,
   fold,
+  refuseUnread,
   type ReplyRun,
   writeTooLarge,
 } from './response-frame.ts';
@@ -76,6 +79,10 @@ export class ReplicatedState {
   readonly pager: Pager = new Pager();
   /** @internal What transactions read from. */
   readonly views: ReadViews = new ReadViews();
+  /** @internal Commands that are answered with `DATA_LOST` and not run. All replicas must have the same. */
+  refused: readonly LoggedCommand[] = [];
+  /** @internal Where in its batch the frame begins at which applying has failed; −1 if it has not failed at a frame. */
+  failedOffset = -1;
   readonly #runner: CommandRunner;
   #appliedIndex = 0;
   #answersHash = 0;
@@ -94,6 +101,7 @@ export class ReplicatedState {
     this.limits = { ...defaultSessionLimits, ...limits };
     this.#changes = new MachineChanges(this.machine, this.#failure);
     this.#runner = new CommandRunner(this.#changes, this.limits, this.#failure);
+    this.pager.isChanging = false;
     this.#lookahead = new Lookahead(this.machine);
   }
 
@@ -161,7 +169,7 @@ export class ReplicatedState {
     try {
       return this.#isBroken ? null : this.#changes.dueMs;
     } catch (error) {
-      if (this.pager.failure === null) throw error;
+      this.#throwUnlessOfPages(error);
       return null;
     }
   }
@@ -241,6 +249,7 @@ export class ReplicatedState {
     let header = 0;
     let answering = -1;
     let frames = 0;
+    const refused = this.refused[0]?.index === meta.index ? this.refused : null;
     try {
       while (at < end) {
         if (at >= lookedUpTo) lookedUpTo = this.#lookahead.look(bytes, view, at, end);
@@ -266,6 +275,7 @@ export class ReplicatedState {
         out.ensure(FRAME_HEADER_BYTES);
         out.position = header + FRAME_HEADER_BYTES;
 
+        if (refused !== null) this.#changes.refuses = isListed(refused, at - start);
         let status = runner.run(bytes, view, at, frameEnd, out, meta);
         if (pager.needsMaintenance) pager.maintain();
         hash = fold(hash, status, out.buffer, header + FRAME_HEADER_BYTES, out.position);
@@ -282,6 +292,7 @@ export class ReplicatedState {
       if (answering === at) {
         out.position = header;
         answerRest(view, start, at, runs);
+        this.failedOffset = at - start;
       }
       throw pager.failure ?? error;
     }
@@ -311,7 +322,10 @@ export class ReplicatedState {
   /** Applies a configuration of the members, which lists the active features. */
   applyConfig(meta: ApplyMeta, features: readonly string[]): void {
     this.applyEmpty(meta);
+    this.pager.isChanging = true;
     this.#changes.activate(meta.index, features);
+    this.pager.maintain();
+    this.pager.isChanging = false;
     this.#followPools();
   }
 
@@ -323,7 +337,14 @@ export class ReplicatedState {
     this.#failure.check();
     const header = out.position;
     const bytes = this.#plain.of(frames);
+    const { bad } = this.pager;
+    bad.lastMissed = null;
     answerQuery(this.machine, bytes, start, end, out, new Asked(this, checked, bytes, start));
+    // The machine may have caught the error.
+    if ((bad.lastMissed as BadPage | null) !== null) {
+      out.position = header;
+      refuseUnread(out, frameRequestId(frames, start), bad.lastMissed!);
+    }
     if (!this.pager.needsMaintenance) return;
     try {
       this.pager.maintain();
@@ -349,7 +370,7 @@ export class ReplicatedState {
         : prefetchFrames(this.machine, this.pager, bytes, this.#views.of(bytes), start, end);
     } catch (error) {
       // The queries meet this failure, too.
-      if (this.pager.failure === null) throw error;
+      this.#throwUnlessOfPages(error);
       return end;
     }
   }
@@ -379,7 +400,7 @@ export class ReplicatedState {
     try {
       return this.#isBroken ? null : (machine.stock?.(command, 0, command.length) ?? null);
     } catch (error) {
-      if (this.pager.failure === null) throw error;
+      this.#throwUnlessOfPages(error);
       return null;
     }
   }
@@ -404,7 +425,7 @@ export class ReplicatedState {
     try {
       return ask(this.machine, SUPPLIES, command, 0, command.length) ?? 0;
     } catch (error) {
-      if (this.pager.failure === null) throw error;
+      this.#throwUnlessOfPages(error);
       return 0;
     }
   }
@@ -420,7 +441,7 @@ export class ReplicatedState {
       return this.#runner.answerOfKey(key, digest);
     } catch (error) {
       // No turn would catch this. The next one looks at the pager.
-      if (this.pager.failure === null) throw error;
+      this.#throwUnlessOfPages(error);
       return { status: Status.unknown, body: Uint8Array.of(0xc0) };
     }
   }
@@ -439,7 +460,7 @@ export class ReplicatedState {
     try {
       return this.#runner.keyed.get(Buffer.from(key)) !== undefined;
     } catch (error) {
-      if (this.pager.failure === null) throw error;
+      this.#throwUnlessOfPages(error);
       return false;
     }
   }
@@ -521,6 +542,7 @@ export class ReplicatedState {
     this.#answersHash = head.answersHash;
     this.#changes.restore(head.revision, head.features, head.restored);
     this.#failure.clear();
+    pager.isChanging = false;
     this.#followPools();
   }
 
@@ -534,6 +556,10 @@ export class ReplicatedState {
 
   get #isBroken(): boolean {
     return this.#failure.isSet || this.pager.failure !== null;
+  }
+
+  #throwUnlessOfPages(error: unknown): void {
+    if (this.pager.failure === null && !(error instanceof UnreadablePage)) throw error;
   }
 
   #followPools(): void {
@@ -557,11 +583,15 @@ export class ReplicatedState {
       throw this.#failure.record(`entry ${meta.index} came after entry ${this.#appliedIndex}`);
     }
     this.#appliedIndex = meta.index;
+    this.pager.isChanging = true;
+    this.#changes.refuses = false;
+    this.failedOffset = -1;
     this.#runner.enter(meta.timeMs, renewsSessions);
     this.effects?.beginEntry(meta.index);
   }
 
   #leave(isAnswered: boolean): void {
+    this.pager.isChanging = false;
     const { effects, timeMs } = this;
     this.views.review(timeMs);
     this.holds.expire(timeMs);
@@ -585,6 +615,10 @@ function withhold(out: ByteWriter, header: number): number {
 }
 
 const NO_SCOPE = new Uint8Array(0);
+
+function isListed(commands: readonly LoggedCommand[], offset: number): boolean {
+  return commands.some((command) => command.offset === offset);
+}
 
 /** Facts about the state that a query reads. Most queries don't ask for the time, and looking at a clock takes some. */
 class Asked implements QueryMeta {

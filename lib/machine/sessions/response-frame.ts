@@ -1,9 +1,15 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { endFrame, frameRequestId, setFrameHeader } from '../../../protocol/client/client-codec.ts';
+import {
+  encodeErrorResponse,
+  endFrame,
+  frameRequestId,
+  setFrameHeader,
+} from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
+import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { askMachine, type ChangeMeta, type StateMachine, thrownText } from '../state-machine.ts';
 
 /** A part of a batch whose answers go to the same place. */
@@ -45,6 +51,22 @@ export function malformed(out: ByteWriter, message: string): number {
 export function writeTooLarge(out: ByteWriter, answerBytes: number, maxBytes: number): void {
   const message = `it ran, but its answer is too large: ${answerBytes} bytes, and a node gives ${maxBytes} at most`;
   writeValue(out, { code: 'TOO_LARGE', message });
+}
+
+/** Writes the response to a query that needed a bad page: ask again, ask another node, or give up. */
+export function refuseUnread(out: ByteWriter, requestId: number, { missing }: BadPage): void {
+  if (missing === null) {
+    const text = "a page on this node's disk cannot be read, and is being repaired";
+    encodeErrorResponse(out, requestId, Status.busy, 'BUSY', text);
+  } else if (missing.isLost) encodeErrorResponse(out, requestId, Status.refused, 'DATA_LOST', missing.text);
+  else encodeErrorResponse(out, requestId, Status.shuttingDown, 'SHUTTING_DOWN', missing.text);
+}
+
+/** Writes the answer to a command whose data no node can read. Sessions keep it, so its bytes must never change. */
+export function refuseLost(out: ByteWriter): number {
+  const message = 'the command needs data that is damaged on all nodes; `cordwood explain` names it';
+  writeValue(out, { code: 'DATA_LOST', message });
+  return Status.refused;
 }
 
 /** Maximum number of bytes of an answer that are hashed. */

@@ -12,13 +12,13 @@ import type { WaitingQueries } from '../requests/waiting-queries.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
-import { REPAIRING, type StateRepair } from '../snapshots/state-repair.ts';
+import { REPAIRING, type PageRepair } from '../repair/page-repair.ts';
 
 export interface ClientRequestsDeps extends Pick<
   CommonDeps,
   'core' | 'state' | 'loop' | 'replies' | 'quiescence'
 > {
-  readonly repair: Pick<StateRepair, 'isForPage'>;
+  readonly pageRepair: Pick<PageRepair, 'isOutOfService'>;
   readonly admission: Admission;
   readonly levels: ReadLevels;
   readonly reads: PendingReads;
@@ -83,7 +83,7 @@ export class ClientRequests {
           replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, STOPPING);
         } else if (core.quarantined) {
           replies.refuseRun(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
-        } else if (this.#deps.repair.isForPage) {
+        } else if (this.#deps.pageRepair.isOutOfService) {
           replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, REPAIRING);
         } else if (!core.installing && this.#deps.waiting.park(bytes, start, end, sink, loop)) {
           // The query is answered when there is something new.

@@ -4,7 +4,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { DiskSpace } from '../../log/disk/disk.ts';
 import type { JournalFiles } from '../../log/directory/journal-files.ts';
-import type { LogDamage, LogStore, UnsyncedNames } from '../../log/log-store.ts';
+import type { LogDamage, LogStore, StoredSnapshot, UnsyncedNames } from '../../log/log-store.ts';
 import { pageFileNumber, pageFilePath } from '../../log/pages/page-directory.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
@@ -51,6 +51,7 @@ import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../guards/effects-exchange.ts';
+import { PageRepair } from '../repair/page-repair.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
 import { Admission } from '../requests/admission.ts';
@@ -171,6 +172,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly transfers: SnapshotTransfers = new SnapshotTransfers(this);
   readonly receiver: SnapshotReceiver = new SnapshotReceiver(this, (stored) => installSnapshot(stored, this));
   readonly snapshots: Snapshots = new Snapshots(this);
+  readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
+  readonly pageRepair: PageRepair = new PageRepair(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
 
   // Requests of clients, and those that the machine makes by itself.

@@ -1,6 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeCommand } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { WallClocks } from '../clock/wall-clocks.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
@@ -116,7 +117,8 @@ export class WallTimer {
     try {
       if (pager.lost === null) this.#ask(now);
     } catch (error) {
-      if (pager.lost === null) throw error;
+      if (!(error instanceof UnreadablePage)) throw error;
+      this.#dueMs = now + REFUSED_MS;
     }
   }
 

@@ -131,26 +131,28 @@ export class Turn implements TurnSteps {
   }
 
   #page(): void {
-    const { applier, core, health, loop, repair, state } = this.#driver;
+    const { applier, core, health, loop, pageRepair, state } = this.#driver;
     const { pager } = state;
     const wasBehind = pager.isBehind;
     const hasMore = pager.work();
     const { isBehind } = pager;
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
-    repair.checkPages();
+    pageRepair.turn(loop.now);
     health.paging(isBehind, pager.slowReadMs);
     health.applying(applier.applied, core.commitIndex, loop.now);
-    health.isRepairing = repair.isForPage;
+    health.isRepairing = pageRepair.isOutOfService || pageRepair.wantsSuccessor;
+    health.wantsSuccessor = pageRepair.wantsSuccessor;
   }
 
   /** Applies what is committed, and answers the reads that waited for it. */
   #apply(): Unserved {
     const { core, applier, giveWay, loop, reads, state, waiters, waiting } = this.#driver;
-    const { answers } = this.#driver;
+    const { answers, pageRepair } = this.#driver;
     if (core.installing || answers.holdsState) return 'nothing';
-    if (!giveWay.pauses(applier.applied, core.commitIndex, loop.now)) applier.advance(core.commitIndex);
+    if (!giveWay.pauses(applier.applied, core.commitIndex, loop.now))
+      applier.advance(Math.min(core.commitIndex, pageRepair.limit));
     // The entries just applied may have shown a difference.
-    if (answers.holdsState as boolean) return 'nothing';
+    if ((answers.holdsState as boolean) || pageRepair.isOutOfService) return 'nothing';
     waiting.turn(loop.now);
     waiters.turn(loop.now);
     return reads.serve(state, applier.applied);
@@ -177,9 +179,10 @@ export class Turn implements TurnSteps {
   }
 
   #releaseMemory(): void {
-    const { applier, core, options, records, repair } = this.#driver;
+    const { applier, core, options, pageRepair, records } = this.#driver;
     // Nothing slows the leader down for a follower that is being repaired or waits for pages. It reads its log later.
-    const lags = repair.isForPage || (core.role !== 'leader' && records.pinnedBytes > MAX_UNAPPLIED_BYTES);
+    const lags =
+      pageRepair.isOutOfService || (core.role !== 'leader' && records.pinnedBytes > MAX_UNAPPLIED_BYTES);
     records.evict(Math.min(lags ? core.commitIndex : applier.applied, core.durableIndex));
     records.recycle(this.#sends, core.config.members, options.id);
   }

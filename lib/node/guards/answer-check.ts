@@ -24,7 +24,12 @@ export interface AnswerCheckDeps extends Pick<
   'core' | 'state' | 'registry' | 'reports' | 'logger' | 'failed' | 'wake'
 > {
   readonly effectsExchange: Pick<EffectsExchange, 'ask'>;
-  readonly repair: { readonly wantedIndex: Index; begin(failure: Error): void; end(): void };
+  readonly repair: {
+    readonly wantedIndex: Index;
+    readonly isForPage: boolean;
+    begin(failure: Error): void;
+    end(): void;
+  };
 }
 
 interface Dispute {
@@ -71,11 +76,15 @@ export class AnswerCheck {
     return this.#sums.get(this.#lastIndex) ?? 0;
   }
 
-  /** Whether the state of this node may be wrong: another differs, and none has agreed since. */
+  /** Whether the state of this node may be wrong, or half changed. */
   get isInDoubt(): boolean {
+    return this.#deps.state.pager.lost !== null || this.mayDiffer;
+  }
+
+  /** Whether another node differs, and none has agreed since. */
+  get mayDiffer(): boolean {
     return (
-      this.#deps.repair.wantedIndex > 0 ||
-      this.#deps.state.pager.lost !== null ||
+      this.#isWrong ||
       [...this.#differing.values()].some(
         ({ report, difference }) => report.checkIndex > this.#agreedIndex && difference?.answeredBy !== 'own',
       )
@@ -84,7 +93,7 @@ export class AnswerCheck {
 
   /** Whether nothing may be applied or read, because the state is being replaced, or may have to be. */
   get holdsState(): boolean {
-    if (this.#deps.repair.wantedIndex > 0 || this.#deps.state.pager.lost !== null) return true;
+    if (this.#isWrong || this.#deps.state.pager.lost !== null) return true;
     if (!this.#isCatchingUp || this.#differing.size === 0) return false;
     return [...this.#differing.values()].some(({ difference }) => difference === undefined);
   }
@@ -129,7 +138,7 @@ export class AnswerCheck {
   /** Compares this node's sum with what node `from` has reported. */
   compare(from: NodeId, report: PeerReport): void {
     const own = this.#sums.get(report.checkIndex);
-    if (own === undefined || this.#deps.repair.wantedIndex > 0) return;
+    if (own === undefined || this.#isWrong) return;
     if (own === report.answersHash) {
       this.#differing.delete(from);
       const { leader, role } = this.#deps.core;
@@ -161,7 +170,7 @@ export class AnswerCheck {
   #judge(peer: NodeId, dispute: Dispute): void {
     const { core, failed, logger, repair } = this.#deps;
     const { difference } = dispute;
-    if (difference === undefined || repair.wantedIndex > 0) return;
+    if (difference === undefined || this.#isWrong) return;
     const text = this.#runsSameVersion(peer)
       ? this.#byMajority(dispute)
       : this.#betweenVersions(peer, difference);
@@ -177,6 +186,11 @@ export class AnswerCheck {
       "this node's code treats entries that it has missed differently, so it fetches the leader's state";
     logger.warn({ peer }, notice + detailOf(difference));
     repair.begin(failure);
+  }
+
+  get #isWrong(): boolean {
+    const { isForPage, wantedIndex } = this.#deps.repair;
+    return wantedIndex > 0 && !isForPage;
   }
 
   /** Whether this node runs a version of the machine that has not begun. */

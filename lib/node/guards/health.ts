@@ -17,8 +17,9 @@ export type HealthDeps = Pick<CommonDeps, 'core' | 'options'>;
 export class Health {
   /** How long writes took to become durable. */
   readonly sync: Latency = new Latency();
-  /** Whether this node has lost a page, and cannot apply entries until it has another node's data. */
+  /** Whether the repair of a page keeps this node from serving, and whether another voter is better off. */
   isRepairing = false;
+  wantsSuccessor = false;
   readonly #deps: HealthDeps;
   readonly #electionTimeoutMs: number;
   /** Writes in flight with their start times, oldest first. */

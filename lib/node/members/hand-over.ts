@@ -35,7 +35,7 @@ export interface HandOverDeps extends Pick<
   CommonDeps,
   'core' | 'options' | 'registry' | 'reports' | 'liveness' | 'quiescence'
 > {
-  readonly health: Pick<Health, 'diskStalled' | 'readsSlowly' | 'stalls' | 'isRepairing'>;
+  readonly health: Pick<Health, 'diskStalled' | 'readsSlowly' | 'stalls' | 'wantsSuccessor'>;
   readonly space: Pick<SpaceGuard, 'low'>;
   /** What the other nodes say about their connections. */
   readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
@@ -74,7 +74,7 @@ export class HandOver {
     const { core, liveness, options, reports, space } = this.#deps;
     // A leader without space refuses writes, so it does not wait for the next look.
     if (space.low) this.#forSpace(now);
-    if (this.#deps.health.isRepairing) this.#forDamage(now);
+    if (this.#deps.health.wantsSuccessor) this.#forDamage(now);
     if (now < this.#lookDueMs) return;
     this.#lookDueMs = now + this.#timeoutMs / 4;
     for (const id of core.config.voters) {
@@ -139,7 +139,7 @@ export class HandOver {
       options.logger.info({ target }, 'this leader hands over leadership to a node with more disk space');
   }
 
-  /** A leader that has lost a page answers nothing, so any other voter does better. */
+  /** A leader that is busy with a repair answers nothing, so any other voter does better. */
   #forDamage(now: number): void {
     const { options, reports } = this.#deps;
     if (!this.#isDue('damage', now)) return;
@@ -148,7 +148,7 @@ export class HandOver {
       (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)),
     );
     if (this.#transfer('damage', target, now))
-      options.logger.warn({ target }, 'this leader hands over leadership: a page on its disk is damaged');
+      options.logger.warn({ target }, 'this leader hands over leadership: a damaged page is being repaired');
   }
 
   /**

@@ -55,7 +55,10 @@ export class Waiters {
   wait(request: TakeRequest, nowMs: number): Promise<boolean> {
     const { core, state, wake } = this.#deps;
     if (core.role !== 'leader') return Promise.reject(notLeader());
+    state.pager.bad.lastMissed = null;
     if (state.stock(request.command) === null) {
+      // The command itself will find out what has become of that page.
+      if ((state.pager.bad.lastMissed as unknown) !== null) return Promise.resolve(true);
       // This node is about to hand over.
       if (state.pager.failure !== null) return Promise.reject(notLeader());
       // The state cannot read the command yet: this leader has not caught up, or it is the command that finalizes an upgrade.

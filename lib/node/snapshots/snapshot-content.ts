@@ -83,7 +83,12 @@ export async function writeSnapshot(
         await (forMs > 0 ? pause(runtime, forMs) : yieldToIo(runtime));
       }
       await after;
-      await writer.commit(undefined, checkpoint && (await checkpoint.finish()));
+      const pages = checkpoint && (await checkpoint.finish());
+      if (pages !== undefined && isCancelled?.() === true) {
+        await writer.abort();
+        return false;
+      }
+      await writer.commit(undefined, pages);
       return true;
     } catch (error) {
       await writer.abort();

@@ -8,7 +8,7 @@ import {
   type SnapshotChunk,
   type SnapshotManifest,
 } from '../../../protocol/peer/peer-transfer.ts';
-import type { NodeId, SnapshotMeta, Term } from '../../core/types.ts';
+import type { Index, NodeId, SnapshotMeta, Term } from '../../core/types.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../log/log-store.ts';
 import { decodePageList, pageBytesOf } from '../../log/pages/named-pages.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
@@ -60,6 +60,10 @@ export class SnapshotReceiver {
   constructor(deps: ReceivingDeps, install: Install) {
     this.#deps = deps;
     this.#install = install;
+  }
+
+  get isReceiving(): boolean {
+    return this.#staging !== null || this.#finishing !== null;
   }
 
   begin(from: NodeId, manifest: SnapshotManifest): void {
@@ -174,14 +178,14 @@ export class SnapshotReceiver {
 
   async #create(from: NodeId, manifest: SnapshotManifest): Promise<Staging> {
     const { log, state } = this.#deps;
-    const { meta, sizeBytes, pageList = NO_PAGES } = manifest;
+    const { meta, sizeBytes, pageList = NO_PAGES, damagedSlots } = manifest;
     try {
       const theirs = decodePageList(pageList);
       if (theirs === null) throw new RangeError('the list of page files is malformed');
       const totalBytes = sizeBytes + pageBytesOf({ pages: theirs });
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
-      const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages });
+      const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });
       return { manifest, totalBytes, from, writer, offset: 0 };
     } catch (error) {
       // Without an answer, the leader would wait until its timeout.
@@ -227,16 +231,21 @@ interface InstallDeps extends Pick<
   readonly applier: Applier;
   readonly repair: Pick<StateRepair, 'wants'>;
   readonly answers: { installed(): void };
+  readonly pageRepair: { installed(before: Index): void };
 }
 
 /**
  * Replaces the state with a leader's snapshot that is durable here. Resolves to whether the state is now at least as
- * new.
+ * new. With `rewinds`, it is the node's own snapshot, to which the state goes back.
  */
-export async function installSnapshot(stored: StoredSnapshot, deps: InstallDeps): Promise<boolean> {
+export async function installSnapshot(
+  stored: StoredSnapshot,
+  deps: InstallDeps,
+  rewinds = false,
+): Promise<boolean> {
   const { clock, core, log, state, cache, applier, options } = deps;
   const { meta } = stored;
-  const replacesState = deps.repair.wants(meta.index);
+  const replacesState = rewinds || deps.repair.wants(meta.index);
   if (log.snapshots.latest !== stored || (meta.index <= core.commitIndex && !replacesState))
     return core.commitIndex >= meta.index;
   // Open the snapshot before the installation begins, because a started installation must be completed. If the disk
@@ -247,7 +256,10 @@ export async function installSnapshot(stored: StoredSnapshot, deps: InstallDeps)
     await reader.close();
     return core.commitIndex >= meta.index;
   }
-  options.logger.info({ index: meta.index, term: meta.term }, 'installing a snapshot');
+  options.logger.info(
+    { index: meta.index, term: meta.term },
+    rewinds ? 'going back to the snapshot, to apply the log again' : 'installing a snapshot',
+  );
   try {
     await state.restoreWithPages(readAll(reader, options.runtime), reader.snapshot.pages ?? []);
     if (state.appliedIndex !== meta.index)
@@ -266,9 +278,11 @@ export async function installSnapshot(stored: StoredSnapshot, deps: InstallDeps)
   const keepsLog = core.termAt(meta.index) === meta.term;
   core.snapshotInstalled();
   if (!keepsLog) cache.reset(meta.index + 1);
+  const before = applier.applied;
   applier.reset(meta.index);
   deps.answers.installed();
-  if (installedChannel.hasSubscribers)
+  deps.pageRepair.installed(before);
+  if (!rewinds && installedChannel.hasSubscribers)
     installedChannel.publish({ node: options.id, index: meta.index, term: meta.term });
   if (keepsLog) log.compact(meta.index);
   deps.wake();

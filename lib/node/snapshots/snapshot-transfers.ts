@@ -27,7 +27,7 @@ const PAGE_WINDOW_BYTES = 12 * PAGE_CHUNK_BYTES;
 export type SendingDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'transport' | 'runtime' | 'electionTimeoutMs' | 'wake'
->;
+> & { readonly pageRepair?: { filesToSendDamaged(peer: NodeId, hasState: boolean): number[] } };
 
 /** The newest snapshot on its way to one follower. */
 class Transfer {
@@ -41,6 +41,8 @@ class Transfer {
   /** Offset of the next chunk; null until the follower has said where to start. */
   next: number | null = null;
   acked = 0;
+  /** See `SnapshotManifest.damagedSlots`. */
+  damagedSlots: number[] = [];
   isReading = false;
   /** Memory of the chunks that the socket may still read, and of earlier ones. New memory would cost more than all else. */
   sent: { readonly end: number; readonly memory: SharedArrayBuffer }[] = [];
@@ -57,8 +59,8 @@ class Transfer {
 export class SnapshotTransfers {
   readonly #deps: SendingDeps;
   readonly #transfers = new Map<NodeId, Transfer>();
-  /** Followers that wait for a transfer, in the order in which they asked. */
-  readonly #waiting = new Set<NodeId>();
+  /** Followers that wait for a transfer, in the order in which they asked, and whether each has a state that is up to date. */
+  readonly #waiting = new Map<NodeId, boolean>();
   /** When the last transfer to each follower failed. */
   readonly #failedMs = new Map<NodeId, number>();
   /** The term in which this node leads. The core's may be later already, until the next turn calls `stop`. */
@@ -89,12 +91,12 @@ export class SnapshotTransfers {
     return snapshot === undefined ? 0 : streamBytesOf(snapshot);
   }
 
-  /** Called when the follower `peer` needs entries that are compacted away. */
-  send(peer: NodeId): void {
+  /** Called when the follower `peer` needs entries that are compacted away, or wants to replace the state that it has. */
+  send(peer: NodeId, hasState = false): void {
     // The current transfer will end by itself, and its snapshot is good enough, because the log is kept from there on.
     if (this.#transfers.has(peer)) return;
     this.#term = this.#deps.core.term;
-    this.#waiting.add(peer);
+    this.#waiting.set(peer, hasState);
     this.#startDue();
   }
 
@@ -129,6 +131,7 @@ export class SnapshotTransfers {
       sizeBytes,
       digest,
       ...(pages && { pageList: encodePageList(pages) }),
+      ...(transfer.damagedSlots.length > 0 && { damagedSlots: transfer.damagedSlots }),
     };
     transport.send(peer, Lane.bulk, peerFrame(encodeSnapshotBegin, manifest));
     transport.flush();
@@ -159,19 +162,24 @@ export class SnapshotTransfers {
 
   #startDue(): void {
     const { electionTimeoutMs, runtime } = this.#deps;
-    for (const peer of this.#waiting) {
+    for (const [peer, hasState] of this.#waiting) {
       if (this.#transfers.size >= MAX_TRANSFERS) return;
       if (runtime.now() - (this.#failedMs.get(peer) ?? -Infinity) < electionTimeoutMs) continue;
       this.#waiting.delete(peer);
-      void this.#start(peer);
+      void this.#start(peer, hasState);
     }
   }
 
-  async #start(peer: NodeId): Promise<void> {
+  async #start(peer: NodeId, hasState: boolean): Promise<void> {
     const { snapshots } = this.#deps.log;
     const transfer = new Transfer();
     this.#transfers.set(peer, transfer);
-    transfer.reader = snapshots.latest && (await snapshots.open(snapshots.latest).catch(() => null));
+    const { latest } = snapshots;
+    const damaged = this.#deps.pageRepair?.filesToSendDamaged(peer, hasState) ?? [];
+    transfer.damagedSlots = (latest?.pages ?? []).flatMap(({ number, slot }) =>
+      damaged.includes(number) ? slot : [],
+    );
+    transfer.reader = latest && (await snapshots.open(latest, transfer.damagedSlots).catch(() => null));
     transfer.progressMs = this.#deps.runtime.now();
     if (this.#transfers.get(peer) !== transfer) release(transfer);
     else if (transfer.reader === null) this.#end(peer, false);

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogDamage } from '../../log/log-store.ts';
 import { versionsOf } from '../../machine/questions.ts';
@@ -43,6 +44,7 @@ export interface SnapshotCounts {
 export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' | 'wake'> {
   readonly applier: Applier;
   readonly space: SpaceGuard;
+  readonly pageRepair: { readonly holdsSnapshots: boolean; saved(): void };
 }
 
 /** Takes the snapshots of one node, one at a time. `snapshotReason` says when. */
@@ -88,14 +90,16 @@ export class Snapshots {
     this.#deps.wake();
   }
 
-  /**
-   * Replaces data that was found damaged on disk. A new snapshot makes the old files unnecessary. If it needs a damaged
-   * page that is not in memory, it fails, and `StateRepair` takes over.
-   */
+  /** Replaces data that was found damaged on disk. A new snapshot makes the old files unnecessary. */
   renew(damage: LogDamage): void {
     const text = 'damage at rest: data on the disk is damaged, so a new snapshot is taken to replace it';
     this.#deps.options.logger.error({ ...damage }, text);
-    this.#renewal.need('damage', damage.coveredBy);
+    this.renewPages(damage.coveredBy);
+  }
+
+  /** Makes the outcome of a repair durable, with a snapshot of the entry `through` or a later one. */
+  renewPages(through?: Index): void {
+    this.#renewal.need('damage', through);
     this.#deps.wake();
   }
 
@@ -103,6 +107,7 @@ export class Snapshots {
   maybeTake(): void {
     const { core, applier, space, state } = this.#deps;
     if (this.#running !== null || this.#isClosed || core.installing || state.pager.failure !== null) return;
+    if (this.#deps.pageRepair.holdsSnapshots) return;
     this.#compaction.turn();
     const index = applier.applied;
     // Entries that are applied but not durable here must not come back as a snapshot that is ahead of the log. The term
@@ -140,7 +145,7 @@ export class Snapshots {
     const { applier, core, log, options, state } = this.#deps;
     const { appliedIndex: index, effects, features, machine } = state;
     if ((state.savesByReference ? index : (effects?.changedIndex ?? 0)) <= this.#storedIndex) return;
-    if (core.installing || index !== applier.applied) return;
+    if (core.installing || index !== applier.applied || this.#deps.pageRepair.holdsSnapshots) return;
     // The way back to the version in force must stay open.
     if (versionsOf(machine).some((own) => !own.savesEarlier && versionIn(features, own.prefix) < own.version))
       return;
@@ -209,13 +214,13 @@ export class Snapshots {
       if (!this.#isClosed) report();
     };
     this.#running = this.#write(meta, startedMs, reason).then(
-      () => end(() => this.#onWritten(meta, reason)),
+      (isWritten) => end(() => (isWritten ? this.#onWritten(meta, reason) : this.#onPutOff(reason))),
       (error: unknown) => end(() => this.#onFailed(error as Error, reason)),
     );
   }
 
-  async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<void> {
-    const { log, space, state } = this.#deps;
+  async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<boolean> {
+    const { log, pageRepair, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
     this.#checkRoom();
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
@@ -229,15 +234,16 @@ export class Snapshots {
       const forMs = Math.round(runtime.now() - startedMs);
       logger.warn({ machine: state.machine.name, bytes, forMs }, TOO_LARGE);
     }
-    await writeSnapshot(log.snapshots, meta, view, {
+    const isWritten = await writeSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,
       // Only the usual reason leaves time.
       pauseMs:
         checkpoint !== undefined && reason === 'long log' && !space.low ? this.#schedule.pace() : undefined,
-      isCancelled: () => this.#isClosed && reason !== 'shutdown',
+      isCancelled: () => reason !== 'shutdown' && (this.#isClosed || pageRepair.holdsSnapshots),
     });
-    this.#schedule.written(checkpoint?.savedBytes ?? 0);
+    if (isWritten) this.#schedule.written(checkpoint?.savedBytes ?? 0);
+    return isWritten;
   }
 
   /**
@@ -268,13 +274,24 @@ export class Snapshots {
     if (takenChannel.hasSubscribers) takenChannel.publish({ node: id, index, term });
     this.#compaction.compact(this.#renewal.begunFor === null ? 'old' : 'all');
     this.#renewal.succeeded();
+    this.#deps.pageRepair.saved();
+  }
+
+  /** A repair has come in between. The snapshot is taken after it. */
+  #onPutOff(reason: SnapshotReason): void {
+    this.#triedIndex = 0;
+    if (reason === this.#renewal.begunFor) this.#renewal.need(this.#renewal.begunFor);
+    else this.#request ??= 'requested';
+    this.#deps.wake();
   }
 
   /** The log keeps all entries that the snapshot would cover. The next attempt comes on request, or with the next full log. */
   #onFailed(error: Error, reason: SnapshotReason): void {
     const { id, logger } = this.#deps.options;
-    // It is not the snapshot that failed, and the state that it was of will be replaced.
-    if (this.#deps.state.pager.lost !== null) return;
+    if (this.#deps.state.pager.lost !== null || error instanceof UnreadablePage) {
+      this.#onPutOff(reason);
+      return;
+    }
     this.#last = { ...this.#last, failure: { error, inARow: 1 + (this.#last.failure?.inARow ?? 0) } };
     this.#counts.failed++;
     logger.error(

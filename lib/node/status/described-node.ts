@@ -18,7 +18,7 @@ import type { Waiters } from '../requests/waiters.ts';
 import type { Services } from '../services/services.ts';
 import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
-import type { StateRepair } from '../snapshots/state-repair.ts';
+import type { PageRepair } from '../repair/page-repair.ts';
 
 /** A part of a node that knows by itself what is wrong with it. */
 interface Reporter {
@@ -41,7 +41,7 @@ export interface DescribedNode extends CommonDeps {
   readonly waiters: Waiters;
   readonly snapshots: Snapshots;
   readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
-  readonly repair: Pick<StateRepair, 'isForPage'>;
+  readonly pageRepair: Pick<PageRepair, 'findings'>;
   readonly services: Pick<Services, 'backupStatus' | 'findings' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;
   readonly membership: Membership;

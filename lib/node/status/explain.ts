@@ -8,7 +8,6 @@ import { aboutJoiningNodes } from '../auto-id/joining-nodes.ts';
 import { aboutMissingVoters, aboutQuorum, quorumOf } from '../members/quorum-view.ts';
 import { JoinAdvice } from '../options/join-advice.ts';
 import { movedAddress } from '../peers/cluster-list.ts';
-import { REPAIRING } from '../snapshots/state-repair.ts';
 import type { DescribedNode } from './described-node.ts';
 
 /** What `node.explain` returns. docs/monitoring.md lists the findings. */
@@ -61,15 +60,22 @@ function aboutAll(node: DescribedNode): Finding[] {
   ];
 }
 
-function aboutNode({ failure, loop, quarantine, repair, registry: { eviction } }: DescribedNode): Finding[] {
+function aboutNode({
+  failure,
+  loop,
+  quarantine,
+  pageRepair,
+  registry: { eviction },
+}: DescribedNode): Finding[] {
   if (failure !== null) {
     const code = CordwoodError.is(failure) ? failure.code : 'STOPPED';
     return [problem('node', code, `the node has stopped: ${failure.message}`)];
   }
   if (loop.stopped) return [problem('node', 'STOPPED', 'the node has been closed')];
   if (eviction !== null) return [problem('node', eviction.code, eviction.message)];
-  if (repair.isForPage) return [problem('node', 'QUARANTINED', REPAIRING)];
-  return quarantine.reason === null ? [] : [problem('node', 'QUARANTINED', quarantine.reason)];
+  return quarantine.reason === null
+    ? pageRepair.findings()
+    : [problem('node', 'QUARANTINED', quarantine.reason)];
 }
 
 function aboutMembers({ core, membership }: DescribedNode): Finding[] {

@@ -1,3 +1,4 @@
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { CordwoodError, type ErrorCode, messageOf } from '../../../protocol/errors.ts';
 import type { Client } from '../../built-in/client.ts';
 import { Random } from '../../core/random.ts';
@@ -359,7 +360,7 @@ function hashOf({ raft }: SimNode): string | null {
   try {
     return core.installing ? null : state.hash();
   } catch (error) {
-    if (state.pager.lost === null) throw error;
+    if (!(error instanceof UnreadablePage)) throw error;
     return null;
   }
 }

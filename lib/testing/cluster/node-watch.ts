@@ -22,6 +22,7 @@ export class NodeWatch {
   readonly #core: RaftCore;
   readonly #checker: CoreChecker;
   readonly #count: (what: string) => void;
+  readonly #isRewinding: () => boolean;
   #lastTerm: Term;
   #lastVote: NodeId;
   #lastCommit: Index;
@@ -34,7 +35,13 @@ export class NodeWatch {
   #quarantined = false;
 
   /** Begins with the core in its initial state. `count` is called with the name of each event worth counting. */
-  constructor(node: CheckedNode, checker: CoreChecker, count: (what: string) => void) {
+  constructor(
+    node: CheckedNode,
+    checker: CoreChecker,
+    count: (what: string) => void,
+    isRewinding: () => boolean,
+  ) {
+    this.#isRewinding = isRewinding;
     this.#node = node;
     this.#core = node.core;
     this.#checker = checker;
@@ -55,6 +62,8 @@ export class NodeWatch {
     }
     this.#lastTerm = core.term;
     this.#lastVote = core.vote;
+    // A repair may install a snapshot that is older than the state.
+    if (core.installing) this.#lastApplied = 0;
     this.#checkCommit();
     const { state } = core;
     // The model does not include decisions of the core that the driver has not carried out yet.
@@ -115,7 +124,7 @@ export class NodeWatch {
     if (resting && !this.#resting) this.#count('rests');
     const led = role === 'leader' ? term : 0;
     if (led !== this.#ledTerm && led !== 0) this.#count('terms led');
-    if (installing && !this.#installing) this.#count('snapshots installed');
+    if (installing && !this.#installing) this.#count(this.#isRewinding() ? 'rewinds' : 'snapshots installed');
     if (quarantined && !this.#quarantined) this.#count('quarantines');
     this.#ledTerm = led;
     this.#resting = resting;

@@ -209,7 +209,12 @@ export class SimNode {
         if (runtime.dead) return;
         this.#raft = raft;
         raft.state.pager.poisons = true;
-        this.#watch = new NodeWatch(this, this.#checker, (what) => simulation.count(what));
+        this.#watch = new NodeWatch(
+          this,
+          this.#checker,
+          (what) => simulation.count(what),
+          () => raft.isRewinding,
+        );
         simulation.count('starts');
         raft.onFailure((error) => {
           if (!runtime.dead) this.#stopped(error);
@@ -413,7 +418,7 @@ export class SimNode {
   #noticeHealth(): void {
     if (!this.storage.tainted || this.storage.generation > 1 || this.#raft === null) return;
     if (this.#damagesAtStart !== this.storage.damages) return;
-    if (this.#raft.state.pager.lost !== null || this.storage.hasDamagedPages()) return;
+    if (!this.#raft.state.pager.bad.isEmpty || this.storage.hasDamagedPages()) return;
     if (this.#raft.status().quarantine === null) this.storage.tainted = false;
   }
 }

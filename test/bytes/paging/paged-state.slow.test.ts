@@ -142,9 +142,10 @@ t.test('a machine that catches the error of a damaged page cannot hide it', asyn
     disk.settle(state.pager);
     for (const path of disk.disk.files())
       for (let at = 0; at < disk.disk.content(path).length; at += 1000) disk.disk.corrupt(path, at, 1);
-    if (via === 'query') t.equal(responses(query(state, ['get', 'a']))[0]!.status, Status.shuttingDown);
+    if (via === 'query') t.equal(responses(query(state, ['get', 'a']))[0]!.status, Status.busy);
     else t.throws(() => applyOne(state, { body: ['get', 'a'] }), { code: 'LOG_DAMAGED' });
-    t.throws(() => state.snapshot(), { code: 'LOG_DAMAGED' });
+    t.equal(state.pager.failure === null, via === 'query', 'only a command leaves the state half changed');
+    t.throws(() => state.hash(), { code: 'LOG_DAMAGED' });
   }
 });
 

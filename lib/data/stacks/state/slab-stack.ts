@@ -180,7 +180,12 @@ export class SlabStack implements Named, Tracked, SlabHolder {
   /** Returns the current content, together with the stack's name. Later changes do not affect it. */
   capture(name: Uint8Array): StackCapture {
     if (this.bytes > this.#sharedTo) this.#sharedTo = this.bytes;
-    return { id: this.id, name, size: this.size, bytes: this.bytes, slabs: this.#slabs() };
+    return { id: this.id, name, size: this.size, bytes: this.bytes, slabs: this.slabs() };
+  }
+
+  /** Returns all slabs, the lowest first. */
+  slabs(): Slab[] {
+    return this.#room > 0 ? [...(this.#beneath ?? []), this.#topSlab] : [];
   }
 
   /** Releases the memory. The stack must not be used afterwards. */
@@ -326,11 +331,6 @@ export class SlabStack implements Named, Tracked, SlabHolder {
   /** Returns the slab that has `place` slabs beneath it. */
   #slabAt(place: number): Slab {
     return this.#beneath?.[place] ?? this.#topSlab;
-  }
-
-  /** Returns all slabs, the lowest first. */
-  #slabs(): Slab[] {
-    return this.#room > 0 ? [...(this.#beneath ?? []), this.#topSlab] : [];
   }
 
   /** Releases a slab that begins at `start` in the stream. */

@@ -2,6 +2,7 @@ import { type Items, type LiveView, LiveViews } from '../../../machine/shared/li
 import { NameBytes, NameOrder } from './stack-names.ts';
 import { SlabPool } from '../../../bytes/slab-pool.ts';
 import { SlabStack, type StackCapture } from './slab-stack.ts';
+import { StackContent } from './stack-content.ts';
 import { StackIndex } from './stack-index.ts';
 
 /** Size that counts for each stack in addition to its items, against the limit. */
@@ -28,6 +29,10 @@ export class StackTable {
   readonly #order = new NameOrder<SlabStack>(this.#names);
   readonly #index = new StackIndex(this.#names);
   #nextId = 1;
+
+  constructor() {
+    this.pool.content = new StackContent(this);
+  }
 
   get count(): number {
     return this.#byId.size;
@@ -69,6 +74,14 @@ export class StackTable {
 
   has(id: number): boolean {
     return this.#byId.has(id);
+  }
+
+  byId(id: number): SlabStack | undefined {
+    return this.#byId.get(id);
+  }
+
+  all(): Iterable<SlabStack> {
+    return this.#byId.values();
   }
 
   /** Removes a stack and releases its memory. */
@@ -165,6 +178,10 @@ export class ById<Item extends { readonly id: number }> implements Items<Item> {
 
   has(id: number): boolean {
     return this.#parts.get(placeOf(id))?.items.has(id) === true;
+  }
+
+  get(id: number): Item | undefined {
+    return this.#parts.get(placeOf(id))?.items.get(id);
   }
 
   /** Adds an item. Its id must be new. */

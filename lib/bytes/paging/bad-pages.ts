@@ -1,0 +1,168 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { PageFile, PageFiles } from './page-files.ts';
+import { type Address, positionOf } from './page-record.ts';
+import type { PagedPool } from './paged-pool.ts';
+import type { Slab } from './slab-sizes.ts';
+
+/** Each takes some hundred bytes. The search for more goes on when some have been repaired. */
+const MAX_PAGES = 1 << 16;
+/** A step of that search ends after so many slabs, or so many reads. */
+const STEP_SLABS = 1 << 16;
+const STEP_READS = 16;
+
+/** A slab that is in use, and whose only copy on this node cannot be read. */
+export interface BadPage {
+  readonly file: PageFile;
+  readonly position: number;
+  readonly address: Address;
+  readonly slab: Slab;
+  readonly bytes: number;
+  readonly pool: PagedPool;
+  /** Whether its bytes were read and are wrong. An error of the disk, in contrast, may pass. */
+  isCorrupt: boolean;
+  /** The key whose value it is, if a lookup has told. */
+  key: Uint8Array | null;
+  /** Set when no other node could supply it: says for people what it holds. Only then may a snapshot keep it as it is. */
+  missing: { readonly text: string; readonly isLost: boolean } | null;
+}
+
+/** Thrown by whatever reads a bad page. */
+export class UnreadablePage extends CordwoodError {
+  declare readonly page: BadPage;
+
+  constructor(page: BadPage) {
+    const { file, missing, position } = page;
+    if (missing?.isLost === true) super('DATA_LOST', missing.text);
+    else super('LOG_DAMAGED', missing?.text ?? `Page file ${file.number} is damaged at byte ${position}.`);
+    // Loggers must not follow it into the pool.
+    Object.defineProperty(this, 'page', { value: page });
+  }
+}
+
+/** The bad pages of a node's present state. Once a file is known to be damaged, all of its slabs are checked. */
+export class BadPages {
+  /** The page that was last asked for in vain. A machine may have caught the error. */
+  lastMissed: BadPage | null = null;
+  /** Changes whenever a page is added or removed, or more is known about one. */
+  changes = 0;
+  readonly #pools: ReadonlySet<PagedPool>;
+  readonly #pages = new Map<Address, BadPage>();
+  #unchecked = new Set<PageFile>();
+  #search: Generator<void, void, undefined> | null = null;
+
+  constructor(pools: ReadonlySet<PagedPool>) {
+    this.#pools = pools;
+  }
+
+  /** Whether none is known or suspected, as nearly always. */
+  get isEmpty(): boolean {
+    return this.#pages.size === 0 && !this.isSearching;
+  }
+
+  get isSearching(): boolean {
+    return this.#search !== null || this.#unchecked.size > 0;
+  }
+
+  get count(): number {
+    return this.#pages.size;
+  }
+
+  get isFull(): boolean {
+    return this.#pages.size >= MAX_PAGES;
+  }
+
+  all(): Iterable<BadPage> {
+    return this.#pages.values();
+  }
+
+  at(address: Address): BadPage | undefined {
+    return this.#pages.get(address);
+  }
+
+  has(page: BadPage): boolean {
+    return this.#pages.get(page.address) === page;
+  }
+
+  /** Called after `files.read` has failed. The page is remembered unless it belongs to a state that has been replaced. */
+  add(files: PageFiles, pool: PagedPool, slab: Slab): BadPage {
+    const address = pool.addressOf(slab);
+    const file = files.fileOf(address);
+    const known = this.#pages.get(address);
+    const place = { file, position: positionOf(address), address, slab, bytes: pool.bytes(slab), pool };
+    const page = known?.pool === pool ? known : { ...place, isCorrupt: false, key: null, missing: null };
+    if (page !== known || page.missing === null) this.changes++;
+    this.lastMissed = page;
+    page.isCorrupt ||= files.wasReadWhole;
+    if (!pool.isRetired && !this.isFull) this.#pages.set(address, page);
+    if (page.isCorrupt) files.markDamaged(file);
+    return page;
+  }
+
+  /** Called when a record has been read after all, or `pool` no longer uses it. */
+  forget(address: Address, pool: PagedPool): void {
+    if (this.#pages.size === 0 || this.#pages.get(address)?.pool !== pool) return;
+    this.#pages.delete(address);
+    this.changes++;
+  }
+
+  /** Tries a page again. Returns whether it can be read now. */
+  reread(files: PageFiles, page: BadPage): boolean {
+    const isRead = files.read(page.address, page.bytes) !== null;
+    if (isRead) this.forget(page.address, page.pool);
+    else if (files.wasReadWhole) this.add(files, page.pool, page.slab);
+    return isRead;
+  }
+
+  /** Returns what `read` returns, unless it has caught the error of a bad page: then that is thrown after all. */
+  strictly<T>(read: () => T): T {
+    this.lastMissed = null;
+    const result = read();
+    if ((this.lastMissed as BadPage | null) !== null) throw new UnreadablePage(this.lastMissed!);
+    return result;
+  }
+
+  check(file: PageFile): void {
+    this.#unchecked.add(file);
+  }
+
+  /** Called when another state has been restored, which may use other records of the same files. */
+  startAgain(files: PageFiles): void {
+    for (const { file } of this.#pages.values()) this.check(file);
+    for (const file of files.byNumber.values()) if (file.isDamaged) this.check(file);
+    this.#pages.clear();
+    this.changes++;
+    this.#search = null;
+  }
+
+  /** Goes on with the search. Returns whether there is more to do at once. */
+  step(files: PageFiles): boolean {
+    if (!this.isSearching || this.isFull) return false;
+    if (this.#search === null) {
+      this.#search = this.#searchIn(files, this.#unchecked);
+      this.#unchecked = new Set();
+    }
+    if (this.#search.next().done === true) {
+      this.#search = null;
+      this.changes++;
+    }
+    return true;
+  }
+
+  /** It follows the tables and not the records, whose headers may be what is damaged. So it never reads garbage. */
+  *#searchIn(files: PageFiles, wanted: ReadonlySet<PageFile>): Generator<void, void, undefined> {
+    let reads = 0;
+    for (const pool of this.#pools)
+      for (let slab = 0; slab < pool.numbers && !pool.isRetired; slab++) {
+        const address = pool.addressOf(slab);
+        if (address !== 0 && wanted.has(files.fileOf(address))) {
+          // Its memory may be the last good copy, and must not be evicted unwritten.
+          if (pool.isInMemory(slab)) pool.willChange(slab);
+          else {
+            if (files.read(address, pool.bytes(slab)) === null) this.add(files, pool, slab);
+            if (++reads % STEP_READS === 0 || this.isFull) yield;
+          }
+        }
+        if ((slab + 1) % STEP_SLABS === 0) yield;
+      }
+  }
+}

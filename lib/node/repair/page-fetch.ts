@@ -1,0 +1,321 @@
+import type { RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
+import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { Place } from '../../bytes/repair/pool-content.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import { pageFilePath } from '../../log/pages/page-directory.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import { PageJob } from './page-job.ts';
+import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
+import { type Store, storesOf } from './stores.ts';
+
+// All times here are counted in election timeouts.
+
+/** An error of the disk counts as damage once it has lasted this long. */
+const PASSING = 2;
+/** For so long, a page is not given up while a member has not answered. Then it is asked for again at this interval. */
+const PATIENCE = 10;
+/** The most pages that are read again in one turn. */
+const REREADS = 32;
+/** How much of what was fetched is kept until a snapshot has it. */
+const MAX_REMEMBERED_BYTES = 32 << 20;
+
+export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'state'> {
+  readonly applier: { readonly applied: Index };
+  readonly snapshots: { readonly counts: { readonly running: boolean }; renewPages(through?: Index): void };
+}
+
+interface Search {
+  readonly steps: Generator<void, boolean, undefined>;
+  readonly jobs: readonly PageJob[];
+}
+
+/** Replaces the bad pages of this node with what its peers have, and finds out which of them none has. */
+export class PageFetch {
+  readonly counts = { pages: 0, bytes: 0 };
+  /** Whether a page has no outcome yet. */
+  isPending = false;
+  /** Whether a page is left that the log may have, and one that a peer may have although it could not be asked. */
+  needsRewind = false;
+  needsTransfer = false;
+  readonly #deps: PageFetchDeps;
+  readonly #questions: PageQuestions;
+  readonly #jobs = new Map<BadPage, PageJob>();
+  #search: Search | null = null;
+  /** The stores in which a page has been replaced, so that nothing refers to the slabs that were below it. */
+  readonly #unswept = new Map<Store['pool'], Store>();
+  /** By record. A rewind brings the damaged records back, and two nodes would take turns in undoing each other's repair. */
+  readonly #remembered = new Map<string, { readonly place: Place; readonly content: Uint8Array }>();
+  #rememberedBytes = 0;
+  #dueMs = Infinity;
+  /** `BadPages.changes` at the last look. */
+  #seen = -1;
+
+  constructor(deps: PageFetchDeps) {
+    this.#deps = deps;
+    this.#questions = new PageQuestions(deps);
+  }
+
+  get dueMs(): number {
+    return Math.min(this.#dueMs, this.#questions.dueMs);
+  }
+
+  /** Whether all pages that have been found have an outcome. */
+  get isDone(): boolean {
+    const { bad } = this.#deps.state.pager;
+    return !this.isPending && (bad.isEmpty || (!bad.isSearching && this.#seen === bad.changes));
+  }
+
+  get isIdle(): boolean {
+    return this.#jobs.size === 0 && this.#search === null && this.#unswept.size === 0;
+  }
+
+  isSettled(page: BadPage): boolean {
+    return page.isCorrupt || this.#ageOf(page) >= PASSING;
+  }
+
+  /** Whether each of `peers` has said that it cannot read what this page holds either, and its own fault has not passed. */
+  isLackedBy(page: BadPage, peers: readonly NodeId[] = this.#questions.peers): boolean {
+    const denials = this.#jobs.get(page)?.denials;
+    const isLasting = page.missing !== null && (page.isCorrupt || this.#ageOf(page) >= PATIENCE);
+    return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
+  }
+
+  handle(peer: NodeId, answer: RepairAnswer): void {
+    if (this.#questions.handle(peer, answer)) this.#dueMs = 0;
+  }
+
+  /** Called when the state has been replaced. */
+  reset(): void {
+    this.#search?.steps.return(false);
+    this.#search = null;
+    this.#questions.cancel();
+    this.#jobs.clear();
+    this.#unswept.clear();
+    this.#dueMs = 0;
+    this.isPending = this.needsRewind = this.needsTransfer = false;
+  }
+
+  /** Called when a snapshot has been taken: it names none of the records that were replaced. */
+  saved(): void {
+    this.#remembered.clear();
+    this.#rememberedBytes = 0;
+  }
+
+  /** `last` is the entry beyond which this node cannot go, if there is one. The page `frozen` is left as it is. */
+  turn(now: number, last: Index | null, frozen: BadPage | null): void {
+    const { options, state } = this.#deps;
+    const { bad } = state.pager;
+    if (this.#search !== null) this.#stepSearch(this.#search);
+    if (now < this.dueMs && this.#seen === bad.changes) return;
+    for (const page of bad.all()) if (!this.#jobs.has(page)) this.#jobs.set(page, new PageJob(page, now));
+    this.#reread(now, frozen);
+    const settled = this.#current().filter(({ page }) => page !== frozen && this.isSettled(page));
+    for (const job of settled) this.#prepare(job, now, last);
+    for (const job of settled) if (job.isComplete) this.#refill(job);
+    const wanting = this.#current().filter((job) => job.rest !== null && job.roundMs === Infinity);
+    this.#questions.turn(now, wanting, last);
+    for (const job of settled) if (bad.has(job.page) && job.roundMs === Infinity) this.#judge(job, now);
+    if (this.#search === null && (!bad.isSearching || bad.isFull)) this.#beginSearch();
+
+    const jobs = this.#current();
+    this.isPending = jobs.some(({ page }) => page.missing === null);
+    this.needsTransfer = jobs.some(
+      ({ page, denials }) => page.missing !== null && [...denials.values()].includes('unable'),
+    );
+    // Pages that were found in this very turn have no job yet.
+    this.#seen = jobs.length === bad.count ? bad.changes : -1;
+    this.needsRewind &&= jobs.length > 0;
+    this.#dueMs = this.isIdle ? Infinity : now + options.heartbeatMs * (this.isPending ? 1 / 4 : 5);
+  }
+
+  #current(): PageJob[] {
+    const { bad } = this.#deps.state.pager;
+    for (const page of this.#jobs.keys()) {
+      if (bad.has(page)) continue;
+      this.#jobs.delete(page);
+      // The last snapshot keeps a damaged file for it.
+      if (page.missing !== null) this.#deps.snapshots.renewPages();
+    }
+    return [...this.#jobs.values()];
+  }
+
+  #ageOf(page: BadPage): number {
+    const { electionTimeoutMs, runtime } = this.#deps.options;
+    return (runtime.now() - (this.#jobs.get(page)?.sinceMs ?? Infinity)) / electionTimeoutMs;
+  }
+
+  #reread(now: number, frozen: BadPage | null): void {
+    const { options, state, wake } = this.#deps;
+    const due = this.#current().filter(
+      ({ page, rereadMs }) => page !== frozen && !page.isCorrupt && now >= rereadMs,
+    );
+    for (const job of due.slice(0, REREADS)) {
+      // A disk may take seconds to give up on a bad sector.
+      job.rereadMs =
+        now + (this.isSettled(job.page) ? PATIENCE * options.electionTimeoutMs : options.heartbeatMs);
+      if (!state.pager.reread(job.page)) return;
+      wake();
+    }
+  }
+
+  #prepare(job: PageJob, now: number, last: Index | null): void {
+    const { applier, state } = this.#deps;
+    const { page } = job;
+    if (job.store === undefined) {
+      state.pager.markDamaged(page.file.number);
+      job.store = this.#storeOf(page);
+    }
+    if (job.store === null || this.#recall(job, job.store)) return;
+    if (now >= job.roundMs) {
+      job.roundMs = Infinity;
+      job.isHidden = false;
+      // To answer for an earlier entry, a peer gives up its cache. It should not do so again and again for nothing.
+      for (const [peer, denial] of job.denials)
+        if (last === null || denial !== 'lacks') job.asked.delete(peer);
+    }
+    const place = job.place === null ? job.store.content.find(page) : null;
+    if (place !== null) job.locate(place, applier.applied);
+  }
+
+  #storeOf({ pool }: BadPage): Store | null {
+    for (const { store } of this.#jobs.values()) if (store?.pool === pool) return store;
+    return storesOf(this.#deps.state.machine).find((store) => store.pool === pool) ?? null;
+  }
+
+  /** Repeats a repair that a rewind has undone. Returns whether it did. */
+  #recall({ page }: PageJob, store: Store): boolean {
+    const known = this.#remembered.get(recordOf(page));
+    if (known === undefined || this.#deps.snapshots.counts.running) return false;
+    // More of a stack's slab may have been in use at the time of the snapshot.
+    if (known.place.span !== null && holds(store, page, known.place) !== true) return false;
+    return this.#replace(store, page, known.place, known.content);
+  }
+
+  #refill(job: PageJob): void {
+    const { applier, options, snapshots, state } = this.#deps;
+    const { page, place, store } = job;
+    // A snapshot that is being written has listed its slabs, and would lack those that the new page refers to.
+    if (applier.applied < job.readAt || snapshots.counts.running || !state.pager.bad.has(page)) return;
+    const isThere = holds(store!, page, place!);
+    if (isThere === false) job.locate(null, 0);
+    if (isThere !== true) return;
+    const { content } = job;
+    if (!this.#replace(store!, page, place!, content)) {
+      job.abandon(this.#questions.peers);
+      return;
+    }
+    if (this.#rememberedBytes + content.length <= MAX_REMEMBERED_BYTES) {
+      this.#remembered.set(recordOf(page), { place: place!, content });
+      this.#rememberedBytes += content.length;
+    }
+    this.counts.pages++;
+    this.counts.bytes += content.length;
+    if (state.pager.bad.count === 0)
+      options.logger.info({ ...this.counts }, 'the damaged pages have been repaired from other nodes');
+  }
+
+  #replace(store: Store, page: BadPage, place: Place, content: Uint8Array): boolean {
+    if (!store.content.refill(page.slab, place, content)) return false;
+    if (place.span === null) {
+      this.#unswept.set(store.pool, store);
+      // The search would take the new slabs for unknown ones, and has missed the old ones.
+      this.#search?.steps.return(false);
+      this.#search = null;
+      for (const job of this.#jobs.values()) job.isHidden = false;
+    }
+    this.#deps.snapshots.renewPages();
+    return true;
+  }
+
+  /** Searches one store for the pages without a place. If there are none, it sweeps one. */
+  #beginSearch(): void {
+    const { applier, wake } = this.#deps;
+    const all = this.#current();
+    const unplaced = all.filter(({ store, place, isHidden }) => store && place === null && !isHidden);
+    const isIdle = all.every(({ page }) => page.missing !== null);
+    const store = unplaced[0]?.store ?? (isIdle ? this.#unswept.values().next().value : undefined);
+    if (store === undefined) return;
+    const jobs = unplaced.filter((job) => job.store!.pool === store.pool);
+    const bySlab = new Map(jobs.map((job) => [job.page.slab, job]));
+    const index = applier.applied;
+    const found = (slab: number, place: Place): void => {
+      if (bySlab.get(slab)!.place === null) bySlab.get(slab)!.locate(place, index);
+      this.#dueMs = 0;
+    };
+    if (jobs.length === 0) this.#unswept.delete(store.pool);
+    this.#search = { steps: store.content.search(new Set(bySlab.keys()), found, jobs.length === 0), jobs };
+    // Its first step must see the state at `index`.
+    this.#stepSearch(this.#search);
+    wake();
+  }
+
+  #stepSearch({ steps, jobs }: Search): void {
+    const { state, wake } = this.#deps;
+    const { bad } = state.pager;
+    const isNeeded = jobs.length === 0 || jobs.some(({ page, place }) => place === null && bad.has(page));
+    const step = isNeeded ? steps.next() : steps.return(false);
+    wake();
+    if (step.done !== true) return;
+    this.#search = null;
+    this.#dueMs = 0;
+    for (const job of jobs)
+      if (job.place !== null) continue;
+      // Only a view still refers to it.
+      else if (step.value) bad.forget(job.page.address, job.page.pool);
+      else job.isHidden = true;
+  }
+
+  /** Ends a round in which no peer has supplied the next piece. */
+  #judge(job: PageJob, now: number): void {
+    const { applier, options } = this.#deps;
+    const { page, place, store, denials } = job;
+    const { peers } = this.#questions;
+    if (job.isHidden) {
+      if (this.#current().some((other) => !other.isHidden && other.page.missing === null)) return;
+    } else if (store !== null) {
+      if (job.rest === null || applier.applied < job.readAt || peers.some((peer) => !job.asked.has(peer)))
+        return;
+      // The peers may have denied it because it has been deleted meanwhile.
+      if (holds(store!, page, place!) === false) {
+        job.locate(null, 0);
+        return;
+      }
+    }
+    const silent = peers.filter((peer) => denials.get(peer) === 'silent');
+    const mayWait = silent.length > 0 && this.#ageOf(page) < PATIENCE;
+    job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
+    if (store === null || !page.file.isRestored) this.needsRewind = true;
+    else if (!mayWait) this.#giveUp(job, silent);
+  }
+
+  #giveUp({ page, place, store, denials, isHidden }: PageJob, silent: readonly NodeId[]): void {
+    const { id, logger } = this.#deps.options;
+    const said = [...denials.values()];
+    const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));
+    const what = `${place === null ? 'a value below another damaged page' : store!.content.describe(place)} of ${store!.owner}`;
+    const where = `${pageFilePath('.', page.file.number).slice(2)} of node ${id} is damaged at byte ${page.position}`;
+    const others =
+      silent.length > 0
+        ? `Node ${silent.join(', ')} may have a copy, but does not answer`
+        : isLost
+          ? 'No other node has a copy'
+          : "It is waiting for the leader's snapshot";
+    const text = `Cannot read ${what}: ${where}. ${others}.`;
+    if (text !== page.missing?.text) logger.error({ file: page.file.number, position: page.position }, text);
+    page.missing = { text, isLost };
+  }
+}
+
+function recordOf({ file, position }: BadPage): string {
+  return `${file.number} ${position}`;
+}
+
+/** Returns null while a page above it is bad. */
+function holds({ content }: Store, { slab }: BadPage, place: Place): boolean | null {
+  try {
+    return content.holds(slab, place);
+  } catch (error) {
+    if (error instanceof UnreadablePage) return null;
+    throw error;
+  }
+}

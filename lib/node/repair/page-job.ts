@@ -1,0 +1,92 @@
+import type { ContentRange, RepairPiece } from '../../../protocol/peer/peer-repair.ts';
+import type { BadPage } from '../../bytes/paging/bad-pages.ts';
+import type { Place } from '../../bytes/repair/pool-content.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import type { Store } from './stores.ts';
+
+/** The content of one page is collected in memory. For more, as below a page near a tree's root, a snapshot is fetched. */
+const MAX_CONTENT_BYTES = 64 << 20;
+
+/** Why a peer has not supplied the next piece: it cannot read it either, it cannot be asked for it, or it did not say. */
+export type Denial = 'lacks' | 'unable' | 'silent';
+
+/** The repair of one bad page. */
+export class PageJob {
+  readonly page: BadPage;
+  readonly sinceMs: number;
+  /** Undefined until it has been looked up; null if other nodes cannot find the pool. */
+  store: Store | null | undefined;
+  place: Place | null = null;
+  /** Whether a search has not found it, because it lies below another bad page. */
+  isHidden = false;
+  /**
+   * The page has been in its place since `placedAt` at least, and peers have answered as of `readAt` at the latest. If it
+   * is still there after that entry, no command in between has changed what it holds: that would have had to read it.
+   */
+  placedAt: Index = 0;
+  readAt: Index = 0;
+  /** What is still to be fetched; null if nothing is, or the place is unknown. */
+  rest: ContentRange | null = null;
+  readonly denials: Map<NodeId, Denial> = new Map();
+  /** The peers that have been asked for `rest` in this round. */
+  readonly asked: Set<NodeId> = new Set();
+  /** When the next round begins; `Infinity` during one. */
+  roundMs: number = Infinity;
+  rereadMs = 0;
+  #pieces: Uint8Array[] = [];
+  #bytes = 0;
+
+  constructor(page: BadPage, nowMs: number) {
+    this.page = page;
+    this.sinceMs = nowMs;
+  }
+
+  get isComplete(): boolean {
+    return this.place !== null && this.rest === null;
+  }
+
+  get content(): Uint8Array {
+    return Buffer.concat(this.#pieces);
+  }
+
+  /** Begins again, with what is known as of the entry `index`. */
+  locate(place: Place | null, index: Index): void {
+    this.place = this.rest = place;
+    this.placedAt = this.readAt = index;
+    this.isHidden = false;
+    this.#pieces = [];
+    this.#bytes = 0;
+    this.denials.clear();
+    this.asked.clear();
+  }
+
+  deny(peer: NodeId, denial: Denial): void {
+    this.asked.add(peer);
+    // What it has said last still stands.
+    if (denial !== 'silent' || this.denials.get(peer) !== 'lacks') this.denials.set(peer, denial);
+  }
+
+  /** Gives up on pieces: what was fetched is too much, or does not fit the place. */
+  abandon(peers: Iterable<NodeId>): void {
+    this.locate(this.place, this.placedAt);
+    for (const peer of peers) this.deny(peer, 'unable');
+  }
+
+  /** Takes what `peer` has copied after the entry `index`. Returns false if it is too much. */
+  take(peer: NodeId, index: Index, { content, end, rest }: RepairPiece): boolean {
+    this.readAt = Math.max(this.readAt, index);
+    if (end === 'absent') {
+      this.deny(peer, 'unable');
+      return true;
+    }
+    // Those that lacked the last piece may have the next.
+    if (content.length > 0 || rest === null || Buffer.compare(rest.key, this.rest!.key) > 0) {
+      this.denials.clear();
+      this.asked.clear();
+    }
+    this.#pieces.push(content);
+    this.rest = rest;
+    if (end === 'unreadable') this.deny(peer, 'lacks');
+    return (this.#bytes += content.length) <= MAX_CONTENT_BYTES;
+  }
+}

@@ -1,0 +1,128 @@
+import { Lane } from '../../../protocol/constants.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import {
+  encodeRepairQuestion,
+  MAX_REPAIR_RANGES,
+  type RepairAnswer,
+} from '../../../protocol/peer/peer-repair.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { PageJob } from './page-job.ts';
+
+/** In election timeouts: how long a peer may be silent, and how long it may take to get to an earlier entry. */
+const SILENCE = 2;
+const REWINDING = 20;
+
+export type PageQuestionsDeps = Pick<
+  CommonDeps,
+  'core' | 'options' | 'transport' | 'connected' | 'registry' | 'wake'
+>;
+
+interface Question {
+  readonly peer: NodeId;
+  readonly jobs: readonly PageJob[];
+  /** What each job wanted. A job that has begun again meanwhile wants something else. */
+  readonly rests: readonly PageJob['rest'][];
+  readonly token: number;
+  readonly last: Index | null;
+  readonly sinceMs: number;
+  heardMs: number;
+  repeatMs: number;
+}
+
+/** Asks peers for what bad pages held, one peer and one question at a time. */
+export class PageQuestions {
+  readonly #deps: PageQuestionsDeps;
+  #open: Question | null = null;
+  /** The answer to a question of an earlier process must not be taken for one of this. */
+  #token: number | undefined;
+
+  constructor(deps: PageQuestionsDeps) {
+    this.#deps = deps;
+  }
+
+  get dueMs(): number {
+    return this.#open?.repeatMs ?? Infinity;
+  }
+
+  /** All other members. The leader comes last: it serves the clients, and would have to resign for an earlier entry. */
+  get peers(): NodeId[] {
+    const { core, options } = this.#deps;
+    const others = core.config.members.map(({ id }) => id).filter((id) => id !== options.id);
+    return [...others.filter((id) => id !== core.leader), ...others.filter((id) => id === core.leader)];
+  }
+
+  cancel(): void {
+    this.#open = null;
+  }
+
+  /** `jobs` are those that want something. `last` is the entry beyond which this node cannot go, if there is one. */
+  turn(now: number, jobs: readonly PageJob[], last: Index | null): void {
+    const { connected, options, registry } = this.#deps;
+    const open = this.#open;
+    if (open?.last === last && connected.has(open.peer)) {
+      const timeouts = (sinceMs: number): number => (now - sinceMs) / options.electionTimeoutMs;
+      if (
+        timeouts(open.heardMs) < SILENCE &&
+        timeouts(open.sinceMs) < (last === null ? SILENCE : REWINDING)
+      ) {
+        if (now >= open.repeatMs) this.#send(open, now);
+        return;
+      }
+      for (const job of open.jobs) job.deny(open.peer, 'silent');
+    }
+    this.#open = null;
+    for (const peer of this.peers) {
+      const unasked = jobs.filter(({ asked }) => !asked.has(peer));
+      if (!connected.has(peer) || !registry.supports(peer, PeerFeature.repair))
+        for (const job of unasked) job.deny(peer, connected.has(peer) ? 'unable' : 'silent');
+      else if (unasked.length > 0) {
+        const some = unasked.slice(0, MAX_REPAIR_RANGES);
+        this.#token = (this.#token ?? options.runtime.random()) + 1;
+        const rests = some.map(({ rest }) => rest);
+        this.#open = {
+          peer,
+          jobs: some,
+          rests,
+          token: this.#token,
+          last,
+          sinceMs: now,
+          heardMs: now,
+          repeatMs: now,
+        };
+        this.#send(this.#open, now);
+        return;
+      }
+    }
+  }
+
+  /** Returns whether the answer has ended the question. */
+  handle(peer: NodeId, { token, state, index, pieces }: RepairAnswer): boolean {
+    const open = this.#open;
+    if (open?.token !== token || open.peer !== peer) return false;
+    const { heartbeatMs, runtime } = this.#deps.options;
+    this.#deps.wake();
+    if (state === 'later') {
+      open.heardMs = runtime.now();
+      open.repeatMs = open.heardMs + heartbeatMs / 4;
+      return false;
+    }
+    this.#open = null;
+    for (const [i, job] of open.jobs.entries()) {
+      if (job.rest !== open.rests[i]) continue;
+      if (state === 'unable' || index < job.placedAt) job.deny(peer, 'unable');
+      else if (i < pieces.length && !job.take(peer, index, pieces[i]!)) job.abandon(this.peers);
+    }
+    return true;
+  }
+
+  #send(question: Question, now: number): void {
+    const { options, transport } = this.#deps;
+    const { jobs, last, peer, rests, token } = question;
+    const first = Math.max(...jobs.map(({ placedAt }) => placedAt));
+    const ranges = jobs.map(({ store }, i) => ({ ...rests[i]!, store: store!.name }));
+    question.repeatMs = now + options.electionTimeoutMs / 2;
+    transport.send(peer, Lane.data, [encodeRepairQuestion({ token, first, last, ranges })]);
+    transport.flush();
+  }
+}

@@ -1,0 +1,328 @@
+import { PeerKind, Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import {
+  decodeRepairAnswer,
+  decodeRepairNotice,
+  decodeRepairQuestion,
+} from '../../../protocol/peer/peer-repair.ts';
+import type { BadPage } from '../../bytes/paging/bad-pages.ts';
+import { isVoter } from '../../core/quorum.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
+import { PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
+import { type Finding, problem, warning } from '../../util/finding.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { StateRepair } from '../snapshots/state-repair.ts';
+import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
+import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
+import { RepairNotices, type RepairNoticesDeps } from './repair-notices.ts';
+import { Rewind, type RewindDeps } from './rewind.ts';
+
+export const REPAIRING = 'a damaged page is being repaired, and this node answers again when that is done';
+
+/** In election timeouts: how long a command that has met an error of the disk waits for it to pass, before the rewind. */
+const PASSING = 2;
+/** A leader that cannot rewind stops if no other node has taken over after this many. */
+const HAND_OVER = 10;
+/** A disk that damages all that is written would make a node rewind forever. */
+const MAX_REWINDS = 5;
+const MAX_FINDINGS = 10;
+
+interface Queries {
+  refuseAll(status: typeof Status.shuttingDown, reason: string): void;
+}
+
+type OfParts = PageFetchDeps & PageSupplyDeps & RepairNoticesDeps & RewindDeps;
+
+export type PageRepairDeps = OfParts &
+  Pick<CommonDeps, 'failed'> & {
+    readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage'>;
+    readonly receiver: { readonly isReceiving: boolean };
+    readonly reads: Queries;
+    readonly waiting: Queries;
+  };
+
+/** An entry that could not be applied, because it needed a bad page. */
+interface Obstacle {
+  readonly index: Index;
+  /** Of the command's frame; −1 if the page was needed by none. */
+  readonly offset: number;
+  readonly page: BadPage;
+  readonly sinceMs: number;
+  /** How often in a row this command has failed although the rewind should have helped. */
+  readonly times: number;
+}
+
+/**
+ * Repairs the damaged pages of a node, and helps its peers with theirs (docs/internals/paging.md). It decides meanwhile
+ * how far entries may be applied, and whether the node may answer or take a snapshot. Nothing of this is recorded on
+ * disk: a node that restarts finds the same damage again.
+ */
+export class PageRepair {
+  /** Whether the state is half changed, or older than what this node has shown to clients. */
+  isOutOfService = false;
+  /** Whether another voter would do better as the leader. */
+  wantsSuccessor = false;
+  readonly rewind: Rewind;
+  readonly #deps: PageRepairDeps;
+  readonly #fetch: PageFetch;
+  readonly #supply: PageSupply;
+  readonly #notices: RepairNotices;
+  #obstacle: Obstacle | null = null;
+  /** Whether the obstacle's entry must still wait. */
+  #isBlocked = false;
+  /** The last entry that had been applied before a rewind. */
+  #servedIndex: Index = 0;
+  /** Whether a state has been restored, and its bad pages are not all known yet. */
+  #isSurveying = false;
+  #rewinds = 0;
+  #isActive = false;
+  #rereadMs = 0;
+  #savingIndex: Index = 0;
+
+  constructor(deps: PageRepairDeps) {
+    this.#deps = deps;
+    this.rewind = new Rewind(deps);
+    this.#fetch = new PageFetch(deps);
+    this.#supply = new PageSupply(deps, this);
+    this.#notices = new RepairNotices(deps);
+  }
+
+  /** The last entry that may be applied. */
+  get limit(): Index {
+    if (!this.#isActive) return Infinity;
+    if (this.#isSurveying) return 0;
+    const own = this.#isBlocked ? this.#obstacle!.index - 1 : Infinity;
+    return Math.min(own, this.#supply.limit, this.#notices.unsavedIndex);
+  }
+
+  /**
+   * Whether no snapshot may be taken, and one that is being written must be given up. It would make a bad page permanent
+   * that the log still has, or take away the way back to a state that a peer needs.
+   */
+  get holdsSnapshots(): boolean {
+    if (!this.#fetch.isDone) return true;
+    if (!this.#isActive) return false;
+    const { receiver, repair } = this.#deps;
+    const isNeeded = this.rewind.isWanted || this.#supply.limit < Infinity || this.#notices.keepsSnapshot;
+    return isNeeded || (repair.isForPage && receiver.isReceiving);
+  }
+
+  /** See `OwnRepair`. */
+  get isStuck(): boolean {
+    return this.#isBlocked && (this.#culprit?.missing ?? null) !== null;
+  }
+
+  get counts(): { readonly pages: number; readonly bytes: number; readonly rewinds: number } {
+    return { ...this.#fetch.counts, rewinds: this.#rewinds };
+  }
+
+  isSettled(page: BadPage): boolean {
+    return this.#fetch.isSettled(page);
+  }
+
+  /**
+   * Returns the damaged files that may be sent to a peer as they are: nothing is wrong with them but pages that no node
+   * has supplied. A peer that `hasState` would give up its own for them, so it must have said that it lacks these.
+   */
+  filesToSendDamaged(peer: NodeId, hasState: boolean): number[] {
+    const pages = [...this.#deps.state.pager.bad.all()];
+    const mayReplace = (page: BadPage): boolean => !hasState || this.#fetch.isLackedBy(page, [peer]);
+    return this.#fetch.isDone && pages.every(mayReplace)
+      ? [...new Set(pages.map(({ file }) => file.number))]
+      : [];
+  }
+
+  findings(): Finding[] {
+    const pages = [...this.#deps.state.pager.bad.all()];
+    const missing = pages.flatMap((page) => page.missing ?? []);
+    const findings = missing
+      .slice(0, MAX_FINDINGS)
+      .map(({ text, isLost }) => warning('disk', isLost ? 'DATA_LOST' : 'PAGES_DAMAGED', text));
+    if (missing.length > MAX_FINDINGS)
+      findings.push(
+        warning(
+          'disk',
+          'DATA_LOST',
+          `${missing.length - MAX_FINDINGS} more pages cannot be read; the log names each`,
+        ),
+      );
+    if (pages.length > missing.length)
+      findings.push(
+        warning(
+          'disk',
+          'PAGES_DAMAGED',
+          `${pages.length - missing.length} pages cannot be read, and are being repaired`,
+        ),
+      );
+    if (!this.isOutOfService) return findings;
+    const text = this.isStuck
+      ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied: start the members that are down, or remove them`
+      : REPAIRING;
+    return [problem('node', 'QUARANTINED', text), ...findings];
+  }
+
+  /** Returns false if the frame is not about repairs. */
+  handleFrame(peer: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    if (kind === PeerKind.repairQuestion) this.#supply.handle(peer, decodeRepairQuestion(bytes, start, end));
+    else if (kind === PeerKind.repairAnswer) this.#fetch.handle(peer, decodeRepairAnswer(bytes, start, end));
+    else if (kind === PeerKind.repairNotice) {
+      const notice = decodeRepairNotice(bytes, start, end);
+      this.#notices.handle(peer, notice);
+      if (notice.index === 0) this.#supply.release(peer);
+    } else return false;
+    this.#isActive = true;
+    this.#deps.wake();
+    return true;
+  }
+
+  /** Called when a snapshot has replaced the state, which had reached the entry `before`. */
+  installed(before: Index): void {
+    if (this.rewind.isWanted) this.#rewinds++;
+    this.rewind.end();
+    this.#fetch.reset();
+    this.#servedIndex = Math.max(this.#servedIndex, before);
+    if (this.#deps.applier.applied < this.#servedIndex) this.#leaveService();
+    this.#isSurveying = this.#isActive ||= this.isOutOfService || !this.#deps.state.pager.bad.isEmpty;
+  }
+
+  /** Called when this node has taken a snapshot. */
+  saved(): void {
+    this.#fetch.saved();
+  }
+
+  nextTurnMs(now: number): number {
+    const isWaiting = this.isOutOfService || !this.#notices.isQuiet || this.#supply.limit < Infinity;
+    const dueMs = Math.min(
+      this.#fetch.dueMs,
+      isWaiting ? now + this.#deps.options.heartbeatMs / 2 : Infinity,
+    );
+    // While the state cannot be used, nothing is fetched, however long that has been due.
+    return this.#isActive ? Math.max(dueMs, now + 1) : Infinity;
+  }
+
+  /** Called in each turn, after entries were applied. */
+  turn(now: number): void {
+    const { applier, core, state } = this.#deps;
+    const { bad, lost } = state.pager;
+    if ((!this.#isActive && bad.isEmpty && lost === null) || core.installing) return;
+    const { limit, isOutOfService } = this;
+    this.#isActive = true;
+    if (applier.applied >= (this.#obstacle?.index ?? Infinity) && lost === null) this.#obstacle = null;
+    this.#supply.turn(now);
+    if (lost === null) this.#repair(now);
+    else this.#recover(lost, now);
+
+    const { rewind } = this;
+    const isBehind = applier.applied < this.#servedIndex || this.#notices.unsavedIndex < Infinity;
+    if (lost !== null || this.#isBlocked || rewind.isWanted || isBehind) this.#leaveService();
+    else this.isOutOfService = false;
+    const hasSuccessor = core.config.voters.some(
+      (id) => this.#deps.connected.has(id) && this.#notices.indexOf(id) === 0,
+    );
+    this.wantsSuccessor = hasSuccessor && (this.isOutOfService || this.#deps.repair.isForPage);
+    rewind.turn(now, hasSuccessor);
+    const isIdle =
+      bad.isEmpty && this.#obstacle === null && this.#notices.isQuiet && this.#supply.limit === Infinity;
+    this.#isActive = !isIdle || this.isOutOfService || !this.#fetch.isIdle;
+    if (this.limit > limit || this.isOutOfService !== isOutOfService) this.#deps.wake();
+  }
+
+  /** The obstacle's page in the present state; null if it is no longer bad. */
+  get #culprit(): BadPage | null {
+    const { address, file } = this.#obstacle!.page;
+    const page = this.#deps.state.pager.bad.at(address);
+    return page?.file === file ? page : null;
+  }
+
+  /** A command has met a bad page, and has left the state half changed. */
+  #recover(page: BadPage, now: number): void {
+    const { applier, options, state } = this.#deps;
+    const before = this.#obstacle;
+    if (before?.page !== page) {
+      const place = { index: applier.applied + 1, offset: state.failedOffset };
+      const isOther = page.file.isRestored && page.address !== before?.page.address;
+      const times =
+        before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
+      this.#obstacle = { ...place, page, sinceMs: now, times };
+      options.logger.error(
+        { file: page.file.number, position: page.position, index: place.index },
+        REPAIRING,
+      );
+    }
+    const { index, sinceMs, times } = this.#obstacle!;
+    this.#isBlocked = true;
+    this.#notices.turn(now, index, null);
+    if (this.rewind.reach === Infinity || times > MAX_REWINDS) this.#fetchSnapshot(page);
+    else if (page.isCorrupt || now - sinceMs >= PASSING * options.electionTimeoutMs) this.rewind.begin();
+    else if (now >= this.#rereadMs) {
+      this.#rereadMs = now + options.heartbeatMs;
+      if (state.pager.reread(page)) this.rewind.begin();
+    }
+  }
+
+  #repair(now: number): void {
+    const { applier, repair, snapshots, state } = this.#deps;
+    const [fetch, notices, obstacle] = [this.#fetch, this.#notices, this.#obstacle];
+    const last = obstacle !== null && this.#isBlocked ? obstacle.index - 1 : null;
+    let lostAt = this.#lostAt();
+    // Having said that a page is lost, the node must not run the command after all: the others may be refusing it.
+    fetch.turn(now, last, lostAt === null ? null : this.#culprit);
+    this.#isSurveying &&= state.pager.bad.isSearching && !state.pager.bad.isFull;
+    lostAt = this.#lostAt();
+    if (lostAt !== null) notices.turn(now, obstacle!.index, lostAt);
+    this.#isBlocked &&=
+      obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !notices.isRefused(obstacle)));
+    if (lostAt === null || !this.#isBlocked) notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null);
+    if (applier.applied === notices.unsavedIndex && this.#savingIndex !== applier.applied) {
+      this.#savingIndex = applier.applied;
+      snapshots.renewPages(applier.applied);
+    }
+
+    const isLeftBehind = this.isStuck && !notices.isRefused(obstacle!) && this.#hasGoneOn(obstacle!.index);
+    if (fetch.needsRewind && this.rewind.reach < Infinity) this.rewind.begin();
+    else if (fetch.needsRewind) this.#fetchSnapshot([...state.pager.bad.all()][0]);
+    else if (fetch.needsTransfer || isLeftBehind) repair.beginForPage(null);
+    else if (repair.isForPage) repair.end();
+  }
+
+  /** Returns the offset of the command that this node stands before, if no member can read its data. */
+  #lostAt(): number | null {
+    const obstacle = this.#obstacle;
+    if (obstacle === null || !this.#isBlocked || obstacle.offset < 0) return null;
+    const page = this.#culprit;
+    const isBefore = this.#deps.applier.applied === obstacle.index - 1;
+    return page !== null && isBefore && this.#fetch.isLackedBy(page) ? obstacle.offset : null;
+  }
+
+  /** Whether a leader does not stand before this entry, so that its snapshot would help. */
+  #hasGoneOn(index: Index): boolean {
+    const { connected, core } = this.#deps;
+    return connected.has(core.leader) && this.#notices.indexOf(core.leader) !== index;
+  }
+
+  /** Without a rewind, only the leader's snapshot helps, or a restart. */
+  #fetchSnapshot(page: BadPage | undefined): void {
+    const { core, failed, options, repair, state } = this.#deps;
+    if (page === undefined) return;
+    const text =
+      `${PAGE_DIRECTORY}/${page.file.number}.pages cannot be read at byte ${page.position}. No data is lost: restart ` +
+      'the node. If this happens again, replace its disk.';
+    const failure = new CordwoodError('LOG_FAILED', text);
+    const { config } = core;
+    const hasOthers =
+      config.members.length === 0 ||
+      config.members.some(({ id }) => id !== options.id && isVoter(config, id));
+    // Below that level, the leader may not know the request.
+    if (!hasOthers || state.engineLevel < PAGE_FILES_LEVEL) failed(failure);
+    else repair.beginForPage(failure, HAND_OVER * options.electionTimeoutMs);
+  }
+
+  #leaveService(): void {
+    if (this.isOutOfService) return;
+    this.isOutOfService = true;
+    // Other nodes can answer now, and they still have the changes that watches wait for.
+    for (const queries of [this.#deps.reads, this.#deps.waiting])
+      queries.refuseAll(Status.shuttingDown, REPAIRING);
+  }
+}

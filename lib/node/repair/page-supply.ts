@@ -1,0 +1,117 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Lane, MAX_PEER_BODY_BYTES } from '../../../protocol/constants.ts';
+import {
+  encodeRepairAnswer,
+  type RepairAnswer,
+  type RepairPiece,
+  type RepairQuestion,
+} from '../../../protocol/peer/peer-repair.ts';
+import type { BadPage } from '../../bytes/paging/bad-pages.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { Rewind } from './rewind.ts';
+import { storesOf } from './stores.ts';
+
+/** An answer ends after so many bytes, or so many reads, because clients wait meanwhile. */
+const ANSWER_BYTES = 512 << 10;
+const ANSWER_READS = 32;
+const MAX_PIECE_BYTES = MAX_PEER_BODY_BYTES - 2 * ANSWER_BYTES;
+
+const ABSENT: RepairPiece = { content: new Uint8Array(0), end: 'absent', rest: null };
+
+export interface PageSupplyDeps extends Pick<
+  CommonDeps,
+  'core' | 'state' | 'options' | 'transport' | 'wake'
+> {
+  readonly applier: { readonly applied: Index };
+  readonly answers: { readonly mayDiffer: boolean };
+}
+
+/** What the supplying node's own repair says. */
+export interface OwnRepair {
+  readonly rewind: Pick<Rewind, 'begin' | 'isWanted' | 'reach'>;
+  /** Whether the next entry needs a page that no other node has supplied. */
+  readonly isStuck: boolean;
+  /** Whether a page has been unreadable for longer than a passing fault lasts. */
+  isSettled(page: BadPage): boolean;
+}
+
+/** Answers the questions of nodes that have bad pages. It keeps no question: they are repeated until the answer is ready. */
+export class PageSupply {
+  readonly #deps: PageSupplyDeps;
+  readonly #own: OwnRepair;
+  /** For the peers that cannot go beyond an entry: this node does not either, as long as they keep asking. */
+  readonly #holds = new Map<NodeId, { readonly last: Index; readonly untilMs: number }>();
+
+  constructor(deps: PageSupplyDeps, own: OwnRepair) {
+    this.#deps = deps;
+    this.#own = own;
+  }
+
+  /** The last entry that may be applied. */
+  get limit(): Index {
+    let limit = Infinity;
+    if (this.#holds.size > 0) for (const { last } of this.#holds.values()) limit = Math.min(limit, last);
+    return limit;
+  }
+
+  release(peer: NodeId): void {
+    if (this.#holds.delete(peer)) this.#deps.wake();
+  }
+
+  turn(now: number): void {
+    for (const [peer, { untilMs }] of this.#holds) if (now >= untilMs) this.release(peer);
+  }
+
+  handle(peer: NodeId, question: RepairQuestion): void {
+    const { applier, transport, wake } = this.#deps;
+    let state = this.#prepare(peer, question);
+    const pieces = state === 'ready' ? this.#copy(question) : [];
+    if (state === 'ready' && pieces.length === 0) state = 'later';
+    transport.send(peer, Lane.data, [
+      encodeRepairAnswer({ token: question.token, state, index: applier.applied, pieces }),
+    ]);
+    transport.flush();
+    wake();
+  }
+
+  /** Gets the state on its way to one of the entries that were asked for. */
+  #prepare(peer: NodeId, { first, last }: RepairQuestion): RepairAnswer['state'] {
+    const { answers, applier, core, options, state } = this.#deps;
+    const { rewind, isStuck } = this.#own;
+    const isBroken = core.installing || state.pager.failure !== null;
+    const isPast = last !== null && (applier.applied > last || state.pager.failure !== null);
+    if (answers.mayDiffer || core.quarantined || (isPast && rewind.reach > last)) return 'unable';
+    if (isStuck && applier.applied < first) return 'unable';
+    if (last !== null)
+      this.#holds.set(peer, { last, untilMs: options.runtime.now() + options.electionTimeoutMs });
+    if (isPast && !isBroken && !rewind.isWanted) {
+      options.logger.info(
+        { peer, index: last },
+        'this node goes back to an earlier entry, to repair a page of a peer',
+      );
+      rewind.begin();
+    }
+    return isBroken || isPast || applier.applied < first ? 'later' : 'ready';
+  }
+
+  #copy({ ranges }: RepairQuestion): RepairPiece[] {
+    const { machine, pager } = this.#deps.state;
+    const stores = new Map(storesOf(machine).map(({ name, content }) => [name, content]));
+    const pieces: RepairPiece[] = [];
+    const out = new ByteWriter(4096);
+    const lastRead = pager.reads + ANSWER_READS;
+    const isEnough = (): boolean => out.position >= ANSWER_BYTES || pager.reads >= lastRead;
+    for (const { store, ...range } of ranges) {
+      const start = out.position;
+      const copied = stores.get(store)?.copy(range, out, isEnough) ?? { end: 'absent' };
+      const content = out.buffer.subarray(start, out.position);
+      if (copied.end === 'absent' || content.length > MAX_PIECE_BYTES) pieces.push(ABSENT);
+      // The peer would take a passing fault for a loss.
+      else if (copied.end === 'unreadable' && !this.#own.isSettled(copied.page)) break;
+      else pieces.push({ content, end: copied.end, rest: copied.end === 'all' ? null : copied.rest });
+      if (isEnough()) break;
+    }
+    return pieces;
+  }
+}

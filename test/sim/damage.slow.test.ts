@@ -1,0 +1,252 @@
+// Damage to page files costs what is damaged, and nothing more.
+import t from 'tap';
+import type { Client } from '../../lib/built-in/client.ts';
+import type { Place } from '../../lib/bytes/repair/pool-content.ts';
+import { systemError } from '../../lib/log/disk/disk-error.ts';
+import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
+import type { SimulationOptions } from '../../lib/testing/cluster/simulation.ts';
+import { PagedCluster, valueOf } from './support/paged-cluster.ts';
+import { isValueOf, rot } from './support/rot.ts';
+
+const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
+const upTo = (count: number): number[] => [...Array(count).keys()];
+
+class DamagedCluster extends PagedCluster {
+  readonly client: Client = this.simulation.client({ timeoutMs: 60_000 });
+
+  constructor(nodes: number, more: Partial<SimulationOptions> = {}) {
+    super(nodes, { options: { snapshotLogBytes: 1 << 30 }, ...more });
+  }
+
+  get nodes(): readonly SimNode[] {
+    return this.simulation.nodes;
+  }
+
+  count(what: string): number {
+    return this.simulation.counts.get(what) ?? 0;
+  }
+
+  async one<T>(call: Promise<T>): Promise<T> {
+    return (await this.done([call], false))[0]!;
+  }
+
+  async saveAll(): Promise<void> {
+    for (const node of this.nodes) await this.save(node);
+  }
+
+  async withValues(count: number): Promise<this> {
+    await this.done(upTo(count).map((n) => this.client.map('v').put(keyOf(n), valueOf(n))));
+    await this.saveAll();
+    return this;
+  }
+
+  /** Resolves to the numbers whose values do not come back. */
+  async unread(count: number): Promise<number[]> {
+    const get = (n: number): Promise<unknown> =>
+      this.client
+        .map('v')
+        .get(keyOf(n))
+        .catch(() => Buffer.of());
+    const values = await this.done(upTo(count).map(get), false);
+    return upTo(count).filter((n) => !valueOf(n).equals(values[n] as Buffer));
+  }
+
+  async healed(): Promise<void> {
+    const isWhole = ({ storage }: SimNode): boolean => !storage.hasDamagedPages();
+    for (let i = 0; !this.nodes.every(isWhole); i++) {
+      if (i === 100) throw new Error('the damage has not been repaired');
+      await this.simulation.run(500);
+    }
+    await this.verify();
+  }
+}
+
+t.test('rot in different values on all nodes is repaired value by value', async (t) => {
+  const cluster = await new DamagedCluster(3).withValues(30);
+  for (const node of cluster.nodes)
+    t.equal(
+      rot(node, (place) => [1, 2].some((i) => isValueOf(place, keyOf(((node.id + i) % 3) + 10)))),
+      2,
+    );
+  t.strictSame(await cluster.unread(30), []);
+  await cluster.healed();
+  t.strictSame(
+    ['starts', 'rewinds', 'snapshots installed', 'terms led'].map((what) => cluster.count(what)),
+    [3, 0, 0, 1],
+  );
+});
+
+t.test(
+  'a leaf is put together from nodes that each lack some of its values, and its old values are freed',
+  async (t) => {
+    const cluster = await new DamagedCluster(3).withValues(30);
+    const [first, ...others] = cluster.nodes;
+    const { slabBytes } = first!.raft!.state.pager;
+    t.ok(rot(first!, ({ span }) => span === null) > 0);
+    for (const [i, node] of others.entries())
+      rot(node, (place) => upTo(15).some((n) => isValueOf(place, keyOf(2 * n + i))));
+    // The others have only each other.
+    await cluster.healed();
+    t.strictSame(await cluster.unread(30), []);
+    t.equal(cluster.count('snapshots installed'), 0);
+    t.ok(first!.raft!.state.pager.slabBytes < slabBytes + 20_000);
+  },
+);
+
+t.test('inner pages, values of several slabs and stacks are repaired', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const large = Buffer.alloc(600_000, 'abcdefg');
+  await cluster.done<unknown>([
+    ...upTo(300).map((n) => cluster.client.map('m').put(keyOf(n).padStart(400, '-'), n)),
+    ...upTo(20).map((n) => cluster.client.push('s', valueOf(n))),
+    cluster.client.map('m').put('large', large),
+  ]);
+  await cluster.saveAll();
+  const hits: ((place: Place) => boolean)[] = [
+    ({ height, span }) => height === 1 || span?.offset === 0,
+    ({ height, span }) => height === 2 || (span?.offset ?? 0) > 0,
+  ];
+  for (const [i, isHit] of hits.entries()) t.ok(rot(cluster.nodes[i]!, isHit) >= 3);
+  await cluster.healed();
+  t.equal(cluster.count('snapshots installed'), 0);
+});
+
+t.test('commands that need rotten pages on all nodes run once', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client } = cluster;
+  const names = ['a', 'b', 'c'];
+  await cluster.done(names.flatMap((name) => upTo(12).map((n) => client.push(name, valueOf(n)))));
+  await cluster.saveAll();
+  for (const node of cluster.nodes)
+    t.ok(rot(node, ({ key, span }) => span !== null && key[0] !== names[node.id - 1]!.charCodeAt(0)) > 2);
+  for (let n = 11; n >= 0; n--) {
+    const values = await cluster.done(
+      names.map((name) => client.pop(name)),
+      false,
+    );
+    t.ok(values.every((value) => valueOf(n).equals(value as Buffer)));
+  }
+  await cluster.healed();
+  t.ok(cluster.count('rewinds') >= 3);
+  t.strictSame([cluster.count('starts'), cluster.count('snapshots installed')], [3, 0]);
+});
+
+t.test('a peer goes back to the entry before a command that took the value', async (t) => {
+  const cluster = new DamagedCluster(3);
+  await cluster.done(upTo(12).map((n) => cluster.client.push('s', valueOf(n))));
+  await cluster.saveAll();
+  const { leader } = cluster;
+  rot(cluster.nodes[leader.id % 3]!, ({ span }) => span !== null);
+  await cluster.done(upTo(6).map(() => cluster.client.pop('s')));
+  await cluster.healed();
+  t.ok(cluster.count('rewinds') >= 2);
+  t.strictSame([cluster.count('snapshots installed'), cluster.count('terms led')], [0, 1]);
+});
+
+for (const nodes of [1, 3]) {
+  t.test(`a value that is damaged on all of ${nodes} fails alone, until it is replaced`, async (t) => {
+    const cluster = await new DamagedCluster(nodes).withValues(20);
+    const map = cluster.client.map('v');
+    for (const node of cluster.nodes) rot(node, (place) => isValueOf(place, keyOf(7)));
+    await t.rejects(cluster.one(map.get(keyOf(7))), {
+      code: 'DATA_LOST',
+      outcome: 'not_applied',
+      message:
+        /the value of ".*key 0007".* of "map": pages\/\d+\.pages of node \d is damaged.*No other node has a copy/,
+    });
+    await cluster.put(3);
+    await cluster.simulation.run(5000);
+    for (const node of cluster.nodes) {
+      t.match(
+        node.raft!.explain().findings.filter(({ code }) => code === 'DATA_LOST'),
+        { length: 1 },
+      );
+      node.run(() => node.raft!.snapshot());
+      await cluster.simulation.run(500);
+      t.equal(node.raft!.status().snapshotIndex, node.core.lastIndex, 'snapshots go on');
+    }
+    for (const node of cluster.nodes) node.crash(true);
+    await cluster.put(1);
+    t.strictSame(await cluster.unread(20), [7]);
+    await cluster.one(map.put(keyOf(7), valueOf(7)));
+    await cluster.healed();
+    t.strictSame(await cluster.unread(20), []);
+  });
+
+  t.test(`a command whose data is damaged on all of ${nodes} is refused by all`, async (t) => {
+    const cluster = new DamagedCluster(nodes);
+    const { client } = cluster;
+    await cluster.done(upTo(12).flatMap((n) => [client.push('bad', valueOf(n)), client.push('good', n)]));
+    await cluster.saveAll();
+    for (const node of cluster.nodes) rot(node, ({ key, span }) => span !== null && key.length === 3);
+    const calls = ['good', 'bad', 'good', 'bad', 'good'].map((name) =>
+      client.pop(name).catch(({ code }: { code: string }) => code),
+    );
+    t.strictSame(await cluster.done(calls, false), [11, 'DATA_LOST', 10, 'DATA_LOST', 9]);
+    for (const node of cluster.nodes) node.crash(true);
+    t.strictSame(await cluster.done([client.size('bad'), client.size('good')]), [12, 9]);
+    await cluster.one(client.drop('bad'));
+    await cluster.healed();
+  });
+}
+
+t.test('a command is not refused while a member is down that may have its data', async (t) => {
+  const cluster = new DamagedCluster(3);
+  await cluster.done(upTo(4).map((n) => cluster.client.push('s', valueOf(n))));
+  await cluster.saveAll();
+  const [away, ...others] = cluster.nodes;
+  away!.crash(true);
+  for (const node of others) rot(node, ({ span }) => span !== null);
+  const popped = cluster.client.pop('s');
+  await cluster.simulation.run(15_000);
+  t.match(
+    others[0]!.raft!.explain().findings.find(({ code }) => code === 'QUARANTINED')?.message,
+    /start the members that are down/,
+  );
+  t.ok(valueOf(3).equals((await cluster.done([popped]))[0] as Buffer));
+  await cluster.healed();
+});
+
+t.test('a follower catches up from a leader with a lost value', async (t) => {
+  const cluster = await new DamagedCluster(3, { options: {} }).withValues(20);
+  for (const node of cluster.nodes) rot(node, (place) => isValueOf(place, keyOf(7)));
+  t.strictSame(await cluster.unread(20), [7]);
+  const away = cluster.nodes[cluster.leader.id % 3]!;
+  away.crash(true);
+  await cluster.put(1, false);
+  const { leader } = cluster;
+  while (leader.core.prevIndex <= away.log.lastIndex) await cluster.churn(1);
+  away.start();
+  await cluster.simulation.until(
+    'the follower',
+    () => away.raft?.state.appliedIndex === leader.core.lastIndex,
+    30_000,
+  );
+  t.equal(cluster.count('snapshots installed'), 1);
+  await cluster.one(cluster.client.map('v').delete(keyOf(7)));
+  await cluster.healed();
+});
+
+t.test('a single node writes pages again that only its log has', async (t) => {
+  const cluster = await new DamagedCluster(1).withValues(5);
+  await cluster.done(upTo(30).map((n) => cluster.client.map('v').put(keyOf(n), valueOf(n))));
+  await cluster.simulation.run(100);
+  t.ok(rot(cluster.leader, ({ span }) => span !== null) > 10);
+  t.strictSame(await cluster.unread(30), []);
+  t.strictSame([cluster.count('starts'), cluster.count('rewinds')], [1, 1]);
+});
+
+t.test('errors of the disk that pass cost a query only time', async (t) => {
+  const cluster = await new DamagedCluster(1).withValues(20);
+  const { disk } = cluster.leader.storage;
+  for (const code of ['EIO', 'EMFILE']) {
+    const untilMs = cluster.simulation.nowMs + 200;
+    disk.onCall = ({ path }) => {
+      if (path.endsWith('.pages') && cluster.simulation.nowMs < untilMs) throw systemError(code, code);
+      return undefined;
+    };
+    t.strictSame(await cluster.unread(20), []);
+    t.ok(cluster.simulation.nowMs >= untilMs);
+  }
+  t.strictSame([cluster.count('starts'), cluster.count('rewinds')], [1, 0]);
+});

@@ -1,0 +1,33 @@
+// Damage that is aimed at what pages hold, since their layout differs from node to node.
+import { positionOf, RECORD_HEADER_BYTES } from '../../../lib/bytes/paging/page-record.ts';
+import type { Place } from '../../../lib/bytes/repair/pool-content.ts';
+import { pageFilePath } from '../../../lib/log/pages/page-directory.ts';
+import { type Store, storesOf } from '../../../lib/node/repair/stores.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
+
+/** Flips a bit in each slab on a node's disk whose place `isHit`. Returns how many there were. */
+export function rot({ raft, storage }: SimNode, isHit: (place: Place, store: Store) => boolean): number {
+  const { machine, pager } = raft!.state;
+  const hits: [path: string, offset: number][] = [];
+  for (const store of storesOf(machine)) {
+    const { content, pool } = store;
+    const found = (slab: number, place: Place): void => {
+      const address = pool.addressOf(slab);
+      if (address === 0 || !isHit(place, store)) return;
+      const file = pager.fileOf(address);
+      if (positionOf(address) < file.writtenBytes)
+        hits.push([pageFilePath(DATA_PATH, file.number), positionOf(address) + RECORD_HEADER_BYTES + 20]);
+    };
+    Array.from(content.search(new Set(Array(pool.numbers).keys()), found, false));
+  }
+  for (const [path, offset] of hits) storage.disk.corrupt(path, offset, 1);
+  storage.tainted = true;
+  storage.damages++;
+  return hits.length;
+}
+
+/** Whether a place is that of a value whose key ends with `text`. */
+export function isValueOf({ key, span }: Place, text: string): boolean {
+  return span !== null && Buffer.from(key).toString('latin1').endsWith(text);
+}
