@@ -128,7 +128,7 @@ export async function queueScenario(
       });
       return;
     }
-    // Also long after the lease has ended: then only an ack counts, until the job is taken again.
+    // Also long after the lease has ended: then only an ack or a giveBack counts, until the job is taken again.
     const [job] = jobs.splice(Math.floor(rng.next() * jobs.length), 1);
     return job!.settle(rng.next());
   }

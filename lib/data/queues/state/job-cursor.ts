@@ -1,10 +1,10 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { JobRecord } from './attempts/job-record.ts';
 import { GroupCursor } from './groups/group-cursor.ts';
 import { JobExtras } from './job-extras.ts';
 import { JobKey, type Text } from './job-key.ts';
 import { type QueueHead, State } from './queue-head.ts';
-import type { JobTables } from './job-tables.ts';
 
 /** A larger buffer is released after the job. */
 const KEPT_BYTES = 1 << 20;
@@ -43,7 +43,7 @@ export class JobCursor {
   isResultLost = false;
 
   /** @internal Use `JobStore.cursor`. */
-  constructor(tables: JobTables, queue: QueueHead) {
+  constructor(tables: Readonly<Record<'extras' | 'records', KeyedMap>>, queue: QueueHead) {
     this.queue = queue;
     this.extras = new JobExtras(tables.extras, this.key);
     this.record = new JobRecord(tables.records, this.key);

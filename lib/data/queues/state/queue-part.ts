@@ -39,19 +39,19 @@ import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts'
 import { topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
 import { JobStore, TOPIC_OF_NOTICES, topicOfJob } from './job-store.ts';
-import { pushOfJob } from './push-of-job.ts';
+import { pushOfJob } from './queries/push-of-job.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
 import { levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.ts';
-import { QueueQueries } from './queue-queries.ts';
-import { queueView } from './queue-view.ts';
+import { QueueQueries } from './queries/queue-queries.ts';
+import { queueView } from './queries/queue-view.ts';
 import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
 import type { QueueReport } from '../../../../protocol/client/work-list.ts';
 import type { WorkContext } from '../../../machine/work-context.ts';
 import { SERVICE, type ServiceDefinition } from '../../../node/services/node-service.ts';
 import { workHealth } from '../../../work-health/work-monitor.ts';
-import { reportQueues } from './queue-reports.ts';
+import { reportQueues } from './queries/queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
 

@@ -1,7 +1,6 @@
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { getU64, setU64 } from '../../../../../protocol/byte-writer.ts';
 import { JOB_AT, type JobKey, KEY_END } from '../job-key.ts';
-import type { JobTables } from '../job-tables.ts';
 import type { QueueTimers } from '../queue-timers.ts';
 
 /** The head of a claim: `| untilMs u64 | token u64 |`. */
@@ -18,7 +17,7 @@ export class FailureNotices {
   readonly #claimed: KeyedMap;
   readonly #timers: QueueTimers;
 
-  constructor(tables: JobTables, timers: QueueTimers) {
+  constructor(tables: Readonly<Record<'unreported' | 'claimed', KeyedMap>>, timers: QueueTimers) {
     this.#unreported = tables.unreported;
     this.#claimed = tables.claimed;
     this.#timers = timers;

@@ -1,15 +1,15 @@
-import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { writeArrayHeader, writeNil, writeText, writeUint } from '../../../bytes/msgpack-in-place.ts';
-import { JOB_STATES } from '../operations.ts';
-import { type Attempt, NOTHING } from './attempts/job-record.ts';
-import { cleared, type JobCursor } from './job-cursor.ts';
-import { JOB_AT, KEY_END } from './job-key.ts';
-import type { JobStore } from './job-store.ts';
-import type { PushTimes } from './push-times.ts';
-import { writeTextOrNil, writeUintOrNil } from './queue-answers.ts';
-import { State, STATES } from './queue-head.ts';
-import { HELD_MS } from './successors.ts';
+import type { ByteWriter } from '../../../../../protocol/byte-writer.ts';
+import { writeValue } from '../../../../../protocol/msgpack/msgpack.ts';
+import { writeArrayHeader, writeNil, writeText, writeUint } from '../../../../bytes/msgpack-in-place.ts';
+import { JOB_STATES } from '../../operations.ts';
+import { type Attempt, NOTHING } from '../attempts/job-record.ts';
+import { cleared, type JobCursor } from '../job-cursor.ts';
+import { JOB_AT, KEY_END } from '../job-key.ts';
+import type { JobStore } from '../job-store.ts';
+import type { PushTimes } from '../push-times.ts';
+import { writeTextOrNil, writeUintOrNil } from '../queue-answers.ts';
+import { State, STATES } from '../queue-head.ts';
+import { HELD_MS } from '../successors.ts';
 
 /** Writes single jobs as queries answer them. */
 export class JobAnswers {

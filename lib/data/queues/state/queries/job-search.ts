@@ -1,19 +1,19 @@
-import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
-import { writeArrayHeader, writeList } from '../../../bytes/msgpack-in-place.ts';
-import { get48 } from '../../../machine/shared/due-times.ts';
-import { joined, type ReasonRow } from '../on-call-runs.ts';
-import type { JOB_STATES } from '../operations.ts';
-import { patternOf } from '../reason-pattern.ts';
+import type { ByteWriter } from '../../../../../protocol/byte-writer.ts';
+import { writeValue } from '../../../../../protocol/msgpack/msgpack.ts';
+import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
+import { writeArrayHeader, writeList } from '../../../../bytes/msgpack-in-place.ts';
+import { get48 } from '../../../../machine/shared/due-times.ts';
+import { joined, type ReasonRow } from '../../on-call-runs.ts';
+import type { JOB_STATES } from '../../operations.ts';
+import { patternOf } from '../../reason-pattern.ts';
 import { type JobAnswers, stateOf } from './job-answers.ts';
-import type { JobCursor } from './job-cursor.ts';
-import { JobFilter } from './job-filter.ts';
-import { ID_AT, JOB_AT, JOB_IDS_END, JobKey, KEY_END } from './job-key.ts';
-import type { JobStore } from './job-store.ts';
-import { writeUintOrNil } from './queue-answers.ts';
-import type { QueueCommand } from './queue-command.ts';
-import { State, STATES } from './queue-head.ts';
+import type { JobCursor } from '../job-cursor.ts';
+import { JobFilter } from '../job-filter.ts';
+import { ID_AT, JOB_AT, JOB_IDS_END, JobKey, KEY_END } from '../job-key.ts';
+import type { JobStore } from '../job-store.ts';
+import { writeUintOrNil } from '../queue-answers.ts';
+import type { QueueCommand } from '../queue-command.ts';
+import { State, STATES } from '../queue-head.ts';
 
 type StateName = (typeof JOB_STATES)[number];
 /** Returns the first id from a given one on that may match; Infinity if there is none. */

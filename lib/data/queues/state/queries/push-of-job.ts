@@ -1,8 +1,8 @@
-import type { Fields } from '../../../../protocol/operations/operation.ts';
-import { Note } from './attempts/job-record.ts';
-import type { JobStore } from './job-store.ts';
-import { State } from './queue-head.ts';
-import { HELD_MS } from './successors.ts';
+import type { Fields } from '../../../../../protocol/operations/operation.ts';
+import { Note } from '../attempts/job-record.ts';
+import type { JobStore } from '../job-store.ts';
+import { State } from '../queue-head.ts';
+import { HELD_MS } from '../successors.ts';
 
 /** Returns the fields of a `push` that adds a job like this one; null if it was cancelled or is gone. */
 export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | null {

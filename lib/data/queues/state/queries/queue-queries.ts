@@ -1,10 +1,10 @@
-import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import { Status } from '../../../../protocol/constants.ts';
-import { QueueLevel } from '../levels.ts';
-import { JOB_STATES, QueueOp } from '../operations.ts';
-import type { Slot } from '../../../bytes/command-reader.ts';
-import { prefixRange } from '../../../bytes/keyed/keyed-cursor.ts';
-import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
+import type { ByteWriter } from '../../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../../protocol/constants.ts';
+import { QueueLevel } from '../../levels.ts';
+import { JOB_STATES, QueueOp } from '../../operations.ts';
+import type { Slot } from '../../../../bytes/command-reader.ts';
+import { prefixRange } from '../../../../bytes/keyed/keyed-cursor.ts';
+import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import {
   writeArrayHeader,
   writeBool,
@@ -12,22 +12,22 @@ import {
   writePage,
   writeStrBytes,
   writeUint,
-} from '../../../bytes/msgpack-in-place.ts';
-import { get48 } from '../../../machine/shared/due-times.ts';
-import { refuseWith } from '../../../machine/shared/refusals.ts';
-import type { Stock } from '../../../machine/state-machine.ts';
-import { Group, Rule } from './groups/group-cursor.ts';
+} from '../../../../bytes/msgpack-in-place.ts';
+import { get48 } from '../../../../machine/shared/due-times.ts';
+import { refuseWith } from '../../../../machine/shared/refusals.ts';
+import type { Stock } from '../../../../machine/state-machine.ts';
+import { Group, Rule } from '../groups/group-cursor.ts';
 import { JobAnswers, versionOf } from './job-answers.ts';
-import type { JobCursor } from './job-cursor.ts';
-import { JOB_IDS_END } from './job-key.ts';
+import type { JobCursor } from '../job-cursor.ts';
+import { JOB_IDS_END } from '../job-key.ts';
 import { JobSearch, mapsOf } from './job-search.ts';
-import type { JobMoves } from './job-moves.ts';
-import type { JobStore } from './job-store.ts';
-import { refuse, writeTextOrNil, writeUintOrNil } from './queue-answers.ts';
-import type { QueueCommand } from './queue-command.ts';
-import { Head, HEAD_SETTINGS, RULE_SETTINGS, Stat, State, STATES } from './queue-head.ts';
-import type { Schedules } from './schedules/schedules.ts';
-import { Policy, POLICY_SETTINGS } from './queue-policies.ts';
+import type { JobMoves } from '../job-moves.ts';
+import type { JobStore } from '../job-store.ts';
+import { refuse, writeTextOrNil, writeUintOrNil } from '../queue-answers.ts';
+import type { QueueCommand } from '../queue-command.ts';
+import { Head, HEAD_SETTINGS, RULE_SETTINGS, Stat, State, STATES } from '../queue-head.ts';
+import type { Schedules } from '../schedules/schedules.ts';
+import { Policy, POLICY_SETTINGS } from '../queue-policies.ts';
 
 const DEFAULT_PAGE_LENGTH = 100;
 const MAX_CANCELLED = 10_000;

@@ -1,13 +1,13 @@
-import { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
-import { AS_OBJECTS, readAnswer, writeRequest } from '../../../machine/shared/operation-codec.ts';
-import type { ChangeMeta, Stock } from '../../../machine/state-machine.ts';
-import type { QueueReport } from '../../../../protocol/client/work-list.ts';
-import type { WorkContext } from '../../../machine/work-context.ts';
-import type { QueueStats } from '../client/job-types.ts';
-import { QueueOp, Queues } from '../operations.ts';
-import type { Holders } from './attempts/job-holders.ts';
-import type { QueueCommand } from './queue-command.ts';
+import { ByteWriter } from '../../../../../protocol/byte-writer.ts';
+import type { Fields, Operation } from '../../../../../protocol/operations/operation.ts';
+import { AS_OBJECTS, readAnswer, writeRequest } from '../../../../machine/shared/operation-codec.ts';
+import type { ChangeMeta, Stock } from '../../../../machine/state-machine.ts';
+import type { QueueReport } from '../../../../../protocol/client/work-list.ts';
+import type { WorkContext } from '../../../../machine/work-context.ts';
+import type { QueueStats } from '../../client/job-types.ts';
+import { QueueOp, Queues } from '../../operations.ts';
+import type { Holders } from '../attempts/job-holders.ts';
+import type { QueueCommand } from '../queue-command.ts';
 
 interface Asked {
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number;

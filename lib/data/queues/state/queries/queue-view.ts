@@ -1,11 +1,11 @@
-import { Status } from '../../../../protocol/constants.ts';
-import { writeArrayHeader, writeNil, writeUint } from '../../../bytes/msgpack-in-place.ts';
-import type { PartView } from '../../../machine/read-views.ts';
-import { KeyedPartView } from '../../../machine/shared/keyed-part.ts';
-import { QueueOp } from '../operations.ts';
-import type { JobStore } from './job-store.ts';
-import type { QueueCommand } from './queue-command.ts';
-import { Head, HEAD_SETTINGS, QueueHead, STATES } from './queue-head.ts';
+import { Status } from '../../../../../protocol/constants.ts';
+import { writeArrayHeader, writeNil, writeUint } from '../../../../bytes/msgpack-in-place.ts';
+import type { PartView } from '../../../../machine/read-views.ts';
+import { KeyedPartView } from '../../../../machine/shared/keyed-part.ts';
+import { QueueOp } from '../../operations.ts';
+import type { JobStore } from '../job-store.ts';
+import type { QueueCommand } from '../queue-command.ts';
+import { Head, HEAD_SETTINGS, QueueHead, STATES } from '../queue-head.ts';
 
 const head = new QueueHead();
 
