@@ -1,0 +1,219 @@
+// Views and holds on three simulated nodes.
+import t from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import type { Client, Transaction } from '../../../lib/client/index.ts';
+import { MAX_HOLD_MS, MAX_STEPS } from '../../../lib/data/transactions/operations.ts';
+import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
+import { Simulation, type SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
+import { RELEASE_0_2 } from '../../sim/pairs/releases.ts';
+
+const ACCOUNTS = 100;
+const TOTAL = 100 * ACCOUNTS;
+const keyOf = (n: number): string => `${n % ACCOUNTS}`.padStart(3, '0');
+
+const viewsOf = ({ raft }: SimNode) => (raft?.replica as ReplicatedState | undefined)?.views;
+
+class Bank {
+  readonly simulation: Simulation;
+  /** How often the function of the report has run. */
+  runs = 0;
+  writes = 0;
+  #isWriting = false;
+  #writer: Promise<void> = Promise.resolve();
+
+  constructor(more: Partial<SimulationOptions> = {}) {
+    this.simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine(), ...more });
+  }
+
+  async open(): Promise<this> {
+    const changes = Array.from({ length: ACCOUNTS }, (_, n) => ({ key: keyOf(n), value: 100 }));
+    await this.done(this.simulation.client({ timeoutMs: 30_000 }).map('accounts').transact({ changes }));
+    return this;
+  }
+
+  get leader(): SimNode {
+    return this.simulation.leader!;
+  }
+
+  get follower(): SimNode {
+    return this.simulation.nodes.find((node) => node !== this.leader)!;
+  }
+
+  get views(): number {
+    return this.simulation.nodes.reduce((sum, node) => sum + (viewsOf(node)?.count ?? 0), 0);
+  }
+
+  clientOf({ id }: SimNode): Client {
+    return this.simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
+  }
+
+  async done<T>(promise: Promise<T>): Promise<T> {
+    let isOver = false;
+    void promise.catch(String).then(() => (isOver = true));
+    await this.simulation.until('an answer', () => isOver, 60_000);
+    return promise;
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.simulation.events.after(ms, resolve));
+  }
+
+  /** Writes one after the other, until `stop`. */
+  write(step: (n: number) => Promise<unknown>): void {
+    this.#isWriting = true;
+    this.#writer = (async () => {
+      while (this.#isWriting) await step(this.writes++);
+    })();
+  }
+
+  transfer(client: Client): void {
+    this.write((n) =>
+      client.transaction(async (tx) => {
+        const accounts = tx.map<number>('accounts');
+        for (const [key, by] of [[keyOf(n), -1], [keyOf(7 * n + 50), 1]] as const) accounts.put(key, (await accounts.get(key))! + by);
+      }),
+    );
+  }
+
+  stopped(): Promise<void> {
+    this.#isWriting = false;
+    return this.#writer;
+  }
+
+  stop(): Promise<void> {
+    return this.done(this.stopped());
+  }
+
+  /** Adds up all accounts, and calls `halfway` in its first attempt. */
+  report(halfway: (tx: Transaction) => unknown = () => this.sleep(200), stores = false) {
+    this.runs = 0;
+    return async (tx: Transaction): Promise<number> => {
+      const isFirst = ++this.runs === 1;
+      let sum = 0;
+      for await (const { key, value } of tx.map<number>('accounts').list()) {
+        sum += value;
+        if (key === '010') await (isFirst ? halfway(tx) : this.sleep(200));
+      }
+      if (stores) tx.map('reports').put('today', sum);
+      return sum;
+    };
+  }
+}
+
+t.test('a report on a follower runs once, adds no entry, and needs the leader only for its first read', async (t) => {
+  const bank = await new Bank().open();
+  const client = bank.clientOf(bank.follower);
+  const { commitIndex } = bank.leader.core;
+  t.equal(await bank.done(client.transaction(bank.report())), TOTAL);
+  t.equal(bank.leader.core.commitIndex, commitIndex);
+  bank.transfer(bank.simulation.client());
+  const report = bank.report(async (tx) => {
+    await bank.sleep(200);
+    for (let at = 0; at < MAX_STEPS; at += 2000) await Promise.all(Array.from({ length: 2001 }, (_, n) => tx.counter(`${at} ${n}`).get()));
+    await bank.stopped();
+    const { follower } = bank;
+    for (const node of bank.simulation.nodes) if (node !== follower) node.crash(false);
+  });
+  t.strictSame([await bank.done(client.transaction(report)), bank.runs], [TOTAL, 1]);
+  t.ok(bank.writes > 5);
+  await bank.simulation.run(100);
+  t.equal(bank.views, 0);
+});
+
+t.test('a report keeps its view when its client follows a new leader, and gets another when its node dies', async (t) => {
+  const bank = await new Bank().open();
+  const client = bank.simulation.client();
+  bank.transfer(bank.simulation.client({ timeoutMs: 30_000 }));
+  await bank.simulation.run(300);
+  const { id } = bank.follower;
+  const handsOver = bank.report(() => client.admin.transferLeadershipTo(id).then(() => bank.sleep(300)));
+  t.strictSame([await bank.done(client.transaction(handsOver)), bank.runs, bank.leader.id], [TOTAL, 1, id]);
+  const dies = bank.report(() => bank.sleep(200).then(() => bank.leader.crash(false)));
+  t.strictSame([await bank.done(client.transaction(dies)), bank.runs], [TOTAL, 2]);
+  await bank.stop();
+
+  const forgotten = client.transaction(bank.report(() => new Promise(() => undefined)));
+  forgotten.catch(String);
+  await bank.simulation.run(100);
+  t.equal(bank.views, 1);
+  await bank.done(client.close());
+  await bank.simulation.run(100);
+  t.equal(bank.views, 0, 'the view of a client that has gone ends');
+});
+
+t.test('past a limit of its view, a transaction goes on only if what it has read still holds', async (t) => {
+  const bank = await new Bank().open();
+  const client = bank.clientOf(bank.leader);
+  viewsOf(bank.leader)!.maxHeldBytes = 1;
+  const readTwo = (changed: string) => async (tx: Transaction) => {
+    const first = await tx.map('accounts').get('000');
+    await client.map('accounts').put(changed, 5);
+    return [first, await tx.map('accounts').get('001')];
+  };
+  t.strictSame(await bank.done(client.transaction(readTwo('001'), { maxAttempts: 1 })), [100, 5]);
+  await t.rejects(bank.done(client.transaction(readTwo('000'))), { code: 'LIMIT', message: /held back more than 1 bytes/ });
+});
+
+t.test('a transaction that reads a range and writes does not starve', async (t) => {
+  const bank = await new Bank().open();
+  const client = bank.clientOf(bank.follower);
+  const rival = bank.simulation.client();
+  const rivals: Record<string, () => void> = {
+    transfers: () => bank.transfer(rival),
+    'transactions that read nothing': () => bank.write((n) => rival.transaction((tx) => tx.map('accounts').put(`x${n}`, 0), { maxAttempts: 1 })),
+    'plain puts': () => bank.write((n) => rival.map('accounts').put(`y${n % 5}`, 0)),
+    'puts of its own client, which stay in order': () =>
+      bank.write(async () => {
+        const revisions = await Promise.all(['accounts', 'other', 'accounts'].map((name) => client.map(name).put('z', 0)));
+        if (revisions.some((revision, i) => revision < revisions[i - 1]!)) throw new Error('out of order');
+      }),
+  };
+  for (const [name, begin] of Object.entries(rivals)) {
+    begin();
+    t.equal(await bank.done(client.transaction(bank.report(undefined, true))), TOTAL, name);
+    t.ok(bank.runs > 3 && bank.runs <= 5, `${bank.runs} attempts`);
+    await bank.stop();
+  }
+});
+
+t.test('a hold delays only writes to what was read, and not for long if its client dies', async (t) => {
+  const bank = await new Bank().open();
+  const [client, rival, bystander] = [0, 1, 2].map(() => bank.simulation.client()) as [Client, Client, Client];
+  bank.write(() => rival.counter('hot').add());
+  let attempts = 0;
+  client
+    .transaction(async (tx) => {
+      tx.counter('copy').add(await tx.counter('hot').get());
+      await (++attempts < 4 ? bank.sleep(100) : new Promise(() => undefined));
+    })
+    .catch(String);
+  await bank.simulation.until('a hold', () => attempts === 4, 5000);
+  await bank.simulation.run(50);
+  const { writes } = bank;
+  await bank.done(bystander.counter('cold').add());
+  t.equal(bank.writes, writes);
+  await bank.simulation.until('the end of the hold', () => bank.writes > writes, MAX_HOLD_MS);
+  await bank.stop();
+});
+
+t.test('without the new levels, transactions have views and ask for nothing new by themselves', async (t) => {
+  const bank = await new Bank({ features: () => RELEASE_0_2.features }).open();
+  const client = bank.simulation.client();
+  bank.transfer(bank.simulation.client());
+  t.strictSame([await bank.done(client.transaction(bank.report())), bank.runs], [TOTAL, 1]);
+  await t.rejects(bank.done(client.transaction(bank.report(undefined, true), { maxAttempts: 5 })), { code: 'CONFLICT' });
+  await bank.stop();
+
+  await bank.done(client.queue('jobs').pushMany([1, 2]));
+  for (const job of await bank.done(client.queue('jobs').takeMany(2)))
+    t.equal(await bank.done(client.transaction((tx) => (tx.ack(job), job.value), { idempotencyKey: 'once' })), 1);
+  t.match(await bank.done(client.queue('jobs').status()), { waiting: 0, taken: 0 });
+  const newer: ((tx: Transaction) => void)[] = [
+    (tx) => tx.map('accounts').clear(),
+    (tx) => tx.map('accounts').put('000', 1, { keepTtl: true }),
+    (tx) => tx.queue('jobs').cancel(1),
+  ];
+  for (const work of newer) await t.rejects(bank.done(client.transaction(work)), { code: 'UNSUPPORTED' });
+});
