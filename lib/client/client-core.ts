@@ -270,6 +270,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       write: (options, decode, writeBody) =>
         refusal() ?? this.#requests.write(options, 64, decode, writeBody),
       pin: () => this.#dispatcher.pin(),
+      readAtLeader: (decode, writeBody) => refusal() ?? this.#dispatcher.readAtLeader(decode, writeBody),
       beforeNextCall: (makeCall) => this.#dispatcher.maker.defer(makeCall),
       waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),
       read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),

@@ -69,6 +69,8 @@ export interface PartCalls {
 export interface PinningCalls extends PartCalls {
   /** Called while an answer is decoded: keeps the connection that has brought it open, also if the client moves on. */
   readonly pin: () => PinnedConnection;
+  /** Sends a query of the level `lease`. Without options, such calls share their bookkeeping. */
+  readonly readAtLeader: PinnedConnection['read'];
 }
 
 /** A connection whose node keeps something for the client. */

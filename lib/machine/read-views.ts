@@ -55,6 +55,13 @@ export class ReadView {
  */
 export class ReadViews {
   maxHeldBytes: number = MAX_HELD_BYTES;
+  /** Returns the node's term. */
+  term: () => number = () => 0;
+  /**
+   * Set for a query of the level `lease` at a leader that has applied all that is committed. A query that sets `isTaken` is
+   * answered even without a lease: its client confirms the term later, and need not if it commits.
+   */
+  readonly provisional: { term: number; isTaken: boolean } = { term: 0, isTaken: false };
   readonly #readers = new Map<ByteWriter, Map<number, ReadView>>();
   /** The oldest first. */
   readonly #open = new Set<ReadView>();

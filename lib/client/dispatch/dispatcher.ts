@@ -82,6 +82,9 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     return this.#sessions.id;
   }
 
+  readonly readAtLeader: PinnedConnection['read'] = (decode, writeBody) =>
+    this.maker.make(this.routes.queries[ReadLevel.lease], 64, writeBody, decode, undefined);
+
   /** See `PinningCalls.pin`. */
   pin(): PinnedConnection {
     const connection = this.#answering!;

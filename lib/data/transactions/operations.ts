@@ -7,6 +7,7 @@ export const TransactionOp = {
   validate: 105,
   read: 106,
   release: 107,
+  term: 108,
 } as const;
 export type TransactionOp = (typeof TransactionOp)[keyof typeof TransactionOp];
 
@@ -91,6 +92,7 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         summary: 'answer a query from the view of a transaction',
       },
     ),
+    term: read([], { summary: 'return the term of the node', answers: integer('term'), needsNoPermission: true }),
     release: read([data('readers', { names: 'none' })], {
       summary: 'close the views of transactions that have ended',
       needsNoPermission: true,

@@ -23,6 +23,7 @@ export class ReadLevels {
   constructor(deps: ReadLevelsDeps) {
     const { runtime, electionTimeoutMs } = deps.options;
     this.#deps = deps;
+    deps.state.views.term = () => deps.core.term;
     // Two anchors may lie within one lease. Even then, the sum of their tolerances stays within the safety margin
     // between a leader's lease and its voters' promises.
     this.#clocks = new ClockGuard(runtime, electionTimeoutMs / 40, electionTimeoutMs);
@@ -48,7 +49,15 @@ export class ReadLevels {
       case ReadLevel.lease: {
         if (core.role !== 'leader' || state.appliedIndex < core.commitIndex) return false;
         const before = sink.out.position;
-        state.query(bytes, start, end, sink.out);
+        const { provisional } = state.views;
+        provisional.term = core.termCommitted ? core.term : 0;
+        provisional.isTaken = false;
+        try {
+          state.query(bytes, start, end, sink.out);
+        } finally {
+          provisional.term = 0;
+        }
+        if (provisional.isTaken as boolean) return true;
         // Check the lease after the state was read: if the process stalled in between, the lease may have ended.
         if (this.holdsLease()) return true;
         sink.out.position = before;

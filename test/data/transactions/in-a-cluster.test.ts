@@ -143,6 +143,25 @@ t.test('a report keeps its view when its client follows a new leader, and gets a
   t.equal(bank.views, 0, 'the view of a client that has gone ends');
 });
 
+t.test('a view whose term is not confirmed does not count', async (t) => {
+  const bank = await new Bank().open();
+  const { leader } = bank;
+  const [client, other] = [bank.clientOf(leader), bank.clientOf(bank.follower)];
+  const first = (): Promise<unknown> => client.transaction((tx) => (bank.runs++, tx.map('accounts').get('000')));
+  t.strictSame([await bank.done(first()), bank.runs], [100, 1]);
+  const { term } = leader.core;
+  const { provisional } = viewsOf(leader)!;
+  // Stands for a view that the leader of another term has opened.
+  Object.defineProperty(provisional, 'term', { get: () => term + 1, set: () => undefined });
+  let runs = 0;
+  const read = async (tx: Transaction): Promise<unknown> => {
+    const value = await tx.map('accounts').get('000');
+    if (runs++ === 0) await other.map('accounts').put('000', 7);
+    return value;
+  };
+  t.strictSame([await bank.done(client.transaction(read)), runs], [7, 2]);
+});
+
 t.test('past a limit of its view, a transaction goes on only if what it has read still holds', async (t) => {
   const bank = await new Bank().open();
   const client = bank.clientOf(bank.leader);

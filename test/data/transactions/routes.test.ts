@@ -26,6 +26,16 @@ t.test('conditions and changes over HTTP', async (t) => {
   t.equal((await ask(port, '/v1/counters/sold')).text, '{"value":2}\n');
 });
 
+t.test('a key is refused for another transaction, but not for another try', async (t) => {
+  const key = { 'idempotency-key': 'refund-1' };
+  const add = (name: string, by: number) => [{ op: 'counters.add', name, add: by }];
+  const first = await post({ changes: add('refunds', 5) }, key);
+  const expect = (name: string) => [{ op: 'counters.expect', name, value: 5 }];
+  t.equal((await post({ conditions: expect('refunds'), changes: add('refunds', 6) }, key)).text, first.text);
+  for (const other of [{ changes: add('refunds', 7) }, { conditions: expect('fees'), changes: add('fees', 5) }])
+    t.match(errorOf(await post(other, key)), { code: 'KEY_REUSED' });
+});
+
 t.test('what cannot take part is refused by name', async (t) => {
   const wrong: [object, RegExp][] = [
     [{ op: 'queues.take', name: 'mail' }, /"queues.take" cannot be among the changes .* maps.put/],

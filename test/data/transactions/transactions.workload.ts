@@ -65,4 +65,48 @@ const shop: Workload = {
   },
 };
 
-export const workloads: readonly Workload[] = [shop];
+const ACCOUNTS = 40;
+
+/** A bank: whatever happens to the node that a report reads from, each of its attempts sees all the money. */
+const reports: Workload = {
+  name: 'transactions: reports beside transfers',
+  since: '0.2.0',
+  canEmbed: true,
+  create() {
+    const torn: string[] = [];
+    const report = async (tx: Transaction): Promise<number> => {
+      let sum = await tx.counter('vault').get();
+      for await (const { value } of tx.map<number>('accounts').list()) sum += value;
+      sum += await tx.stack('coins').size();
+      if (sum !== 0) torn.push(`a report has found ${sum}`);
+      return sum;
+    };
+    return {
+      async main(program) {
+        const client = await program.connect();
+        let transfers = 0;
+        const transfer = async (tx: Transaction): Promise<void> => {
+          const key = `${transfers++ % ACCOUNTS}`;
+          tx.map('accounts').put(key, ((await tx.map<number>('accounts').get(key)) ?? 0) + 1);
+          tx.stack('coins').push(key);
+          tx.counter('vault').add(-2);
+        };
+        await Promise.all([
+          program.repeat(() => program.insist(() => client.transaction(transfer, { idempotencyKey: program.unique() }))),
+          program.repeat(async () => {
+            assert.equal(await program.insist(() => client.transaction(report)), 0);
+            program.progress();
+          }),
+        ]);
+      },
+      async verify(program) {
+        const client = await program.connect();
+        assert.equal(await client.transaction(report), 0);
+        assert.deepEqual(torn, []);
+        await Promise.all([client.map('accounts').clear(), client.drop('coins'), client.counter('vault').delete()]);
+      },
+    };
+  },
+};
+
+export const workloads: readonly Workload[] = [shop, reports];

@@ -40,7 +40,7 @@ class Connection {
     return decode(Uint8Array.from(this.out.buffer.subarray(FRAME_HEADER_BYTES, this.out.position)));
   }
 
-  /** Returns `[index, status, body]`, or a refusal. */
+  /** Returns `[index, term, status, body]`, or a refusal. */
   read(reader: number, query: unknown, index?: number, namespace?: string): unknown[] {
     return this.ask([TransactionOp.read, reader, [query], index ?? null], namespace) as unknown[];
   }
@@ -101,7 +101,7 @@ t.test('a view keeps its answers through changes, paging and the installation of
     open.set(reader, { index: connection.read(reader, QUERIES[0])[0] as number, answers });
     while (open.size > (reader === 150 ? 0 : 12)) {
       const [id, { index, answers: expected }] = random.pick([...open]);
-      const found = QUERIES.map((query) => connection.read(id, query, index)[2]);
+      const found = QUERIES.map((query) => connection.read(id, query, index)[3]);
       if (JSON.stringify(found) === JSON.stringify(expected)) compared++;
       connection.ask([TransactionOp.release, [id]]);
       open.delete(id);
@@ -146,7 +146,7 @@ t.test('views end at their limits and with their connection, and give their memo
   t.strictSame(first.read(2, get, index), ['viewTooLarge', 500_000]);
   t.strictSame(
     second.read(1, get, quiet, 'quiet'),
-    [quiet, Status.notFound, null],
+    [quiet, 0, Status.notFound, null],
     'that of a quiet namespace stays',
   );
   rewrite(MAX_VIEW_AGE_MS + 1);

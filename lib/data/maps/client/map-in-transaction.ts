@@ -1,8 +1,8 @@
-import { copyOf } from '../../../../protocol/byte-writer.ts';
+import { type ByteWriter, copyOf } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
-import { arrayLength, msgpackEnd, readUint } from '../../../bytes/msgpack-in-place.ts';
+import { arrayLength, msgpackEnd, readUint, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import type { Decode } from '../../../client/calls/call.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
 import {
@@ -112,7 +112,10 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     );
     // Earlier releases refuse the field, even if it is false.
     const keepTtl = options.keepTtl === false ? undefined : options.keepTtl;
-    this.#write(Maps.put, { name, key, value: bytes, ttlMs: options.ttlMs, keepTtl }, options);
+    if (options === NO_OPTIONS) {
+      assertKey(key);
+      this.#attempt.change(Maps.put, { name, key, value: bytes }, writePlainPut);
+    } else this.#write(Maps.put, { name, key, value: bytes, ttlMs: options.ttlMs, keepTtl }, options);
     this.#own.set(key, bytes);
   }
 
@@ -210,7 +213,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     const fetched = attempt
       .ask(decodeStored, (out) => writeKeyOp(out, MapOp.get, name, key))
       .then((stored) => {
-        attempt.expect(Maps.expect, { name, key, revision: stored?.revision ?? 0 });
+        attempt.expect(Maps.expect, { name, key, revision: stored?.revision ?? 0 }, writeExpect);
         if (!attempt.mayCache(CACHED_KEY_BYTES + (stored?.value.length ?? 0))) read.delete(key);
         return stored;
       });
@@ -244,6 +247,16 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     const { name, token } = Object(lock) as LockCondition;
     this.#attempt.require(Locks.expect, { name, token });
   }
+}
+
+function writePlainPut(out: ByteWriter, { name, key, value }: Fields): void {
+  writeKeyOp(out, MapOp.put, name as string, key as string, 4);
+  out.bytes(value as Uint8Array);
+}
+
+function writeExpect(out: ByteWriter, { name, key, revision }: Fields): void {
+  writeKeyOp(out, MapOp.expect, name as string, key as string, 4);
+  writeUint(out, revision as number);
 }
 
 function assertKey(key: unknown): void {

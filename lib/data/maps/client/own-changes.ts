@@ -1,13 +1,24 @@
 /** What a transaction has done to one map so far. */
 export class OwnChanges {
   /** Undefined for a key that was deleted. */
-  readonly #values = new Map<string, Uint8Array | undefined>();
+  #byKey: Map<string, Uint8Array | undefined> | null = null;
+  /** Keys and values in turn, until they are first looked up: most transactions never read what they have written. */
+  readonly #unindexed: (string | Uint8Array | undefined)[] = [];
   /** The same keys in order. It is made for the first list. */
   #sorted: string[] | null = null;
   #cleared: string[] | null = null;
 
+  get #values(): Map<string, Uint8Array | undefined> {
+    if (this.#byKey !== null) return this.#byKey;
+    const pairs = this.#unindexed;
+    this.#byKey = new Map();
+    for (let i = 0; i < pairs.length; i += 2) this.#byKey.set(pairs[i] as string, pairs[i + 1] as Uint8Array | undefined);
+    return this.#byKey;
+  }
+
   /** Whether the stored entry of a key no longer counts. */
   hides(key: string): boolean {
+    if (this.#byKey === null && this.#unindexed.length === 0) return false;
     return this.#values.has(key) || this.#cleared?.some((prefix) => key.startsWith(prefix)) === true;
   }
 
@@ -16,6 +27,10 @@ export class OwnChanges {
   }
 
   set(key: string, value: Uint8Array | undefined): void {
+    if (this.#byKey === null) {
+      this.#unindexed.push(key, value);
+      return;
+    }
     if (this.#sorted !== null && !this.#values.has(key)) this.#sorted.splice(this.#countBelow(key), 0, key);
     this.#values.set(key, value);
   }

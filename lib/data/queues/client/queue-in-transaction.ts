@@ -1,14 +1,24 @@
+import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { call, unlessNotFound } from '../../../client/part-calls.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
 import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
-import { Queues } from '../operations.ts';
+import { QueueOp, Queues } from '../operations.ts';
 import type { Job } from './job.ts';
 import type { PushOptions, QueueStatus } from './job-types.ts';
 import { PUSH_OPTIONS, pushFields } from './push-options.ts';
 import { checkNow, type StandardSchema } from '../../../util/standard-schema.ts';
 import { activeTraceparent } from '../../../util/open-telemetry.ts';
+
+const NO_OPTIONS = {};
+
+function writePlainPush(out: ByteWriter, { name, value }: Fields): void {
+  writeValue(out.u8(0x93).u8(QueueOp.push), name);
+  out.bytes(value as Uint8Array);
+}
 
 /** A queue inside `client.transaction`. Transactions that only push and acknowledge never conflict over it. */
 export class QueueInTransaction<Value = unknown> {
@@ -27,15 +37,20 @@ export class QueueInTransaction<Value = unknown> {
   }
 
   /** Adds a job. Workers see it once the transaction has committed. */
-  push(value: Value, options: Omit<PushOptions, 'idempotencyKey' | 'signal' | 'timeoutMs'> = {}): void {
-    assertKnown(options, PUSH_OPTIONS);
+  push(value: Value, options: Omit<PushOptions, 'idempotencyKey' | 'signal' | 'timeoutMs'> = NO_OPTIONS): void {
+    if (options !== NO_OPTIONS) assertKnown(options, PUSH_OPTIONS);
     const checked =
       this.schema === undefined
         ? value
         : checkNow(this.schema, value, `the queue ${JSON.stringify(this.name)}`);
-    const fields = pushFields(this.name, this.#attempt.encode(checked), undefined, options);
+    const bytes = this.#attempt.encode(checked);
     const traceparent = options.traceparent === undefined ? activeTraceparent() : undefined;
-    this.#attempt.change(Queues.push, traceparent === undefined ? fields : { ...fields, traceparent });
+    if (options === NO_OPTIONS && traceparent === undefined)
+      this.#attempt.change(Queues.push, { name: this.name, value: bytes }, writePlainPush);
+    else {
+      const fields = pushFields(this.name, bytes, undefined, options);
+      this.#attempt.change(Queues.push, traceparent === undefined ? fields : { ...fields, traceparent });
+    }
     this.#added += options.key === undefined ? 1 : NaN;
   }
 

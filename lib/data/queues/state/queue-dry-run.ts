@@ -33,7 +33,7 @@ export class QueueDryRun implements DryRun {
   readonly #command: QueueCommand;
   readonly #job: JobCursor;
   /** By the numbers of the queues. One that does not exist yet has no limit and no jobs. */
-  readonly #pending = new Map<number, Pending>();
+  #pending: Map<number, Pending> | undefined;
   #addedBytes = 0;
 
   constructor(jobs: JobStore, command: QueueCommand, cursor: JobCursor) {
@@ -69,13 +69,15 @@ export class QueueDryRun implements DryRun {
     if (!addsNothing && !this.#jobs.hasRoomFor(this.#addedBytes)) return refuse(out, Status.limit, FULL);
     if (!this.#jobs.findQueue(this.#job, command.name))
       return op === QueueOp.ack ? refuse(out, Status.notFound, 'there is no such queue') : Status.ok;
+    // The usual push: no limit counts it, and it replaces no job.
+    if (op !== QueueOp.ack && !command.key.isGiven && this.#job.queue.get(Head.maxJobs) === 0) return Status.ok;
     const pending = this.#pendingOfQueue();
     return op === QueueOp.ack ? this.#ack(pending, out) : this.#push(pending, op, count, out);
   }
 
   #pendingOfQueue(): Pending {
     const number = this.#job.key.queue;
-    const pending = this.#pending.get(number) ?? {
+    const pending = (this.#pending ??= new Map<number, Pending>()).get(number) ?? {
       addedJobs: 0,
       hasKeyedPush: false,
       acknowledged: new Set(),

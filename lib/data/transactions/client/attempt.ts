@@ -20,6 +20,8 @@ const MAX_BUSY_MS = 5;
 const MAX_READS_IN_A_ROW = 1000;
 /** How much of what was read a handle may keep, so that it need not ask again. */
 const MAX_CACHED_BYTES = 16 << 20;
+/** So many handles are found faster in a list than in a `Map`. */
+const FIRST_HANDLES = 8;
 
 const Phase = {
   running: 0,
@@ -61,7 +63,9 @@ export class Attempt {
   unchecked = 0;
   readonly #calls: PartCalls;
   readonly #limit: TimeLimit;
-  readonly #handles = new Map<string, unknown>();
+  /** The first handles, as type, name and handle in turn, and the others by type and name. */
+  readonly #firstHandles: unknown[] = [];
+  #handles: Map<string, unknown> | undefined;
   readonly #atEnd: (() => void)[] = [];
   #phase: (typeof Phase)[keyof typeof Phase] = Phase.running;
   #valueBytes = 0;
@@ -101,10 +105,10 @@ export class Attempt {
   }
 
   /** Adds a condition for something that was read. Its fields are read when the function has ended. */
-  expect(operation: Operation, fields: Fields): void {
+  expect(operation: Operation, fields: Fields, write?: (out: ByteWriter, fields: Fields) => void): void {
     if (this.#phase >= Phase.ended || this.isOverflowing) return;
     if (this.changes.length > 0 || this.reader.isMixed || !this.#isFull)
-      this.#add(this.observed, 'read', operation, fields);
+      this.#add(this.observed, 'read', operation, fields, write);
     else {
       this.isOverflowing = true;
       this.observed.length = 0;
@@ -116,9 +120,10 @@ export class Attempt {
     this.#add(this.required, 'read', operation, fields);
   }
 
-  change(operation: Operation, fields: Fields): void {
+  /** `write` may write the request by hand, for speed. */
+  change(operation: Operation, fields: Fields, write?: (out: ByteWriter, fields: Fields) => void): void {
     if (this.isOverflowing && this.#phase < Phase.ended) throw tooManySteps();
-    this.#add(this.changes, 'write', operation, fields);
+    this.#add(this.changes, 'write', operation, fields, write);
   }
 
   /** Encodes a value now, because the function may change the object afterwards. */
@@ -138,7 +143,15 @@ export class Attempt {
   /** Returns the one handle that this attempt has for a name, so that all its reads see all its writes. */
   handle<Handle>(type: string, name: string, make: () => Handle): Handle {
     if (typeof name !== 'string') throw badArgument(new TypeError(`the name of a ${type} must be a string`));
+    const first = this.#firstHandles;
+    for (let i = 0; i < first.length; i += 3) if (first[i + 1] === name && first[i] === type) return first[i + 2] as Handle;
+    if (first.length < 3 * FIRST_HANDLES) {
+      const made = make();
+      first.push(type, name, made);
+      return made;
+    }
     const id = `${type} ${name}`;
+    this.#handles ??= new Map();
     let handle = this.#handles.get(id) as Handle | undefined;
     if (handle === undefined) this.#handles.set(id, (handle = make()));
     return handle;
@@ -153,6 +166,11 @@ export class Attempt {
   /** @throws CordwoodError `CLOSED` if the function has ended: a change made now would be lost */
   assertOpen(): void {
     if (this.#phase === Phase.ended || this.#phase === Phase.abandoned) throw closed();
+  }
+
+  /** @internal */
+  get isRunning(): boolean {
+    return this.#phase === Phase.running;
   }
 
   /** @internal */
@@ -175,7 +193,7 @@ export class Attempt {
     try {
       if (this.#hasStrayReads && !hasThrown) throw strayReads();
       // What a function throws is validated, too, if it may rest on reads from different moments.
-      if (!hasThrown || this.reader.isMixed) for (const addSteps of this.#atEnd) addSteps();
+      if (!hasThrown || this.reader.isMixed || this.reader.isProvisional) for (const addSteps of this.#atEnd) addSteps();
       this.#phase = hasThrown ? Phase.discarded : Phase.ended;
     } catch (error) {
       this.#phase = Phase.discarded;
@@ -224,7 +242,7 @@ export class Attempt {
     return read;
   }
 
-  #add(steps: Step[], right: Operation['right'], operation: Operation, fields: Fields): void {
+  #add(steps: Step[], right: Operation['right'], operation: Operation, fields: Fields, write?: (out: ByteWriter, fields: Fields) => void): void {
     if (this.#phase === Phase.discarded) return;
     this.assertOpen();
     if (operation.inTransactions !== true || operation.right !== right) {
@@ -232,7 +250,7 @@ export class Attempt {
       throw new CordwoodError('UNSUPPORTED', `${nameOfStep(operation)} cannot be a ${role} of a transaction`);
     }
     if (this.#isFull) throw tooManySteps();
-    steps.push({ operation, fields });
+    steps.push({ operation, fields, write });
   }
 }
 

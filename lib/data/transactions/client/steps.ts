@@ -16,6 +16,8 @@ import { AS_BYTES, type ValueCodec, writeRequest } from '../../../machine/shared
 export interface Step {
   readonly operation: Operation;
   readonly fields: Fields;
+  /** Writes it faster than its table can. */
+  readonly write?: ((out: ByteWriter, fields: Fields) => void) | undefined;
 }
 
 /** What a step is called in requests and messages: `maps.put`. */
@@ -26,13 +28,16 @@ export function nameOfStep({ table, name }: Operation): string {
 /** Writes steps as an array of their commands or queries. */
 export function writeSteps(out: ByteWriter, steps: readonly Step[], codec: ValueCodec = AS_BYTES): void {
   writeArrayHeader(out, steps.length);
-  for (const { operation, fields } of steps) writeRequest(out, operation, fields, codec);
+  for (const { operation, fields, write } of steps) {
+    if (write === undefined) writeRequest(out, operation, fields, codec);
+    else write(out, fields);
+  }
 }
 
 /** Whether one of the changes needs a later release than transactions themselves. */
 export function hasNewSteps(changes: readonly Step[]): boolean {
-  for (const { operation, fields } of changes)
-    if (operation.inTransactionsSince !== undefined || fields['keepTtl'] !== undefined) return true;
+  for (const { operation, fields, write } of changes)
+    if (write === undefined && (operation.inTransactionsSince ?? fields['keepTtl']) !== undefined) return true;
   return false;
 }
 

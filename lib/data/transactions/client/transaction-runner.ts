@@ -108,6 +108,9 @@ export class TransactionRunner<Handle> {
         const endedMs = runtime.now();
         if (effects !== undefined && effects.fault !== null) throw effects.fault;
         if (limit.isOver(endedMs)) throw limit.error!;
+        const isWriter = 'result' in ending && attempt.changes.length > 0;
+        const confirming = isWriter ? null : attempt.reader.confirm();
+        if (confirming !== null) await limit.race(confirming);
         const { lost, isMixed } = attempt.reader;
         if (lost !== null || (isMixed && attempt.isOverflowing)) {
           // A view that has reached a limit would reach it again. A writer has simply met a conflict.
@@ -116,7 +119,6 @@ export class TransactionRunner<Handle> {
           effects ??= new SideEffects(this, mayHaveNested);
           continue;
         }
-        const isWriter = 'result' in ending && attempt.changes.length > 0;
         if (isWriter && idempotencyKey === undefined) outer?.admitNested();
         if (attempts >= FIRST_WITH_TICKET) ticket ||= 1 + runtime.random();
         const holdMs = ticket !== 0 && isWriter ? this.#holdMs(endedMs - beganMs, effects) : 0;

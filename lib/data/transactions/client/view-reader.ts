@@ -9,10 +9,10 @@ import {
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import type { Decode } from '../../../client/calls/call.ts';
-import type { PinningCalls, PinnedConnection } from '../../../client/part-calls.ts';
+import { call, type PinnedConnection, type PinningCalls } from '../../../client/part-calls.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import { soon, yieldToIo } from '../../../util/runtime.ts';
-import { TransactionOp } from '../operations.ts';
+import { TransactionOp, Transactions } from '../operations.ts';
 import { type Step, writeSteps } from './steps.ts';
 
 export type WriteQuery = (out: ByteWriter) => void;
@@ -42,10 +42,28 @@ export class ViewReaders {
   readonly calls: PinningCalls;
   withoutViewsUntilMs: number = -Infinity;
   #lastId = 0;
+  readonly #unconfirmed: ViewReader[] = [];
+  #term: Promise<number> | null = null;
   readonly #ended = new Map<PinnedConnection, number[]>();
 
   constructor(calls: PinningCalls) {
     this.calls = calls;
+  }
+
+  /** Has the reader confirm its view in the next turn, unless its function has ended by then. */
+  confirmSoon(reader: ViewReader): void {
+    if (this.#unconfirmed.push(reader) > 1) return;
+    this.calls.runtime.defer(() => {
+      for (const one of this.#unconfirmed.splice(0)) one.confirmIfRunning();
+    });
+  }
+
+  /** Resolves to a term that was current at some time after this call; to 0 if none is known. Callers share the query. */
+  currentTerm(): Promise<number> {
+    return (this.#term ??= Promise.resolve().then(() => {
+      this.#term = null;
+      return call<number>(this.calls, Transactions.term, {}, undefined).catch(() => 0);
+    }));
   }
 
   nextId(): number {
@@ -79,19 +97,21 @@ export class ViewReaders {
 
 /** What a reader needs of its attempt. */
 export interface ReaderHost {
+  /** Whether its function has not ended yet. */
+  readonly isRunning: boolean;
   /** Returns conditions that cover all that was read; null if there are none such. */
   conditionsSoFar(): readonly Step[] | null;
 }
 
 /**
- * The reads of one attempt. The first is linearizable, and opens a view on the node that answers it. The others read from
+ * The reads of one attempt. The first opens a view on the node that answers it. The others read from
  * that view, and need no leader.
  *
  * If the view ends early, the attempt moves to a new one in which all that it has read is still true. If there is none, it
  * is `lost`.
  */
 export class ViewReader {
-  /** Whether some answers came from no view, so that they must be validated. Nodes before 0.3 have none. */
+  /** Whether the answers must be validated: some came from no view, as at nodes before 0.3, or from one that may be old. */
   isMixed = false;
   /** Why the attempt cannot go on; null if it can. */
   lost: CordwoodError | null = null;
@@ -100,6 +120,9 @@ export class ViewReader {
   #id = 0;
   /** The entry after which the view was opened; −1 before the first answer. It means the same state on every node. */
   #index = -1;
+  /** The term in which a leader has opened the view without asking the others; 0 if there is nothing to confirm. */
+  #term = 0;
+  #confirming: Promise<void> | null = null;
   #connection: PinnedConnection | null = null;
   #isWithoutView: boolean;
   #isClosed = false;
@@ -130,6 +153,31 @@ export class ViewReader {
         return this.#recover(new Miss('noViews'), decode, writeQuery);
       },
     );
+  }
+
+  get isProvisional(): boolean {
+    return this.#term !== 0;
+  }
+
+  /**
+   * Finds out whether the node still led when it opened the view, which otherwise may be out of date and must be validated.
+   * Returns null if that is known. A commit needs none of this, which saves most transactions a round to the followers.
+   */
+  confirm(): Promise<void> | null {
+    if (this.#term === 0) return null;
+    return (this.#confirming ??= this.#readers.currentTerm().then((term) => {
+      const isConfirmed = this.#term === 0 || term === this.#term;
+      this.#term = 0;
+      if (isConfirmed) return;
+      // A function that goes on may read more than can be validated.
+      if (this.#host.isRunning) this.lost ??= viewGone();
+      else this.isMixed = true;
+    }));
+  }
+
+  /** At the end of a long function, the leader may have changed although the view was up to date. */
+  confirmIfRunning(): void {
+    if (this.#host.isRunning) void this.confirm();
   }
 
   /**
@@ -176,20 +224,22 @@ export class ViewReader {
         writeSteps(out, conditions);
       }
     };
-    // The answer is `[index, status, body]`.
+    // The answer is `[index, term, status, body]`.
     const decodeAnswer: Decode<T | Miss> = (status, bytes, start, end) => {
       if (status !== Status.ok) return missOf(status, bytes, start, end);
       const index = readUint(bytes, start + 1, end);
+      const termAt = msgpackEnd(bytes, start + 1, end, 0);
       if (this.#connection === null) {
+        this.#term = readUint(bytes, termAt, end);
+        if (this.#term !== 0) this.#readers.confirmSoon(this);
         this.#connection = calls.pin();
         this.#index = index;
       } else if (index !== this.#index) return new Miss('viewLost');
-      const statusAt = msgpackEnd(bytes, start + 1, end, 0);
+      const statusAt = msgpackEnd(bytes, termAt, end, 0);
       return decode(bytes[statusAt]!, bytes, statusAt + 1, end);
     };
-    return connection === null
-      ? calls.read(undefined, decodeAnswer, writeBody)
-      : connection.read(decodeAnswer, writeBody);
+    if (connection !== null) return connection.read(decodeAnswer, writeBody);
+    return this.#index < 0 ? calls.readAtLeader(decodeAnswer, writeBody) : calls.read(undefined, decodeAnswer, writeBody);
   }
 
   async #recover<T>(miss: Miss, decode: Decode<T>, writeQuery: WriteQuery): Promise<T> {

@@ -169,6 +169,10 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     const op = this.#reader.query(bytes, start, end);
     if (op === TransactionOp.read) return this.#read(bytes, start, out, meta);
     if (op === TransactionOp.release) return this.#release(bytes, out, meta);
+    if (op === TransactionOp.term) {
+      writeUint(out, (meta as QueryMeta).views?.term() ?? 0);
+      return Status.ok;
+    }
     if (op !== TransactionOp.validate) return this.#reader.refuse(out);
     const { status } = this.#try(bytes, boundsOf(bytes, this.#conditions), [], out, meta, false);
     if (status === Status.ok) writeNil(out);
@@ -276,29 +280,33 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       return { status: this.#reader.refuse(out, 'The conditions and the changes must be arrays.'), at: -1 };
     if (conditions.length + changes.length > 2 * MAX_STEPS)
       return { status: refuseWith(out, Status.limit, 'tooManySteps', MAX_STEPS), at: -1 };
-    const bounds = [...conditions, ...changes];
-    const runs = new Map<unknown, DryRun>();
+    // There are a few owners at most, and a `Map` would cost more than their dry runs.
+    const owners: unknown[] = [];
+    const runs: DryRun[] = [];
     const answer = this.#answers;
-    for (let i = 0; i < bounds.length; i += 2) {
-      const start = bounds[i]!;
-      const end = bounds[i + 1]!;
+    for (let i = 0; i < conditions.length + changes.length; i += 2) {
+      const isCondition = i < conditions.length;
+      const start = isCondition ? conditions[i]! : changes[i - conditions.length]!;
+      const end = isCondition ? conditions[i + 1]! : changes[i + 1 - conditions.length]!;
       const owner = this.#siblings.ownerOf(bytes, start, end);
-      let status: number | null = null;
+      const known = owners.indexOf(owner);
+      let run = known < 0 ? undefined : runs[known];
       answer.clear();
       // A part that is not active is empty. That is enough for a query, but other replicas may lack the part.
-      if (owner?.dryRun !== undefined && (!isCommand || this.#siblings.isActive(owner))) {
-        let run = runs.get(owner);
-        if (run === undefined) runs.set(owner, (run = owner.dryRun(meta)));
-        status = run[i < conditions.length ? 'condition' : 'change'](bytes, start, end, answer);
+      if (run === undefined && owner?.dryRun !== undefined && (!isCommand || this.#siblings.isActive(owner))) {
+        owners.push(owner);
+        runs.push((run = owner.dryRun(meta)));
       }
-      status ??= refuseWith(answer, Status.badCommand, 'notInTransactions');
+      const status =
+        (isCondition ? run?.condition(bytes, start, end, answer) : run?.change(bytes, start, end, answer)) ??
+        refuseWith(answer, Status.badCommand, 'notInTransactions');
       if (status === Status.ok) continue;
       writeArrayHeader(out, 2);
       writeUint(out, i / 2);
       out.bytes(answer.buffer, 0, answer.position);
       return { status, at: i };
     }
-    return { status: Status.ok, at: -1 };
+    return PASSED;
   }
 
   /**
@@ -338,12 +346,14 @@ interface Verdict {
   readonly at: number;
 }
 
+const PASSED: Verdict = { status: Status.ok, at: -1 };
+
 /** Returns null if the field is no array. Of a list that is too long, it reads only enough to show that. */
 function boundsOf(bytes: Uint8Array, { start, end }: Slot): Bounds | null {
   const count = arrayLength(bytes, start, end);
   if (count < 0) return null;
   const bounds: number[] = [];
   for (let i = 0, at = start + headerBytes(bytes[start]!); i < count && i <= MAX_STEPS; i++)
-    bounds.push(at, (at = msgpackEnd(bytes, at, end, ANY_DEPTH)));
+    bounds.push(at, (at = i === count - 1 ? end : msgpackEnd(bytes, at, end, ANY_DEPTH)));
   return bounds;
 }

@@ -29,7 +29,7 @@ export class ViewQueries {
     this.#siblings = siblings;
   }
 
-  /** Writes `[index, status, body]` with the answer of the query, or a refusal. */
+  /** Writes `[index, term, status, body]` with the answer of the query, or a refusal. */
   answer(views: ReadViews, query: ViewQuery, bytes: Uint8Array, out: ByteWriter, meta: QueryMeta): number {
     const { reader, index, scope, start, end } = query;
     const owner = this.#siblings.ownerOf(bytes, start, end);
@@ -47,8 +47,10 @@ export class ViewQueries {
     )
       return refuseEnded(out, view?.end ?? 'viewLost', views);
     const before = out.position;
-    writeArrayHeader(out, 3);
+    const { provisional } = views;
+    writeArrayHeader(out, 4);
     writeUint(out, view.index);
+    writeUint(out, provisional.term);
     const statusAt = out.position;
     writeNil(out);
     const status =
@@ -57,6 +59,7 @@ export class ViewQueries {
         : (this.#viewOf(view, part)?.query(bytes, start, end, out) ?? null);
     if (status !== null) {
       out.buffer[statusAt] = status;
+      provisional.isTaken = true;
       return Status.ok;
     }
     out.position = before;

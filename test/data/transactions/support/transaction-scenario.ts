@@ -157,6 +157,7 @@ export async function transactionScenario(
 ): Promise<SimulateResult & { readonly retries: number }> {
   let ids = 0;
   let retries = 0;
+  const torn: string[] = [];
   const run = ({ client, rng, record }: Actor<Input, string>, program: string): Promise<unknown> => {
     const id = ++ids;
     let attempts = 0;
@@ -172,8 +173,17 @@ export async function transactionScenario(
         return JSON.stringify(reads);
       };
       let running!: Promise<string>;
-      const seen = (): string => JSON.stringify(reads).slice(0, -1);
-      await record({ program, id, isAttempt: true }, () => (running = runProgram()).then(seen, seen), true);
+      const seen = async (): Promise<string> => {
+        await (running = runProgram()).catch(String);
+        const [count, ann, depth, bob] = reads;
+        if (program === 'audit' && reads.length > 3 && (count !== depth || (ann !== undefined && bob !== undefined)))
+          torn.push(JSON.stringify(reads));
+        // A leader that was deposed may show an attempt the past, which is one moment, too, but is not linearizable.
+        const { reader } = tx.attempt;
+        if (id % 2 === 0) await reader.confirm();
+        return reader.isProvisional || reader.isMixed || reader.lost !== null ? '' : JSON.stringify(reads).slice(0, -1);
+      };
+      await record({ program, id, isAttempt: true }, seen, true);
       return running;
     };
     const idempotencyKey = rng.next() < 0.3 ? `order-${id}` : undefined;
@@ -194,5 +204,6 @@ export async function transactionScenario(
     model,
     trace,
   });
+  if (torn.length > 0) throw new Error(`an attempt has seen a state that never was: ${torn[0]}`);
   return { ...result, retries };
 }
