@@ -92,7 +92,11 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         summary: 'answer a query from the view of a transaction',
       },
     ),
-    term: read([], { summary: 'return the term of the node', answers: integer('term'), needsNoPermission: true }),
+    term: read([], {
+      summary: 'return the term of the node',
+      answers: integer('term'),
+      needsNoPermission: true,
+    }),
     release: read([data('readers', { names: 'none' })], {
       summary: 'close the views of transactions that have ended',
       needsNoPermission: true,

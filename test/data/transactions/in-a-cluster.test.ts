@@ -72,7 +72,11 @@ class Bank {
     this.write((n) =>
       client.transaction(async (tx) => {
         const accounts = tx.map<number>('accounts');
-        for (const [key, by] of [[keyOf(n), -1], [keyOf(7 * n + 50), 1]] as const) accounts.put(key, (await accounts.get(key))! + by);
+        for (const [key, by] of [
+          [keyOf(n), -1],
+          [keyOf(7 * n + 50), 1],
+        ] as const)
+          accounts.put(key, (await accounts.get(key))! + by);
       }),
     );
   }
@@ -102,52 +106,60 @@ class Bank {
   }
 }
 
-t.test('a report on a follower runs once, adds no entry, and needs the leader only for its first read', async (t) => {
-  const bank = await new Bank().open();
-  const client = bank.clientOf(bank.follower);
-  const { commitIndex } = bank.leader.core;
-  t.equal(await bank.done(client.transaction(bank.report())), TOTAL);
-  t.equal(bank.leader.core.commitIndex, commitIndex);
-  bank.transfer(bank.simulation.client());
-  const report = bank.report(async (tx) => {
-    await bank.sleep(200);
-    for (let at = 0; at < MAX_STEPS; at += 2000) await Promise.all(Array.from({ length: 2001 }, (_, n) => tx.counter(`${at} ${n}`).get()));
-    await bank.stopped();
-    const { follower } = bank;
-    for (const node of bank.simulation.nodes) if (node !== follower) node.crash(false);
-  });
-  t.strictSame([await bank.done(client.transaction(report)), bank.runs], [TOTAL, 1]);
-  t.ok(bank.writes > 5);
-  await bank.simulation.run(100);
-  t.equal(bank.views, 0);
-});
+t.test(
+  'a report on a follower runs once, adds no entry, and needs the leader only for its first read',
+  async (t) => {
+    const bank = await new Bank().open();
+    const client = bank.clientOf(bank.follower);
+    const { commitIndex } = bank.leader.core;
+    t.equal(await bank.done(client.transaction(bank.report())), TOTAL);
+    t.equal(bank.leader.core.commitIndex, commitIndex);
+    bank.transfer(bank.simulation.client());
+    const report = bank.report(async (tx) => {
+      await bank.sleep(200);
+      for (let at = 0; at < MAX_STEPS; at += 2000)
+        await Promise.all(Array.from({ length: 2001 }, (_, n) => tx.counter(`${at} ${n}`).get()));
+      await bank.stopped();
+      const { follower } = bank;
+      for (const node of bank.simulation.nodes) if (node !== follower) node.crash(false);
+    });
+    t.strictSame([await bank.done(client.transaction(report)), bank.runs], [TOTAL, 1]);
+    t.ok(bank.writes > 5);
+    await bank.simulation.run(100);
+    t.equal(bank.views, 0);
+  },
+);
 
-t.test('a report keeps its view when its client follows a new leader, and gets another when its node dies', async (t) => {
-  const bank = await new Bank().open();
-  const client = bank.simulation.client();
-  bank.transfer(bank.simulation.client({ timeoutMs: 30_000 }));
-  await bank.simulation.run(300);
-  const { id } = bank.follower;
-  const handsOver = bank.report(() => client.admin.transferLeadershipTo(id).then(() => bank.sleep(300)));
-  t.strictSame([await bank.done(client.transaction(handsOver)), bank.runs, bank.leader.id], [TOTAL, 1, id]);
-  const dies = bank.report(() => bank.sleep(200).then(() => bank.leader.crash(false)));
-  t.strictSame([await bank.done(client.transaction(dies)), bank.runs], [TOTAL, 2]);
-  await bank.stop();
+t.test(
+  'a report keeps its view when its client follows a new leader, and gets another when its node dies',
+  async (t) => {
+    const bank = await new Bank().open();
+    const client = bank.simulation.client();
+    bank.transfer(bank.simulation.client({ timeoutMs: 30_000 }));
+    await bank.simulation.run(300);
+    const { id } = bank.follower;
+    const handsOver = bank.report(() => client.admin.transferLeadershipTo(id).then(() => bank.sleep(300)));
+    t.strictSame([await bank.done(client.transaction(handsOver)), bank.runs, bank.leader.id], [TOTAL, 1, id]);
+    const dies = bank.report(() => bank.sleep(200).then(() => bank.leader.crash(false)));
+    t.strictSame([await bank.done(client.transaction(dies)), bank.runs], [TOTAL, 2]);
+    await bank.stop();
 
-  const forgotten = client.transaction(bank.report(() => new Promise(() => undefined)));
-  forgotten.catch(String);
-  await bank.simulation.run(100);
-  t.equal(bank.views, 1);
-  await bank.done(client.close());
-  await bank.simulation.run(100);
-  t.equal(bank.views, 0, 'the view of a client that has gone ends');
-});
+    const forgotten = client.transaction(bank.report(() => new Promise(() => undefined)));
+    forgotten.catch(String);
+    await bank.simulation.run(100);
+    t.equal(bank.views, 1);
+    await bank.done(client.close());
+    await bank.simulation.run(100);
+    t.equal(bank.views, 0, 'the view of a client that has gone ends');
+  },
+);
 
 t.test('a view whose term is not confirmed does not count', async (t) => {
   const bank = await new Bank().open();
   const { leader } = bank;
   const [client, other] = [bank.clientOf(leader), bank.clientOf(bank.follower)];
-  const first = (): Promise<unknown> => client.transaction((tx) => (bank.runs++, tx.map('accounts').get('000')));
+  const first = (): Promise<unknown> =>
+    client.transaction((tx) => (bank.runs++, tx.map('accounts').get('000')));
   t.strictSame([await bank.done(first()), bank.runs], [100, 1]);
   const { term } = leader.core;
   const { provisional } = viewsOf(leader)!;
@@ -172,7 +184,10 @@ t.test('past a limit of its view, a transaction goes on only if what it has read
     return [first, await tx.map('accounts').get('001')];
   };
   t.strictSame(await bank.done(client.transaction(readTwo('001'), { maxAttempts: 1 })), [100, 5]);
-  await t.rejects(bank.done(client.transaction(readTwo('000'))), { code: 'LIMIT', message: /held back more than 1 bytes/ });
+  await t.rejects(bank.done(client.transaction(readTwo('000'))), {
+    code: 'LIMIT',
+    message: /held back more than 1 bytes/,
+  });
 });
 
 t.test('a transaction that reads a range and writes does not starve', async (t) => {
@@ -181,11 +196,14 @@ t.test('a transaction that reads a range and writes does not starve', async (t) 
   const rival = bank.simulation.client();
   const rivals: Record<string, () => void> = {
     transfers: () => bank.transfer(rival),
-    'transactions that read nothing': () => bank.write((n) => rival.transaction((tx) => tx.map('accounts').put(`x${n}`, 0), { maxAttempts: 1 })),
+    'transactions that read nothing': () =>
+      bank.write((n) => rival.transaction((tx) => tx.map('accounts').put(`x${n}`, 0), { maxAttempts: 1 })),
     'plain puts': () => bank.write((n) => rival.map('accounts').put(`y${n % 5}`, 0)),
     'puts of its own client, which stay in order': () =>
       bank.write(async () => {
-        const revisions = await Promise.all(['accounts', 'other', 'accounts'].map((name) => client.map(name).put('z', 0)));
+        const revisions = await Promise.all(
+          ['accounts', 'other', 'accounts'].map((name) => client.map(name).put('z', 0)),
+        );
         if (revisions.some((revision, i) => revision < revisions[i - 1]!)) throw new Error('out of order');
       }),
   };
@@ -199,7 +217,11 @@ t.test('a transaction that reads a range and writes does not starve', async (t) 
 
 t.test('a hold delays only writes to what was read, and not for long if its client dies', async (t) => {
   const bank = await new Bank().open();
-  const [client, rival, bystander] = [0, 1, 2].map(() => bank.simulation.client()) as [Client, Client, Client];
+  const [client, rival, bystander] = [0, 1, 2].map(() => bank.simulation.client()) as [
+    Client,
+    Client,
+    Client,
+  ];
   bank.write(() => rival.counter('hot').add());
   let attempts = 0;
   client
@@ -222,12 +244,17 @@ t.test('without the new levels, transactions have views and ask for nothing new 
   const client = bank.simulation.client();
   bank.transfer(bank.simulation.client());
   t.strictSame([await bank.done(client.transaction(bank.report())), bank.runs], [TOTAL, 1]);
-  await t.rejects(bank.done(client.transaction(bank.report(undefined, true), { maxAttempts: 5 })), { code: 'CONFLICT' });
+  await t.rejects(bank.done(client.transaction(bank.report(undefined, true), { maxAttempts: 5 })), {
+    code: 'CONFLICT',
+  });
   await bank.stop();
 
   await bank.done(client.queue('jobs').pushMany([1, 2]));
   for (const job of await bank.done(client.queue('jobs').takeMany(2)))
-    t.equal(await bank.done(client.transaction((tx) => (tx.ack(job), job.value), { idempotencyKey: 'once' })), 1);
+    t.equal(
+      await bank.done(client.transaction((tx) => (tx.ack(job), job.value), { idempotencyKey: 'once' })),
+      1,
+    );
   t.match(await bank.done(client.queue('jobs').status()), { waiting: 0, taken: 0 });
   const newer: ((tx: Transaction) => void)[] = [
     (tx) => tx.map('accounts').clear(),

@@ -8,7 +8,8 @@ import { shareOneNode } from '../namespaces/support/tenants.ts';
 
 /** Reads two keys that are always equal, and changes both in between, once. */
 async function readPair(client: Client, other: Client): Promise<{ seen: unknown[][]; result: unknown[] }> {
-  const setBoth = (value: number) => other.map('pair').transact({ changes: ['a', 'b'].map((key) => ({ key, value })) });
+  const setBoth = (value: number) =>
+    other.map('pair').transact({ changes: ['a', 'b'].map((key) => ({ key, value })) });
   await setBoth(0);
   const seen: unknown[][] = [];
   const result = await client.transaction(async (tx) => {
@@ -26,7 +27,8 @@ t.test('a view in a namespace obeys permissions, and is released', async (t) => 
   const only = [{ kind: 'maps', name: 'pair', operations: ['get', 'list'] }];
   const client = await (await shared.user('auditor', { namespace: 'shop', only })).connect();
   t.strictSame((await readPair(client, owner)).seen, [[0, 0]]);
-  const last = async (tx: Transaction) => (await tx.map('pair').list('', { reverse: true }).next()).value?.key;
+  const last = async (tx: Transaction) =>
+    (await tx.map('pair').list('', { reverse: true }).next()).value?.key;
   t.equal(await client.transaction(last), 'b');
   t.equal(await client.transaction(last, { idempotencyKey: 'audit' }), 'b');
   for (const isFirst of [true, false]) {
@@ -47,8 +49,16 @@ t.test('at a node without views, nothing inconsistent reaches the caller', async
     };
     return machine;
   };
-  const client = Client.local(await (await MemoryCluster.start(t, 1, { machineOf })).leader(), { timeoutMs: 30_000 });
-  t.strictSame(await readPair(client, client), { seen: [[0, 1], [1, 1]], result: [1, 1] });
+  const client = Client.local(await (await MemoryCluster.start(t, 1, { machineOf })).leader(), {
+    timeoutMs: 30_000,
+  });
+  t.strictSame(await readPair(client, client), {
+    seen: [
+      [0, 1],
+      [1, 1],
+    ],
+    result: [1, 1],
+  });
 
   await client.push('tasks', 'first');
   let runs = 0;
@@ -56,7 +66,10 @@ t.test('at a node without views, nothing inconsistent reaches the caller', async
     await tx.stack('tasks').size();
     if (runs++ > 0) return tx.stack('tasks').pop();
     await client.pop('tasks');
-    return tx.stack('tasks').pop().finally(() => client.push('tasks', 'second'));
+    return tx
+      .stack('tasks')
+      .pop()
+      .finally(() => client.push('tasks', 'second'));
   });
   t.strictSame([task, await client.size('tasks')], ['second', 0]);
 });

@@ -32,7 +32,10 @@ t.test('a key is refused for another transaction, but not for another try', asyn
   const first = await post({ changes: add('refunds', 5) }, key);
   const expect = (name: string) => [{ op: 'counters.expect', name, value: 5 }];
   t.equal((await post({ conditions: expect('refunds'), changes: add('refunds', 6) }, key)).text, first.text);
-  for (const other of [{ changes: add('refunds', 7) }, { conditions: expect('fees'), changes: add('fees', 5) }])
+  for (const other of [
+    { changes: add('refunds', 7) },
+    { conditions: expect('fees'), changes: add('fees', 5) },
+  ])
     t.match(errorOf(await post(other, key)), { code: 'KEY_REUSED' });
 });
 

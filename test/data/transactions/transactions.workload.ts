@@ -92,7 +92,7 @@ const reports: Workload = {
           tx.counter('vault').add(-2);
         };
         await Promise.all([
-          program.repeat(() => program.insist(() => client.transaction(transfer, { idempotencyKey: program.unique() }))),
+          program.repeat(() => program.insist(() => client.transaction(transfer))),
           program.repeat(async () => {
             assert.equal(await program.insist(() => client.transaction(report)), 0);
             program.progress();
@@ -103,7 +103,11 @@ const reports: Workload = {
         const client = await program.connect();
         assert.equal(await client.transaction(report), 0);
         assert.deepEqual(torn, []);
-        await Promise.all([client.map('accounts').clear(), client.drop('coins'), client.counter('vault').delete()]);
+        await Promise.all([
+          client.map('accounts').clear(),
+          client.drop('coins'),
+          client.counter('vault').delete(),
+        ]);
       },
     };
   },

@@ -12,7 +12,8 @@ export class OwnChanges {
     if (this.#byKey !== null) return this.#byKey;
     const pairs = this.#unindexed;
     this.#byKey = new Map();
-    for (let i = 0; i < pairs.length; i += 2) this.#byKey.set(pairs[i] as string, pairs[i + 1] as Uint8Array | undefined);
+    for (let i = 0; i < pairs.length; i += 2)
+      this.#byKey.set(pairs[i] as string, pairs[i + 1] as Uint8Array | undefined);
     return this.#byKey;
   }
 

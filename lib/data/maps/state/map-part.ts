@@ -5,19 +5,11 @@ import {
   MAX_CLEARED_KEYS,
   MapLevel,
   MapOp,
-  Maps,
   MAX_KEYS_IN_RANGES,
   MAX_TRANSACTION_STEPS,
-  TRANSACTION_STEPS,
 } from '../operations.ts';
-import { MAX_LOCK_NAME_BYTES } from '../../locks/operations.ts';
 import {
-  arrayLength,
-  headerBytes,
-  msgpackEnd,
   opOf,
-  readUint,
-  strLength,
   writeArrayHeader,
   writeNil,
   writeStrBytes,
@@ -26,7 +18,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
-import { CommandReader, type Slot } from '../../../bytes/command-reader.ts';
+import type { Slot } from '../../../bytes/command-reader.ts';
 import {
   ATTACH,
   CLASSIFY,
@@ -38,7 +30,7 @@ import {
   TOPIC_OF,
 } from '../../../machine/abilities.ts';
 import type { PartView } from '../../../machine/read-views.ts';
-import type { Footprint, KeySpan } from '../../../machine/write-holds.ts';
+import type { Footprint } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import type { LockHolders } from '../../locks/state/lock-part.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
@@ -55,7 +47,6 @@ import type {
 } from '../../../machine/state-machine.ts';
 import {
   countKeys,
-  EntryKey,
   HEAD_BYTES,
   isRangeUnchanged,
   MapEntries,
@@ -63,7 +54,8 @@ import {
   TIME_BYTES,
   ZERO_IN_NAME,
 } from './map-entries.ts';
-import { getEntry, listEntries, rangeUpToLast } from './map-reads.ts';
+import { MapCommand, namesLock, readLock } from './map-command.ts';
+import { getEntry, listEntries } from './map-reads.ts';
 import { WatchHistory } from './watch-history.ts';
 import { withFactory } from '../../../machine/factories.ts';
 
@@ -92,8 +84,6 @@ const NOTHING = new Uint8Array(0);
  * The last three are in the format of `keyed-snapshot.ts`.
  */
 const FORMAT = 1;
-const NO_CONDITION = 'A condition is [map, key, revision].';
-const NO_CHANGE = 'A change is [map, key, value, ttlMs], or [map, key] to delete.';
 const HEADER_BYTES = 20;
 
 /**
@@ -101,13 +91,6 @@ const HEADER_BYTES = 20;
  * clusters exist in which the maps are active and this is not, and their older nodes refuse such a change.
  */
 const IF_LOCK = 'ifLock';
-/** The number of elements in the commands of that version that name a lock. */
-const ELEMENTS_WITH_LOCK: ReadonlyMap<number, number> = new Map(
-  [Maps.put, Maps.delete, Maps.transact].map(({ op, sends }) => [
-    op!,
-    2 + sends.findIndex(({ name }) => name === 'ifLock'),
-  ]),
-);
 
 export interface MapPartOptions {
   /** Memory for recent changes, which allow interrupted watchers to continue. Default: 16 MiB, or less on a small node. */
@@ -131,24 +114,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   readonly keeps: readonly string[] = ['maps'];
   readonly heapBytes: number = 0;
   readonly ops: readonly [number, number] = MAP_OPS;
-  readonly #key = new EntryKey();
-  readonly #reader = new CommandReader(Maps, this.level);
-  readonly #name = this.#reader.slot('name').copyTo(this.#key.bytes, TIME_BYTES);
-  readonly #keyInMap = this.#reader.slot('key').copyTo(this.#key.bytes, this.#name);
-  readonly #prefix = this.#reader.slot('prefix').copyTo(this.#key.bytes, this.#name);
-  readonly #value = this.#reader.slot('value');
-  readonly #ifRevision = this.#reader.slot('ifRevision');
-  readonly #ttl = this.#reader.slot('ttlMs');
-  readonly #ifLock = this.#reader.slot('ifLock');
-  readonly #keepTtl = this.#reader.slot('keepTtl');
-  readonly #after = this.#reader.slot('after');
-  readonly #position = this.#reader.slot('position');
-  readonly #conditions = this.#reader.slot('conditions');
-  readonly #steps = this.#reader.slot('changes');
-  /** These read a step of a transaction into the slots of a put or a deletion. */
-  readonly #readCondition = this.#reader.arrayOf(TRANSACTION_STEPS.condition);
-  readonly #readPut = this.#reader.arrayOf(TRANSACTION_STEPS.put);
-  readonly #readDeletion = this.#reader.arrayOf(TRANSACTION_STEPS.deletion);
+  readonly #command = new MapCommand(this.level);
   /** Until all nodes know `ifLock`, all of them refuse it. */
   #takesLock = false;
   #entries = new MapEntries();
@@ -173,7 +139,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   levelOf(bytes: Uint8Array, start: number, end: number): number {
-    return this.#reader.levelOf(bytes, start, end);
+    return this.#command.reader.levelOf(bytes, start, end);
   }
 
   override featureOf(bytes: Uint8Array, start: number, end: number): string | null {
@@ -184,9 +150,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.#reader.makesRoom(bytes, start, end)) return true;
-    const op = this.#reader.command(bytes, start, end);
-    return op === MapOp.put ? this.#isRenewal() : op === MapOp.transact && this.#putBytes(bytes) === 0;
+    if (this.#command.reader.makesRoom(bytes, start, end)) return true;
+    const op = this.#command.reader.command(bytes, start, end);
+    return op === MapOp.put
+      ? this.#isRenewal()
+      : op === MapOp.transact && this.#command.putBytes(bytes) === 0;
   }
 
   /** @internal */
@@ -198,16 +166,22 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [GROWTH](bytes: Uint8Array, start: number, end: number): number {
-    const op = this.#reader.command(bytes, start, end);
+    const op = this.#command.reader.command(bytes, start, end);
     if (op === MapOp.put || op === MapOp.delete)
-      return this.#completeKey(this.#keyInMap) ? this.#storedGrowth(op === MapOp.put) : Infinity;
-    if (op === MapOp.clearAtOnce && this.#completeKey(this.#prefix)) return -firstBytes(this.#withPrefix());
-    if (op !== MapOp.transact) return this.#reader.makesRoom(bytes, start, end) ? 0 : Infinity;
-    if (this.#putBytes(bytes) < 0) return Infinity;
+      return this.#command.completeKey(this.#command.keyInMap)
+        ? this.#storedGrowth(op === MapOp.put)
+        : Infinity;
+    if (op === MapOp.clearAtOnce && this.#command.completeKey(this.#command.prefix))
+      return -firstBytes(this.#withPrefix());
+    if (op !== MapOp.transact) return this.#command.reader.makesRoom(bytes, start, end) ? 0 : Infinity;
+    if (this.#command.putBytes(bytes) < 0) return Infinity;
     // Only the last change of each key counts.
     const byKey = new Map<string, number>();
-    this.#eachStep(bytes, this.#steps, (isPut) =>
-      byKey.set(this.#key.bytes.toString('latin1', TIME_BYTES, this.#key.end), this.#storedGrowth(isPut)),
+    this.#command.eachStep(bytes, this.#command.steps, (isPut) =>
+      byKey.set(
+        this.#command.key.bytes.toString('latin1', TIME_BYTES, this.#command.key.end),
+        this.#storedGrowth(isPut),
+      ),
     );
     return [...byKey.values()].reduce((sum, growth) => sum + growth, 0);
   }
@@ -219,7 +193,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** Whether the put that was read prolongs an entry and adds nothing. If that were refused, kept entries would end. */
   #isRenewal(): boolean {
-    if (!this.#ttl.isGiven || !this.#completeKey(this.#keyInMap)) return false;
+    if (!this.#command.ttl.isGiven || !this.#command.completeKey(this.#command.keyInMap)) return false;
     return this.#growth(true) <= 0 && this.#entries.entryEndMs > 0;
   }
 
@@ -250,10 +224,10 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
-    const reader = this.#reader;
+    const reader = this.#command.reader;
     const op = reader.command(bytes, start, end);
     if (op < 0) return reader.refuse(out);
-    if (!this.#takesLock && this.#namesLock(bytes, start, end)) return reader.refuse(out, NO_LOCKS);
+    if (!this.#takesLock && this.#command.namesLock(bytes, start, end)) return reader.refuse(out, NO_LOCKS);
     switch (op) {
       case MapOp.put:
       case MapOp.delete:
@@ -270,7 +244,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
-    const reader = this.#reader;
+    const reader = this.#command.reader;
     const op = reader.query(bytes, start, end);
     switch (op) {
       case MapOp.get:
@@ -278,11 +252,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
       case MapOp.listBack:
         return this.#readEntries(this.#entries.entries, op, out, meta);
       case MapOp.changes:
-        if (!this.#completeKey(this.#prefix)) break;
+        if (!this.#command.completeKey(this.#command.prefix)) break;
         return this.#listChanges(out, meta);
       case MapOp.count:
-        if (!this.#completeKey(this.#prefix)) break;
-        countKeys(this.#entries, this.#key, this.#after, out);
+        if (!this.#command.completeKey(this.#command.prefix)) break;
+        countKeys(this.#entries, this.#command.key, this.#command.after, out);
         return Status.ok;
       case MapOp.expect:
       case MapOp.expectRange:
@@ -300,7 +274,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   /** @internal */
   [OPEN_VIEW](meta: ChangeMeta): PartView {
     return new KeyedPartView(this.#entries.entries, (entries, bytes, start, end, out) => {
-      const op = this.#reader.query(bytes, start, end);
+      const op = this.#command.reader.query(bytes, start, end);
       const isServed = op === MapOp.get || op === MapOp.list || op === MapOp.listBack;
       return isServed ? this.#readEntries(entries, op, out, meta) : null;
     });
@@ -308,33 +282,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
-    const spans: KeySpan[] = [];
-    const addKey = (): void => {
-      const key = this.#key.bytes.toString('latin1', TIME_BYTES, this.#key.end);
-      spans.push({ part: this, from: key, to: key });
-    };
-    const op = opOf(bytes, start, end);
-    const isCondition = op === MapOp.expect || op === MapOp.expectRange;
-    if (this.#reader[isCondition ? 'query' : 'command'](bytes, start, end) < 0) return { spans };
-    if (op === MapOp.transact) {
-      if (this.#putBytes(bytes) >= 0) this.#eachStep(bytes, this.#steps, addKey);
-    } else if (op === MapOp.put || op === MapOp.delete || op === MapOp.expect) {
-      if (this.#completeKey(this.#keyInMap)) addKey();
-    } else if (this.#completeKey(this.#prefix)) {
-      const { from, before } = isCondition
-        ? rangeUpToLast(this.#key, this.#reader)
-        : rangeOf(this.#key, null);
-      spans.push({
-        part: this,
-        from: Buffer.from(from!).toString('latin1'),
-        to: Buffer.from(before!).toString('latin1'),
-      });
-    }
-    return { spans };
+    return this.#command.footprint(this, bytes, start, end);
   }
 
   dryRun(): DryRun {
-    const reader = this.#reader;
+    const reader = this.#command.reader;
     let keysRead = 0;
     let putBytes = 0;
     let cleared = 0;
@@ -344,13 +296,13 @@ export class MapPart extends LeveledMachine implements MachinePart {
         if (op !== MapOp.expect && op !== MapOp.expectRange) return null;
         if (reader.query(bytes, start, end) < 0) return reader.refuse(out);
         const isRange = op === MapOp.expectRange;
-        if (!this.#completeKey(isRange ? this.#prefix : this.#keyInMap))
+        if (!this.#command.completeKey(isRange ? this.#command.prefix : this.#command.keyInMap))
           return reader.refuse(out, ZERO_IN_NAME);
         if (isRange && (keysRead += reader.slot('count').number) > MAX_KEYS_IN_RANGES)
           return refuseWith(out, Status.limit, 'tooManyKeysRead', MAX_KEYS_IN_RANGES);
         const holds = isRange
-          ? isRangeUnchanged(this.#entries, this.#key, reader)
-          : this.#entries.revisionOf(this.#key) === reader.slot('revision').number;
+          ? isRangeUnchanged(this.#entries, this.#command.key, reader)
+          : this.#entries.revisionOf(this.#command.key) === reader.slot('revision').number;
         return verdict(out, holds);
       },
       change: (bytes, start, end, out) => {
@@ -359,16 +311,16 @@ export class MapPart extends LeveledMachine implements MachinePart {
         if (op !== MapOp.put && op !== MapOp.delete && !isClear) return null;
         if (reader.command(bytes, start, end) < 0) return reader.refuse(out);
         if (isClear) {
-          if (!this.#completeKey(this.#prefix)) return reader.refuse(out, ZERO_IN_NAME);
+          if (!this.#command.completeKey(this.#command.prefix)) return reader.refuse(out, ZERO_IN_NAME);
           cleared += this.#withPrefix().skip(MAX_CLEARED_KEYS + 1);
           return cleared > MAX_CLEARED_KEYS ? tooManyCleared(out) : Status.ok;
         }
         // They would have to be checked against the changes before this one.
-        if (this.#ifRevision.isGiven || this.#namesLock(bytes, start, end))
+        if (this.#command.ifRevision.isGiven || this.#command.namesLock(bytes, start, end))
           return refuseWith(out, Status.badCommand, 'conditionInChange');
-        if (!this.#completeKey(this.#keyInMap)) return reader.refuse(out, ZERO_IN_NAME);
+        if (!this.#command.completeKey(this.#command.keyInMap)) return reader.refuse(out, ZERO_IN_NAME);
         if (op === MapOp.delete) return Status.ok;
-        putBytes += this.#entryBytes() + HEAD_BYTES;
+        putBytes += this.#command.entryBytes() + HEAD_BYTES;
         return this.#exceedsLimit(putBytes) ? overLimit(out) : Status.ok;
       },
     };
@@ -379,23 +331,33 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const op = opOf(bytes, start, end);
     const isQuery = op === MapOp.get || op === MapOp.expect;
     if (!isQuery && op !== MapOp.put && op !== MapOp.delete && op !== MapOp.transact) return;
-    if (this.#reader[isQuery ? 'query' : 'command'](bytes, start, end) < 0) return;
+    if (this.#command.reader[isQuery ? 'query' : 'command'](bytes, start, end) < 0) return;
     const prefetchKey = (): void =>
-      this.#entries.entries.prefetch(this.#key.bytes, TIME_BYTES, this.#key.end, op === MapOp.get);
+      this.#entries.entries.prefetch(
+        this.#command.key.bytes,
+        TIME_BYTES,
+        this.#command.key.end,
+        op === MapOp.get,
+      );
     if (op !== MapOp.transact) {
-      if (this.#completeKey(this.#keyInMap)) prefetchKey();
-    } else if (this.#putBytes(bytes) >= 0)
-      for (const steps of [this.#conditions, this.#steps]) this.#eachStep(bytes, steps, prefetchKey);
+      if (this.#command.completeKey(this.#command.keyInMap)) prefetchKey();
+    } else if (this.#command.putBytes(bytes) >= 0)
+      for (const steps of [this.#command.conditions, this.#command.steps])
+        this.#command.eachStep(bytes, steps, prefetchKey);
   }
 
   waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {
     // This is asked of every query, and most are gets.
-    if (bytes[start + 1] === MapOp.get || this.#reader.query(bytes, start, end) !== MapOp.changes) return 0;
-    const { isGiven, number: position } = this.#position;
-    if (!isGiven || position < this.#since || this.#changes.isOld(position)) return 0;
-    if (!this.#completeKey(this.#prefix) || this.#changes.hasNews(this.#key, Math.max(position, checked)))
+    if (bytes[start + 1] === MapOp.get || this.#command.reader.query(bytes, start, end) !== MapOp.changes)
       return 0;
-    return this.#reader.slot('waitMs').number;
+    const { isGiven, number: position } = this.#command.position;
+    if (!isGiven || position < this.#since || this.#changes.isOld(position)) return 0;
+    if (
+      !this.#command.completeKey(this.#command.prefix) ||
+      this.#changes.hasNews(this.#command.key, Math.max(position, checked))
+    )
+      return 0;
+    return this.#command.reader.slot('waitMs').number;
   }
 
   /** @internal */
@@ -406,8 +368,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
-    const isWatch = opOf(bytes, start, end) === MapOp.changes && this.#reader.query(bytes, start, end) >= 0;
-    return isWatch && this.#completeKey(this.#prefix) ? this.#changes.topicOf(this.#key) : null;
+    const isWatch =
+      opOf(bytes, start, end) === MapOp.changes && this.#command.reader.query(bytes, start, end) >= 0;
+    return isWatch && this.#command.completeKey(this.#command.prefix)
+      ? this.#changes.topicOf(this.#command.key)
+      : null;
   }
 
   dueMs(): number | null {
@@ -421,7 +386,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const { entries, times } = this.#entries;
     for (let i = 0; i < ENDED_AT_ONCE && times.isDue(timeMs); i++) {
       times.prefetch(timeMs, (key, end) => entries.prefetch(key, TIME_BYTES, end));
-      this.#key.endAt(times.copyFirst(this.#key));
+      this.#command.key.endAt(times.copyFirst(this.#command.key));
       this.#delete(revision);
       this.#ended++;
     }
@@ -457,17 +422,19 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** Answers the get or list that was read. */
   #readEntries(entries: KeyedReader, op: number, out: ByteWriter, meta: ChangeMeta): number {
-    if (!this.#completeKey(op === MapOp.get ? this.#keyInMap : this.#prefix))
-      return this.#reader.refuse(out, ZERO_IN_NAME);
+    if (!this.#command.completeKey(op === MapOp.get ? this.#command.keyInMap : this.#command.prefix))
+      return this.#command.reader.refuse(out, ZERO_IN_NAME);
     return op === MapOp.get
-      ? getEntry(entries, this.#key, out)
-      : listEntries(entries, op, this.#key, this.#reader, out, meta.revision);
+      ? getEntry(entries, this.#command.key, out)
+      : listEntries(entries, op, this.#command.key, this.#command.reader, out, meta.revision);
   }
 
   #listChanges(out: ByteWriter, { revision, checked = 0 }: QueryMeta): number {
-    const after = this.#position.isGiven ? Math.max(this.#position.number, checked) : revision;
+    const after = this.#command.position.isGiven
+      ? Math.max(this.#command.position.number, checked)
+      : revision;
     if (after >= this.#since) {
-      this.#changes.write(out, this.#key, after, revision);
+      this.#changes.write(out, this.#command.key, after, revision);
       return Status.ok;
     }
     writeText(
@@ -478,22 +445,20 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return Status.compacted;
   }
 
-  /** Completes `#key` with the key or prefix that was read. Returns false if the name of the map is not valid. */
-  #completeKey({ end }: Slot): boolean {
-    return this.#key.complete(this.#name.end, end);
-  }
-
-  /** Completes `#key`, and checks the command's lock. Unless it returns `ok`, it has written the refusal. */
+  /** Completes the key, and checks the command's lock. Unless it returns `ok`, it has written the refusal. */
   #admit(key: Slot, bytes: Uint8Array, out: ByteWriter): number {
-    return this.#completeKey(key) ? this.#checkLock(bytes, out) : this.#reader.refuse(out, ZERO_IN_NAME);
+    return this.#command.completeKey(key)
+      ? this.#checkLock(bytes, out)
+      : this.#command.reader.refuse(out, ZERO_IN_NAME);
   }
 
   /** Returns `ok` if the command names no lock, or one that is held with its token. Otherwise writes the refusal. */
   #checkLock(bytes: Uint8Array, out: ByteWriter): number {
-    if (!this.#ifLock.isGiven) return Status.ok;
-    const lock = readLock(bytes, this.#ifLock);
-    if (lock === null) return this.#reader.refuse(out, 'A lock is [name, token], with a token from 1 up.');
-    if (this.#locks === null) return this.#reader.refuse(out, NO_LOCKS);
+    if (!this.#command.ifLock.isGiven) return Status.ok;
+    const lock = readLock(bytes, this.#command.ifLock);
+    if (lock === null)
+      return this.#command.reader.refuse(out, 'A lock is [name, token], with a token from 1 up.');
+    if (this.#locks === null) return this.#command.reader.refuse(out, NO_LOCKS);
     const { start, end, token } = lock;
     if (this.#locks.isHeld(bytes, start, end, token)) return Status.ok;
     const name = Buffer.from(bytes.subarray(start, end)).toString();
@@ -502,23 +467,25 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   #changeOne(isPut: boolean, bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
-    const status = this.#admit(this.#keyInMap, bytes, out);
+    const status = this.#admit(this.#command.keyInMap, bytes, out);
     if (status !== Status.ok) return status;
-    if (isPut && this.#exceedsLimit(this.#entryBytes()) && this.#growth(true) > 0) return overLimit(out);
-    if (this.#ifRevision.isGiven && !this.#isAsExpected()) return this.#conflict(out);
-    if (!isPut && this.#entries.revisionOf(this.#key) === 0) {
+    if (isPut && this.#exceedsLimit(this.#command.entryBytes()) && this.#growth(true) > 0)
+      return overLimit(out);
+    if (this.#command.ifRevision.isGiven && !this.#isAsExpected()) return this.#conflict(out);
+    if (!isPut && this.#entries.revisionOf(this.#command.key) === 0) {
       writeNil(out);
       return Status.notFound;
     }
-    const keeps = isPut && this.#keepTtl.number === 1 && this.#entries.revisionOf(this.#key) > 0;
+    const keeps =
+      isPut && this.#command.keepTtl.number === 1 && this.#entries.revisionOf(this.#command.key) > 0;
     this.#carryOut(isPut, bytes, meta, keeps ? this.#entries.entryEndMs : 0);
     writeUint(out, meta.revision);
     return Status.ok;
   }
 
   #transact(bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
-    const putBytes = this.#putBytes(bytes);
-    if (putBytes < 0) return this.#reader.refuse(out);
+    const putBytes = this.#command.putBytes(bytes);
+    if (putBytes < 0) return this.#command.reader.refuse(out);
     const status = this.#checkLock(bytes, out);
     if (status !== Status.ok) return status;
     let checked = 0;
@@ -526,50 +493,19 @@ export class MapPart extends LeveledMachine implements MachinePart {
       checked++;
       return this.#isAsExpected();
     };
-    if (!this.#eachStep(bytes, this.#conditions, holds))
+    if (!this.#command.eachStep(bytes, this.#command.conditions, holds))
       return this.#conflict(out, `Condition ${checked} does not hold: `);
     if (this.#exceedsLimit(putBytes)) {
       let growth = 0;
-      this.#eachStep(bytes, this.#steps, (isPut) => (growth += this.#growth(isPut)));
+      this.#command.eachStep(bytes, this.#command.steps, (isPut) => (growth += this.#growth(isPut)));
       if (growth > 0) return overLimit(out);
     }
-    this.#eachStep(bytes, this.#steps, (isPut) => {
+    this.#command.eachStep(bytes, this.#command.steps, (isPut) => {
       // Deleting a key that does not exist is not a change.
-      if (isPut || this.#entries.revisionOf(this.#key) > 0) this.#carryOut(isPut, bytes, meta);
+      if (isPut || this.#entries.revisionOf(this.#command.key) > 0) this.#carryOut(isPut, bytes, meta);
     });
     writeUint(out, meta.revision);
     return Status.ok;
-  }
-
-  /** Checks a transaction. Returns the size of the keys and values that it puts; −1 if it is not valid. */
-  #putBytes(bytes: Uint8Array): number {
-    const counts = [this.#conditions, this.#steps].map(({ start, end }) => arrayLength(bytes, start, end));
-    if (Math.min(...counts) < 0) return this.#reader.fail('The conditions and the changes must be arrays.');
-    if (counts[0]! + counts[1]! > MAX_TRANSACTION_STEPS)
-      return this.#reader.fail(`A transaction has at most ${MAX_TRANSACTION_STEPS} conditions and changes.`);
-    let putBytes = 0;
-    const isValid =
-      this.#eachStep(bytes, this.#conditions, () => true) &&
-      this.#eachStep(bytes, this.#steps, (isPut) => (putBytes += isPut ? this.#entryBytes() : 0));
-    return isValid ? putBytes : -1;
-  }
-
-  /** Reads the conditions or changes one by one. Returns false as soon as one is not valid, or `visit` returns false. */
-  #eachStep(bytes: Uint8Array, steps: Slot, visit: (isPut: boolean) => unknown): boolean {
-    const { start, end } = steps;
-    const { condition, deletion, put } = TRANSACTION_STEPS;
-    for (let at = start + headerBytes(bytes[start]!); at < end;) {
-      const count = arrayLength(bytes, at, end);
-      const isPut = steps === this.#steps && count > deletion.length;
-      if (steps === this.#conditions)
-        at =
-          count === condition.length ? this.#readCondition(bytes, at, end) : this.#reader.fail(NO_CONDITION);
-      else if (count < deletion.length || count > put.length) at = this.#reader.fail(NO_CHANGE);
-      else at = (isPut ? this.#readPut : this.#readDeletion)(bytes, at, end);
-      if (at >= 0 && !this.#completeKey(this.#keyInMap)) at = this.#reader.fail(ZERO_IN_NAME);
-      if (at < 0 || visit(isPut) === false) return false;
-    }
-    return true;
   }
 
   /**
@@ -577,11 +513,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
    * where the next command continues, or nil. Keys that are put before that place meanwhile stay, so that clearing ends.
    */
   #clear(bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
-    const status = this.#admit(this.#prefix, bytes, out);
+    const status = this.#admit(this.#command.prefix, bytes, out);
     if (status !== Status.ok) return status;
-    const key = this.#key;
+    const key = this.#command.key;
     const deleted = this.#deleteFirst(
-      this.#entries.entries.cursor(rangeOf(key, this.#after)),
+      this.#entries.entries.cursor(rangeOf(key, this.#command.after)),
       ENDED_AT_ONCE,
       meta,
     );
@@ -593,7 +529,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   #clearAtOnce(out: ByteWriter, meta: ChangeMeta): number {
-    if (!this.#completeKey(this.#prefix)) return this.#reader.refuse(out, ZERO_IN_NAME);
+    if (!this.#command.completeKey(this.#command.prefix))
+      return this.#command.reader.refuse(out, ZERO_IN_NAME);
     // A dry run counts the stored keys, and each step before this one may add another.
     const most = MAX_CLEARED_KEYS + MAX_TRANSACTION_STEPS;
     if (this.#withPrefix().skip(most + 1) > most) return tooManyCleared(out);
@@ -602,12 +539,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   #withPrefix(): KeyedCursor {
-    return this.#entries.entries.cursor(rangeOf(this.#key, null));
+    return this.#entries.entries.cursor(rangeOf(this.#command.key, null));
   }
 
-  /** Deletes up to `most` keys, and returns how many. The last one stays in `#key`. */
+  /** Deletes up to `most` keys, and returns how many. The last one stays in the key. */
   #deleteFirst(cursor: KeyedCursor, most: number, meta: ChangeMeta): number {
-    const key = this.#key;
+    const key = this.#command.key;
     const found: Buffer[] = [];
     while (found.length < most && cursor.next())
       found.push(Buffer.from(cursor.key.buffer.subarray(0, cursor.key.position)));
@@ -618,66 +555,53 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return found.length;
   }
 
-  /** Like `namesLock`, for the command that was read. In a put with `keepTtl`, nil only fills the place of the lock. */
-  #namesLock(bytes: Uint8Array, start: number, end: number): boolean {
-    if (!namesLock(bytes, start, end)) return false;
-    return this.#ifLock.isGiven || opOf(bytes, start, end) !== MapOp.put || !this.#keepTtl.isGiven;
-  }
-
-  /** Puts the value that was read under `#key`, or deletes that key, which must exist. */
+  /** Puts the value that was read under the key, or deletes that key, which must exist. */
   #carryOut(isPut: boolean, bytes: Uint8Array, { revision, timeMs }: ChangeMeta, keptEndMs = 0): void {
     if (!isPut) {
       this.#delete(revision);
       this.#deletions++;
       return;
     }
-    const { start, end } = this.#value;
-    const endMs = keptEndMs || (this.#ttl.isGiven ? timeMs + this.#ttl.number : 0);
-    const isNew = this.#entries.put(this.#key, bytes, start, end, revision, endMs);
-    this.#changes.add(revision, this.#key, bytes, start, end, endMs, isNew);
+    const { start, end } = this.#command.value;
+    const endMs = keptEndMs || (this.#command.ttl.isGiven ? timeMs + this.#command.ttl.number : 0);
+    const isNew = this.#entries.put(this.#command.key, bytes, start, end, revision, endMs);
+    this.#changes.add(revision, this.#command.key, bytes, start, end, endMs, isNew);
     this.#puts++;
   }
 
   #delete(revision: number): void {
-    this.#changes.add(revision, this.#key, NOTHING, 0, -1, 0);
-    this.#entries.delete(this.#key);
-  }
-
-  /** Returns the size of the key and the value that were read. */
-  #entryBytes(): number {
-    return this.#key.end + this.#value.end - this.#value.start;
+    this.#changes.add(revision, this.#command.key, NOTHING, 0, -1, 0);
+    this.#entries.delete(this.#command.key);
   }
 
   /** Returns by how many bytes the put or deletion that was read enlarges the entries. */
   #growth(isPut: boolean): number {
     const { entries } = this.#entries;
-    const before = this.#entries.revisionOf(this.#key) === 0 ? 0 : this.#key.end + entries.entry.valueBytes;
-    return (isPut ? this.#entryBytes() : 0) - before;
+    const before =
+      this.#entries.revisionOf(this.#command.key) === 0
+        ? 0
+        : this.#command.key.end + entries.entry.valueBytes;
+    return (isPut ? this.#command.entryBytes() : 0) - before;
   }
 
   /** Like `#growth`, with the head of an entry that comes or goes. */
   #storedGrowth(isPut: boolean): number {
-    const exists = this.#entries.revisionOf(this.#key) > 0;
+    const exists = this.#entries.revisionOf(this.#command.key) > 0;
     return this.#growth(isPut) + HEAD_BYTES * (Number(isPut) - Number(exists));
   }
 
   #isAsExpected(): boolean {
-    return this.#entries.revisionOf(this.#key) === this.#ifRevision.number;
+    return this.#entries.revisionOf(this.#command.key) === this.#command.ifRevision.number;
   }
 
   #conflict(out: ByteWriter, what = ''): number {
-    const ifRevision = this.#ifRevision.number;
-    const found = this.#entries.revisionOf(this.#key);
+    const ifRevision = this.#command.ifRevision.number;
+    const found = this.#entries.revisionOf(this.#command.key);
     const now = found === 0 ? 'there is no such key' : `the key has revision ${found}`;
     const expected = ifRevision === 0 ? 'it was to be new' : `revision ${ifRevision} was expected`;
     writeText(out, `${what}${now}, and ${expected}`);
     return Status.conflict;
   }
-}
-
-/** Whether a put, a deletion or a transaction has the field `ifLock`, even if it is nil. */
-function namesLock(bytes: Uint8Array, start: number, end: number): boolean {
-  return arrayLength(bytes, start, end) >= (ELEMENTS_WITH_LOCK.get(opOf(bytes, start, end)) ?? Infinity);
 }
 
 /** Returns the size of the first entries. A lower bound for all is enough, and reads few pages. */
@@ -694,17 +618,4 @@ function tooManyCleared(out: ByteWriter): number {
 function overLimit(out: ByteWriter): number {
   writeText(out, 'The maps have reached their limit.');
   return Status.limit;
-}
-
-/** Reads `[name, token]`, with the name as a range of `bytes`; null if it is something else. */
-function readLock(
-  bytes: Uint8Array,
-  { start: at, end }: Slot,
-): { start: number; end: number; token: number } | null {
-  if (arrayLength(bytes, at, end) !== 2) return null;
-  const nameAt = at + headerBytes(bytes[at]!);
-  const length = strLength(bytes, nameAt, end);
-  const nameEnd = msgpackEnd(bytes, nameAt, end, 0);
-  const token = length >= 1 && length <= MAX_LOCK_NAME_BYTES ? readUint(bytes, nameEnd, end) : 0;
-  return token < 1 ? null : { start: nameEnd - length, end: nameEnd, token };
 }

@@ -37,7 +37,10 @@ export class QueueInTransaction<Value = unknown> {
   }
 
   /** Adds a job. Workers see it once the transaction has committed. */
-  push(value: Value, options: Omit<PushOptions, 'idempotencyKey' | 'signal' | 'timeoutMs'> = NO_OPTIONS): void {
+  push(
+    value: Value,
+    options: Omit<PushOptions, 'idempotencyKey' | 'signal' | 'timeoutMs'> = NO_OPTIONS,
+  ): void {
     if (options !== NO_OPTIONS) assertKnown(options, PUSH_OPTIONS);
     const checked =
       this.schema === undefined

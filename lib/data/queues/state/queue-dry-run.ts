@@ -70,7 +70,8 @@ export class QueueDryRun implements DryRun {
     if (!this.#jobs.findQueue(this.#job, command.name))
       return op === QueueOp.ack ? refuse(out, Status.notFound, 'there is no such queue') : Status.ok;
     // The usual push: no limit counts it, and it replaces no job.
-    if (op !== QueueOp.ack && !command.key.isGiven && this.#job.queue.get(Head.maxJobs) === 0) return Status.ok;
+    if (op !== QueueOp.ack && !command.key.isGiven && this.#job.queue.get(Head.maxJobs) === 0)
+      return Status.ok;
     const pending = this.#pendingOfQueue();
     return op === QueueOp.ack ? this.#ack(pending, out) : this.#push(pending, op, count, out);
   }

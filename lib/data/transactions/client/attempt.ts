@@ -144,7 +144,8 @@ export class Attempt {
   handle<Handle>(type: string, name: string, make: () => Handle): Handle {
     if (typeof name !== 'string') throw badArgument(new TypeError(`the name of a ${type} must be a string`));
     const first = this.#firstHandles;
-    for (let i = 0; i < first.length; i += 3) if (first[i + 1] === name && first[i] === type) return first[i + 2] as Handle;
+    for (let i = 0; i < first.length; i += 3)
+      if (first[i + 1] === name && first[i] === type) return first[i + 2] as Handle;
     if (first.length < 3 * FIRST_HANDLES) {
       const made = make();
       first.push(type, name, made);
@@ -193,7 +194,8 @@ export class Attempt {
     try {
       if (this.#hasStrayReads && !hasThrown) throw strayReads();
       // What a function throws is validated, too, if it may rest on reads from different moments.
-      if (!hasThrown || this.reader.isMixed || this.reader.isProvisional) for (const addSteps of this.#atEnd) addSteps();
+      if (!hasThrown || this.reader.isMixed || this.reader.isProvisional)
+        for (const addSteps of this.#atEnd) addSteps();
       this.#phase = hasThrown ? Phase.discarded : Phase.ended;
     } catch (error) {
       this.#phase = Phase.discarded;
@@ -242,7 +244,13 @@ export class Attempt {
     return read;
   }
 
-  #add(steps: Step[], right: Operation['right'], operation: Operation, fields: Fields, write?: (out: ByteWriter, fields: Fields) => void): void {
+  #add(
+    steps: Step[],
+    right: Operation['right'],
+    operation: Operation,
+    fields: Fields,
+    write?: (out: ByteWriter, fields: Fields) => void,
+  ): void {
     if (this.#phase === Phase.discarded) return;
     this.assertOpen();
     if (operation.inTransactions !== true || operation.right !== right) {

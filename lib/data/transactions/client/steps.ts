@@ -37,7 +37,8 @@ export function writeSteps(out: ByteWriter, steps: readonly Step[], codec: Value
 /** Whether one of the changes needs a later release than transactions themselves. */
 export function hasNewSteps(changes: readonly Step[]): boolean {
   for (const { operation, fields, write } of changes)
-    if (write === undefined && (operation.inTransactionsSince ?? fields['keepTtl']) !== undefined) return true;
+    if (write === undefined && (operation.inTransactionsSince ?? fields['keepTtl']) !== undefined)
+      return true;
   return false;
 }
 

@@ -239,7 +239,9 @@ export class ViewReader {
       return decode(bytes[statusAt]!, bytes, statusAt + 1, end);
     };
     if (connection !== null) return connection.read(decodeAnswer, writeBody);
-    return this.#index < 0 ? calls.readAtLeader(decodeAnswer, writeBody) : calls.read(undefined, decodeAnswer, writeBody);
+    return this.#index < 0
+      ? calls.readAtLeader(decodeAnswer, writeBody)
+      : calls.read(undefined, decodeAnswer, writeBody);
   }
 
   async #recover<T>(miss: Miss, decode: Decode<T>, writeQuery: WriteQuery): Promise<T> {

@@ -293,7 +293,11 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       let run = known < 0 ? undefined : runs[known];
       answer.clear();
       // A part that is not active is empty. That is enough for a query, but other replicas may lack the part.
-      if (run === undefined && owner?.dryRun !== undefined && (!isCommand || this.#siblings.isActive(owner))) {
+      if (
+        run === undefined &&
+        owner?.dryRun !== undefined &&
+        (!isCommand || this.#siblings.isActive(owner))
+      ) {
         owners.push(owner);
         runs.push((run = owner.dryRun(meta)));
       }

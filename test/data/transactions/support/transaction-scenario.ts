@@ -176,12 +176,18 @@ export async function transactionScenario(
       const seen = async (): Promise<string> => {
         await (running = runProgram()).catch(String);
         const [count, ann, depth, bob] = reads;
-        if (program === 'audit' && reads.length > 3 && (count !== depth || (ann !== undefined && bob !== undefined)))
+        if (
+          program === 'audit' &&
+          reads.length > 3 &&
+          (count !== depth || (ann !== undefined && bob !== undefined))
+        )
           torn.push(JSON.stringify(reads));
         // A leader that was deposed may show an attempt the past, which is one moment, too, but is not linearizable.
         const { reader } = tx.attempt;
         if (id % 2 === 0) await reader.confirm();
-        return reader.isProvisional || reader.isMixed || reader.lost !== null ? '' : JSON.stringify(reads).slice(0, -1);
+        return reader.isProvisional || reader.isMixed || reader.lost !== null
+          ? ''
+          : JSON.stringify(reads).slice(0, -1);
       };
       await record({ program, id, isAttempt: true }, seen, true);
       return running;
