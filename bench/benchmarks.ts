@@ -42,6 +42,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'puts at a fixed rate, beside Redis',
     short: '--systems=cordwood --rate=100 --keys=100 --secs=0.2 --rounds=1',
   },
+  backup: {
+    program: 'backup',
+    measures: 'a continuous backup: what it loses and costs, and a restore',
+    short: '--parts=loss,idle --nodes=1 --conc=4 --secs=0.1 --rounds=1',
+  },
   crowd: {
     program: 'apps/crowd',
     measures: 'a job beside idle queues, workers and connections',

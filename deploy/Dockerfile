@@ -14,11 +14,13 @@ ARG NPM_CONFIG_REGISTRY
 ARG PACKAGES
 COPY cordwood-*.tgz /tmp/
 RUN npm install --prefix /app --omit=dev --ignore-scripts --no-audit --no-fund /tmp/cordwood-*.tgz ${PACKAGES} \
-  && mkdir /data
+  && mkdir /data /backup
 
 FROM ${BASE}
 COPY --from=install /app /app
 COPY --from=install --chown=65532:65532 /data /data
+# A volume that is mounted here gets this owner.
+COPY --from=install --chown=65532:65532 /backup /backup
 ENV PATH=/app/node_modules/.bin:$PATH \
   NODE_ENV=production \
   GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.arena_max=2:glibc.malloc.top_pad=4194304:glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=8388608 \

@@ -61,6 +61,30 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} cannot take snapshots'
           description: Its log keeps growing. Run "cordwood explain".
+      # A new leader counts from 0 again, which must not end the alert.
+      - alert: CordwoodBackupBehind
+        expr: max by (job) (max_over_time(cordwood_backup_lag_seconds[2m])) > 90
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The backup lacks at least the last {{ $value | humanizeDuration }}'
+          description: A restore would lose these writes. Run "cordwood explain" at the leader.
+      - alert: CordwoodBackupNotShipped
+        expr: >-
+          max by (job) (cordwood_backup_shipping) == 0
+          and on (job) max by (job) (cordwood_role{role="leader"}) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The leader ships no backup
+          description: Other nodes have --backup-to. Give the leader the same settings.
+      - alert: CordwoodBackupFailing
+        expr: max by (job) (cordwood_backup_failing) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A task of the backup keeps failing
+          description: Bases or deletions fail, or a follower cannot read the store. Run "cordwood explain".
       - alert: CordwoodCertificateExpires
         expr: >-
           (cordwood_cert_expires_seconds - time() and cordwood_cert_overdue_seconds < time())

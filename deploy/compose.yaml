@@ -16,6 +16,8 @@ x-node: &node
     CORDWOOD_ID: auto
     CORDWOOD_CLUSTER: node1:12379,node2:12379,node3:12379
     CORDWOOD_PEER_LISTEN: 0.0.0.0:12379
+    # It takes back mistakes, but is lost with this host. For more, name a bucket.
+    CORDWOOD_BACKUP_TO: /backup
   healthcheck:
     test:
       - CMD
@@ -30,17 +32,18 @@ services:
   node1:
     <<: *node
     ports: ['127.0.0.1:12380:12380']
-    volumes: ['data1:/data']
+    volumes: ['data1:/data', 'backup:/backup']
   node2:
     <<: *node
     ports: ['127.0.0.1:22380:12380']
-    volumes: ['data2:/data']
+    volumes: ['data2:/data', 'backup:/backup']
   node3:
     <<: *node
     ports: ['127.0.0.1:32380:12380']
-    volumes: ['data3:/data']
+    volumes: ['data3:/data', 'backup:/backup']
 
 volumes:
   data1: {}
   data2: {}
   data3: {}
+  backup: {}

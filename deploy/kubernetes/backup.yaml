@@ -1,17 +1,15 @@
-# A backup every night; the newest 14 are kept. Copy them to another place as well.
+# The nodes ship their backup themselves. Once a week, this reads all of it, and fails if an object is missing or altered.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: cordwood-backup
+  name: cordwood-backup-check
 spec:
-  schedule: '17 3 * * *'
+  schedule: '17 3 * * 0'
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      backoffLimit: 3
+      backoffLimit: 1
       template:
-        metadata:
-          labels: { cordwood-client: 'true' }
         spec:
           restartPolicy: Never
           enableServiceLinks: false
@@ -23,13 +21,11 @@ spec:
             fsGroup: 65532
             seccompProfile: { type: RuntimeDefault }
           containers:
-            - name: backup
+            - name: check
               image: cordwood
-              args: [backup, /backups, --keep, '14', --timeout, '60000']
-              env:
-                - { name: CORDWOOD_ADDR, value: 'cordwood:12380' }
-                # With --auth, a token with the permission "backup":
-                # - { name: CORDWOOD_TOKEN_FILE, value: /etc/cordwood/token/token }
+              args: [inspect, '$(CORDWOOD_BACKUP_TO)', --verify]
+              envFrom:
+                - secretRef: { name: cordwood-backup }
               resources:
                 requests: { cpu: 100m, memory: 512Mi }
                 limits: { memory: 512Mi }
@@ -38,15 +34,6 @@ spec:
                 readOnlyRootFilesystem: true
                 capabilities: { drop: [ALL] }
               volumeMounts:
-                - { name: backups, mountPath: /backups }
+                - { name: backup-key, mountPath: /etc/cordwood/backup, readOnly: true }
           volumes:
-            - name: backups
-              persistentVolumeClaim: { claimName: cordwood-backups }
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: cordwood-backups
-spec:
-  accessModes: [ReadWriteOnce]
-  resources: { requests: { storage: 20Gi } }
+            - { name: backup-key, secret: { secretName: cordwood-backup-key, optional: true, defaultMode: 0440 } }

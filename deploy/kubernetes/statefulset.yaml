@@ -38,6 +38,9 @@ spec:
       containers:
         - name: cordwood
           image: cordwood
+          # CORDWOOD_BACKUP_TO and the credentials of its bucket: see docs/deploy.md.
+          envFrom:
+            - secretRef: { name: cordwood-backup }
           env:
             # A pod that lost its volume comes back under another number: see docs/deploy.md.
             - { name: CORDWOOD_ID, value: auto }
@@ -84,12 +87,14 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: backup-key, mountPath: /etc/cordwood/backup, readOnly: true }
             # - { name: certs, mountPath: /etc/cordwood/certs, readOnly: true }
             # - { name: auth, mountPath: /etc/cordwood/auth, readOnly: true }
       # By default every user can read the files of a secret, and a node warns about that.
-      # volumes:
-      #   - { name: certs, secret: { secretName: cordwood-certs, defaultMode: 0440 } }
-      #   - { name: auth, secret: { secretName: cordwood-auth, defaultMode: 0440 } }
+      volumes:
+        - { name: backup-key, secret: { secretName: cordwood-backup-key, optional: true, defaultMode: 0440 } }
+        # - { name: certs, secret: { secretName: cordwood-certs, defaultMode: 0440 } }
+        # - { name: auth, secret: { secretName: cordwood-auth, defaultMode: 0440 } }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

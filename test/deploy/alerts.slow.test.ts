@@ -79,6 +79,12 @@ const CASES: Readonly<Record<string, Cases>> = {
   CordwoodMemoryLow: gauge('memory_fill_ratio', 0.9, from(28, 0.9, 0.7)),
   CordwoodMemoryFull: gauge('memory_full', from(NOW, 1), 0),
   CordwoodSnapshotsFail: gauge('snapshots_total{outcome="failed"}', from(25, 1), from(25, 0, 4)),
+  CordwoodBackupBehind: gauge('backup_lag_seconds', from(20, 600), from(27, 600)),
+  CordwoodBackupNotShipped: {
+    fires: { 'only followers have the setting': cluster({}, { backup_shipping: 0 }) },
+    quiet: { 'the leader ships': cluster({ backup_shipping: 1 }, { backup_shipping: 0 }), 'no backup': cluster({}) },
+  },
+  CordwoodBackupFailing: gauge('backup_failing', 1, from(25, 1)),
   CordwoodCertificateExpires: {
     fires: {
       'for clients': cluster(certificate('cert', 10)),

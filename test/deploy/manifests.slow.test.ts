@@ -19,6 +19,7 @@ interface Variable {
 interface Container {
   readonly env: readonly Variable[];
   readonly ports?: readonly { readonly name: string; readonly containerPort: number }[];
+  readonly envFrom?: readonly object[];
   readonly args?: readonly string[];
   readonly volumeMounts: readonly { readonly name: string; readonly mountPath: string }[];
   readonly [probe: `${string}Probe`]: { readonly httpGet: { readonly path: string; readonly port: string } };
@@ -101,6 +102,7 @@ t.test('compose', async (t) => {
     const [volume, place] = mounts[0]!.split(':');
     t.ok(volume! in volumes);
     t.equal(place, image['CORDWOOD_DATA']);
+    t.equal(mounts[1], `backup:${String(settings['backupTo'])}`);
   }
 });
 
@@ -155,7 +157,7 @@ t.test('kubernetes: the nodes', async (t) => {
     t.match(container[`${probe}Probe`], { httpGet: { path: at, port: 'clients' } });
   // What is switched on by removing a "# " is as valid as the rest.
   const whole = parse(
-    read('kubernetes/statefulset.yaml').replaceAll(/^( +)# (?=- \{|volumes:|  - \{)/gm, '$1'),
+    read('kubernetes/statefulset.yaml').replaceAll(/^( +)# (?=- \{)/gm, '$1'),
   ) as {
     spec: { template: { spec: PodSpec } };
   };
@@ -168,26 +170,31 @@ t.test('kubernetes: the nodes', async (t) => {
     );
   t.strictSame(
     volumes!.map(({ name }) => name),
-    ['certs', 'auth'],
+    ['backup-key', 'certs', 'auth'],
   );
 });
 
-t.test('backups have the options that they are given', async (t) => {
-  const job = find('CronJob', 'cordwood-backup').spec as {
+t.test('the nodes and the check of their backup have the same settings', async (t) => {
+  const job = find('CronJob', 'cordwood-backup-check').spec as {
     jobTemplate: { spec: { template: { spec: PodSpec } } };
   };
   const pod = job.jobTemplate.spec.template.spec;
   t.equal(pod.enableServiceLinks, false);
   const [container] = pod.containers;
-  const timer = /cordwood (backup .*)/.exec(read('systemd/cordwood-backup.service'))![1]!.split(' ');
+  const nodes = (find('StatefulSet').spec as { template: { spec: PodSpec } }).template.spec;
+  t.strictSame(container.envFrom, [{ secretRef: { name: 'cordwood-backup' } }]);
+  t.strictSame(nodes.containers[0].envFrom, container.envFrom);
+  t.strictSame(nodes.volumes, pod.volumes);
+  t.strictSame(nodes.containers[0].volumeMounts.at(-1), container.volumeMounts[0]);
+  const timer = /cordwood (inspect .*)/.exec(read('systemd/cordwood-backup-check.service'))![1]!.split(' ');
   for (const args of [container.args!, timer]) {
     const program = new Command().exitOverride();
     registerBackup(program);
-    program.commands[0]!.action(() => undefined);
+    const inspect = program.commands.find((command) => command.name() === 'inspect')!.action(() => undefined);
     program.parse(args, { from: 'user' });
-    t.match(program.commands[0]!.opts(), { keep: 14, timeout: 60_000 });
+    t.match(inspect.opts(), { verify: true });
+    t.ok(variables.has(inspect.args[0]!.slice(2, -1)), inspect.args[0]!);
   }
-  t.ok(container.volumeMounts.some(({ mountPath }) => mountPath === container.args![1]));
 });
 
 t.test('systemd: the settings of a node', async (t) => {

@@ -76,7 +76,7 @@ t.test(
   'Node runs under the filter of system calls that the units make',
   { skip: unfilterable },
   async (t) => {
-    const backup = allowedCalls('cordwood-backup.service').join();
+    const backup = allowedCalls('cordwood-backup-check.service').join();
     const filtered = ['kill', backup, process.execPath, PROGRAM, '--version'];
     const { status, signal, stderr } = spawnSync('python3', [FILTERED, ...filtered], { encoding: 'utf8' });
     t.strictSame({ status, signal, stderr }, { status: 0, signal: null, stderr: '' });

@@ -87,6 +87,7 @@ class BackupService implements NodeService {
       history: writer?.history.name ?? null,
       shippedIndex: writer?.restorableIndex ?? 0,
       baseMs: writer?.base?.takenMs ?? null,
+      isFailing: this.#troubles.first !== null,
       shippedBytes: this.#earlierBytes + (writer?.shippedBytes ?? 0),
       failedRequests: this.#troubles.failedRequests,
     };

@@ -175,6 +175,8 @@ export interface BackupStatus {
   readonly shippedIndex: Index;
   /** When the newest base was taken, in milliseconds since 1970. */
   readonly baseMs: number | null;
+  /** Whether one of its tasks has failed, and has not succeeded since. */
+  readonly isFailing: boolean;
   /** Bases and log that this process has shipped, before compression. */
   readonly shippedBytes: number;
   /** Requests of this process to the store that have failed, including those that succeeded when they were repeated. */

@@ -119,6 +119,7 @@ function describeBackup(to: MetricSink, backup: BackupStatus): void {
     'Age of the oldest change that is not shipped.',
     backup.lagMs / 1000,
   );
+  to.gauge('cordwood_backup_failing', '1: a task of the backup fails.', Number(backup.isFailing));
   to.counter(
     'cordwood_backup_bytes_total',
     'Bases and log shipped, before compression.',

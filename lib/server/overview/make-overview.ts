@@ -54,10 +54,23 @@ export function makeOverview(
       text: spareText(spare, leader),
     },
     ...mergedOf(node.merged?.() ?? null),
+    ...backupOf(cluster),
     events: events.slice(0, MOST_EVENTS),
     clients,
   };
   return [overview, events];
+}
+
+const BACKUP_STATES: Readonly<Record<string, NonNullable<Overview['backup']>['state']>> = {
+  BACKUP_CURRENT: 'current',
+  BACKUP_FAILING: 'failing',
+  BACKUP_BEHIND: 'behind',
+};
+
+function backupOf({ leader, others, own }: KnownCluster): Pick<Overview, 'backup'> {
+  const { findings = [] } = [own, ...others].find(({ id }) => id === leader) ?? {};
+  const finding = findings.find(({ code }) => Object.hasOwn(BACKUP_STATES, code));
+  return finding === undefined ? {} : { backup: { state: BACKUP_STATES[finding.code]!, text: finding.message } };
 }
 
 function mergedOf(merged: ServiceStatus | null): Pick<Overview, 'merged'> {

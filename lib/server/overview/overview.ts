@@ -23,6 +23,8 @@ export interface Overview {
   readonly mayFail: OverviewSpare;
   /** The CRDTs of the node that answers. Absent if it has none, and is not fetching any. */
   readonly merged?: OverviewMerged;
+  /** What the leader says about the continuous backup. Absent if it ships none. */
+  readonly backup?: { readonly state: 'current' | 'failing' | 'behind'; readonly text: string };
   /** Recent events, newest first. */
   readonly events: readonly OverviewEvent[];
   /** The clients of the node that answers. */

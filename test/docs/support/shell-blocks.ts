@@ -32,6 +32,15 @@ export const NOT_RUN: ReadonlyMap<string, string> = new Map([
     'docs/bullmq.md: npx cordwood bullmq copy mail rows --redis redis://127.0.0.1:6379 --addr 127.0.0.1:12380',
     'needs Redis: test/data/bullmq/documented',
   ],
+  ...[
+    'start --id 1 --cluster 127.0.0.1:12379 --port 12380 --backup-to s3://backups/shop',
+    'inspect s3://backups/shop',
+    'restore s3://backups/shop --to 8811302 --map orders --merge',
+    'restore s3://backups/shop --to 8811302 --cluster 10.0.1.1:12379,10.0.1.2:12379,10.0.1.3:12379 --data restored --paused',
+  ].map(
+    (command) =>
+      [`docs/backup.md: cordwood ${command}`, 'needs a bucket with a past: test/bin/files/point-in-time, test/backup/s3'] as const,
+  ),
   ['CONTRIBUTING.md: npm ci', 'this test would run itself: .ci/run'],
 ]);
 

@@ -46,7 +46,7 @@ export function nodesView(overview, change) {
  *
  * @param {Overview} overview
  */
-function needsView({ quorum: { copies, zones, votes, answers }, nodes, merged }) {
+function needsView({ quorum: { copies, zones, votes, answers }, nodes, merged, backup }) {
   const voters = nodes.filter(({ voter }) => voter).length;
   if (voters === 0) return null;
   /** @type {readonly (readonly [what: string, needs: string])[]} */
@@ -58,6 +58,7 @@ function needsView({ quorum: { copies, zones, votes, answers }, nodes, merged })
     ['An election needs', `${votes} of ${counted(voters, 'vote')}`],
     ['A read needs', counted(answers, 'answer')],
     ...(merged === undefined ? [] : [mergedFact(merged)]),
+    ...(backup === undefined ? [] : [/** @type {const} */ (['The backup', `is ${backup.state}`])]),
   ];
   return h(
     'ul',

@@ -1,0 +1,227 @@
+/** `npm run bench -- backup`: what a continuous backup loses, what it costs, and how long a restore from it takes. */
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { readKeyFile } from '../lib/backup/backup-keys.ts';
+import { Repository } from '../lib/backup/repository.ts';
+import { findRestorePoint } from '../lib/backup/restore-point.ts';
+import type { BackupStore } from '../lib/backup/stores/backup-store.ts';
+import { openStore } from '../lib/backup/stores/open-store.ts';
+import { Client, RaftNode } from '../lib/index.ts';
+import { Arguments } from './support/arguments.ts';
+import { Cluster, ClusterNode, COMMAND } from './support/cluster.ts';
+import { freePorts } from './support/free-ports.ts';
+import { Histogram } from './support/report/histogram.ts';
+import { median } from './support/report/medians.ts';
+import { grouped, hardware, table } from './support/report/report.ts';
+import { scratchDirectory } from './support/scratch-directory.ts';
+import { until } from './support/until.ts';
+
+const USAGE = `
+npm run bench -- backup [options]
+
+  --parts=loss,cost,idle,size   what to measure
+  --to=URL             s3://bucket/path, below which it leaves its backups; default: a directory
+  --nodes=3            nodes for the parts loss and cost
+  --conc=256           jobs in flight
+  --secs=10            seconds of a turn, and of the idle time
+  --rounds=5           turns; the table shows medians
+  --size-mb=1024       data for the part size; 10240 needs 60 GiB of disk
+  --memory-mb=512      memory of the nodes there
+  --data=DIR           where all data goes
+`;
+
+const args = new Arguments(USAGE, {
+  parts: 'loss,cost,idle,size',
+  to: '',
+  nodes: '3',
+  conc: '256',
+  secs: '10',
+  rounds: '5',
+  'size-mb': '1024',
+  'memory-mb': '512',
+  data: '',
+});
+const MIB = 1 << 20;
+const PATIENCE_MS = 3_600_000;
+const VALUE_BYTES = 1024;
+
+const directory = scratchDirectory(args.text('data'));
+const keyFile = path.join(directory, 'key');
+writeFileSync(keyFile, randomBytes(32).toString('hex'));
+const [seconds, rounds] = [args.number('secs', 0.01), args.number('rounds', 1)];
+const rows: string[][] = [];
+const PARTS: Readonly<Record<string, () => Promise<void>>> = { loss, cost, idle, size };
+for (const name of args.list('parts')) {
+  if (!(name in PARTS)) throw new RangeError(`--parts names ${name}, which is unknown`);
+  await PARTS[name]!();
+}
+process.stdout.write(`${table(['', ''], rows, 2)}\n\n${hardware()}\n`);
+
+function urlOf(name: string): string {
+  if (args.text('to') === '') return path.join(directory, `backup-${name}`);
+  return args.text('to').replace(/\/?(\?|$)/, `/${path.basename(directory)}-${name}$1`);
+}
+
+function repositoryOf(name: string): Repository {
+  return new Repository({ ...openStore(urlOf(name)), keys: readKeyFile(keyFile) });
+}
+
+function startCluster(name: string, nodes: number, ships: boolean, flags: readonly string[] = []): Promise<Cluster> {
+  const backup = ships ? ['--backup-to', urlOf(name), '--backup-key-file', keyFile] : [];
+  return Cluster.start({ nodes, directory: path.join(directory, name), args: [...backup, ...flags] });
+}
+
+async function untilShipped(cluster: Cluster): Promise<void> {
+  const { address } = await cluster.leader();
+  const isShipped = async (): Promise<true | undefined> => {
+    const metrics = await (await fetch(`http://${address}/metrics`)).text();
+    return (/^cordwood_backup_lag_seconds 0$/m.test(metrics) && /^cordwood_backup_base/m.test(metrics)) || undefined;
+  };
+  await until(isShipped, PATIENCE_MS, 'the backup does not catch up');
+}
+
+/** Pushes, takes and acknowledges jobs until `signal` aborts. */
+async function runJobs(client: Client, signal: AbortSignal): Promise<{ perSecond: number; p99: number }> {
+  const queue = client.queue('bench');
+  const latencies = new Histogram();
+  const beganMs = performance.now();
+  let done = 0;
+  const loop = async (): Promise<void> => {
+    while (!signal.aborted) {
+      const startMs = performance.now();
+      await queue.push({ order: done, to: `customer-${done % 1000}@example.com`, template: 'receipt' });
+      await (await queue.take())?.ack();
+      latencies.record(performance.now() - startMs);
+      done++;
+    }
+  };
+  await Promise.all(Array.from({ length: args.number('conc', 1) }, loop));
+  return { perSecond: (1000 * done) / (performance.now() - beganMs), p99: latencies.percentile(0.99) };
+}
+
+/** All nodes are killed under load, at a random moment between two uploads. */
+async function loss(): Promise<void> {
+  const lostMs: number[] = [];
+  for (let round = 0; round < rounds; round++) {
+    const cluster = await startCluster(`loss-${round}`, args.number('nodes', 1), true);
+    await untilShipped(cluster);
+    const client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 1000 });
+    const stop = new AbortController();
+    // Its calls fail when the nodes are gone.
+    const load = runJobs(client, stop.signal).catch(() => undefined);
+    await delay(1000 * seconds * (0.2 + 0.1 * Math.random()));
+    const killedMs = Date.now();
+    stop.abort();
+    await cluster.kill();
+    lostMs.push(killedMs - (await findRestorePoint(repositoryOf(`loss-${round}`), {})).end.timeMs);
+    await Promise.all([load, client.close()]);
+  }
+  rows.push(['lost with all disks, under load', `${grouped(median(lostMs))} ms, at most ${grouped(Math.max(...lostMs))} ms`]);
+}
+
+async function cost(): Promise<void> {
+  await using plain = await startCluster('plain', args.number('nodes', 1), false);
+  await using shipping = await startCluster('cost', args.number('nodes', 1), true);
+  const turn = async (cluster: Cluster, ms: number): ReturnType<typeof runJobs> => {
+    await using client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
+    const figures = await runJobs(client, AbortSignal.timeout(Math.ceil(ms)));
+    // Or the rest would be shipped during the other's turn.
+    if (cluster === shipping) await untilShipped(cluster);
+    return figures;
+  };
+  for (const cluster of [plain, shipping]) await turn(cluster, 300 * seconds);
+  const ratios: [number[], number[]] = [[], []];
+  for (let round = 0; round < rounds; round++) {
+    const early = round % 2 === 0 ? await turn(plain, 1000 * seconds) : null;
+    const measured = await turn(shipping, 1000 * seconds);
+    const without = early ?? (await turn(plain, 1000 * seconds));
+    ratios[0].push(measured.perSecond / without.perSecond);
+    ratios[1].push(measured.p99 / without.p99);
+  }
+  const shown = (all: number[]): string => `${median(all).toFixed(2)} (${Math.min(...all).toFixed(2)} to ${Math.max(...all).toFixed(2)})`;
+  rows.push(['jobs a second, against not shipping', shown(ratios[0])], ['their p99, against not shipping', shown(ratios[1])]);
+}
+
+/** The node is embedded, so that its requests can be counted. */
+async function idle(): Promise<void> {
+  let requests = 0;
+  const store = new Proxy<BackupStore>(openStore(urlOf('idle')).store, {
+    get: (target, name) => (...given: unknown[]): unknown => {
+      requests++;
+      return Reflect.apply(Reflect.get(target, name) as () => unknown, target, given);
+    },
+  });
+  const dataDir = path.join(directory, 'idle');
+  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir, backupTo: { store, intervalMs: 10 } });
+  await until(() => node.metrics().backup!.shippedIndex > 0 || undefined, PATIENCE_MS, 'there is no base');
+  const before = requests;
+  await delay(1000 * seconds);
+  rows.push([`requests of an idle cluster in ${seconds} s`, String(requests - before)]);
+}
+
+async function size(): Promise<void> {
+  const memory = ['--max-memory-mb', args.text('memory-mb')];
+  const file = path.join(directory, 'whole.backup');
+  const keys = Math.ceil((args.number('size-mb', 1) * MIB) / VALUE_BYTES);
+  {
+    await using cluster = await startCluster('size', 1, true, memory);
+    await using client = await Client.connect({ addresses: cluster.addresses, timeoutMs: PATIENCE_MS });
+    const map = client.map('bench');
+    /** Writes 1 MiB. */
+    const write = (first: number, valueOf: () => Uint8Array | string): Promise<unknown> =>
+      Promise.all(Array.from({ length: MIB / VALUE_BYTES }, (_, i) => map.put(`key-${String((first + i) % keys).padStart(9, '0')}`, valueOf())));
+    const kinds = { 'random bytes': () => randomBytes(VALUE_BYTES), 'hex digits': () => randomBytes(VALUE_BYTES / 2).toString('hex') };
+    for (let first = 0; first < keys; first += MIB / VALUE_BYTES) await write(first, kinds['random bytes']);
+    for (const [kind, valueOf] of Object.entries(kinds)) {
+      await untilShipped(cluster);
+      const before = new Set(await piecesOf('size'));
+      await write(Math.floor(Math.random() * keys), valueOf);
+      await untilShipped(cluster);
+      let bytes = 0;
+      const { store } = openStore(urlOf('size'));
+      for (const name of await piecesOf('size'))
+        if (!before.has(name)) bytes += (await store.get(name, AbortSignal.timeout(PATIENCE_MS)))!.length;
+      rows.push([`shipped for 1 MiB of ${kind}`, `${(bytes / MIB).toFixed(2)} MiB`]);
+    }
+    await cordwood('backup', file, '--addr', cluster.addresses[0]!, '--timeout', String(PATIENCE_MS));
+  }
+  rmSync(path.join(directory, 'size'), { recursive: true });
+  const { base, bytes, end } = await findRestorePoint(repositoryOf('size'), {});
+  const fromFile = await restore([file], memory);
+  const shipped = await restore([urlOf('size'), '--backup-key-file', keyFile], memory);
+  const read = `${grouped(bytes / MIB)} MiB, with ${grouped(end.index - base.about.meta.index)} entries to replay`;
+  rows.push([`first answer after a restore of ${args.text('size-mb')} MiB, from a file`, `${fromFile.toFixed(1)} s`], ['from the continuous backup', `${shipped.toFixed(1)} s (${read})`]);
+}
+
+async function piecesOf(name: string): Promise<string[]> {
+  const names: string[] = [];
+  for await (const each of repositoryOf(name).names('histories/')) if (each.includes('/log/')) names.push(each);
+  return names;
+}
+
+function cordwood(...words: string[]): Promise<unknown> {
+  return promisify(execFile)(process.execPath, [COMMAND, ...words]);
+}
+
+/** Resolves to the seconds from the command until a restored node has answered a linearizable read. */
+async function restore(source: readonly string[], flags: readonly string[]): Promise<number> {
+  const [peer, port] = await freePorts(2);
+  const data = path.join(directory, 'restored');
+  const place = ['--id', '1', '--cluster', `127.0.0.1:${peer}`, '--data', data];
+  const beganMs = performance.now();
+  await cordwood('restore', ...source, ...place);
+  const node = new ClusterNode(1, `127.0.0.1:${port}`, data, `${data}.log`, [COMMAND, 'start', ...place, '--port', String(port), ...flags]);
+  try {
+    await node.start(PATIENCE_MS);
+    await using client = await Client.connect({ addresses: [node.address], timeoutMs: PATIENCE_MS });
+    if ((await client.map('bench').get('key-000000000')) === undefined) throw new Error('the restored node lacks data');
+    return (performance.now() - beganMs) / 1000;
+  } finally {
+    await node.kill();
+    rmSync(data, { recursive: true });
+  }
+}

@@ -1,0 +1,84 @@
+import { once } from 'node:events';
+import { readdirSync } from 'node:fs';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import t, { type Test } from 'tap';
+import { Repository } from '../../lib/backup/repository.ts';
+import type { BackupStore } from '../../lib/backup/stores/backup-store.ts';
+import { openStore } from '../../lib/backup/stores/open-store.ts';
+import { s3AddressOf } from '../../lib/backup/stores/s3-address.ts';
+import { systemRuntime } from '../../lib/util/runtime.ts';
+import { testDir } from '../support/test-dir.ts';
+import { MemoryStore } from './support/memory-store.ts';
+import { checkStore } from './support/store-contract.ts';
+
+const { signal } = new AbortController();
+
+await t.test('a directory', async (t) => {
+  const directory = `${testDir(t)}/new/backup`;
+  const opened = openStore(directory);
+  await checkStore(t, opened);
+  t.same(readdirSync(`${directory}/h`), ['b.v1'], 'empty folders go');
+  const created = await Promise.all([1, 2, 3].map((n) => opened.store.create!('claims/1', Uint8Array.of(n), signal)));
+  t.same([...(await opened.store.get('claims/1', signal))!], [created.indexOf(true) + 1]);
+  t.equal(created.filter(Boolean).length, 1);
+  t.same(readdirSync(`${directory}/unfinished`), []);
+});
+
+await t.test('the address of a bucket', async (t) => {
+  const cases: [url: string, variables: Record<string, string>, bucketUrl: string][] = [
+    ['s3://shop/a//b/', {}, 'https://shop.s3.us-east-1.amazonaws.com'],
+    ['s3://shop/a/b', { AWS_DEFAULT_REGION: 'cn-north-1' }, 'https://shop.s3.cn-north-1.amazonaws.com.cn'],
+    ['s3://my.shop/a/b?region=eu-west-1', { AWS_REGION: 'x' }, 'https://s3.eu-west-1.amazonaws.com/my.shop'],
+    ['s3://shop/a/b', { AWS_ENDPOINT_URL: 'http://127.0.0.1:9000/' }, 'http://127.0.0.1:9000/shop'],
+    ['s3://shop/a/b?endpoint=https://store.example&style=host', {}, 'https://shop.store.example'],
+  ];
+  for (const [url, variables, bucketUrl] of cases) t.match(s3AddressOf(url, variables), { bucketUrl, keyPrefix: 'a/b/' });
+  for (const url of ['s3://', 's3:/shop', 's3://shop/../x', 's3://shop?region=a.b/', 's3://shop?endpoint=host'])
+    t.throws(() => s3AddressOf(url, {}), { code: 'BAD_OPTION' }, url);
+  t.throws(() => openStore('s3://shop', undefined, {}), /AWS_ACCESS_KEY_ID/, 'credentials are looked for nowhere else');
+});
+
+async function served(t: Test, listener: RequestListener): Promise<BackupStore> {
+  const server = createServer(listener).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.teardown(() => void server.close().closeAllConnections());
+  const credentials = { accessKeyId: 'id', secretAccessKey: 'secret', sessionToken: 'token-9f3a' };
+  const url = `s3://shop/a&b?endpoint=http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return openStore(url, () => credentials, {}).store;
+}
+
+await t.test('what an S3 server may answer', async (t) => {
+  const page = (content: string): string => `<ListBucketResult>${content}</ListBucketResult>`;
+  const answers: [status: number, body: string, headers?: Record<string, string>][] = [
+    [403, '<Error><Code>SignatureDoesNotMatch</Code><CanonicalRequest>token-9f3a</CanonicalRequest></Error>'],
+    [301, '', { location: '/elsewhere', 'x-amz-bucket-region': 'eu-west-1' }],
+    [404, '<Error><Code>NoSuchBucket</Code></Error>'],
+    [200, '<html>Please log in</html>'],
+    [200, page('<IsTruncated>true</IsTruncated><NextContinuationToken>a+b</NextContinuationToken>')],
+    [200, page('<IsTruncated>true</IsTruncated><Contents><Key>a&amp;b/h/1</Key></Contents>')],
+  ];
+  const urls: string[] = [];
+  const store = await served(t, (request, response) => {
+    const [status, body, headers] = answers[urls.push(request.url!) - 1]!;
+    request.resume().on('end', () => response.writeHead(status, headers).end(body));
+  });
+  await t.rejects(store.put('x', new Uint8Array(1), signal), { message: /^it answers 403 SignatureDoesNotMatch: check AWS_SECRET_ACCESS_KEY$/ });
+  await t.rejects(store.get('x', signal), /301: add \?region=eu-west-1/);
+  await t.rejects(store.get('x', signal), /NoSuchBucket/, 'a missing bucket is not a missing object');
+  await t.rejects(store.list('h/', '', signal), /not a list/);
+  t.same(await store.list('h/', '', signal), { names: ['h/1'], hasMore: true });
+  t.match(urls.at(-1), /prefix=a%26b%2Fh%2F&continuation-token=a%2Bb$/);
+});
+
+await t.test('a store that hangs is given up, and so is a call whose node stops', async (t) => {
+  const store = new MemoryStore();
+  store.before = () => new Promise(() => undefined);
+  const runtime = { ...systemRuntime, timer: (_: number, callback: () => void) => systemRuntime.timer(0, callback) };
+  const options = { store, shown: 'it', keys: [] };
+  await t.rejects(new Repository({ ...options, runtime }).delete('x'), { code: 'BACKUP_UNAVAILABLE', message: /no answer/ });
+  const stop = new AbortController();
+  const call = new Repository({ ...options, signal: stop.signal }).delete('x');
+  stop.abort();
+  await t.rejects(call, { code: 'ABORTED' });
+});
