@@ -57,6 +57,7 @@ await t.test('what an S3 server may answer', async (t) => {
     [200, '<html>Please log in</html>'],
     [200, page('<IsTruncated>true</IsTruncated><NextContinuationToken>a+b</NextContinuationToken>')],
     [200, page('<IsTruncated>true</IsTruncated><Contents><Key>a&amp;b/h/1</Key></Contents>')],
+    [200, page('')],
   ];
   const urls: string[] = [];
   const store = await served(t, (request, response) => {
@@ -68,7 +69,20 @@ await t.test('what an S3 server may answer', async (t) => {
   await t.rejects(store.get('x', signal), /NoSuchBucket/, 'a missing bucket is not a missing object');
   await t.rejects(store.list('h/', '', signal), /not a list/);
   t.same(await store.list('h/', '', signal), { names: ['h/1'], hasMore: true });
-  t.match(urls.at(-1), /prefix=a%26b%2Fh%2F&continuation-token=a%2Bb$/);
+  t.match(urls.at(-2), /prefix=a%26b%2Fh%2F&continuation-token=a%2Bb$/);
+});
+
+await t.test('a server that lists by age, and finds only a name that it has', async (t) => {
+  const keys = ['h/3', 'h/4', 'h/1', 'h/5', 'h/2'];
+  const store = await served(t, (request, response) => {
+    const query = new URL(request.url!, 'http://server').searchParams;
+    const from = keys.indexOf((query.get('continuation-token') ?? query.get('start-after') ?? '').slice(-3)) + 1;
+    const page = keys.slice(from, from + 2);
+    const more = from + 2 < keys.length ? `<IsTruncated>true</IsTruncated><NextContinuationToken>${page[1]}</NextContinuationToken>` : '';
+    response.end(`<ListBucketResult>${more}${page.map((key) => `<Key>a&amp;b/${key}</Key>`).join('')}</ListBucketResult>`);
+  });
+  t.same(await store.list('h/', '', signal), { names: keys.toSorted(), hasMore: false });
+  t.same((await store.list('h/', 'h/3', signal)).names, ['h/4', 'h/5']);
 });
 
 await t.test('a store that hangs is given up, and so is a call whose node stops', async (t) => {

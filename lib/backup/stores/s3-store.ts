@@ -44,6 +44,8 @@ export class S3Store implements BackupStore {
   readonly #credentials: () => S3Credentials | Promise<S3Credentials>;
   /** Signing keys, by day and secret. */
   readonly #derived = new Map<string, ArrayBuffer>();
+  /** Whether the server lists by name, and from a name on; null until that shows. If not, each list is read whole. */
+  #isOrdered: boolean | null = null;
 
   constructor(address: S3Address, credentials: () => S3Credentials | Promise<S3Credentials>) {
     this.#address = address;
@@ -73,22 +75,38 @@ export class S3Store implements BackupStore {
   }
 
   async list(prefix: string, after: string, signal: AbortSignal): Promise<BackupPage> {
+    if (this.#isOrdered !== false) {
+      const page = await this.#firstPage(prefix, after, signal);
+      if (page.names.some((name, i) => name <= (page.names[i - 1] ?? after))) this.#isOrdered = false;
+      // A whole page can be in order by chance. But a server that knows order has nothing after the last possible name.
+      else if (page.hasMore) this.#isOrdered ??= (await this.#firstPage(prefix, `${prefix}~~`, signal)).names.length === 0;
+      if (this.#isOrdered !== false) return page;
+    }
+    const names: string[] = [];
+    for await (const page of this.#pages(prefix, '', signal)) names.push(...page.names.filter((name) => name > after));
+    return { names: [...new Set(names)].sort(), hasMore: false };
+  }
+
+  /** Pages may be empty although more follows, as where a versioned bucket has many deleted objects. */
+  async #firstPage(prefix: string, after: string, signal: AbortSignal): Promise<BackupPage> {
+    for await (const page of this.#pages(prefix, after, signal)) if (page.names.length > 0) return page;
+    return { names: [], hasMore: false };
+  }
+
+  async *#pages(prefix: string, after: string, signal: AbortSignal): AsyncGenerator<BackupPage> {
     const { bucketUrl, keyPrefix } = this.#address;
     const first = `${bucketUrl}/?list-type=2&prefix=${escaped(keyPrefix + prefix)}`;
-    const start = after === '' ? '' : `&start-after=${escaped(keyPrefix + after)}`;
-    // A page may be empty although more follows, as where a versioned bucket has many deleted objects.
-    for (let url = first + start; ;) {
+    for (let url = after === '' ? first : `${first}&start-after=${escaped(keyPrefix + after)}`; ; ) {
       const text = this.#check(await this.#send({ method: 'GET', url }, signal)).toString();
       // A proxy's page of apology must not pass for an empty bucket.
       if (!/<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(text))
         throw new Error('its answer is not a list of objects: check the endpoint');
-      const names = elements(text, 'Key')
-        .filter((key) => key.startsWith(keyPrefix + prefix))
-        .map((key) => key.slice(keyPrefix.length))
-        .filter((name) => name > after);
+      const keys = elements(text, 'Key').filter((key) => key.startsWith(keyPrefix + prefix));
       const hasMore = elements(text, 'IsTruncated')[0] === 'true';
+      yield { names: keys.map((key) => key.slice(keyPrefix.length)), hasMore };
+      if (!hasMore) return;
       const [token] = elements(text, 'NextContinuationToken');
-      if (names.length > 0 || !hasMore || token === undefined) return { names, hasMore };
+      if (token === undefined) throw new Error('its list of objects breaks off');
       url = `${first}&continuation-token=${escaped(token)}`;
     }
   }

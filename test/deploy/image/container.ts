@@ -9,9 +9,10 @@ const NETWORK = '192.0.2';
 /** Runs a program in a read-only root, as a user without rights, and hides everything else. */
 const ENTER = `
 set -e
-at=$1 files=$2 data=$3 hosts=$4 user=$5; shift 5
+at=$1 files=$2 data=$3 hosts=$4 user=$5 backup=$6; shift 6
 mount --bind "$files" "$at"
 mount --bind "$data" "$at/data"
+mount --bind "$backup" "$at/backup"
 mount --bind "$hosts" "$at/etc/hosts"
 mount --rbind /dev "$at/dev"
 mount -t proc proc "$at/proc"
@@ -62,6 +63,9 @@ export class Container {
     this.#space = `cordwood-${number}`;
     for (const folder of ['data', 'root']) mkdirSync(`${place}/${folder}`, { recursive: true });
     this.makeVolume();
+    // The containers of one test share it.
+    mkdirSync(`${place}/../backup`, { recursive: true });
+    execFileSync('chown', [options.image.config.User, `${place}/../backup`]);
     this.know([this]);
     ip('netns', 'add', this.#space);
     ip('link', 'add', `to-${number}`, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', this.#space);
@@ -150,7 +154,7 @@ export class Container {
       'ip',
       [
         ...['netns', 'exec', this.#space, 'unshare', '--mount', 'sh', '-c', ENTER, 'sh'],
-        ...[`${place}/root`, image.files, `${place}/data`, `${place}/hosts`, User],
+        ...[`${place}/root`, image.files, `${place}/data`, `${place}/hosts`, User, `${place}/../backup`],
         ...[...variables, ...enter, ...command],
       ],
       { stdio: ['ignore', output, output] },

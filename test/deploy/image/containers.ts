@@ -61,6 +61,7 @@ t.test('compose: three containers', async (t) => {
   await startAll(t, all);
   const [first] = all as [Container];
   t.match(await first.exec('cordwood', 'push', 'jobs', 'hello'), '1');
+  await until('a backup', () => first.exec('cordwood', 'inspect', '/backup').catch(() => null));
   await t.rejects(first.exec('mkdir', '/app/new'), /Read-only file system/);
   t.match(await first.exec('node', '-p', 'process.getuid() + ":" + process.getgid()'), '65532:65532');
 

@@ -8,6 +8,7 @@ import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { SimRuntime } from '../../../lib/testing/cluster/sim-runtime.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { parseAddress } from '../../../protocol/address.ts';
+import type { MemoryStore } from '../../backup/support/memory-store.ts';
 import { AuthFile } from './host/auth-file.ts';
 import { Replacements } from './host/replacements.ts';
 import { type Endpoint, VirtualSockets } from './host/virtual-sockets.ts';
@@ -27,6 +28,8 @@ export interface DeploymentOptions {
   /** The features of the release that is installed at first. Default: those of this version. */
   readonly features?: readonly string[] | undefined;
   /** The nodes have an `--auth` file. */
+  /** The nodes ship a continuous backup to it. */
+  readonly backupStore?: MemoryStore | undefined;
   readonly hasAuth?: boolean | undefined;
 }
 
@@ -36,6 +39,7 @@ export interface DeploymentOptions {
  */
 export class Deployment {
   readonly simulation: Simulation;
+  readonly backupStore: MemoryStore | undefined;
   readonly rng: Random;
   readonly sockets: VirtualSockets;
   readonly auth: AuthFile | undefined;
@@ -52,15 +56,16 @@ export class Deployment {
   readonly #stopped = new Set<SimNode>();
   #programs = 0;
 
-  constructor({ seed, trace, features, hasAuth = false }: DeploymentOptions) {
+  constructor({ seed, trace, features, hasAuth = false, backupStore }: DeploymentOptions) {
     this.rng = new Random(seed ^ 0x51ed270b);
+    this.backupStore = backupStore;
     this.simulation = new Simulation({
       seed,
       trace,
       nodes: 3,
       machine: () => builtInMachine(),
       features: (id) => (this.upgraded.has(id) ? undefined : features),
-      options: { heartbeatMs: 100, electionTimeoutMs: 1000, minFreeBytes: MIN_FREE_BYTES },
+      options: { heartbeatMs: 100, electionTimeoutMs: 1000, minFreeBytes: MIN_FREE_BYTES, backupTo: backupStore && { store: backupStore } },
       memoryBytes: MEMORY_BYTES,
       settle: drainCallbacks,
     });

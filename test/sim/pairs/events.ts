@@ -3,7 +3,12 @@ import { Readable } from 'node:stream';
 import { beginningOf } from '../../../bin/files/restore.ts';
 import { Restoration } from '../../../lib/machine/sessions/restoration.ts';
 import { describeState } from '../../../lib/machine/sessions/state-snapshot.ts';
-import { writeBeginning } from '../../../lib/log/directory/new-directory.ts';
+import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
+import { SERVICES } from '../../../lib/built-in/services.ts';
+import type { Disk } from '../../../lib/log/disk/disk.ts';
+import { beginningAt } from '../../../lib/node/backup/restored-log.ts';
+import { SimRuntime } from '../../../lib/testing/cluster/sim-runtime.ts';
+import { streamBeginning, writeBeginning } from '../../../lib/log/directory/new-directory.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
@@ -191,6 +196,39 @@ export const events: readonly ClusterEvent[] = [
       const { id: by } = await spareNode(deployment);
       const { peerAddress: address } = memberOf(by);
       await deployment.administer(({ admin }) => admin.replace(lost.id, { by, address }, { force: true }));
+    },
+  },
+  {
+    name: 'restore to a point in time',
+    hasBackup: true,
+    losesDisk: true,
+    endsLeases: true,
+    async happen(deployment, run) {
+      const { simulation } = deployment;
+      const store = deployment.backupStore!;
+      store.before = () => (simulation.random.between(0, 1) < 0.3 ? Promise.reject(new Error('503')) : undefined);
+      await deployment.inNode(await deployment.ready(), (raft) => raft.resign());
+      await run.hold(3000);
+      for (const program of run.programs) program.kill();
+      const { core, raft } = await deployment.ready();
+      const { commitIndex: index } = core;
+      // What expires from now on stands for the mistake.
+      await deployment.sleep(PAST_CALLS_MS);
+      await deployment.until('the backup', () => raft!.metrics().backup!.lagMs === 0);
+      const members = deployment.nodes.map(({ id }) => memberOf(id));
+      for (const node of deployment.nodes) deployment.kill(node);
+      const repository = store.repository().with({ runtime: SimRuntime.current! });
+      const point = await findRestorePoint(repository, { index });
+      const owner = SERVICES.find(({ journal }) => journal !== undefined)?.journal ?? null;
+      const disks: Disk[] = [];
+      simulation.replaceCluster((disk) => disks.push(disk));
+      for (const disk of disks) {
+        disk.mkdir(DATA_PATH);
+        await streamBeginning(disk, DATA_PATH, 0, beginningAt(point, { members, restoration: Restoration.skipsIds }, { owner }));
+      }
+      for (const node of deployment.nodes) deployment.start(node);
+      await deployment.ready();
+      run.startPrograms();
     },
   },
   {

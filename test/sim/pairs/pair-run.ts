@@ -5,6 +5,7 @@ import { loadRest } from '../../../lib/server/http/gateway/http-gateway.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { touchEveryApi } from './apis.ts';
 import { isNodeFailure } from './node-failure.ts';
+import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { Deployment } from './deployment.ts';
 import { type Costs, Program, type ProgramDeps } from './program.ts';
 import { isBefore } from './releases.ts';
@@ -17,6 +18,8 @@ export interface ClusterEvent extends Costs {
   readonly isBrief?: boolean;
   /** The event starts the programs itself. Otherwise they are at work when it begins. */
   readonly startsPrograms?: boolean;
+  /** The nodes ship a continuous backup. */
+  readonly hasBackup?: boolean;
   /** The nodes have an `--auth` file, and programs log in. */
   readonly hasAuth?: boolean;
   /** The programs that are at work when it begins run in the processes of nodes, with local clients. */
@@ -172,6 +175,7 @@ export async function runPair(
     trace,
     features: event.release?.features,
     hasAuth: event.hasAuth,
+    backupStore: event.hasBackup === true ? new MemoryStore() : undefined,
   });
   const { simulation } = deployment;
   try {
