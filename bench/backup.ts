@@ -70,7 +70,12 @@ function repositoryOf(name: string): Repository {
   return new Repository({ ...openStore(urlOf(name)), keys: readKeyFile(keyFile) });
 }
 
-function startCluster(name: string, nodes: number, ships: boolean, flags: readonly string[] = []): Promise<Cluster> {
+function startCluster(
+  name: string,
+  nodes: number,
+  ships: boolean,
+  flags: readonly string[] = [],
+): Promise<Cluster> {
   const backup = ships ? ['--backup-to', urlOf(name), '--backup-key-file', keyFile] : [];
   return Cluster.start({ nodes, directory: path.join(directory, name), args: [...backup, ...flags] });
 }
@@ -79,7 +84,10 @@ async function untilShipped(cluster: Cluster): Promise<void> {
   const { address } = await cluster.leader();
   const isShipped = async (): Promise<true | undefined> => {
     const metrics = await (await fetch(`http://${address}/metrics`)).text();
-    return (/^cordwood_backup_lag_seconds 0$/m.test(metrics) && /^cordwood_backup_base/m.test(metrics)) || undefined;
+    return (
+      (/^cordwood_backup_lag_seconds 0$/m.test(metrics) && /^cordwood_backup_base/m.test(metrics)) ||
+      undefined
+    );
   };
   await until(isShipped, PATIENCE_MS, 'the backup does not catch up');
 }
@@ -120,7 +128,10 @@ async function loss(): Promise<void> {
     lostMs.push(killedMs - (await findRestorePoint(repositoryOf(`loss-${round}`), {})).end.timeMs);
     await Promise.all([load, client.close()]);
   }
-  rows.push(['lost with all disks, under load', `${grouped(median(lostMs))} ms, at most ${grouped(Math.max(...lostMs))} ms`]);
+  rows.push([
+    'lost with all disks, under load',
+    `${grouped(median(lostMs))} ms, at most ${grouped(Math.max(...lostMs))} ms`,
+  ]);
 }
 
 async function cost(): Promise<void> {
@@ -142,21 +153,32 @@ async function cost(): Promise<void> {
     ratios[0].push(measured.perSecond / without.perSecond);
     ratios[1].push(measured.p99 / without.p99);
   }
-  const shown = (all: number[]): string => `${median(all).toFixed(2)} (${Math.min(...all).toFixed(2)} to ${Math.max(...all).toFixed(2)})`;
-  rows.push(['jobs a second, against not shipping', shown(ratios[0])], ['their p99, against not shipping', shown(ratios[1])]);
+  const shown = (all: number[]): string =>
+    `${median(all).toFixed(2)} (${Math.min(...all).toFixed(2)} to ${Math.max(...all).toFixed(2)})`;
+  rows.push(
+    ['jobs a second, against not shipping', shown(ratios[0])],
+    ['their p99, against not shipping', shown(ratios[1])],
+  );
 }
 
 /** The node is embedded, so that its requests can be counted. */
 async function idle(): Promise<void> {
   let requests = 0;
   const store = new Proxy<BackupStore>(openStore(urlOf('idle')).store, {
-    get: (target, name) => (...given: unknown[]): unknown => {
-      requests++;
-      return Reflect.apply(Reflect.get(target, name) as () => unknown, target, given);
-    },
+    get:
+      (target, name) =>
+      (...given: unknown[]): unknown => {
+        requests++;
+        return Reflect.apply(Reflect.get(target, name) as () => unknown, target, given);
+      },
   });
   const dataDir = path.join(directory, 'idle');
-  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir, backupTo: { store, intervalMs: 10 } });
+  await using node = await RaftNode.start({
+    id: 1,
+    cluster: ['127.0.0.1:0'],
+    dataDir,
+    backupTo: { store, intervalMs: 10 },
+  });
   await until(() => node.metrics().backup!.shippedIndex > 0 || undefined, PATIENCE_MS, 'there is no base');
   const before = requests;
   await delay(1000 * seconds);
@@ -173,8 +195,15 @@ async function size(): Promise<void> {
     const map = client.map('bench');
     /** Writes 1 MiB. */
     const write = (first: number, valueOf: () => Uint8Array | string): Promise<unknown> =>
-      Promise.all(Array.from({ length: MIB / VALUE_BYTES }, (_, i) => map.put(`key-${String((first + i) % keys).padStart(9, '0')}`, valueOf())));
-    const kinds = { 'random bytes': () => randomBytes(VALUE_BYTES), 'hex digits': () => randomBytes(VALUE_BYTES / 2).toString('hex') };
+      Promise.all(
+        Array.from({ length: MIB / VALUE_BYTES }, (_, i) =>
+          map.put(`key-${String((first + i) % keys).padStart(9, '0')}`, valueOf()),
+        ),
+      );
+    const kinds = {
+      'random bytes': () => randomBytes(VALUE_BYTES),
+      'hex digits': () => randomBytes(VALUE_BYTES / 2).toString('hex'),
+    };
     for (let first = 0; first < keys; first += MIB / VALUE_BYTES) await write(first, kinds['random bytes']);
     for (const [kind, valueOf] of Object.entries(kinds)) {
       await untilShipped(cluster);
@@ -194,12 +223,16 @@ async function size(): Promise<void> {
   const fromFile = await restore([file], memory);
   const shipped = await restore([urlOf('size'), '--backup-key-file', keyFile], memory);
   const read = `${grouped(bytes / MIB)} MiB, with ${grouped(end.index - base.about.meta.index)} entries to replay`;
-  rows.push([`first answer after a restore of ${args.text('size-mb')} MiB, from a file`, `${fromFile.toFixed(1)} s`], ['from the continuous backup', `${shipped.toFixed(1)} s (${read})`]);
+  rows.push(
+    [`first answer after a restore of ${args.text('size-mb')} MiB, from a file`, `${fromFile.toFixed(1)} s`],
+    ['from the continuous backup', `${shipped.toFixed(1)} s (${read})`],
+  );
 }
 
 async function piecesOf(name: string): Promise<string[]> {
   const names: string[] = [];
-  for await (const each of repositoryOf(name).names('histories/')) if (each.includes('/log/')) names.push(each);
+  for await (const each of repositoryOf(name).names('histories/'))
+    if (each.includes('/log/')) names.push(each);
   return names;
 }
 
@@ -214,11 +247,19 @@ async function restore(source: readonly string[], flags: readonly string[]): Pro
   const place = ['--id', '1', '--cluster', `127.0.0.1:${peer}`, '--data', data];
   const beganMs = performance.now();
   await cordwood('restore', ...source, ...place);
-  const node = new ClusterNode(1, `127.0.0.1:${port}`, data, `${data}.log`, [COMMAND, 'start', ...place, '--port', String(port), ...flags]);
+  const node = new ClusterNode(1, `127.0.0.1:${port}`, data, `${data}.log`, [
+    COMMAND,
+    'start',
+    ...place,
+    '--port',
+    String(port),
+    ...flags,
+  ]);
   try {
     await node.start(PATIENCE_MS);
     await using client = await Client.connect({ addresses: [node.address], timeoutMs: PATIENCE_MS });
-    if ((await client.map('bench').get('key-000000000')) === undefined) throw new Error('the restored node lacks data');
+    if ((await client.map('bench').get('key-000000000')) === undefined)
+      throw new Error('the restored node lacks data');
     return (performance.now() - beganMs) / 1000;
   } finally {
     await node.kill();

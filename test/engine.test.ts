@@ -6,7 +6,7 @@ import { root } from './support/root.ts';
 import { testDir } from './support/test-dir.ts';
 
 const ENGINE =
-  /^(protocol\/|lib\/((core|util|bytes|log|transport|machine|node|client)\/|engine\.js|version\.js))/;
+  /^(protocol\/|lib\/((core|util|bytes|log|transport|machine|backup|node|client)\/|engine\.js|version\.js))/;
 
 /** Returns the compiled files that a module loads, at once or later. */
 function loadedBy(entry: string): string[] {

@@ -36,4 +36,7 @@ spec:
               volumeMounts:
                 - { name: backup-key, mountPath: /etc/cordwood/backup, readOnly: true }
           volumes:
-            - { name: backup-key, secret: { secretName: cordwood-backup-key, optional: true, defaultMode: 0440 } }
+            - {
+                name: backup-key,
+                secret: { secretName: cordwood-backup-key, optional: true, defaultMode: 0440 },
+              }

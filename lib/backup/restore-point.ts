@@ -41,7 +41,10 @@ export async function findRestorePoint(repository: Repository, target: Target): 
   const route = await findRoute(repository, reader, chosen, target);
   const { base, chain, end } = route;
   const image = await readBase(repository, history, base);
-  const copy = await latestJournal(repository, history, route, image.about.hasJournal, target);
+  // An entry's state lasts until the next entry, and CRDTs change meanwhile.
+  const next = target.index === undefined ? undefined : await markAfter(reader, chain, end);
+  const untilMs = target.timeMs ?? (next?.timeMs ?? Infinity) - 1;
+  const copy = await latestJournal(repository, history, route, image.about.hasJournal, untilMs);
   const used = chain.filter(({ first, index }) => index > base.index && first <= end.index);
   return {
     history,
@@ -128,15 +131,19 @@ async function endIn(reader: PieceReader, chain: Chain, base: Base, target: Targ
   return end.index > base.index ? end : base;
 }
 
+async function markAfter(reader: PieceReader, chain: Chain, { index }: Mark): Promise<Mark | undefined> {
+  const piece = chain.find((each) => each.index > index);
+  return piece && (await reader.marksOf(piece))[index + 1 - piece.first];
+}
+
 /** Only the writers of the route count: a copy of the cluster has other data. */
 async function latestJournal(
   repository: Repository,
   history: History,
-  { base, chain, end }: Route,
+  { base, chain }: Route,
   hasJournal: boolean,
-  { timeMs = Infinity, index }: Target,
+  untilMs: number,
 ): Promise<JournalCopy | null> {
-  const untilMs = index === undefined ? timeMs : end.timeMs;
   const writers = new Set([base.writer, ...chain.map(({ writer }) => writer)]);
   let latest: JournalCopy | null = hasJournal
     ? { takenMs: base.takenMs, claim: base.claim, writer: base.writer }

@@ -14,9 +14,13 @@ import { until } from '../support/until.ts';
 import { CREDENTIALS, startRclone, startSeaweed, toolPath, VARIABLES } from './support/s3-servers.ts';
 import { checkStore } from './support/store-contract.ts';
 
-const without = (tool: string): { skip: string | false } => ({ skip: toolPath(tool) === null && `${tool} is not installed` });
-const open = (url: string, secretAccessKey: string = CREDENTIALS.secretAccessKey): ReturnType<typeof openStore> =>
-  openStore(url, () => ({ ...CREDENTIALS, secretAccessKey }), {});
+const without = (tool: string): { skip: string | false } => ({
+  skip: toolPath(tool) === null && `${tool} is not installed`,
+});
+const open = (
+  url: string,
+  secretAccessKey: string = CREDENTIALS.secretAccessKey,
+): ReturnType<typeof openStore> => openStore(url, () => ({ ...CREDENTIALS, secretAccessKey }), {});
 const claimsAt = (url: string): Claims => new Claims(new Repository({ ...open(url), keys: [] }));
 
 /** Passes requests on, but fails every third: in turn before the server has it, and after. Resolves to its endpoint. */
@@ -56,26 +60,44 @@ await t.test('SeaweedFS', without('weed'), async (t) => {
   await t.test('the shop loses two leaders and its orders, and gets every order back', async (t) => {
     const url = `s3://backups/shop?endpoint=${await unreliable(t, endpoint)}`;
     const ports = await freePorts(7);
-    const [peers, addresses] = [ports.slice(0, 3), ports.slice(3, 6)].map((some) => some.map((port) => `127.0.0.1:${port}`)) as [string[], string[]];
+    const [peers, addresses] = [ports.slice(0, 3), ports.slice(3, 6)].map((some) =>
+      some.map((port) => `127.0.0.1:${port}`),
+    ) as [string[], string[]];
     const env = { ...process.env, ...VARIABLES, CORDWOOD_BACKUP_TO: url };
     const all: Running[] = [];
     const run = (id: number): Running => {
-      const args = ['start', '--id', id, '--cluster', peers.join(), '--port', ports[id + 2], '--data', `${dir}/${id}`];
+      const args = [
+        'start',
+        '--id',
+        id,
+        '--cluster',
+        peers.join(),
+        '--port',
+        ports[id + 2],
+        '--data',
+        `${dir}/${id}`,
+      ];
       return all[all.push(start(process.execPath, [PROGRAM, ...args.map(String)], { env })) - 1]!;
     };
     const nodes = [1, 2, 3].map(run);
-    const killAll = (): Promise<unknown> => Promise.all(all.map(({ child, finished }) => (child.kill('SIGKILL'), finished)));
+    const killAll = (): Promise<unknown> =>
+      Promise.all(all.map(({ child, finished }) => (child.kill('SIGKILL'), finished)));
     t.teardown(killAll);
     const client = await Client.connect({ addresses, timeoutMs: 60_000, connectTimeoutMs: 60_000 });
     t.teardown(() => client.close());
     const leader = (): Promise<number> => until('a leader', async () => (await client.status()).leader);
     const current = async (): Promise<boolean> => {
-      const metrics = await fetch(`http://${addresses[(await leader()) - 1]}/metrics`).then((answer) => answer.text());
-      return /^cordwood_backup_shipping 1$/m.test(metrics) && /^cordwood_backup_lag_seconds 0$/m.test(metrics);
+      const metrics = await fetch(`http://${addresses[(await leader()) - 1]}/metrics`).then((answer) =>
+        answer.text(),
+      );
+      return (
+        /^cordwood_backup_shipping 1$/m.test(metrics) && /^cordwood_backup_lag_seconds 0$/m.test(metrics)
+      );
     };
     let orders = 0;
     for (let round = 0; round < 3; round++) {
-      for (const end = orders + 20; orders < end; orders++) await client.map('orders').put(`order-${orders}`, orders);
+      for (const end = orders + 20; orders < end; orders++)
+        await client.map('orders').put(`order-${orders}`, orders);
       if (round === 0) await until('the first base', current);
       if (round === 2) break;
       const id = await leader();
@@ -85,7 +107,9 @@ await t.test('SeaweedFS', without('weed'), async (t) => {
     }
     await client.map('orders').clear();
     await until('the backup', current);
-    const overview = await fetch(`http://${addresses[(await leader()) - 1]}/v1/overview`).then((answer) => answer.json());
+    const overview = await fetch(`http://${addresses[(await leader()) - 1]}/v1/overview`).then((answer) =>
+      answer.json(),
+    );
     t.match(overview, { backup: { state: 'current', text: 's3://backups/shop has a backup' } });
     await killAll();
     t.notMatch(all.map((node) => node.stderr()).join(), CREDENTIALS.secretAccessKey);
@@ -94,7 +118,11 @@ await t.test('SeaweedFS', without('weed'), async (t) => {
     const [, time] = /^deleted +(\S+) map clear orders/m.exec(stdout)!;
     const cluster = [`127.0.0.1:${ports[6]}`];
     const to = new Date(Date.parse(time!) - 1).toISOString();
-    const made = await cordwood(['restore', url, '--to', to, '--cluster', cluster[0]!, '--data', `${dir}/new`], '', { env });
+    const made = await cordwood(
+      ['restore', url, '--to', to, '--cluster', cluster[0]!, '--data', `${dir}/new`],
+      '',
+      { env },
+    );
     t.match(made, { code: 0 });
     await using node = await RaftNode.start({ id: 1, cluster, dataDir: `${dir}/new/1` });
     await using restored = Client.local(node);

@@ -19,7 +19,9 @@ await t.test('a directory', async (t) => {
   const opened = openStore(directory);
   await checkStore(t, opened);
   t.same(readdirSync(`${directory}/h`), ['b.v1'], 'empty folders go');
-  const created = await Promise.all([1, 2, 3].map((n) => opened.store.create!('claims/1', Uint8Array.of(n), signal)));
+  const created = await Promise.all(
+    [1, 2, 3].map((n) => opened.store.create!('claims/1', Uint8Array.of(n), signal)),
+  );
   t.same([...(await opened.store.get('claims/1', signal))!], [created.indexOf(true) + 1]);
   t.equal(created.filter(Boolean).length, 1);
   t.same(readdirSync(`${directory}/unfinished`), []);
@@ -33,10 +35,21 @@ await t.test('the address of a bucket', async (t) => {
     ['s3://shop/a/b', { AWS_ENDPOINT_URL: 'http://127.0.0.1:9000/' }, 'http://127.0.0.1:9000/shop'],
     ['s3://shop/a/b?endpoint=https://store.example&style=host', {}, 'https://shop.store.example'],
   ];
-  for (const [url, variables, bucketUrl] of cases) t.match(s3AddressOf(url, variables), { bucketUrl, keyPrefix: 'a/b/' });
-  for (const url of ['s3://', 's3:/shop', 's3://shop/../x', 's3://shop?region=a.b/', 's3://shop?endpoint=host'])
+  for (const [url, variables, bucketUrl] of cases)
+    t.match(s3AddressOf(url, variables), { bucketUrl, keyPrefix: 'a/b/' });
+  for (const url of [
+    's3://',
+    's3:/shop',
+    's3://shop/../x',
+    's3://shop?region=a.b/',
+    's3://shop?endpoint=host',
+  ])
     t.throws(() => s3AddressOf(url, {}), { code: 'BAD_OPTION' }, url);
-  t.throws(() => openStore('s3://shop', undefined, {}), /AWS_ACCESS_KEY_ID/, 'credentials are looked for nowhere else');
+  t.throws(
+    () => openStore('s3://shop', undefined, {}),
+    /AWS_ACCESS_KEY_ID/,
+    'credentials are looked for nowhere else',
+  );
 });
 
 async function served(t: Test, listener: RequestListener): Promise<BackupStore> {
@@ -64,7 +77,9 @@ await t.test('what an S3 server may answer', async (t) => {
     const [status, body, headers] = answers[urls.push(request.url!) - 1]!;
     request.resume().on('end', () => response.writeHead(status, headers).end(body));
   });
-  await t.rejects(store.put('x', new Uint8Array(1), signal), { message: /^it answers 403 SignatureDoesNotMatch: check AWS_SECRET_ACCESS_KEY$/ });
+  await t.rejects(store.put('x', new Uint8Array(1), signal), {
+    message: /^it answers 403 SignatureDoesNotMatch: check AWS_SECRET_ACCESS_KEY$/,
+  });
   await t.rejects(store.get('x', signal), /301: add \?region=eu-west-1/);
   await t.rejects(store.get('x', signal), /NoSuchBucket/, 'a missing bucket is not a missing object');
   await t.rejects(store.list('h/', '', signal), /not a list/);
@@ -76,10 +91,16 @@ await t.test('a server that lists by age, and finds only a name that it has', as
   const keys = ['h/3', 'h/4', 'h/1', 'h/5', 'h/2'];
   const store = await served(t, (request, response) => {
     const query = new URL(request.url!, 'http://server').searchParams;
-    const from = keys.indexOf((query.get('continuation-token') ?? query.get('start-after') ?? '').slice(-3)) + 1;
+    const from =
+      keys.indexOf((query.get('continuation-token') ?? query.get('start-after') ?? '').slice(-3)) + 1;
     const page = keys.slice(from, from + 2);
-    const more = from + 2 < keys.length ? `<IsTruncated>true</IsTruncated><NextContinuationToken>${page[1]}</NextContinuationToken>` : '';
-    response.end(`<ListBucketResult>${more}${page.map((key) => `<Key>a&amp;b/${key}</Key>`).join('')}</ListBucketResult>`);
+    const more =
+      from + 2 < keys.length
+        ? `<IsTruncated>true</IsTruncated><NextContinuationToken>${page[1]}</NextContinuationToken>`
+        : '';
+    response.end(
+      `<ListBucketResult>${more}${page.map((key) => `<Key>a&amp;b/${key}</Key>`).join('')}</ListBucketResult>`,
+    );
   });
   t.same(await store.list('h/', '', signal), { names: keys.toSorted(), hasMore: false });
   t.same((await store.list('h/', 'h/3', signal)).names, ['h/4', 'h/5']);
@@ -88,9 +109,15 @@ await t.test('a server that lists by age, and finds only a name that it has', as
 await t.test('a store that hangs is given up, and so is a call whose node stops', async (t) => {
   const store = new MemoryStore();
   store.before = () => new Promise(() => undefined);
-  const runtime = { ...systemRuntime, timer: (_: number, callback: () => void) => systemRuntime.timer(0, callback) };
+  const runtime = {
+    ...systemRuntime,
+    timer: (_: number, callback: () => void) => systemRuntime.timer(0, callback),
+  };
   const options = { store, shown: 'it', keys: [] };
-  await t.rejects(new Repository({ ...options, runtime }).delete('x'), { code: 'BACKUP_UNAVAILABLE', message: /no answer/ });
+  await t.rejects(new Repository({ ...options, runtime }).delete('x'), {
+    code: 'BACKUP_UNAVAILABLE',
+    message: /no answer/,
+  });
   const stop = new AbortController();
   const call = new Repository({ ...options, signal: stop.signal }).delete('x');
   stop.abort();

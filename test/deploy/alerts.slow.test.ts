@@ -82,7 +82,10 @@ const CASES: Readonly<Record<string, Cases>> = {
   CordwoodBackupBehind: gauge('backup_lag_seconds', from(20, 600), from(27, 600)),
   CordwoodBackupNotShipped: {
     fires: { 'only followers have the setting': cluster({}, { backup_shipping: 0 }) },
-    quiet: { 'the leader ships': cluster({ backup_shipping: 1 }, { backup_shipping: 0 }), 'no backup': cluster({}) },
+    quiet: {
+      'the leader ships': cluster({ backup_shipping: 1 }, { backup_shipping: 0 }),
+      'no backup': cluster({}),
+    },
   },
   CordwoodBackupFailing: gauge('backup_failing', 1, from(25, 1)),
   CordwoodCertificateExpires: {

@@ -156,9 +156,7 @@ t.test('kubernetes: the nodes', async (t) => {
   }))
     t.match(container[`${probe}Probe`], { httpGet: { path: at, port: 'clients' } });
   // What is switched on by removing a "# " is as valid as the rest.
-  const whole = parse(
-    read('kubernetes/statefulset.yaml').replaceAll(/^( +)# (?=- \{)/gm, '$1'),
-  ) as {
+  const whole = parse(read('kubernetes/statefulset.yaml').replaceAll(/^( +)# (?=- \{)/gm, '$1')) as {
     spec: { template: { spec: PodSpec } };
   };
   const { containers, volumes } = whole.spec.template.spec;

@@ -56,7 +56,16 @@ t.before(async () => {
   const metrics = {
     ...(await cluster.leader()).metrics(),
     memory,
-    backup: { isShipping: true, isFailing: false, lagMs: 0, history: '', shippedIndex: 1, baseMs: 1, shippedBytes: 0, failedRequests: 0 },
+    backup: {
+      isShipping: true,
+      isFailing: false,
+      lagMs: 0,
+      history: '',
+      shippedIndex: 1,
+      baseMs: 1,
+      shippedBytes: 0,
+      failedRequests: 0,
+    },
     certificateValidTo: 1,
     certificateOverdueAt: 1,
   };

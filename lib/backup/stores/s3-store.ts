@@ -79,11 +79,13 @@ export class S3Store implements BackupStore {
       const page = await this.#firstPage(prefix, after, signal);
       if (page.names.some((name, i) => name <= (page.names[i - 1] ?? after))) this.#isOrdered = false;
       // A whole page can be in order by chance. But a server that knows order has nothing after the last possible name.
-      else if (page.hasMore) this.#isOrdered ??= (await this.#firstPage(prefix, `${prefix}~~`, signal)).names.length === 0;
+      else if (page.hasMore)
+        this.#isOrdered ??= (await this.#firstPage(prefix, `${prefix}~~`, signal)).names.length === 0;
       if (this.#isOrdered !== false) return page;
     }
     const names: string[] = [];
-    for await (const page of this.#pages(prefix, '', signal)) names.push(...page.names.filter((name) => name > after));
+    for await (const page of this.#pages(prefix, '', signal))
+      names.push(...page.names.filter((name) => name > after));
     return { names: [...new Set(names)].sort(), hasMore: false };
   }
 
@@ -96,7 +98,7 @@ export class S3Store implements BackupStore {
   async *#pages(prefix: string, after: string, signal: AbortSignal): AsyncGenerator<BackupPage> {
     const { bucketUrl, keyPrefix } = this.#address;
     const first = `${bucketUrl}/?list-type=2&prefix=${escaped(keyPrefix + prefix)}`;
-    for (let url = after === '' ? first : `${first}&start-after=${escaped(keyPrefix + after)}`; ; ) {
+    for (let url = after === '' ? first : `${first}&start-after=${escaped(keyPrefix + after)}`; ;) {
       const text = this.#check(await this.#send({ method: 'GET', url }, signal)).toString();
       // A proxy's page of apology must not pass for an empty bucket.
       if (!/<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(text))

@@ -181,7 +181,8 @@ export class HistoryWriter {
 
   #whyBase(): string | null {
     const { base } = this;
-    if (base === null || this.#weight === 0) return null;
+    // Copies of the journal count as changes, because only a newer base lets them expire.
+    if (base === null || (this.#weight === 0 && this.#images.lastTakenMs <= base.takenMs)) return null;
     if (this.#weight >= Math.max(base.bytes, MIN_WEIGHT_FOR_BASE)) return 'the log has outgrown the last one';
     return this.#leader.node.clock.read() - base.takenMs >= this.#periodMs ? 'the last one is old' : null;
   }

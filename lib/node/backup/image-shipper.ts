@@ -22,12 +22,13 @@ export interface BaseEvents {
 export class ImageShipper {
   /** Since when a copy of the journal is due, on the cluster's clock; null if none is. */
   journalDueMs: number | null = null;
+  /** When the last base or copy of the journal was taken. */
+  lastTakenMs = 0;
   readonly #leader: LeaderTerm;
   readonly #history: History;
   readonly #writer: Writer;
   /** See `NodeService.backupVersion`. */
   #shippedVersion: number | null = null;
-  #lastTakenMs = 0;
 
   constructor(leader: LeaderTerm, history: History, writer: Writer) {
     this.#leader = leader;
@@ -109,7 +110,7 @@ export class ImageShipper {
   /** The time is part of an image's name, so no two get the same. */
   #takenMs(): number {
     const { clock, state } = this.#leader.node;
-    return (this.#lastTakenMs = Math.max(clock.read(), state.timeMs, this.#lastTakenMs + 1));
+    return (this.lastTakenMs = Math.max(clock.read(), state.timeMs, this.lastTakenMs + 1));
   }
 
   async *#chunks(

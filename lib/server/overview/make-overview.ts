@@ -70,7 +70,9 @@ const BACKUP_STATES: Readonly<Record<string, NonNullable<Overview['backup']>['st
 function backupOf({ leader, others, own }: KnownCluster): Pick<Overview, 'backup'> {
   const { findings = [] } = [own, ...others].find(({ id }) => id === leader) ?? {};
   const finding = findings.find(({ code }) => Object.hasOwn(BACKUP_STATES, code));
-  return finding === undefined ? {} : { backup: { state: BACKUP_STATES[finding.code]!, text: finding.message } };
+  return finding === undefined
+    ? {}
+    : { backup: { state: BACKUP_STATES[finding.code]!, text: finding.message } };
 }
 
 function mergedOf(merged: ServiceStatus | null): Pick<Overview, 'merged'> {

@@ -22,7 +22,10 @@ export function toolPath(name: string): string | null {
 
 /** Starts SeaweedFS on the loopback, with the bucket `backups`. Resolves to its endpoint. */
 export async function startSeaweed(t: Test, directory: string): Promise<string> {
-  const names = ['s3.port', 'master.port', 'volume.port', 'filer.port'].flatMap((name) => [name, `${name}.grpc`]);
+  const names = ['s3.port', 'master.port', 'volume.port', 'filer.port'].flatMap((name) => [
+    name,
+    `${name}.grpc`,
+  ]);
   const ports = await freePorts(names.length);
   mkdirSync(directory);
   const args = [
@@ -51,7 +54,19 @@ export async function startRclone(t: Test, directory: string): Promise<string> {
   const [port] = await freePorts(1);
   mkdirSync(directory);
   const key = `${CREDENTIALS.accessKeyId},${CREDENTIALS.secretAccessKey}`;
-  const args = ['serve', 's3', directory, '--addr', `127.0.0.1:${port}`, '--auth-key', key, '--config', '', '--cache-dir', `${directory}.cache`];
+  const args = [
+    'serve',
+    's3',
+    directory,
+    '--addr',
+    `127.0.0.1:${port}`,
+    '--auth-key',
+    key,
+    '--config',
+    '',
+    '--cache-dir',
+    `${directory}.cache`,
+  ];
   return ready(t, start(toolPath('rclone')!, args), port!);
 }
 
@@ -63,7 +78,13 @@ async function ready(t: Test, server: Running, port: number): Promise<string> {
   const endpoint = `http://127.0.0.1:${port}`;
   await until('the bucket', async () => {
     if (server.child.exitCode !== null) throw new Error(`the server has ended: ${server.stderr()}`);
-    const request = { ...CREDENTIALS, method: 'PUT', url: `${endpoint}/backups`, service: 's3', region: 'us-east-1' };
+    const request = {
+      ...CREDENTIALS,
+      method: 'PUT',
+      url: `${endpoint}/backups`,
+      service: 's3',
+      region: 'us-east-1',
+    };
     const { headers } = await new AwsV4Signer(request).sign();
     const answer = await fetch(request.url, { method: 'PUT', headers }).catch(() => null);
     await answer?.arrayBuffer();

@@ -13,7 +13,13 @@ export async function checkStore(t: Test, opened: OpenStore): Promise<void> {
   };
   t.same(await list('h/'), []);
   t.equal(await repository.find('h/a/none'), null);
-  const names = ['h/a.v1/log/01/5-1', 'h/a.v1/log/01/7-1', 'h/a.v1/log/02/1-1', 'h/a.v1/sources/1', 'h/b.v1/bases/1'];
+  const names = [
+    'h/a.v1/log/01/5-1',
+    'h/a.v1/log/01/7-1',
+    'h/a.v1/log/02/1-1',
+    'h/a.v1/sources/1',
+    'h/b.v1/bases/1',
+  ];
   const large = randomBytes(300_000);
   for (const name of [...names.toReversed(), 'other/1']) await repository.put(name, large);
   t.ok(large.equals(await repository.get(names[0]!)));

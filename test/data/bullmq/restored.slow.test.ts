@@ -19,10 +19,15 @@ await t.test('into the running cluster, and as a new one', async (t) => {
     for (const one of open) await one.close();
   });
   const backupTo = { url: `${dir}/backup`, intervalMs: 10 };
-  const node = kept(await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/old`, backupTo }));
+  const node = kept(
+    await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/old`, backupTo }),
+  );
   const { address } = kept(await startServer({ node, listen: { port: 0 } }));
-  const on = (at: string, namespace: string): { connection: never } => ({ connection: { addresses: [at], namespace } as never });
-  const shipped = (index = node.status().commitIndex): Promise<unknown> => until('the backup', () => node.metrics().backup!.shippedIndex >= Math.max(1, index));
+  const on = (at: string, namespace: string): { connection: never } => ({
+    connection: { addresses: [at], namespace } as never,
+  });
+  const shipped = (index = node.status().commitIndex): Promise<unknown> =>
+    until('the backup', () => node.metrics().backup!.shippedIndex >= Math.max(1, index));
   await shipped();
 
   const queue = kept(new Queue('mail', on(address, 'shop')));
@@ -40,20 +45,56 @@ await t.test('into the running cluster, and as a new one', async (t) => {
   const lost = await queue.add('lost', 3);
   await shipped();
 
-  t.match(await cordwood(['restore', backupTo.url, '--to', to, '--namespace', 'shop', '--as', 'copy', '--addr', address]), { code: 0 });
+  t.match(
+    await cordwood([
+      'restore',
+      backupTo.url,
+      '--to',
+      to,
+      '--namespace',
+      'shop',
+      '--as',
+      'copy',
+      '--addr',
+      address,
+    ]),
+    { code: 0 },
+  );
   const copy = kept(new Queue('mail', on(address, 'copy')));
   t.same(await copy.getJobCounts(), counts);
   t.same([await copy.isPaused(), await copy.getGlobalConcurrency()], [false, 7]);
-  t.match([await copy.getJob(done.id!), await copy.getJobLogs(done.id!)], [{ returnvalue: 'sent' }, { logs: ['a line'] }]);
+  t.match(
+    [await copy.getJob(done.id!), await copy.getJobLogs(done.id!)],
+    [{ returnvalue: 'sent' }, { logs: ['a line'] }],
+  );
   t.match(await copy.getJobSchedulers(), [{ key: 'daily' }]);
   t.ok(await copy.getDeduplicationJobId('once'));
-  await (await kept(new Worker('parts', null, on(address, 'copy'))).getNextJob('token'))!.moveToCompleted(1, 'token', false);
+  await (await kept(new Worker('parts', null, on(address, 'copy'))).getNextJob('token'))!.moveToCompleted(
+    1,
+    'token',
+    false,
+  );
   t.equal(await copy.getJobState(parent.id!), 'waiting', 'the flow goes on');
 
   const cluster = [`127.0.0.1:${(await freePorts(1))[0]}`];
-  t.match(await cordwood(['restore', backupTo.url, '--to', to, '--cluster', cluster[0]!, '--data', `${dir}/new`, '--paused']), { code: 0 });
+  t.match(
+    await cordwood([
+      'restore',
+      backupTo.url,
+      '--to',
+      to,
+      '--cluster',
+      cluster[0]!,
+      '--data',
+      `${dir}/new`,
+      '--paused',
+    ]),
+    { code: 0 },
+  );
   const restored = kept(await RaftNode.start({ id: 1, cluster, dataDir: `${dir}/new/1` }));
-  const again = kept(new Queue('mail', on(kept(await startServer({ node: restored, listen: { port: 0 } })).address, 'shop')));
+  const again = kept(
+    new Queue('mail', on(kept(await startServer({ node: restored, listen: { port: 0 } })).address, 'shop')),
+  );
   t.ok(await again.isPaused());
   t.equal(await again.getJob(lost.id!), undefined);
   for (const each of [copy, again]) t.ok(Number((await each.add('new', 4)).id) > Number(lost.id));

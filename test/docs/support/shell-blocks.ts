@@ -39,7 +39,10 @@ export const NOT_RUN: ReadonlyMap<string, string> = new Map([
     'restore s3://backups/shop --to 8811302 --cluster 10.0.1.1:12379,10.0.1.2:12379,10.0.1.3:12379 --data restored --paused',
   ].map(
     (command) =>
-      [`docs/backup.md: cordwood ${command}`, 'needs a bucket with a past: test/bin/files/point-in-time, test/backup/s3'] as const,
+      [
+        `docs/backup.md: cordwood ${command}`,
+        'needs a bucket with a past: test/bin/files/point-in-time, test/backup/s3',
+      ] as const,
   ),
   ['CONTRIBUTING.md: npm ci', 'this test would run itself: .ci/run'],
 ]);

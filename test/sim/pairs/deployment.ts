@@ -65,7 +65,12 @@ export class Deployment {
       nodes: 3,
       machine: () => builtInMachine(),
       features: (id) => (this.upgraded.has(id) ? undefined : features),
-      options: { heartbeatMs: 100, electionTimeoutMs: 1000, minFreeBytes: MIN_FREE_BYTES, backupTo: backupStore && { store: backupStore } },
+      options: {
+        heartbeatMs: 100,
+        electionTimeoutMs: 1000,
+        minFreeBytes: MIN_FREE_BYTES,
+        backupTo: backupStore && { store: backupStore },
+      },
       memoryBytes: MEMORY_BYTES,
       settle: drainCallbacks,
     });

@@ -206,25 +206,32 @@ export const events: readonly ClusterEvent[] = [
     async happen(deployment, run) {
       const { simulation } = deployment;
       const store = deployment.backupStore!;
-      store.before = () => (simulation.random.between(0, 1) < 0.3 ? Promise.reject(new Error('503')) : undefined);
+      store.before = () =>
+        simulation.random.between(0, 1) < 0.3 ? Promise.reject(new Error('503')) : undefined;
       await deployment.inNode(await deployment.ready(), (raft) => raft.resign());
       await run.hold(3000);
       for (const program of run.programs) program.kill();
-      const { core, raft } = await deployment.ready();
-      const { commitIndex: index } = core;
+      await deployment.sleep(4000);
+      const { raft } = await deployment.ready();
+      const timeMs = raft!.state.clock!.read();
       // What expires from now on stands for the mistake.
       await deployment.sleep(PAST_CALLS_MS);
       await deployment.until('the backup', () => raft!.metrics().backup!.lagMs === 0);
       const members = deployment.nodes.map(({ id }) => memberOf(id));
       for (const node of deployment.nodes) deployment.kill(node);
       const repository = store.repository().with({ runtime: SimRuntime.current! });
-      const point = await findRestorePoint(repository, { index });
+      const point = await findRestorePoint(repository, { timeMs });
       const owner = SERVICES.find(({ journal }) => journal !== undefined)?.journal ?? null;
       const disks: Disk[] = [];
       simulation.replaceCluster((disk) => disks.push(disk));
       for (const disk of disks) {
         disk.mkdir(DATA_PATH);
-        await streamBeginning(disk, DATA_PATH, 0, beginningAt(point, { members, restoration: Restoration.skipsIds }, { owner }));
+        await streamBeginning(
+          disk,
+          DATA_PATH,
+          0,
+          beginningAt(point, { members, restoration: Restoration.skipsIds }, { owner }),
+        );
       }
       for (const node of deployment.nodes) deployment.start(node);
       await deployment.ready();
