@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../../protocol/errors.ts';
@@ -55,6 +56,8 @@ export class JobFeed<Value> {
     checkWhole('closeGraceMs', closeGraceMs, 0, MAX_TIMER_MS);
     this.concurrency = concurrency;
     this.stopped = signal === undefined ? this.#stop.signal : AbortSignal.any([signal, this.#stop.signal]);
+    // Each slot that rests listens to it.
+    setMaxListeners(0, this.stopped);
     this.suspects = suspectsOf(source.calls);
     this.#slots = new FreeSlots({
       ...listener,
