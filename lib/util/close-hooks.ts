@@ -8,13 +8,15 @@ export type CloseHook = () => Promise<void> | undefined;
 export class CloseHooks {
   /** Called with the phase of all its work together. */
   onPhase: ((phase: WorkPhase | undefined) => void) | undefined;
+  /** Set while a client's node closes, which can take seconds. A worker that began then would lose its jobs. */
+  isNodeClosing = false;
   readonly #phases = new Map<object, WorkPhase>();
   readonly #hooks = new Set<CloseHook>();
   #running: Promise<void> | undefined;
 
   /** Returns a function that removes the hook. One that comes while the others run is called at once. */
   readonly add = (hook: CloseHook): (() => void) => {
-    if (this.#running === undefined) this.#hooks.add(hook);
+    if (this.#running === undefined && !this.isNodeClosing) this.#hooks.add(hook);
     else soon(() => void hook());
     return () => void this.#hooks.delete(hook);
   };

@@ -157,7 +157,7 @@ export class LocalChannel implements Channel {
 }
 
 interface Closable {
-  readonly closeHooks?: Pick<CloseHooks, 'run' | 'onPhase'>;
+  readonly closeHooks?: Pick<CloseHooks, 'run' | 'onPhase' | 'isNodeClosing'>;
   end(reason: CordwoodError): void;
 }
 
@@ -173,13 +173,18 @@ export function closeWithNode(node: Requests, client: Closable): () => void {
   if (clients === undefined) {
     const all = new Set<Closable>();
     clientsOf.set(node, (clients = all));
+    const noteClosing = (isClosing: boolean): void => {
+      for (const { closeHooks } of all) if (closeHooks !== undefined) closeHooks.isNodeClosing = isClosing;
+    };
     node.closeHooks?.add(() => {
+      noteClosing(true);
       const pending = [...all].flatMap((open) => open.closeHooks?.run() ?? []);
       return pending.length === 0 ? undefined : Promise.all(pending).then(() => undefined);
     });
     void node.closed?.then(() => {
       // A client that comes later gets a new callback, which closes it at once.
       clientsOf.delete(node);
+      noteClosing(false);
       const reason = whyClosed(node);
       for (const open of all) open.end(reason);
     });

@@ -295,3 +295,12 @@ t.test(
     await t.resolves(early);
   },
 );
+
+t.test('a worker that begins while its node closes takes no job', async (t) => {
+  await using own = await startTestNode();
+  const queue = own.client.queue('too late');
+  await queue.push(0);
+  const closed = own.node.close();
+  await t.resolves(queue.work(() => t.fail('the handler has run')));
+  await closed;
+});
