@@ -47,10 +47,12 @@ export class ReadLevels {
         return true;
       }
       case ReadLevel.lease: {
-        if (core.role !== 'leader' || state.appliedIndex < core.commitIndex) return false;
+        // Until a leader has committed an entry of its own, it may not know all that its predecessor has answered.
+        if (core.role !== 'leader' || !core.termCommitted || state.appliedIndex < core.commitIndex)
+          return false;
         const before = sink.out.position;
         const { provisional } = state.views;
-        provisional.term = core.termCommitted ? core.term : 0;
+        provisional.term = core.term;
         provisional.isTaken = false;
         try {
           state.query(bytes, start, end, sink.out);

@@ -67,7 +67,7 @@ findBugs(t, { module: 'test/data/transactions/support/transaction-scenario', nam
     name: 'an attempt reads from different moments',
     seenIn: 'optimistic concurrency control without opacity',
     file: 'data/transactions/state/view-queries',
-    change: [['view.index === meta.index ?', 'true ?']],
+    change: [['view.index === meta.index', 'true']],
     within: 200,
   },
 ]);

@@ -1,4 +1,5 @@
 // What a node does for the reads of transactions, without a client: in memory, and with nearly everything on disk.
+import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { decode, encode } from '@msgpack/msgpack';
 import t from 'tap';
@@ -102,7 +103,8 @@ t.test('a view keeps its answers through changes, paging and the installation of
     while (open.size > (reader === 150 ? 0 : 12)) {
       const [id, { index, answers: expected }] = random.pick([...open]);
       const found = QUERIES.map((query) => connection.read(id, query, index)[3]);
-      if (JSON.stringify(found) === JSON.stringify(expected)) compared++;
+      assert.deepEqual(found, expected);
+      compared++;
       connection.ask([TransactionOp.release, [id]]);
       open.delete(id);
     }

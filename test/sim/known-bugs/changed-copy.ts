@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
 const build = join(import.meta.dirname, '..', '..', '..');
-const STATIC_IMPORT = /^(?:import|export) [^=\n]*["'](\.[^"']+)["'];$/gm;
+const STATIC_IMPORT = /^(?:import|export) (?:\{[^}]*\} from |[^=\n]*)["'](\.[^"']+)["'];$/gm;
 const DYNAMIC_IMPORT = /\bimport\(["'](\.[^"']+\.js)["']\)/g;
 
 /** A copy of compiled modules and of all that they import, in which code can be changed. Modules are named without `.js`. */

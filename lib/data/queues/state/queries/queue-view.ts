@@ -1,5 +1,5 @@
 import { Status } from '../../../../../protocol/constants.ts';
-import { writeArrayHeader, writeNil, writeUint } from '../../../../bytes/msgpack-in-place.ts';
+import { writeArrayHeader, writeText, writeUint } from '../../../../bytes/msgpack-in-place.ts';
 import type { PartView } from '../../../../machine/read-views.ts';
 import { KeyedPartView } from '../../../../machine/shared/keyed-part.ts';
 import { QueueOp } from '../../operations.ts';
@@ -15,7 +15,7 @@ export function queueView(jobs: JobStore, command: QueueCommand): PartView {
     if (command.query(bytes, start, end) !== QueueOp.info) return null;
     const { name } = command;
     if (!queues.find(name.bytes, name.start, name.end)) {
-      writeNil(out);
+      writeText(out, 'there is no such queue');
       return Status.notFound;
     }
     head.open(queues.entry);
