@@ -7,12 +7,12 @@ import { findPrice, sendMail, writeReport } from './business.js';
 const app = Fastify({ logger: { level: 'warn' }, return503OnClosing: false });
 await app.register(websocket);
 
-const { CORDWOOD_ADDR, CORDWOOD_TOKEN: token, PORT = 7380 } = process.env;
+const { CORDWOOD_ADDR, CORDWOOD_TOKEN: token, CORDWOOD_TOKEN_FILE: tokenFile, PORT = 7380 } = process.env;
 
 async function connect(options) {
   // As the client of a cluster that several apps share. The token decides the namespace.
   if (CORDWOOD_ADDR)
-    return [await Client.connect({ addresses: CORDWOOD_ADDR.split(','), token, ...options })];
+    return [await Client.connect({ addresses: CORDWOOD_ADDR.split(','), token, tokenFile, ...options })];
   const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir: 'data', logger: app.log });
   node.onFailure(() => process.exit(1)); // PM2 starts this replica again
   return [Client.local(node, options), node];

@@ -1,48 +1,45 @@
 /**
  * Copies of examples/web-app as clients of one secured cluster, which a real Prometheus watches with the shipped alert
- * rules. It takes as long as those rules wait, about three minutes: `npm run test:shared-cluster`.
+ * rules. It takes as long as those rules wait, about five minutes: `npm run test:shared-cluster`.
  */
 import { spawnSync } from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from 'tap';
 import { WebSocket } from 'ws';
+import { Client } from '../../../lib/client/index.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';
-import { root } from '../../support/root.ts';
-import { type Running, start } from '../../support/run-program.ts';
 import { pause, until } from '../../support/until.ts';
 import { doneIn, install, open, scratch } from './support/example-project.ts';
+import { startProcess, startPrometheus, startService } from './support/platform.ts';
 
-t.setTimeout(900_000);
+t.setTimeout(1_500_000);
 install('fastify@5', '@fastify/websocket@11');
 
 const auth = new AuthFile(t);
 // For the test's own looks at the nodes, and for Prometheus.
 auth.anonymous = ['read', 'metrics'];
-const tokens = new Map<string, string>();
-for (const namespace of ['shop', 'blog', 'stopped', 'throws', 'cron']) {
-  tokens.set(namespace, auth.add(namespace, ['read', 'write']));
+const operatorToken = auth.add('operator', ['read', 'write', 'admin']);
+const tokenFileOf = (namespace: string): string => path.join(scratch, `${namespace}.token`);
+function addToken(namespace: string): string {
+  const token = auth.add(namespace, ['read', 'write']);
   auth.users[namespace]!.namespace = namespace;
+  return token;
 }
+for (const namespace of ['shop', 'blog', 'stopped', 'throws', 'cron']) fs.writeFileSync(tokenFileOf(namespace), addToken(namespace));
 auth.write();
 const cluster = await TestCluster.start(t, { args: ['--auth', auth.path] });
+const service = await startService(t, cluster);
 
 interface App {
   readonly dir: string;
   readonly port: number;
+  /** What it has printed: it logs only warnings and errors. */
+  readonly output: () => string;
   /** Resolves to the status. */
   readonly call: (target: string, body?: object) => Promise<number>;
-}
-
-function startProcess(t: Test, ...args: Parameters<typeof start>): Running {
-  const running = start(...args);
-  t.teardown(async () => {
-    running.child.kill('SIGKILL');
-    await running.finished;
-  });
-  return running;
 }
 
 /** Starts a copy of the app in a namespace, with these replacements in its files. */
@@ -59,8 +56,8 @@ async function startApp(
   }
   const [port] = (await freePorts(1)) as [number];
   const settings = {
-    CORDWOOD_ADDR: cluster.addresses.join(),
-    CORDWOOD_TOKEN: tokens.get(namespace),
+    CORDWOOD_ADDR: service,
+    CORDWOOD_TOKEN_FILE: tokenFileOf(namespace),
     PORT: `${port}`,
   };
   const app = startProcess(t, process.execPath, ['app.js'], {
@@ -81,7 +78,40 @@ async function startApp(
     () => `the app to serve: ${app.stdout()}${app.stderr()}`,
     async () => (await call('/prices/pear?user=first').catch(() => 0)) === 200,
   );
-  return { dir, port, call };
+  return { dir, port, call, output: () => app.stdout() + app.stderr() };
+}
+
+/** Asks an app to send mails, one after another, until it is stopped. */
+class Load {
+  /** The recipients of the mails that it has accepted, and the statuses of the other requests. */
+  readonly answered: string[] = [];
+  readonly failures: number[] = [];
+  readonly #running: Promise<void>;
+  #isStopped = false;
+
+  constructor(app: App) {
+    this.#running = this.#run(app);
+  }
+
+  progress(): Promise<unknown> {
+    const before = this.answered.length;
+    return until('more mails', () => this.answered.length > before + 50);
+  }
+
+  stop(): Promise<void> {
+    this.#isStopped = true;
+    return this.#running;
+  }
+
+  async #run({ call, port }: App): Promise<void> {
+    for (let n = 0; !this.#isStopped; n++) {
+      const to = `${port}-${n}`;
+      const status = await call(`/mails?user=${to}`, { to }).catch(() => 0);
+      if (status === 200) this.answered.push(to);
+      else this.failures.push(status);
+      await pause(5);
+    }
+  }
 }
 
 t.test('two unchanged copies, under load and kills', { timeout: 300_000 }, async (t) => {
@@ -97,28 +127,17 @@ t.test('two unchanged copies, under load and kills', { timeout: 300_000 }, async
     }),
   );
 
-  let isLoaded = true;
-  const answered = apps.map((): string[] => []);
-  const failures: number[] = [];
-  const loads = apps.map(async ({ call }, i) => {
-    for (let n = 0; isLoaded; n++) {
-      const status = await call(`/mails?user=${n}`, { to: `${i}-${n}` });
-      if (status === 200) answered[i]!.push(`${i}-${n}`);
-      else failures.push(status);
-      await pause(5);
-    }
-  });
+  const loads = apps.map((app) => new Load(app));
   for (let kills = 0; kills <= 3; kills++) {
-    const before = answered.map(({ length }) => length);
-    await until('more mails', () => answered.every(({ length }, i) => length > before[i]! + 50));
+    await Promise.all(loads.map((load) => load.progress()));
     if (kills === 3) break;
     const leader = await cluster.settled();
     await leader.kill();
     leader.start();
   }
-  isLoaded = false;
-  await Promise.all(loads);
-  t.strictSame(failures, []);
+  await Promise.all(loads.map((load) => load.stop()));
+  const answered = loads.map((load) => load.answered);
+  t.strictSame(loads.flatMap(({ failures }) => failures), []);
 
   for (const [i, socket] of sockets.entries()) socket.send(`hello from ${i}`);
   await until('the chats', () => heard.every(({ length }) => length > 0));
@@ -134,21 +153,98 @@ t.test('two unchanged copies, under load and kills', { timeout: 300_000 }, async
 });
 
 const skip = spawnSync('prometheus', ['--version']).error !== undefined && 'needs prometheus on the PATH';
-t.test('broken in three ways, it fires three alerts', { timeout: 600_000, skip }, async (t) => {
-  const [port] = await freePorts(1);
-  const file = path.join(scratch, 'prometheus.json');
-  const config = {
-    global: { scrape_interval: '5s', evaluation_interval: '5s' },
-    rule_files: [path.join(root, 'deploy/alerts.yaml')],
-    scrape_configs: [{ job_name: 'cordwood', static_configs: [{ targets: cluster.addresses }] }],
-  };
-  fs.writeFileSync(file, JSON.stringify(config));
-  startProcess(t, 'prometheus', [
-    `--config.file=${file}`,
-    `--storage.tsdb.path=${path.join(scratch, 'prometheus')}`,
-    `--web.listen-address=127.0.0.1:${port}`,
-  ]);
 
+t.test('routine changes hurt nobody, and only the full namespace fires alerts', { timeout: 600_000, skip }, async (t) => {
+  const operator = await Client.connect({ addresses: [service], token: operatorToken, namespace: 'shop', timeoutMs: 60_000 });
+  t.teardown(() => operator.close());
+  // A failure of the past, which new addresses must not bring back.
+  const old = operator.queue('old');
+  await old.push(1);
+  await (await old.take())!.fail('long ago', { final: true });
+  await old.discard();
+  const prometheus = await startPrometheus(t, cluster);
+  const names = ['shop', 'blog'];
+  const apps = await Promise.all(names.map((name) => startApp(t, name, ['business.js', 'Math.random() < 0.02', 'false'])));
+  const [shop, blog] = apps.map((app) => new Load(app)) as [Load, Load];
+  t.teardown(() => Promise.all([shop.stop(), blog.stop()]));
+  const goOn = (): Promise<unknown> => Promise.all([shop.progress(), blog.progress()]);
+  const reload = async (): Promise<void> => {
+    auth.write();
+    for (const { url } of cluster.nodes) {
+      const answer = await fetch(`${url}/v1/admin/reload`, { method: 'POST', body: '{}', headers: { authorization: `Bearer ${operatorToken}`, 'content-type': 'application/json' } });
+      t.match(await answer.text(), /"fault":null/);
+    }
+  };
+  const untilScraped = (): Promise<unknown> =>
+    until('Prometheus to see the leader at its address', async () => {
+      const leaders = await prometheus.query('cordwood_role{role="leader"} == 1 and count_over_time(cordwood_role[1m]) > 3');
+      return leaders.some(({ instance }) => cluster.addresses.includes(instance!));
+    });
+  await Promise.all([goOn(), untilScraped()]);
+
+  t.comment('both tokens are changed, as docs/security.md says');
+  const newTokens = names.map(addToken);
+  await reload();
+  for (const [i, name] of names.entries()) fs.writeFileSync(tokenFileOf(name), newTokens[i]!);
+  for (const name of names) auth.users[name]!.tokens.shift();
+  await reload();
+  await goOn();
+
+  t.comment("the shop's token is narrowed to what it needs, and gets a rate");
+  Object.assign(auth.users['shop']!, {
+    requestsPerSecond: 100,
+    only: [
+      { role: 'producer', name: 'mails' },
+      { role: 'worker', name: 'mails' },
+      { role: 'cron' },
+      { role: 'topic', name: 'chat' },
+      { role: 'cache', name: 'prices' },
+      { role: 'rate-limiter', name: 'api' },
+    ],
+  });
+  await reload();
+  await goOn();
+  t.strictSame(shop.failures, [], 'the shop has noticed none of that');
+
+  t.comment("the shop's quota fills up");
+  auth.namespaces = { shop: { maxBytes: 10_000_000 } };
+  await reload();
+  const fired = (alert: string): Promise<unknown> => until(alert, async () => (await prometheus.fired()).includes(alert));
+  for (let i = 0; i < 8; i++) await operator.push('ballast', 'x'.repeat(1_000_000));
+  await fired('shop CordwoodNamespaceAlmostFull');
+  t.strictSame(shop.failures, [], 'the first alert comes in time');
+  await operator.push('ballast', 'x'.repeat(2_500_000));
+  await Promise.all([fired('shop CordwoodNamespaceFull'), blog.progress(), until('refusals', () => shop.failures.length > 0)]);
+  await operator.drop('ballast');
+  await goOn();
+  const refused = shop.failures.length;
+
+  t.comment('all nodes restart with new addresses');
+  for (const node of cluster.nodes) {
+    await node.signal('SIGTERM');
+    node.moveTo((await freePorts(1))[0]!);
+    node.start();
+    await cluster.settled();
+    prometheus.discover();
+    await goOn();
+  }
+  await untilScraped();
+  await Promise.all([shop.stop(), blog.stop()]);
+
+  t.strictSame(blog.failures, [], 'the other app has seen no error');
+  t.equal(shop.failures.length, refused, 'and the shop only while it was full');
+  for (const [i, { answered }] of [shop, blog].entries()) {
+    const { dir, output } = apps[i]!;
+    await until('all mails', () => doneIn(dir, 'mail').length >= answered.length);
+    t.strictSame(doneIn(dir, 'mail').toSorted(), answered.toSorted(), 'each mail was sent once');
+    t.notMatch(output(), names[i] === 'blog' ? /\S/ : /Warning|UNAUTH/);
+  }
+  t.strictSame(await prometheus.query('increase(cordwood_queue_failed_attempts_total{queue="mails"}[1h]) > 0'), [], 'no job has failed');
+  t.strictSame(await prometheus.fired(), ['shop CordwoodNamespaceAlmostFull', 'shop CordwoodNamespaceFull']);
+});
+
+t.test('broken in three ways, it fires three alerts', { timeout: 600_000, skip }, async (t) => {
+  const prometheus = await startPrometheus(t, cluster);
   const apps = await Promise.all([
     startApp(t, 'shop'),
     startApp(t, 'stopped', ['app.js', 'void mails.work(', 'void (() => {})(']),
@@ -172,14 +268,7 @@ t.test('broken in three ways, it fires three alerts', { timeout: 600_000, skip }
     () => `the alerts; these fire: ${firing.join(', ')}`,
     async () => {
       await pause(2000);
-      const answer = await fetch(`http://127.0.0.1:${port}/api/v1/alerts`).catch(() => null);
-      if (answer?.ok !== true) return false;
-      const { data } = (await answer.json()) as {
-        data: { alerts: { state: string; labels: Record<string, string> }[] };
-      };
-      firing = data.alerts
-        .filter(({ state, labels }) => state === 'firing' && 'queue' in labels)
-        .map(({ labels }) => `${labels['namespace']} ${labels['alertname']}`);
+      firing = await prometheus.fired();
       return expected.every((alert) => firing.includes(alert));
     },
     540_000,

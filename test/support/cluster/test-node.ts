@@ -30,8 +30,6 @@ export interface Exit {
 /** One node of a cluster under test: a real process, which can be treated badly. */
 export class TestNode {
   readonly id: number;
-  readonly address: string;
-  readonly url: string;
   readonly dataDir: string;
   readonly logFile: string;
   frozen = false;
@@ -39,7 +37,7 @@ export class TestNode {
   args: readonly string[];
   /** It serves, and takes signals in an orderly way. */
   ready = false;
-  readonly #spec: NodeSpec;
+  #spec: NodeSpec;
   readonly #questions = new Set<ClientRequest>();
   #child: ChildProcess | null = null;
   #exited: Promise<Exit> = Promise.resolve({ code: null, signal: null });
@@ -48,14 +46,25 @@ export class TestNode {
     this.#spec = spec;
     this.args = spec.args;
     this.id = spec.id;
-    this.address = `127.0.0.1:${spec.clientPort}`;
-    this.url = `http://${this.address}`;
     this.dataDir = path.join(spec.dir, String(spec.id));
     this.logFile = path.join(spec.dir, `${spec.id}.log`);
   }
 
+  get address(): string {
+    return `127.0.0.1:${this.clientPort}`;
+  }
+
+  get url(): string {
+    return `http://${this.address}`;
+  }
+
   get clientPort(): number {
     return this.#spec.clientPort;
+  }
+
+  /** Gives a stopped node another address for clients, as a pod gets one when it is replaced. */
+  moveTo(clientPort: number): void {
+    this.#spec = { ...this.#spec, clientPort };
   }
 
   get peerPort(): number {
