@@ -1,7 +1,7 @@
 import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import { BUILT_IN } from '../../lib/built-in/data-types.ts';
-import type { Grant } from '../../lib/operations/permissions.ts';
+import type { Grant } from '../../lib/operations/grants.ts';
 import { READ_ONLY, roleNames } from '../../lib/operations/roles.ts';
 import { textOf } from '../../lib/bytes/marked-text.ts';
 import { ANONYMOUS } from '../../lib/server/access/caller.ts';

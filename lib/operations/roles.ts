@@ -1,6 +1,5 @@
-import type { Operation } from '../../protocol/operations/operation.ts';
-import type { DataType } from './data-type.ts';
-import type { Grant } from './permissions.ts';
+import type { Operation, Table } from '../../protocol/operations/operation.ts';
+import type { Grant } from './grants.ts';
 
 /** What a role needs of one data type. Several data types may contribute to the same role. */
 export interface Role {
@@ -8,6 +7,13 @@ export interface Role {
   readonly needs: (operation: Operation) => boolean;
   /** The names that it uses, where `{}` is the name in the entry and a final `*` stands for any rest. Default: that name. */
   readonly names?: readonly string[];
+}
+
+/** The part of a `DataType` that roles need. It is declared here because that file imports this one. */
+interface DataType {
+  readonly name: string;
+  readonly table?: Table | undefined;
+  readonly roles?: Readonly<Record<string, Role>> | undefined;
 }
 
 /** The role that every data type has. */

@@ -73,7 +73,7 @@ t.before(async () => {
   describeMachine(sink, metrics);
   const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
   await client.queue('mail').schedule('daily', { everyMs: 86_400_000 }, null);
-  describeNamespaces(sink, metrics, node.replica?.machine);
+  describeNamespaces(sink, metrics, node.replica.machine);
   describeWork(sink, workMonitorOf(node)!.survey());
   const httpTotals = new HttpTotals();
   for (const method of ['GET', 'POST', 'PUT', 'DELETE'])

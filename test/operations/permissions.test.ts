@@ -7,7 +7,8 @@ import { QueueOp } from '../../lib/data/queues/operations.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
 import { TransactionOp } from '../../lib/data/transactions/operations.ts';
 import { defineMachine, type StateMachine } from '../../lib/machine/index.ts';
-import { allowsAllOf, type Grant, Permissions } from '../../lib/operations/permissions.ts';
+import { allowsAllOf, type Grant } from '../../lib/operations/grants.ts';
+import { Permissions } from '../../lib/operations/permissions.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 
 const server = builtInMachine();

@@ -1,5 +1,5 @@
 import { type Right, Rights } from '../../../protocol/constants.ts';
-import { allowsAllOf, type Grant } from '../../operations/permissions.ts';
+import { allowsAllOf, type Grant } from '../../operations/grants.ts';
 
 /** The client at the other end of a connection, or the sender of an HTTP request, as this node knows it. */
 export interface Caller {

@@ -3,7 +3,7 @@ import { type Right, Rights } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
-import type { Grant } from '../../operations/permissions.ts';
+import type { Grant } from '../../operations/grants.ts';
 import { givenOf } from '../../util/check-options.ts';
 import { ANONYMOUS, type Caller, maskOfRights, mayDo, type Rate, rateOf } from './caller.ts';
 import { repeatedKey } from './repeated-key.ts';

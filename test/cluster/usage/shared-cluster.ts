@@ -181,6 +181,13 @@ t.test('routine changes hurt nobody, and only the full namespace fires alerts', 
       return leaders.some(({ instance }) => cluster.addresses.includes(instance!));
     });
   await Promise.all([goOn(), untilScraped()]);
+    // Not `increase` of Prometheus: a node that replays its log counts the failures of the test before again.
+    const failedAttempts = async (): Promise<string[]> => {
+      const text = await (await fetch(`${(await cluster.settled()).url}/metrics`)).text();
+      return [...text.matchAll(/^cordwood_queue_failed_attempts_total.*"mails".*/gm)].map(([line]) => line).sort();
+    };
+    const failedBefore = await failedAttempts();
+    t.equal(failedBefore.length, names.length);
 
   t.comment('both tokens are changed, as docs/security.md says');
   const newTokens = names.map(addToken);
@@ -239,7 +246,7 @@ t.test('routine changes hurt nobody, and only the full namespace fires alerts', 
     t.strictSame(doneIn(dir, 'mail').toSorted(), answered.toSorted(), 'each mail was sent once');
     t.notMatch(output(), names[i] === 'blog' ? /\S/ : /Warning|UNAUTH/);
   }
-  t.strictSame(await prometheus.query('increase(cordwood_queue_failed_attempts_total{queue="mails"}[1h]) > 0'), [], 'no job has failed');
+    t.strictSame(await failedAttempts(), failedBefore, 'no job has failed');
   t.strictSame(await prometheus.fired(), ['shop CordwoodNamespaceAlmostFull', 'shop CordwoodNamespaceFull']);
 });
 

@@ -2,7 +2,8 @@ import t from 'tap';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
-import { type Grant, Permissions } from '../../../lib/operations/permissions.ts';
+import type { Grant } from '../../../lib/operations/grants.ts';
+import { Permissions } from '../../../lib/operations/permissions.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
 const machine = builtInMachine();

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import type { Client } from '../../../lib/client/index.ts';
-import type { Grant } from '../../../lib/operations/permissions.ts';
+import type { Grant } from '../../../lib/operations/grants.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { shareOneNode } from './support/tenants.ts';
@@ -27,7 +27,7 @@ t.test('the helpers work with their roles, without any refusal', async (t) => {
       if (job.value === 'bad') throw new Error(String(job.signal.aborted));
       return job.value;
     },
-    { signal: stop.signal, concurrency: 4, onError: () => void failures++ },
+    { signal: stop.signal, concurrency: 4, onError: () => failures++ },
   );
   await producer.pushMany(['a', 'b', 'c']);
   await producer.push('bad', { maxTries: 1 });
@@ -46,7 +46,7 @@ t.test('the helpers work with their roles, without any refusal', async (t) => {
     { role: 'rate-limiter', name: 'logins' },
   );
   let runs = 0;
-  await using _ = await app.cron('* * * * * *', { timeLimitMs: 60_000 }, () => void runs++);
+  await using _ = await app.cron('* * * * * *', { timeLimitMs: 60_000 }, () => runs++);
   const cache = app.cache('users', { ttlMs: 60_000 });
   t.equal(await cache.fetch('ann', () => 1), 1);
   t.ok(await cache.delete('ann'));
@@ -83,7 +83,7 @@ t.test('a refusal names the entry that is missing, and that entry helps', async 
   const calls: (() => Promise<unknown>)[] = [
     () => client.queue('bills').push(1),
     () => client.map('users').put('ann', 1, { ifLock: lock }),
-    () => client.transaction((tx) => void tx.counter('visits').add()),
+    () => client.transaction((tx) => tx.counter('visits').add()),
     () => client.list({ prefix: 'a/' }).next(),
   ];
   await t.rejects(calls[0]!(), {
@@ -95,7 +95,7 @@ t.test('a refusal names the entry that is missing, and that entry helps', async 
       let error;
       (error = await call().then(
         () => null,
-        (thrown: Error) => thrown,
+        (thrown: unknown) => thrown as Error,
       )) !== null;
     ) {
       t.ok(only.push(JSON.parse(/: add (.*) to it/.exec(error.message)![1]!) as Grant) < 10);

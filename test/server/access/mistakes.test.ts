@@ -2,7 +2,8 @@
 import t from 'tap';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { allowsAllOf, type Grant, Permissions } from '../../../lib/operations/permissions.ts';
+import { allowsAllOf, type Grant } from '../../../lib/operations/grants.ts';
+import { Permissions } from '../../../lib/operations/permissions.ts';
 import { readIdentities } from '../../../lib/server/access/identities.ts';
 
 const entry = '{"rights":["read"],"namespace":"shop"}';

@@ -17,15 +17,17 @@ async function liveLong(t: Test, app: Client, namespace: string): Promise<{ prov
   const stop = new AbortController();
   const { signal } = stop;
   const errors: unknown[] = [];
-  const note = (error: unknown): void => void (signal.aborted || errors.push(error));
+  const note = (error: unknown): void => {
+ if (!signal.aborted) errors.push(error);
+};
   const seen = { jobs: 0, runs: 0, changes: 0, popped: 0 };
   const held = await app.lock('import').acquire();
-  const cron = await app.cron('* * * * * *', { onError: note }, () => void seen.runs++);
+  const cron = await app.cron('* * * * * *', { onError: note }, () => seen.runs++);
   const watch = async (): Promise<void> => {
     for await (const _ of app.map('prices').watch('', { signal })) seen.changes++;
   };
   const lasting = [
-    app.queue('mail').work(() => void seen.jobs++, { signal }),
+    app.queue('mail').work(() => seen.jobs++, { signal }),
     app.pop('inbox', { waitMs: 600_000, signal }).then(() => seen.popped++),
     watch(),
   ].map((one) => one.catch(note));

@@ -5,7 +5,7 @@ import path from 'node:path';
 import type { Right } from '../../../../protocol/constants.ts';
 import { newToken } from '../../../../lib/server/access/identities.ts';
 import type { Ending } from '../../../support/ending.ts';
-import type { Grant } from '../../../../lib/operations/permissions.ts';
+import type { Grant } from '../../../../lib/operations/grants.ts';
 
 export interface UserEntry {
   tokens: string[];
