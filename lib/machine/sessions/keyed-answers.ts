@@ -118,11 +118,11 @@ export class KeyedAnswers {
 
   /** The order of the shares differs between replicas, and must not decide. */
   #largestBy(measure: 'count' | 'bytes'): Share {
-    let largest!: Share;
+    let largest: Share | undefined;
     for (const share of this.#shares.values())
       if (largest === undefined || (share[measure] - largest[measure] || share.owner - largest.owner) > 0)
         largest = share;
-    return largest;
+    return largest!;
   }
 
   #dropOldestOf(share: Share): void {

@@ -28,7 +28,8 @@ function addToken(namespace: string): string {
   auth.users[namespace]!.namespace = namespace;
   return token;
 }
-for (const namespace of ['shop', 'blog', 'stopped', 'throws', 'cron']) fs.writeFileSync(tokenFileOf(namespace), addToken(namespace));
+for (const namespace of ['shop', 'blog', 'stopped', 'throws', 'cron'])
+  fs.writeFileSync(tokenFileOf(namespace), addToken(namespace));
 auth.write();
 const cluster = await TestCluster.start(t, { args: ['--auth', auth.path] });
 const service = await startService(t, cluster);
@@ -137,7 +138,10 @@ t.test('two unchanged copies, under load and kills', { timeout: 300_000 }, async
   }
   await Promise.all(loads.map((load) => load.stop()));
   const answered = loads.map((load) => load.answered);
-  t.strictSame(loads.flatMap(({ failures }) => failures), []);
+  t.strictSame(
+    loads.flatMap(({ failures }) => failures),
+    [],
+  );
 
   for (const [i, socket] of sockets.entries()) socket.send(`hello from ${i}`);
   await until('the chats', () => heard.every(({ length }) => length > 0));
@@ -154,101 +158,128 @@ t.test('two unchanged copies, under load and kills', { timeout: 300_000 }, async
 
 const skip = spawnSync('prometheus', ['--version']).error !== undefined && 'needs prometheus on the PATH';
 
-t.test('routine changes hurt nobody, and only the full namespace fires alerts', { timeout: 600_000, skip }, async (t) => {
-  const operator = await Client.connect({ addresses: [service], token: operatorToken, namespace: 'shop', timeoutMs: 60_000 });
-  t.teardown(() => operator.close());
-  // A failure of the past, which new addresses must not bring back.
-  const old = operator.queue('old');
-  await old.push(1);
-  await (await old.take())!.fail('long ago', { final: true });
-  await old.discard();
-  const prometheus = await startPrometheus(t, cluster);
-  const names = ['shop', 'blog'];
-  const apps = await Promise.all(names.map((name) => startApp(t, name, ['business.js', 'Math.random() < 0.02', 'false'])));
-  const [shop, blog] = apps.map((app) => new Load(app)) as [Load, Load];
-  t.teardown(() => Promise.all([shop.stop(), blog.stop()]));
-  const goOn = (): Promise<unknown> => Promise.all([shop.progress(), blog.progress()]);
-  const reload = async (): Promise<void> => {
-    auth.write();
-    for (const { url } of cluster.nodes) {
-      const answer = await fetch(`${url}/v1/admin/reload`, { method: 'POST', body: '{}', headers: { authorization: `Bearer ${operatorToken}`, 'content-type': 'application/json' } });
-      t.match(await answer.text(), /"fault":null/);
-    }
-  };
-  const untilScraped = (): Promise<unknown> =>
-    until('Prometheus to see the leader at its address', async () => {
-      const leaders = await prometheus.query('cordwood_role{role="leader"} == 1 and count_over_time(cordwood_role[1m]) > 3');
-      return leaders.some(({ instance }) => cluster.addresses.includes(instance!));
+t.test(
+  'routine changes hurt nobody, and only the full namespace fires alerts',
+  { timeout: 600_000, skip },
+  async (t) => {
+    const operator = await Client.connect({
+      addresses: [service],
+      token: operatorToken,
+      namespace: 'shop',
+      timeoutMs: 60_000,
     });
-  await Promise.all([goOn(), untilScraped()]);
+    t.teardown(() => operator.close());
+    // A failure of the past, which new addresses must not bring back.
+    const old = operator.queue('old');
+    await old.push(1);
+    await (await old.take())!.fail('long ago', { final: true });
+    await old.discard();
+    const prometheus = await startPrometheus(t, cluster);
+    const names = ['shop', 'blog'];
+    const apps = await Promise.all(
+      names.map((name) => startApp(t, name, ['business.js', 'Math.random() < 0.02', 'false'])),
+    );
+    const [shop, blog] = apps.map((app) => new Load(app)) as [Load, Load];
+    t.teardown(() => Promise.all([shop.stop(), blog.stop()]));
+    const goOn = (): Promise<unknown> => Promise.all([shop.progress(), blog.progress()]);
+    const reload = async (): Promise<void> => {
+      auth.write();
+      for (const { url } of cluster.nodes) {
+        const answer = await fetch(`${url}/v1/admin/reload`, {
+          method: 'POST',
+          body: '{}',
+          headers: { authorization: `Bearer ${operatorToken}`, 'content-type': 'application/json' },
+        });
+        t.match(await answer.text(), /"fault":null/);
+      }
+    };
+    const untilScraped = (): Promise<unknown> =>
+      until('Prometheus to see the leader at its address', async () => {
+        const leaders = await prometheus.query(
+          'cordwood_role{role="leader"} == 1 and count_over_time(cordwood_role[1m]) > 3',
+        );
+        return leaders.some(({ instance }) => cluster.addresses.includes(instance!));
+      });
+    await Promise.all([goOn(), untilScraped()]);
     // Not `increase` of Prometheus: a node that replays its log counts the failures of the test before again.
     const failedAttempts = async (): Promise<string[]> => {
       const text = await (await fetch(`${(await cluster.settled()).url}/metrics`)).text();
-      return [...text.matchAll(/^cordwood_queue_failed_attempts_total.*"mails".*/gm)].map(([line]) => line).sort();
+      return [...text.matchAll(/^cordwood_queue_failed_attempts_total.*"mails".*/gm)]
+        .map(([line]) => line)
+        .sort();
     };
     const failedBefore = await failedAttempts();
     t.equal(failedBefore.length, names.length);
 
-  t.comment('both tokens are changed, as docs/security.md says');
-  const newTokens = names.map(addToken);
-  await reload();
-  for (const [i, name] of names.entries()) fs.writeFileSync(tokenFileOf(name), newTokens[i]!);
-  for (const name of names) auth.users[name]!.tokens.shift();
-  await reload();
-  await goOn();
-
-  t.comment("the shop's token is narrowed to what it needs, and gets a rate");
-  Object.assign(auth.users['shop']!, {
-    requestsPerSecond: 100,
-    only: [
-      { role: 'producer', name: 'mails' },
-      { role: 'worker', name: 'mails' },
-      { role: 'cron' },
-      { role: 'topic', name: 'chat' },
-      { role: 'cache', name: 'prices' },
-      { role: 'rate-limiter', name: 'api' },
-    ],
-  });
-  await reload();
-  await goOn();
-  t.strictSame(shop.failures, [], 'the shop has noticed none of that');
-
-  t.comment("the shop's quota fills up");
-  auth.namespaces = { shop: { maxBytes: 10_000_000 } };
-  await reload();
-  const fired = (alert: string): Promise<unknown> => until(alert, async () => (await prometheus.fired()).includes(alert));
-  for (let i = 0; i < 8; i++) await operator.push('ballast', 'x'.repeat(1_000_000));
-  await fired('shop CordwoodNamespaceAlmostFull');
-  t.strictSame(shop.failures, [], 'the first alert comes in time');
-  await operator.push('ballast', 'x'.repeat(2_500_000));
-  await Promise.all([fired('shop CordwoodNamespaceFull'), blog.progress(), until('refusals', () => shop.failures.length > 0)]);
-  await operator.drop('ballast');
-  await goOn();
-  const refused = shop.failures.length;
-
-  t.comment('all nodes restart with new addresses');
-  for (const node of cluster.nodes) {
-    await node.signal('SIGTERM');
-    node.moveTo((await freePorts(1))[0]!);
-    node.start();
-    await cluster.settled();
-    prometheus.discover();
+    t.comment('both tokens are changed, as docs/security.md says');
+    const newTokens = names.map(addToken);
+    await reload();
+    for (const [i, name] of names.entries()) fs.writeFileSync(tokenFileOf(name), newTokens[i]!);
+    for (const name of names) auth.users[name]!.tokens.shift();
+    await reload();
     await goOn();
-  }
-  await untilScraped();
-  await Promise.all([shop.stop(), blog.stop()]);
 
-  t.strictSame(blog.failures, [], 'the other app has seen no error');
-  t.equal(shop.failures.length, refused, 'and the shop only while it was full');
-  for (const [i, { answered }] of [shop, blog].entries()) {
-    const { dir, output } = apps[i]!;
-    await until('all mails', () => doneIn(dir, 'mail').length >= answered.length);
-    t.strictSame(doneIn(dir, 'mail').toSorted(), answered.toSorted(), 'each mail was sent once');
-    t.notMatch(output(), names[i] === 'blog' ? /\S/ : /Warning|UNAUTH/);
-  }
+    t.comment("the shop's token is narrowed to what it needs, and gets a rate");
+    Object.assign(auth.users['shop']!, {
+      requestsPerSecond: 100,
+      only: [
+        { role: 'producer', name: 'mails' },
+        { role: 'worker', name: 'mails' },
+        { role: 'cron' },
+        { role: 'topic', name: 'chat' },
+        { role: 'cache', name: 'prices' },
+        { role: 'rate-limiter', name: 'api' },
+      ],
+    });
+    await reload();
+    await goOn();
+    t.strictSame(shop.failures, [], 'the shop has noticed none of that');
+
+    t.comment("the shop's quota fills up");
+    auth.namespaces = { shop: { maxBytes: 10_000_000 } };
+    await reload();
+    const fired = (alert: string): Promise<unknown> =>
+      until(alert, async () => (await prometheus.fired()).includes(alert));
+    for (let i = 0; i < 8; i++) await operator.push('ballast', 'x'.repeat(1_000_000));
+    await fired('shop CordwoodNamespaceAlmostFull');
+    t.strictSame(shop.failures, [], 'the first alert comes in time');
+    await operator.push('ballast', 'x'.repeat(2_500_000));
+    await Promise.all([
+      fired('shop CordwoodNamespaceFull'),
+      blog.progress(),
+      until('refusals', () => shop.failures.length > 0),
+    ]);
+    await operator.drop('ballast');
+    await goOn();
+    const refused = shop.failures.length;
+
+    t.comment('all nodes restart with new addresses');
+    for (const node of cluster.nodes) {
+      await node.signal('SIGTERM');
+      node.moveTo((await freePorts(1))[0]!);
+      node.start();
+      await cluster.settled();
+      prometheus.discover();
+      await goOn();
+    }
+    await untilScraped();
+    await Promise.all([shop.stop(), blog.stop()]);
+
+    t.strictSame(blog.failures, [], 'the other app has seen no error');
+    t.equal(shop.failures.length, refused, 'and the shop only while it was full');
+    for (const [i, { answered }] of [shop, blog].entries()) {
+      const { dir, output } = apps[i]!;
+      await until('all mails', () => doneIn(dir, 'mail').length >= answered.length);
+      t.strictSame(doneIn(dir, 'mail').toSorted(), answered.toSorted(), 'each mail was sent once');
+      t.notMatch(output(), names[i] === 'blog' ? /\S/ : /Warning|UNAUTH/);
+    }
     t.strictSame(await failedAttempts(), failedBefore, 'no job has failed');
-  t.strictSame(await prometheus.fired(), ['shop CordwoodNamespaceAlmostFull', 'shop CordwoodNamespaceFull']);
-});
+    t.strictSame(await prometheus.fired(), [
+      'shop CordwoodNamespaceAlmostFull',
+      'shop CordwoodNamespaceFull',
+    ]);
+  },
+);
 
 t.test('broken in three ways, it fires three alerts', { timeout: 600_000, skip }, async (t) => {
   const prometheus = await startPrometheus(t, cluster);

@@ -18,8 +18,8 @@ async function liveLong(t: Test, app: Client, namespace: string): Promise<{ prov
   const { signal } = stop;
   const errors: unknown[] = [];
   const note = (error: unknown): void => {
- if (!signal.aborted) errors.push(error);
-};
+    if (!signal.aborted) errors.push(error);
+  };
   const seen = { jobs: 0, runs: 0, changes: 0, popped: 0 };
   const held = await app.lock('import').acquire();
   const cron = await app.cron('* * * * * *', { onError: note }, () => seen.runs++);

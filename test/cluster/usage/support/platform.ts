@@ -47,9 +47,15 @@ export interface Prometheus {
 export async function startPrometheus(t: Test, cluster: TestCluster): Promise<Prometheus> {
   const [port] = await freePorts(1);
   const directory = testDir(t);
-  const [config, targets] = ['config.json', 'targets.json'].map((name) => path.join(directory, name)) as [string, string];
+  const [config, targets] = ['config.json', 'targets.json'].map((name) => path.join(directory, name)) as [
+    string,
+    string,
+  ];
   const discover = (): void => {
-    fs.writeFileSync(`${targets}.new`, JSON.stringify([{ targets: cluster.addresses, labels: { namespace: 'infra' } }]));
+    fs.writeFileSync(
+      `${targets}.new`,
+      JSON.stringify([{ targets: cluster.addresses, labels: { namespace: 'infra' } }]),
+    );
     fs.renameSync(`${targets}.new`, targets);
   };
   discover();
@@ -58,7 +64,9 @@ export async function startPrometheus(t: Test, cluster: TestCluster): Promise<Pr
     JSON.stringify({
       global: { scrape_interval: '5s', evaluation_interval: '5s' },
       rule_files: [path.join(root, 'deploy/alerts.yaml')],
-      scrape_configs: [{ job_name: 'cordwood', file_sd_configs: [{ files: [targets], refresh_interval: '1s' }] }],
+      scrape_configs: [
+        { job_name: 'cordwood', file_sd_configs: [{ files: [targets], refresh_interval: '1s' }] },
+      ],
     }),
   );
   startProcess(t, 'prometheus', [
@@ -75,8 +83,12 @@ export async function startPrometheus(t: Test, cluster: TestCluster): Promise<Pr
     return data.result.map(({ metric }) => metric);
   };
   const fired = async (): Promise<string[]> => {
-    const alerts = await query('group by (exported_namespace, alertname) (max_over_time(ALERTS{alertstate="firing"}[1h]))');
-    return alerts.map((labels) => `${labels['exported_namespace'] ?? 'cluster'} ${labels['alertname']}`).sort();
+    const alerts = await query(
+      'group by (exported_namespace, alertname) (max_over_time(ALERTS{alertstate="firing"}[1h]))',
+    );
+    return alerts
+      .map((labels) => `${labels['exported_namespace'] ?? 'cluster'} ${labels['alertname']}`)
+      .sort();
   };
   return { discover, query, fired };
 }
