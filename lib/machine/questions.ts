@@ -9,6 +9,7 @@ import {
   VERSIONS,
   WORK,
 } from './abilities.ts';
+import { askMakesRoom } from './published/hidden-machine.ts';
 import { ask, type Askable, descend, type Having, holdersOf, NOBODY, route } from './router.ts';
 import type { MachineContext, MachineVersion } from './state-machine.ts';
 import { inScope } from './topics.ts';
@@ -51,14 +52,28 @@ export function lacksMakesRoom(machine: Askable, bytes: Uint8Array, start: numbe
 
 /** Returns what a command does to the size of the data; null if its part does not say. */
 export function spaceUseOf(machine: Askable, bytes: Uint8Array, start: number, end: number): SpaceUse | null {
+  let use: SpaceUse | undefined;
   try {
-    const use = ask(machine, CLASSIFY, bytes, start, end);
-    if (use !== undefined) return use;
-    if (machine.makesRoom?.(bytes, start, end) === true) return 'frees';
+    use = ask(machine, CLASSIFY, bytes, start, end);
+    // A proxy passes the ability on, but may have a `makesRoom` for commands of its own, which no part knows.
+    if (use === undefined || use === 'adds') use = spaceUseByMakesRoom(machine, bytes, start, end) ?? use;
   } catch {
     // A user's `makesRoom` may choke on a command that its `apply` would refuse.
   }
-  return lacksMakesRoom(machine, bytes, start, end) ? null : 'adds';
+  return use ?? (lacksMakesRoom(machine, bytes, start, end) ? null : 'adds');
+}
+
+/** Returns undefined unless `makesRoom` says yes. If a wrapper has only passed that question on, its parts say more. */
+export function spaceUseByMakesRoom(
+  machine: Askable,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): SpaceUse | undefined {
+  const answer = askMakesRoom(machine, bytes, start, end);
+  if (answer === false) return undefined;
+  const use = answer === true ? undefined : ask(answer.machine, CLASSIFY, ...answer.request);
+  return use === undefined || use === 'adds' ? 'frees' : use;
 }
 
 /** Describes the queues of all parts, see `WORK`. */

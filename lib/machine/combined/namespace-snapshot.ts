@@ -17,7 +17,8 @@ export function snapshotOfNamespace(
   features: readonly string[],
   namespace: string,
 ): SnapshotView {
-  const own = membersOf(machine);
+  const combined = unwrapped(machine);
+  const own = membersOf(combined);
   const nested = own.find((member) => member[NESTED] !== undefined)?.[NESTED];
   const isDefault = namespace === DEFAULT_NAMESPACE;
   if (isDefault && nested === undefined) return machine.snapshot();
@@ -25,7 +26,7 @@ export function snapshotOfNamespace(
     throw new CordwoodError('NOT_FOUND', `there is no namespace ${namespace}`);
   const ofMachine = features.filter((feature) => !isOfEngine(feature));
   // Every part gets its section, or a node that returns to this snapshot would keep what the part has held since.
-  const members = isDefault ? own : membersOf(emptyLike(machine, ofMachine));
+  const members = isDefault ? own : membersOf(emptyLike(combined, ofMachine));
   const sections = (members as readonly (Askable & Section)[]).map((member): Section => {
     if (member[NESTED] === undefined) return member;
     const { name, version } = member;
@@ -37,14 +38,18 @@ export function snapshotOfNamespace(
   );
 }
 
-/** Returns the base and the active parts of a combined machine, which may be wrapped. */
+/** Returns the base and the active parts of a combined machine. */
 function membersOf(machine: Askable): Askable[] {
-  const members = Array.from(machine[CONTENTS]?.children(true) ?? [], (child) => child.machine);
-  const [only] = members;
-  return members.length === 1 && only![CONTENTS] !== undefined ? membersOf(only!) : members;
+  return Array.from(machine[CONTENTS]?.children(true) ?? [], (child) => child.machine);
 }
 
-function emptyLike(machine: StateMachine, features: readonly string[]): StateMachine {
+/** Returns the combined machine inside any wrappers. */
+function unwrapped(machine: Askable): Askable {
+  const [first, second] = membersOf(machine);
+  return second === undefined && first?.[CONTENTS] !== undefined ? unwrapped(first) : machine;
+}
+
+function emptyLike(machine: Askable, features: readonly string[]): Askable {
   const empty = factoryOf(machine)?.();
   if (empty === undefined)
     throw new CordwoodError(

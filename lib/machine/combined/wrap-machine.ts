@@ -2,6 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { CLASSIFY, LACKS_MAKES_ROOM, TOPIC_OF } from '../abilities.ts';
 import { adapt } from '../published/adapt.ts';
 import { having, MEMBER_FORMS } from '../published/member-forms.ts';
+import { spaceUseByMakesRoom } from '../questions.ts';
 import { type Askable, CONTENTS, type Contents } from '../router.ts';
 import type { StateMachine } from '../state-machine.ts';
 import type { MachinePart } from './combine.ts';
@@ -9,12 +10,16 @@ import type { MachinePart } from './combine.ts';
 const METHODS = ['apply', 'query', 'snapshot', 'restore'];
 const MEMBERS = ['name', 'version', ...METHODS, ...Object.keys(MEMBER_FORMS)];
 
+/** A node refuses a machine that another has had, but would not recognize it in a new wrapper. */
+const wrapped = new WeakSet<object>();
+
 /**
  * Returns a machine or part that is like `inner`, except for the members in `own`. All else reaches `inner`, including
  * what later versions of this package will ask of a machine. A member of `own` should pass on all its arguments, and must
  * leave the bytes of the requests for `inner` as they are.
  *
- * @throws CordwoodError `BAD_OPTION` if `own` has something that is not a member of a machine
+ * @throws CordwoodError `BAD_OPTION` if `own` has something that is not a member of a machine, or if `inner` has been
+ * wrapped before: it holds the state, so each start needs a new one
  * @example
  * const inner = builtInMachine();
  * const machine = wrapMachine(inner, { apply: (...args) => (commands++, inner.apply(...args)) });
@@ -23,8 +28,13 @@ export function wrapMachine(inner: MachinePart, own: Partial<MachinePart>): Mach
 export function wrapMachine(inner: StateMachine, own: Partial<StateMachine>): StateMachine;
 export function wrapMachine(inner: StateMachine | MachinePart, own: Askable): Askable {
   if (!having(...METHODS)(inner)) throw badOption('give a machine; if a function makes it, call it first');
+  if (typeof own !== 'object' || (own as unknown) === null)
+    throw badOption('give the members to replace as an object, such as { apply }');
   const unknown = Object.keys(own).find((name) => !MEMBERS.includes(name));
   if (unknown !== undefined) throw badOption(`a machine has no member "${unknown}"`);
+  if (wrapped.has(inner))
+    throw badOption('this machine has a wrapper already, and holds its state: make a new one for each start');
+  wrapped.add(inner);
   const child: Askable = adapt(inner);
   const contents: Contents = {
     children: () => [{ machine: child }],
@@ -35,7 +45,7 @@ export function wrapMachine(inner: StateMachine | MachinePart, own: Askable): As
   // What `inner` says about its own answers does not hold for others.
   if (own.makesRoom !== undefined) {
     wrapper[LACKS_MAKES_ROOM] = () => false;
-    wrapper[CLASSIFY] = (...command) => (wrapper.makesRoom!(...command) ? 'frees' : 'adds');
+    wrapper[CLASSIFY] = (...command) => spaceUseByMakesRoom(wrapper, ...command) ?? 'adds';
   }
   if (own.stock !== undefined || own.waitMs !== undefined) wrapper[TOPIC_OF] = () => null;
   return wrapper;

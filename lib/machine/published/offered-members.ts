@@ -3,6 +3,7 @@ import { attach, lacksMakesRoom, topicIn, workOf } from '../questions.ts';
 import { ask, type Askable, CONTENTS, endsOf, holdersOf, route } from '../router.ts';
 import { type MachineContext, type StateMachine, unpagedBytesOf } from '../state-machine.ts';
 import type { WorkContext } from '../work-context.ts';
+import { noteAsked } from './hidden-machine.ts';
 
 /*
  * Programs call the members of this package's machines by name, above all in wrappers that are written by hand. The
@@ -45,6 +46,7 @@ const OF_CHILDREN: ThisType<Container> & Partial<StateMachine> & Record<'lacksMa
     return ask(this[INSIDE], 'stock', bytes, start, end) ?? null;
   },
   makesRoom(bytes, start, end) {
+    noteAsked(this as Askable, bytes, start, end);
     return ask(this[INSIDE], 'makesRoom', bytes, start, end) ?? false;
   },
   lacksMakesRoom(...request: Request) {

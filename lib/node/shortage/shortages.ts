@@ -1,5 +1,7 @@
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
+import { hiddenBehind } from '../../machine/published/hidden-machine.ts';
 import { nestedIn } from '../../machine/questions.ts';
+import type { Askable } from '../../machine/router.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
@@ -8,6 +10,7 @@ import { Reserve } from './reserve.ts';
 
 export interface NodeShortageDeps {
   readonly machine: StateMachine;
+  readonly state: { readonly appliedIndex: number };
   readonly space: SpaceGuard;
   readonly memory: MemoryGuard;
 }
@@ -16,6 +19,7 @@ export interface NodeShortageDeps {
 export class NodeShortage {
   readonly #deps: NodeShortageDeps;
   #reserve: Reserve | null = null;
+  #measured = { index: -1, bytes: 0 };
 
   constructor(deps: NodeShortageDeps) {
     this.#deps = deps;
@@ -27,7 +31,7 @@ export class NodeShortage {
     const ofDisk = space.refusal;
     const what = ofDisk ?? memory.refusal;
     if (what === null) return (this.#reserve = null);
-    const reserve = (this.#reserve ??= new Reserve(() => allBytesOf(machine)));
+    const reserve = (this.#reserve ??= new Reserve(() => this.#heldBytes()));
     if (ofDisk === null) {
       const margin = memory.hasReserve ? 'wide' : 'narrow';
       return { of: 'memory', what, margin, reserve, admitsUnclassified: memory.admitsUnknown.bind(memory) };
@@ -36,6 +40,14 @@ export class NodeShortage {
     const takesSome = space.hasReserve && (machine.makesRoom !== undefined || space.seesGrowth);
     const margin = !takesSome ? 'none' : space.hasHalfReserve ? 'wide' : 'narrow';
     return { of: 'disk', what, margin, reserve, admitsUnclassified: space.admitsUnknown.bind(space) };
+  }
+
+  /** Measures once for each entry, and not for each of its thousands of commands: it visits every namespace. */
+  #heldBytes(): number {
+    const { machine, state } = this.#deps;
+    if (this.#measured.index !== state.appliedIndex)
+      this.#measured = { index: state.appliedIndex, bytes: allBytesOf(machine) };
+    return this.#measured.bytes;
   }
 }
 
@@ -61,7 +73,9 @@ function bytesOf(machine: StateMachine, namespace: string): number {
   return (namespace === DEFAULT_NAMESPACE ? machine.storedBytes : nestedIn(machine)?.bytesOf(namespace)) ?? 0;
 }
 
-function allBytesOf(machine: StateMachine): number {
+function allBytesOf(given: Askable): number {
+  // Wrappers of version 0.1.0 do not tell their size.
+  const machine = given.storedBytes === undefined ? (hiddenBehind(given) ?? given) : given;
   const namespaces = nestedIn(machine)?.usage() ?? [];
   return namespaces.reduce((sum, { bytes }) => sum + bytes, machine.storedBytes ?? 0);
 }

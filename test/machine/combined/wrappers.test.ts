@@ -14,6 +14,7 @@ import {
   type StateMachine,
   wrapMachine,
 } from '../../../lib/machine/index.ts';
+import { snapshotOfNamespace } from '../../../lib/machine/combined/namespace-snapshot.ts';
 import { adapt } from '../../../lib/machine/published/adapt.ts';
 import { MEMBER_FORMS } from '../../../lib/machine/published/member-forms.ts';
 import { lacksMakesRoom, versionsOf } from '../../../lib/machine/questions.ts';
@@ -125,6 +126,17 @@ t.test('an ability is found through wrappers and namespaces, which know nothing 
   );
 });
 
+t.test('one namespace of a wrapped machine can be backed up alone', async (t) => {
+  const machine = wrapMachine(builtInMachine(), {});
+  const node = await (await MemoryCluster.start(t, 1, { machineOf: () => machine })).leader();
+  for (const namespace of ['blog', 'shop']) await Client.local(node, { namespace }).push(`of ${namespace}`, 1);
+  const view = snapshotOfNamespace(machine, node.status().config.features!, 'blog');
+  let saved = '';
+  for await (const chunk of view.chunks()) saved += Buffer.from(chunk).toString('latin1');
+  view.release();
+  t.strictSame([saved.includes('of blog'), saved.includes('of shop')], [true, false]);
+});
+
 t.test('wrapMachine replaces only what it is given', async (t) => {
   const inner = new StackMachine();
   const machine = wrapMachine(inner, { counts: () => ({ mine: 1 }), stock: () => null });
@@ -133,6 +145,9 @@ t.test('wrapMachine replaces only what it is given', async (t) => {
   t.notOk(lacksMakesRoom(wrapMachine(shop(), { makesRoom: () => true }), ...requestOf(['add'])));
   t.throws(() => wrapMachine(inner, { aply: () => 0 } as object), { code: 'BAD_OPTION', message: /"aply"/ });
   t.throws(() => wrapMachine(builtInMachine as never, {}), { code: 'BAD_OPTION', message: /call it first/ });
+  for (const own of [undefined, () => 0])
+    t.throws(() => wrapMachine(shop(), own as never), { code: 'BAD_OPTION', message: /as an object/ });
+  t.throws(() => wrapMachine(inner, {}), { code: 'BAD_OPTION', message: /a new one for each start/ });
   const part = wrapMachine(new MapPart(), {});
   t.strictSame(combine({ name: 'one', parts: [part] }).keeps, ['maps']);
 });
