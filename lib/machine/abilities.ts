@@ -56,11 +56,12 @@ export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRo
  * What a command does to the size of the data. `lib/node/shortage/policy.ts` decides what follows while something is full.
  *
  * - `frees`: it removes more than it adds, or keeps the work going that does, as a take or the renewal of a lease.
+ * - `offsets`: it adds data, and removes at least as much by an estimate, as a transaction that acknowledges a job may.
  * - `replaces`: it sets what exists already, so that sending it again adds nothing.
  * - `supports`: it adds a little, without which an app cannot start or work: a new queue's settings, a lock, a line of a log.
  * - `adds`: anything else.
  */
-export type SpaceUse = 'frees' | 'replaces' | 'supports' | 'adds';
+export type SpaceUse = 'frees' | 'offsets' | 'replaces' | 'supports' | 'adds';
 
 /** For paging, and for full disks or memory. */
 export interface StorageAbilities {

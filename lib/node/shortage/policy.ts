@@ -10,6 +10,7 @@ import type { Reserve } from './reserve.ts';
  * | the command | up to 1 KiB | longer, if the margin is wide |
  * |---|---|---|
  * | `frees` | passes | passes |
+ * | `offsets` | passes until the data has grown by twice the reserve | likewise |
  * | `replaces` | passes | draws on the reserve |
  * | `supports` | draws on the reserve | draws on the reserve |
  * | `adds` | is refused | is refused |
@@ -82,9 +83,10 @@ function reasonToRefuse(shortage: Shortage, machine: Askable, write: Write): Rea
   if (use === 'adds') return 'addsData';
   const isShort = end - start <= SHORT_BYTES;
   // On a disk, every command takes space in the log. If a busy counter used it up, nothing could be removed any more.
-  const isCheap = isShort && (shortage.of !== 'disk' || use === 'frees' || use === null);
+  const isCheap = isShort && (shortage.of !== 'disk' || use === 'frees' || use === 'offsets' || use === null);
   if (margin === 'narrow' && !isCheap) return 'narrowMargin';
   if (use === null) return shortage.admitsUnclassified(bytes, start, end) ? null : unclassified(shortage);
+  if (use === 'offsets') return reserve.isOverdrawn ? 'noReserve' : null;
   if (use === 'frees' || (use === 'replaces' && isShort)) return null;
   return reserve.covers(inFlightBytes + end - start) ? null : 'noReserve';
 }

@@ -17,9 +17,12 @@ export class Reserve {
 
   /** Whether the data may grow by `bytes` more. */
   covers(bytes: number): boolean {
-    const heldBytes = this.#heldBytes();
-    this.#leastBytes = Math.min(this.#leastBytes, heldBytes);
-    return heldBytes + bytes <= this.#leastBytes + RESERVE_BYTES;
+    return this.#grownBytes() + bytes <= RESERVE_BYTES;
+  }
+
+  /** Whether the data has grown by more than `covers` can have allowed, so that commands must have been underestimated. */
+  get isOverdrawn(): boolean {
+    return this.#grownBytes() > 2 * RESERVE_BYTES;
   }
 
   /**
@@ -30,5 +33,11 @@ export class Reserve {
     if (this.#trustedBytes + bytes > RESERVE_BYTES) return false;
     this.#trustedBytes += bytes;
     return true;
+  }
+
+  #grownBytes(): number {
+    const heldBytes = this.#heldBytes();
+    this.#leastBytes = Math.min(this.#leastBytes, heldBytes);
+    return heldBytes - this.#leastBytes;
   }
 }

@@ -10,10 +10,14 @@ import { until } from '../../support/until.ts';
 import { newJob, QUEUE } from './support/driven-part.ts';
 
 const WRAPPERS: Record<string, (inner: StateMachine) => StateMachine> = {
-  'wrapMachine with a makesRoom': (inner) => wrapMachine(inner, { makesRoom: (...args) => inner.makesRoom!(...args) }),
+  'wrapMachine with a makesRoom': (inner) =>
+    wrapMachine(inner, { makesRoom: (...args) => inner.makesRoom!(...args) }),
   'a wrapper of version 0.1.0, which does not tell its size': (inner) => {
-    const names = 'name version apply query snapshot restore features featureOf activate dueMs tick makesRoom';
-    const members = Object.entries(wrapMachine(inner, {})).filter(([name]) => names.split(' ').includes(name));
+    const names =
+      'name version apply query snapshot restore features featureOf activate dueMs tick makesRoom';
+    const members = Object.entries(wrapMachine(inner, {})).filter(([name]) =>
+      names.split(' ').includes(name),
+    );
     return Object.fromEntries(members) as unknown as StateMachine;
   },
 };
@@ -22,13 +26,22 @@ for (const [kind, wrap] of Object.entries(WRAPPERS))
   t.test(`BullMQ's logs are limited to the reserve behind ${kind}`, async (t) => {
     const ram = new SimMemory();
     const machineOf = (): StateMachine => wrap(combine({ name: 'jobs', parts: [new BullPart()] }));
-    const cluster = await MemoryCluster.start(t, 1, { ramOf: () => ram, machineOf, electionTimeoutMs: 600_000 });
+    const cluster = await MemoryCluster.start(t, 1, {
+      ramOf: () => ram,
+      machineOf,
+      electionTimeoutMs: 600_000,
+    });
     const client = Client.local(await cluster.leader());
     const send = (name: string, ...inputs: unknown[]): Promise<unknown> =>
       client.send([BULL_OP, name, [QUEUE, ...inputs]]);
     await send('add', [newJob('j')]);
     ram.fill();
-    await until('a refusal', () => send('add', [newJob(null)]).then(() => false, () => true));
+    await until('a refusal', () =>
+      send('add', [newJob(null)]).then(
+        () => false,
+        () => true,
+      ),
+    );
     let lines = 0;
     const log = async (): Promise<void> => {
       for (; lines < 12; lines++) await send('log', 'j', 'x'.repeat(1 << 20), 0);

@@ -129,7 +129,8 @@ t.test('an ability is found through wrappers and namespaces, which know nothing 
 t.test('one namespace of a wrapped machine can be backed up alone', async (t) => {
   const machine = wrapMachine(builtInMachine(), {});
   const node = await (await MemoryCluster.start(t, 1, { machineOf: () => machine })).leader();
-  for (const namespace of ['blog', 'shop']) await Client.local(node, { namespace }).push(`of ${namespace}`, 1);
+  for (const namespace of ['blog', 'shop'])
+    await Client.local(node, { namespace }).push(`of ${namespace}`, 1);
   const view = snapshotOfNamespace(machine, node.status().config.features!, 'blog');
   let saved = '';
   for await (const chunk of view.chunks()) saved += Buffer.from(chunk).toString('latin1');

@@ -102,27 +102,53 @@ for (const [kind, refusal] of Object.entries(KINDS))
     });
   });
 
+t.test('transactions that only seem to free space are stopped', async (t) => {
+  const node = await (
+    await MemoryCluster.start(t, 1, { machineOf: builtInMachine, electionTimeoutMs: 600_000 })
+  ).leader();
+  const value = text(1 << 20);
+  await Client.local(node).map('m').put('original', value);
+  const client = Client.local(nodeWithin(node, new Scope({ namespace: 'default', maxBytes: 100 })));
+  let passed = 0;
+  const copy = async (): Promise<void> => {
+    for (; passed < 20; passed++)
+      await client.transaction((tx) => {
+        tx.map('m').delete('original');
+        tx.map('m').put('original', value);
+        tx.map('m').put(String(passed), value);
+      });
+  };
+  await t.rejects(copy(), { code: 'MEMORY_FULL', message: /the reserve .* is used up/ });
+  t.equal(passed, 2 * (RESERVE_BYTES >> 20));
+});
+
 t.test('the margin and the reserve decide as the table says', async (t) => {
   let heldBytes = 0;
   const reserve = new Reserve(() => heldBytes);
   const passing = (of: Shortage['of'], margin: Shortage['margin'], end: number): string =>
-    (['frees', 'replaces', 'supports', 'adds'] satisfies SpaceUse[])
+    (['frees', 'offsets', 'replaces', 'supports', 'adds'] satisfies SpaceUse[])
       .filter((use) => {
         const shortage = { of, margin, reserve, what: 'full', admitsUnclassified: () => false };
         const write = { bytes: new Uint8Array(end), start: 0, end, isGiveBack: false, inFlightBytes: 0 };
         return judge(shortage, { [CLASSIFY]: () => use }, write) === null;
       })
       .join(' ');
-  t.equal(passing('disk', 'wide', 2000), 'frees replaces supports');
-  t.equal(passing('memory', 'narrow', 100), 'frees replaces supports');
+  t.equal(passing('disk', 'wide', 2000), 'frees offsets replaces supports');
+  t.equal(passing('memory', 'narrow', 100), 'frees offsets replaces supports');
   t.equal(passing('memory', 'narrow', 2000), '');
-  t.equal(passing('disk', 'narrow', 100), 'frees');
+  t.equal(passing('disk', 'narrow', 100), 'frees offsets');
   t.equal(passing('disk', 'none', 100), '');
   heldBytes = RESERVE_BYTES;
-  t.equal(passing('quota', 'wide', 100), 'frees replaces');
+  t.equal(passing('quota', 'wide', 100), 'frees offsets replaces');
+  t.equal(passing('quota', 'wide', 2000), 'frees offsets');
+  heldBytes = 2 * RESERVE_BYTES + 1;
   t.equal(passing('quota', 'wide', 2000), 'frees');
-  heldBytes -= 2000;
-  t.equal(passing('quota', 'wide', 2000), 'frees replaces supports', 'what is removed refills the reserve');
+  heldBytes = RESERVE_BYTES - 2000;
+  t.equal(
+    passing('quota', 'wide', 2000),
+    'frees offsets replaces supports',
+    'what is removed refills the reserve',
+  );
 });
 
 t.test("a wrapper's makesRoom wins over what the parts say", async (t) => {
@@ -137,4 +163,17 @@ t.test("a wrapper's makesRoom wins over what the parts say", async (t) => {
     return spaceUseOf(machine, bytes, 0, bytes.length);
   });
   t.strictSame(uses, ['frees', 'adds']);
+});
+
+t.test('a proxy decides about commands of its own, although the parts behind it classify', async (t) => {
+  const inner = builtInMachine();
+  const purge = encodeValue(['purge']);
+  const makesRoom = (bytes: Uint8Array): boolean => bytes === purge;
+  const machine = new Proxy(inner, {
+    get: (_, key): unknown => (key === 'makesRoom' ? makesRoom : Reflect.get(inner, key)),
+  });
+  t.strictSame(
+    [inner, machine].map((one) => spaceUseOf(one, purge, 0, purge.length)),
+    ['adds', 'frees'],
+  );
 });

@@ -28,7 +28,8 @@ export function spaceUseOfChanges(
     changes.push({ owner, bytes: own, use: spaceUseOf(owner, bytes, start, end) });
   }
   const frees = ({ use }: Change): boolean => use === 'frees';
-  if (changes.every(frees) || (changes.some(frees) && growthOf(changes) + resultBytes <= 0)) return 'frees';
+  if (changes.every(frees)) return 'frees';
+  if (changes.some(frees) && growthOf(changes) + resultBytes <= 0) return 'offsets';
   return changes.every(addsNothing) ? 'replaces' : 'adds';
 }
 
@@ -36,7 +37,10 @@ function addsNothing({ use }: Change): boolean {
   return use === 'frees' || use === 'replaces';
 }
 
-/** Each change is weighed against the data as it is now, so a key that is deleted twice must be counted once. */
+/**
+ * Each change is weighed against the data as it is now, so a key that is deleted twice must be counted once. It remains an
+ * estimate: a key that is deleted and put again seems to be gone.
+ */
 function growthOf(changes: readonly Change[]): number {
   const removals = new Map<string, number>();
   let sum = 0;

@@ -115,16 +115,12 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#spaceUse(bytes, start, end) === 'frees';
+    const use = this[CLASSIFY](bytes, start, end);
+    return use === 'frees' || use === 'offsets';
   }
 
   /** @internal */
   [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
-    if (this.makesRoom(bytes, start, end)) return 'frees';
-    return this.#spaceUse(bytes, start, end) === 'replaces' ? 'replaces' : 'adds';
-  }
-
-  #spaceUse(bytes: Uint8Array, start: number, end: number): SpaceUse {
     if (this.#reader.command(bytes, start, end) < 0) return 'adds';
     const resultBytes = this.#result.end - this.#result.start;
     return spaceUseOfChanges(this.#siblings, bytes, boundsOf(bytes, this.#changes) ?? [], resultBytes);
