@@ -120,6 +120,7 @@ export const maxWaitMs: Field = optional(
 export const worker: Field = optional(
   text('worker', {
     max: MAX_WORKER_BYTES,
+    names: 'none',
     since: QueueLevel.attempts,
     help: 'a name for this process, unique to its start; it must keep time limits by itself',
   }),

@@ -54,6 +54,7 @@ const FILTER: readonly Field[] = [
   optional(
     text('pattern', {
       min: 0,
+      names: 'none',
       max: MAX_REASON_BYTES,
       help: 'only jobs with this pattern of `queue reasons`',
     }),

@@ -78,7 +78,12 @@ const AS_FAILED = [
 /** For the same: ids continue as in a restored cluster, because the namespace may have given higher ones before a drop. */
 const skipsIds = optional(flag('skipsIds', { since }));
 const pairs = values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE });
-const lines = text('lines', { max: MAX_LOG_BYTES, since, help: 'the text, which may have several lines' });
+const lines = text('lines', {
+  max: MAX_LOG_BYTES,
+  names: 'none',
+  since,
+  help: 'the text, which may have several lines',
+});
 const progress = value({ max: MAX_PROGRESS_BYTES, word: 'progress', json: 'progress' });
 const longer = lease('for this time from now; default: as long as before');
 const ofGroup = optional({ ...group, since, help: 'only this group' });
