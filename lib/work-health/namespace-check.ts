@@ -1,6 +1,5 @@
-import type { QueueReport } from '../../protocol/client/work-list.ts';
+import type { QueueHealth, QueueReport } from '../../protocol/client/work-list.ts';
 import { byUrgency, hasBacklog, troublesOf } from './troubles.ts';
-import type { QueueHealth } from '../../protocol/client/work-list.ts';
 
 /** What was found in one namespace. */
 export interface NamespaceWork {

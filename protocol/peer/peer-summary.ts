@@ -60,6 +60,8 @@ export interface SummaryFinding {
   readonly severity: 'info' | 'warning' | 'problem';
   readonly message: string;
   readonly peer?: number | undefined;
+  /** Only in a node's own summary: it is not sent. */
+  readonly data?: Readonly<Record<string, unknown>> | undefined;
 }
 
 /** The state of a node, as reported by the node itself. */
@@ -125,6 +127,7 @@ export function encodeSummaryBody(out: ByteWriter, summary: NodeSummary): void {
     findings: findings.slice(0, MAX_SUMMARY_FINDINGS).map((each) => ({
       ...each,
       message: cut(each.message),
+      data: undefined,
     })),
     events: events?.slice(-MAX_SUMMARY_EVENTS).map((each) => ({ ...each, text: cut(each.text) })),
   });

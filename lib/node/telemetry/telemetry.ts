@@ -113,7 +113,14 @@ export class Telemetry {
       findings: view
         .explain()
         .findings.filter(({ code }) => !KNOWN_OTHERWISE.includes(code))
-        .map(({ code, topic, severity, message, peer }) => ({ code, topic, severity, message, peer })),
+        .map(({ code, topic, severity, message, peer, data }) => ({
+          code,
+          topic,
+          severity,
+          message,
+          peer,
+          data,
+        })),
     };
   }
 

@@ -1,7 +1,5 @@
-import type { ScheduleReport } from '../../../protocol/client/work-list.ts';
+import type { QueueHealth, ScheduleReport, WorkSurvey } from '../../../protocol/client/work-list.ts';
 import { byNamespace, hasBacklog, isFailing } from '../../work-health/troubles.ts';
-import type { QueueHealth } from '../../../protocol/client/work-list.ts';
-import type { WorkSurvey } from '../../../protocol/client/work-list.ts';
 import type { Labels, MetricSink } from '../../operations/metric-sink.ts';
 
 /** Programs that make a queue for each customer must not overwhelm the monitoring system. */

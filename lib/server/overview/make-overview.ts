@@ -341,9 +341,8 @@ function reported({ own, others }: KnownCluster): Reported[] {
     .filter(({ node, severity, topic }) => node === own.id || (severity !== 'info' && topic !== 'work'));
 }
 
-function keyOf({ code, node, peer, topic, message }: Reported): string {
-  // The numbers that follow the queue's name change all the time.
-  if (topic === 'work') return `${code} ${/^.*?"(\\.|[^"])*"( in the namespace \S+)?/.exec(message)?.[0]}`;
+function keyOf({ code, node, peer, topic, data }: Reported): string {
+  if (topic === 'work') return JSON.stringify([code, data?.['namespace'], data?.['type'], data?.['queue']]);
   return SHARED.includes(topic) ? code : `${code} ${peer ?? node}`;
 }
 
