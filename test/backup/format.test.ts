@@ -1,4 +1,8 @@
 import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { Readable } from 'node:stream';
+import { gunzipSync } from 'node:zlib';
 import t from 'tap';
 import { parseKeys } from '../../lib/backup/backup-keys.ts';
 import { Envelope } from '../../lib/backup/envelope.ts';
@@ -16,6 +20,7 @@ import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { EntryKind } from '../../lib/core/types.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { root } from '../support/root.ts';
 import { KEY, MemoryStore, OTHER_KEY } from './support/memory-store.ts';
 
 const START_MS = Date.UTC(2030, 0, 1);
@@ -223,4 +228,19 @@ await t.test('which history is meant', async (t) => {
   t.equal((await listHistories(repository)).length, 4);
   store.objects.set('histories/later.v2/x', new Uint8Array(0));
   await t.rejects(endOf(repository), { code: 'INCOMPATIBLE_VERSION' });
+});
+
+await t.test('what version 0.3.0 has written can be restored', async (t) => {
+  const text = gunzipSync(readFileSync(path.join(root, 'test/fixtures/backup-v1.json.gz'))).toString();
+  const whole = async (chunks: AsyncIterable<Uint8Array>): Promise<Buffer> => Buffer.concat(await Readable.from(chunks).toArray());
+  for (const [kind, objects] of Object.entries(JSON.parse(text) as Record<string, Record<string, string>>)) {
+    const store = new MemoryStore(new Map(Object.entries(objects).map(([name, bytes]) => [name, Buffer.from(bytes, 'base64')])));
+    const point = await findRestorePoint(store.repository(kind === 'plain' ? '' : KEY), {});
+    t.match(point.base.about, { clusterId: 'shop', machine: 'stack', meta: { index: 2, config: { voters: [1] } } });
+    t.ok((await whole(point.base.content())).equals(Buffer.alloc((4 << 20) + 5, 'state')));
+    t.equal(String(await whole(point.journal!.content())), 'journal');
+    const entries: string[] = [];
+    for await (const { bytes } of point.entries()) entries.push(...Buffer.from(bytes).toString().match(/entry \d/g)!);
+    t.same(entries, ['entry 3', 'entry 4', 'entry 5']);
+  }
 });
