@@ -48,11 +48,11 @@ export interface DataCopy {
   steps(source: CopySource, name: string, options: CopyOptions): Iterable<CopyStep>;
   /** Whether the running cluster has data under this name. */
   exists(client: Client, name: string): Promise<boolean>;
-  remove(client: Client, name: string): Promise<void>;
+  remove(client: Client, name: string): Promise<unknown>;
   /** The ops of the commands that delete much at once. */
   readonly destructive: readonly number[];
   /** Describes a command with such an op, given its elements; null if it is harmless, or continues an earlier one. */
-  describe(command: readonly unknown[]): string | null;
+  readonly describe: (command: readonly unknown[]) => string | null;
 }
 
 /** Encodes an operation whose values are msgpack bytes. */

@@ -108,9 +108,9 @@ for (const key of ['', KEY])
         ...changed.map((bytes) => inline.open('a', bytes)),
       ];
       const codes = await Promise.all(
-        attempts.map((attempt) => attempt.then(String, (error: { code: string }) => error.code)),
+        attempts.map((attempt) => attempt.then(String, (error: unknown) => (error as { code: string }).code)),
       );
-      t.same([...new Set(codes)], ['BACKUP_DAMAGED']);
+      t.strictSame([...new Set(codes)], ['BACKUP_DAMAGED']);
       if (key !== '') t.notOk(object.includes('order'));
     }
   });
@@ -241,6 +241,6 @@ await t.test('what version 0.3.0 has written can be restored', async (t) => {
     t.equal(String(await whole(point.journal!.content())), 'journal');
     const entries: string[] = [];
     for await (const { bytes } of point.entries()) entries.push(...Buffer.from(bytes).toString().match(/entry \d/g)!);
-    t.same(entries, ['entry 3', 'entry 4', 'entry 5']);
+    t.strictSame(entries, ['entry 3', 'entry 4', 'entry 5']);
   }
 });

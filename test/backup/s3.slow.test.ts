@@ -37,7 +37,7 @@ async function unreliable(t: Test, endpoint: string): Promise<string> {
     incoming.pipe(passed.on('error', () => response.destroy()));
   }).listen(0, '127.0.0.1');
   await once(proxy, 'listening');
-  t.teardown(() => void proxy.close().closeAllConnections());
+  t.teardown(() => proxy.close().closeAllConnections());
   return `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
 }
 
@@ -55,7 +55,7 @@ await t.test('SeaweedFS', without('weed'), async (t) => {
   await t.rejects(open(`s3://backups?endpoint=${endpoint}`, 'wrong').store.list('', '', signal), /403/);
   const claims = claimsAt(`s3://backups/claimed?endpoint=${endpoint}`);
   const taken = await Promise.all(['a', 'b', 'c', 'd'].map((holder) => claims.take(null, holder)));
-  t.same(taken.filter(Boolean), [await claims.latest()], 'one of several claims wins');
+  t.strictSame(taken.filter(Boolean), [await claims.latest()], 'one of several claims wins');
 
   await t.test('the shop loses two leaders and its orders, and gets every order back', async (t) => {
     const url = `s3://backups/shop?endpoint=${await unreliable(t, endpoint)}`;

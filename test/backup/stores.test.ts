@@ -18,13 +18,13 @@ await t.test('a directory', async (t) => {
   const directory = `${testDir(t)}/new/backup`;
   const opened = openStore(directory);
   await checkStore(t, opened);
-  t.same(readdirSync(`${directory}/h`), ['b.v1'], 'empty folders go');
+  t.strictSame(readdirSync(`${directory}/h`), ['b.v1'], 'empty folders go');
   const created = await Promise.all(
     [1, 2, 3].map((n) => opened.store.create!('claims/1', Uint8Array.of(n), signal)),
   );
-  t.same([...(await opened.store.get('claims/1', signal))!], [created.indexOf(true) + 1]);
+  t.strictSame([...(await opened.store.get('claims/1', signal))!], [created.indexOf(true) + 1]);
   t.equal(created.filter(Boolean).length, 1);
-  t.same(readdirSync(`${directory}/unfinished`), []);
+  t.strictSame(readdirSync(`${directory}/unfinished`), []);
 });
 
 await t.test('the address of a bucket', async (t) => {
@@ -55,7 +55,7 @@ await t.test('the address of a bucket', async (t) => {
 async function served(t: Test, listener: RequestListener): Promise<BackupStore> {
   const server = createServer(listener).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  t.teardown(() => void server.close().closeAllConnections());
+  t.teardown(() => server.close().closeAllConnections());
   const credentials = { accessKeyId: 'id', secretAccessKey: 'secret', sessionToken: 'token-9f3a' };
   const url = `s3://shop/a&b?endpoint=http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   return openStore(url, () => credentials, {}).store;
@@ -83,7 +83,7 @@ await t.test('what an S3 server may answer', async (t) => {
   await t.rejects(store.get('x', signal), /301: add \?region=eu-west-1/);
   await t.rejects(store.get('x', signal), /NoSuchBucket/, 'a missing bucket is not a missing object');
   await t.rejects(store.list('h/', '', signal), /not a list/);
-  t.same(await store.list('h/', '', signal), { names: ['h/1'], hasMore: true });
+  t.strictSame(await store.list('h/', '', signal), { names: ['h/1'], hasMore: true });
   t.match(urls.at(-2), /prefix=a%26b%2Fh%2F&continuation-token=a%2Bb$/);
 });
 
@@ -102,8 +102,8 @@ await t.test('a server that lists by age, and finds only a name that it has', as
       `<ListBucketResult>${more}${page.map((key) => `<Key>a&amp;b/${key}</Key>`).join('')}</ListBucketResult>`,
     );
   });
-  t.same(await store.list('h/', '', signal), { names: keys.toSorted(), hasMore: false });
-  t.same((await store.list('h/', 'h/3', signal)).names, ['h/4', 'h/5']);
+  t.strictSame(await store.list('h/', '', signal), { names: keys.toSorted(), hasMore: false });
+  t.strictSame((await store.list('h/', 'h/3', signal)).names, ['h/4', 'h/5']);
 });
 
 await t.test('a store that hangs is given up, and so is a call whose node stops', async (t) => {

@@ -21,7 +21,7 @@ export const copy: DataCopy = {
     else if (ttlMs > 0) yield { body: encoded(Counters.addExpiring, { name: as, by, ttlMs }), items: 1 };
   },
   exists: async (client, name) => ((await tryOn(client, Counters.get, { name }))?.['value'] ?? 0) !== 0,
-  remove: async (client, name) => void (await tryOn(client, Counters.delete, { name })),
+  remove: (client, name) => tryOn(client, Counters.delete, { name }),
   destructive: [CounterOp.delete],
   describe: ([, name]) => `counter delete ${String(name)}`,
 };

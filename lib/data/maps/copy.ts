@@ -20,8 +20,7 @@ export const copy: DataCopy = {
     }
   },
   exists: async (client, name) => (await tryOn(client, Maps.count, { name }))!['count'] !== 0,
-  remove: async (client, name) =>
-    void (await runOperation(client, { operation: Maps.clear, fields: { name } }, { timeoutMs: CLEAR_MS })),
+  remove: (client, name) => runOperation(client, { operation: Maps.clear, fields: { name } }, { timeoutMs: CLEAR_MS }),
   destructive: [MapOp.clear],
   describe([, name, prefix, after]) {
     if (after !== undefined && after !== null) return null;

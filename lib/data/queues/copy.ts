@@ -50,7 +50,7 @@ export const copy: DataCopy = {
     const info = await tryOn(client, Queues.info, { name });
     return info !== null && STATES.some((state) => info[state] !== 0);
   },
-  remove: async (client, name) => void (await tryOn(client, Queues.drop, { name })),
+  remove: (client, name) => tryOn(client, Queues.drop, { name }),
   destructive: [QueueOp.drop, QueueOp.discard, QueueOp.unschedule],
   describe([op, name, which, , from]) {
     if (op === QueueOp.drop) return `queue drop ${String(name)}`;

@@ -30,7 +30,7 @@ export const copy: DataCopy = {
       };
   },
   exists: async (client, name) => ((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0) !== 0,
-  remove: async (client, name) => void (await tryOn(client, Stacks.drop, { name })),
+  remove: (client, name) => tryOn(client, Stacks.drop, { name }),
   destructive: [StackOp.drop],
   describe: ([, name]) => `drop ${String(name)}`,
 };

@@ -65,7 +65,7 @@ export class ClaimKeeper {
         else if (await claims.isLost(this.#claim)) throw this.#superseded();
         this.#troubles.succeeded(TASK);
       } catch (error) {
-        if (signal.aborted) return;
+        if (this.#closed.signal.aborted) return;
         if (CordwoodError.is(error) && (error.code === 'SUPERSEDED' || error.code === 'UNSUPPORTED'))
           throw error;
         this.#troubles.failed(TASK, error);

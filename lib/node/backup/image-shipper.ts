@@ -13,9 +13,9 @@ const LONGEST_JOURNAL_MS = 300_000;
 /** What happens while a base is written. */
 export interface BaseEvents {
   /** The state after this entry has been captured. */
-  taken(mark: Mark): void;
+  readonly taken: (mark: Mark) => void;
   /** So much of it has been read. */
-  read(bytes: number): void;
+  readonly read: (bytes: number) => void;
 }
 
 /** Ships what is not log: bases, and copies of the journal of CRDTs. */

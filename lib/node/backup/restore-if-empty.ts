@@ -120,12 +120,10 @@ async function claim(
   const before: Claim | null = await claims.latest();
   if ((await claims.take(before, holder)) === null) throw superseded(repository.shown);
   if (before === null) return;
-  for (
-    const untilMs = runtime.now() + HAND_OVER_MS;
-    runtime.now() < untilMs;
-    await pause(runtime, RELEASE_POLL_MS)
-  )
+  for (const untilMs = runtime.now() + HAND_OVER_MS; runtime.now() < untilMs; ) {
     if (await claims.isReleased(before)) return;
+    await pause(runtime, RELEASE_POLL_MS);
+  }
   logger.warn({}, 'the node before this one did not stop in an orderly way: its last writes may be lost');
 }
 

@@ -11,7 +11,7 @@ export async function checkStore(t: Test, opened: OpenStore): Promise<void> {
     for await (const name of repository.names(prefix, after)) found.push(name);
     return found;
   };
-  t.same(await list('h/'), []);
+  t.strictSame(await list('h/'), []);
   t.equal(await repository.find('h/a/none'), null);
   const names = [
     'h/a.v1/log/01/5-1',
@@ -23,9 +23,9 @@ export async function checkStore(t: Test, opened: OpenStore): Promise<void> {
   const large = randomBytes(300_000);
   for (const name of [...names.toReversed(), 'other/1']) await repository.put(name, large);
   t.ok(large.equals(await repository.get(names[0]!)));
-  t.same(await list('h/'), names);
-  t.same(await list('h/a.v1/log/', 'h/a.v1/log/01/6'), names.slice(1, 3));
-  t.same(await list('h/', 'h/a.v1/~'), names.slice(4));
+  t.strictSame(await list('h/'), names);
+  t.strictSame(await list('h/a.v1/log/', 'h/a.v1/log/01/6'), names.slice(1, 3));
+  t.strictSame(await list('h/', 'h/a.v1/~'), names.slice(4));
   for (const name of [...names.slice(0, 4), 'h/a.v1/none']) await repository.delete(name);
-  t.same(await list('h/'), names.slice(4));
+  t.strictSame(await list('h/'), names.slice(4));
 }

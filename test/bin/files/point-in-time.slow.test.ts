@@ -72,7 +72,7 @@ const before = String(destructive[0]!.index - 1);
 
 await t.test('inspect finds the moment', async (t) => {
   t.equal(listed.code, 0);
-  t.same(
+  t.strictSame(
     destructive.map(({ command }) => command),
     ['map clear orders', 'namespace drop shop'],
   );
@@ -92,7 +92,7 @@ await t.test('one map comes back, and what was written since stays', async (t) =
     stdout: /map orders: 2 keys; 1 more/,
   });
   const values = await Promise.all([1, 2, 3, 4].map((n) => client.map('orders').get(`order-${n}`)));
-  t.same(values, [{ n: 1 }, { n: 2 }, 'newer', 'newer']);
+  t.strictSame(values, [{ n: 1 }, { n: 2 }, 'newer', 'newer']);
 });
 
 await t.test('a namespace comes back under another name', async (t) => {
@@ -101,14 +101,14 @@ await t.test('a namespace comes back under another name', async (t) => {
     stderr: '',
   });
   t.match(await copy.map('carts').entry('ann'), { value: ['tea'] });
-  t.same(await copy.popMany('undo', 5), [3, 2, 1]);
+  t.strictSame(await copy.popMany('undo', 5), [3, 2, 1]);
   t.equal(await copy.counter('visits').get(), 12);
   const queue = copy.queue('mails');
   t.match(await queue.status(), { waiting: 2, delayed: 1, taken: 0, failed: 1, settings: { maxTries: 9 } });
   t.match(await queue.schedules(), [{ name: 'digest' }]);
   t.match((await queue.failed().next()).value, { value: 'broken', reason: 'no such address', tries: 1 });
   const jobs = [(await queue.take())!, (await queue.take())!];
-  t.same(jobs.map(({ value }) => value).sort(), ['taken', 'urgent']);
+  t.strictSame(jobs.map(({ value }) => value).sort(), ['taken', 'urgent']);
   t.ok(
     jobs.every(({ id }) => id > lostId),
     'its ids are new',
@@ -156,7 +156,7 @@ await t.test('the whole cluster comes back paused, and hands out nothing again',
   t.teardown(async () => {
     for (const each of [again, itsShop, later, restored]) await each.close();
   });
-  t.same(await again.map('orders').get('order-3'), { n: 3 });
+  t.strictSame(await again.map('orders').get('order-3'), { n: 3 });
   t.equal(await again.merged.counter('views').get(), 7);
   t.equal(await itsShop.queue('mails').take(), undefined);
   await itsShop.queue('mails').resume();
@@ -179,5 +179,5 @@ await t.test('a missing or altered object, or a wrong key, gives an error and no
   t.match(await withKey('inspect', backup, '--verify'), { code: 1, stdout: /^DAMAGED .* cut short/m });
   rmSync(pieces[0]!);
   t.match(await withKey(...args), { code: 5, stderr: /BACKUP_DAMAGED the entries \d+ to \d+ are missing/ });
-  t.same(readdirSync(`${dir}/refused`), []);
+  t.strictSame(readdirSync(`${dir}/refused`), []);
 });

@@ -61,8 +61,8 @@ await t.test('into the running cluster, and as a new one', async (t) => {
     { code: 0 },
   );
   const copy = kept(new Queue('mail', on(address, 'copy')));
-  t.same(await copy.getJobCounts(), counts);
-  t.same([await copy.isPaused(), await copy.getGlobalConcurrency()], [false, 7]);
+  t.strictSame(await copy.getJobCounts(), counts);
+  t.strictSame([await copy.isPaused(), await copy.getGlobalConcurrency()], [false, 7]);
   t.match(
     [await copy.getJob(done.id!), await copy.getJobLogs(done.id!)],
     [{ returnvalue: 'sent' }, { logs: ['a line'] }],

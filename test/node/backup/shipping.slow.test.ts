@@ -55,13 +55,13 @@ await t.test(
     await cluster.write(3);
     await cluster.shipped();
     await simulation.run(2000);
-    t.same(cluster.findings, ['BACKUP_CURRENT info']);
+    t.strictSame(cluster.findings, ['BACKUP_CURRENT info']);
     t.equal(cluster.status!.lagMs, 0);
 
     cluster.isStoreDown = true;
     await cluster.write(30, 5000);
     await simulation.run(15_000);
-    t.same(cluster.findings, ['BACKUP_BEHIND warning']);
+    t.strictSame(cluster.findings, ['BACKUP_BEHIND warning']);
     t.match(
       simulation.leader!.raft!.explain().findings.find(({ topic }) => topic === 'backup')!.message,
       /503/,
@@ -80,11 +80,11 @@ await t.test(
     await simulation.run(300_000);
     node.resume();
     await simulation.run(1000);
-    t.same(cluster.findings, ['BACKUP_BEHIND problem']);
+    t.strictSame(cluster.findings, ['BACKUP_BEHIND problem']);
 
     cluster.isStoreDown = false;
     const last = await cluster.shipped();
-    t.same(cluster.findings, ['BACKUP_CURRENT info']);
+    t.strictSame(cluster.findings, ['BACKUP_CURRENT info']);
     const repository = store.repository();
     const [before, after] = await listExtents(repository);
     t.equal(after!.history.line, before!.history.line);
@@ -164,6 +164,6 @@ await t.test('a second cluster with the same id and place harms nothing', async 
   t.match(second.findings, ['BACKUP_CURRENT info', 'BACKUP_SHARED warning']);
   const repository = first.store.repository();
   const point = await findRestorePoint(repository, { history: first.status!.history! });
-  t.same(point.end, end);
+  t.strictSame(point.end, end);
   t.equal((await listExtents(repository)).length, 2);
 });
