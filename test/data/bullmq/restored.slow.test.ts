@@ -34,7 +34,7 @@ await t.test('into the running cluster, and as a new one', async (t) => {
   await queue.setGlobalConcurrency(7);
   const done = await queue.add('done', 1);
   const worker = kept(new Worker('mail', null, on(address, 'shop')));
-  await (await worker.getNextJob('token'))!.moveToCompleted('sent', 'token', false);
+  await (await worker.getNextJob('token')).moveToCompleted('sent', 'token', false);
   await done.log('a line');
   await queue.add('later', 2, { delay: 3_600_000, deduplication: { id: 'once' } });
   await queue.upsertJobScheduler('daily', { pattern: '0 3 * * *' });
@@ -69,7 +69,7 @@ await t.test('into the running cluster, and as a new one', async (t) => {
   );
   t.match(await copy.getJobSchedulers(), [{ key: 'daily' }]);
   t.ok(await copy.getDeduplicationJobId('once'));
-  await (await kept(new Worker('parts', null, on(address, 'copy'))).getNextJob('token'))!.moveToCompleted(
+  await (await kept(new Worker('parts', null, on(address, 'copy'))).getNextJob('token')).moveToCompleted(
     1,
     'token',
     false,
