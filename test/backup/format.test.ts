@@ -232,15 +232,27 @@ await t.test('which history is meant', async (t) => {
 
 await t.test('what version 0.3.0 has written can be restored', async (t) => {
   const text = gunzipSync(readFileSync(path.join(root, 'test/fixtures/backup-v1.json.gz'))).toString();
-  const whole = async (chunks: AsyncIterable<Uint8Array>): Promise<Buffer> => Buffer.concat(await Readable.from(chunks).toArray());
+  const whole = async (chunks: AsyncIterable<Uint8Array>): Promise<Buffer> =>
+    Buffer.concat(await Readable.from(chunks).toArray());
   for (const [kind, objects] of Object.entries(JSON.parse(text) as Record<string, Record<string, string>>)) {
-    const store = new MemoryStore(new Map(Object.entries(objects).map(([name, bytes]) => [name, Buffer.from(bytes, 'base64')])));
+    const store = new MemoryStore(
+      new Map(Object.entries(objects).map(([name, bytes]) => [name, Buffer.from(bytes, 'base64')])),
+    );
     const point = await findRestorePoint(store.repository(kind === 'plain' ? '' : KEY), {});
-    t.match(point.base.about, { clusterId: 'shop', machine: 'stack', meta: { index: 2, config: { voters: [1] } } });
+    t.match(point.base.about, {
+      clusterId: 'shop',
+      machine: 'stack',
+      meta: { index: 2, config: { voters: [1] } },
+    });
     t.ok((await whole(point.base.content())).equals(Buffer.alloc((4 << 20) + 5, 'state')));
     t.equal(String(await whole(point.journal!.content())), 'journal');
     const entries: string[] = [];
-    for await (const { bytes } of point.entries()) entries.push(...Buffer.from(bytes).toString().match(/entry \d/g)!);
+    for await (const { bytes } of point.entries())
+      entries.push(
+        ...Buffer.from(bytes)
+          .toString()
+          .match(/entry \d/g)!,
+      );
     t.strictSame(entries, ['entry 3', 'entry 4', 'entry 5']);
   }
 });

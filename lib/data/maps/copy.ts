@@ -20,7 +20,8 @@ export const copy: DataCopy = {
     }
   },
   exists: async (client, name) => (await tryOn(client, Maps.count, { name }))!['count'] !== 0,
-  remove: (client, name) => runOperation(client, { operation: Maps.clear, fields: { name } }, { timeoutMs: CLEAR_MS }),
+  remove: (client, name) =>
+    runOperation(client, { operation: Maps.clear, fields: { name } }, { timeoutMs: CLEAR_MS }),
   destructive: [MapOp.clear],
   describe([, name, prefix, after]) {
     if (after !== undefined && after !== null) return null;

@@ -120,7 +120,7 @@ async function claim(
   const before: Claim | null = await claims.latest();
   if ((await claims.take(before, holder)) === null) throw superseded(repository.shown);
   if (before === null) return;
-  for (const untilMs = runtime.now() + HAND_OVER_MS; runtime.now() < untilMs; ) {
+  for (const untilMs = runtime.now() + HAND_OVER_MS; runtime.now() < untilMs;) {
     if (await claims.isReleased(before)) return;
     await pause(runtime, RELEASE_POLL_MS);
   }

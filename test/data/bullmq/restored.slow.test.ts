@@ -69,11 +69,9 @@ await t.test('into the running cluster, and as a new one', async (t) => {
   );
   t.match(await copy.getJobSchedulers(), [{ key: 'daily' }]);
   t.ok(await copy.getDeduplicationJobId('once'));
-  await (await kept(new Worker('parts', null, on(address, 'copy'))).getNextJob('token')).moveToCompleted(
-    1,
-    'token',
-    false,
-  );
+  await (
+    await kept(new Worker('parts', null, on(address, 'copy'))).getNextJob('token')
+  ).moveToCompleted(1, 'token', false);
   t.equal(await copy.getJobState(parent.id!), 'waiting', 'the flow goes on');
 
   const cluster = [`127.0.0.1:${(await freePorts(1))[0]}`];
