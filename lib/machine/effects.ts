@@ -1,6 +1,7 @@
 import { ByteWriter, readU32 } from '../../protocol/byte-writer.ts';
 import { crcOf } from '../../protocol/crc.ts';
 import type { ChangeEffect } from '../../protocol/peer/peer-effects.ts';
+import { mix, unorderedChecksum } from '../bytes/unordered-checksum.ts';
 
 /** How much is remembered of the last entries. Nodes notice a difference within a second or two. */
 const HISTORY_BYTES = 4 << 20;
@@ -25,7 +26,7 @@ export interface EntryEffects {
 /**
  * Records what a user's code answers and writes, so that another replica, or later code, can be compared with it. Each
  * change (a command, or a `tick` that writes) gets a digest of 32 bits. Digests are stored and compared between
- * releases, so the way to compute them must never change.
+ * releases, so the way to compute them changes only with a level of the engine.
  *
  * A change's record:
  * ```
@@ -39,6 +40,10 @@ export class Effects {
   definedDigest = 0;
   /** Index of the last entry with a change. */
   changedIndex = 0;
+  /** See `UNORDERED_DIGESTS_LEVEL`. */
+  ignoresOrder = false;
+  /** Index of the last entry with a change whose answer this node has given to a client. */
+  answeredIndex = 0;
   /** If set, it is called at the end of each change, with the change's place in the entry. It may throw. */
   check: ((place: number, digest: number, describe: () => ChangeEffect) => void) | null = null;
 
@@ -81,6 +86,7 @@ export class Effects {
   endEntry(isAnswered: boolean): void {
     const records = new Uint8Array(this.#records.buffer.subarray(0, this.#records.position));
     this.#history.push({ index: this.#index, digest: this.#entryDigest >>> 0, isAnswered, records });
+    if (isAnswered && records.length > 0) this.answeredIndex = this.#index;
     this.#historyBytes += ENTRY_BYTES + records.length;
     if (this.#historyBytes <= HISTORY_BYTES) return;
     // Drop a quarter at a time, so that the list is seldom copied.
@@ -90,10 +96,22 @@ export class Effects {
     this.#history = this.#history.slice(dropped);
   }
 
+  /** Called after an entry was replayed whose answers an earlier process had given. */
+  noteAnswered(): void {
+    this.#history.push({ ...this.#history.pop()!, isAnswered: true });
+    if (this.changedIndex === this.#index) this.answeredIndex = this.#index;
+  }
+
+  /** Returns the checksum of a value for `write`. */
+  checksumOf(bytes: Uint8Array, start: number, end: number): number {
+    return this.ignoresOrder ? unorderedChecksum(bytes, start, end) : crcOf(bytes, start, end);
+  }
+
   /** Called when a snapshot has replaced the state. */
   forget(): void {
     this.#history = [];
     this.#historyBytes = 0;
+    this.answeredIndex = 0;
   }
 
   beginChange(): void {
@@ -193,12 +211,6 @@ export class Effects {
     few[at + 1] = term;
     return before;
   }
-}
-
-/** Adds 32 bits to a hash. Unlike a CRC it is not linear, so two keys that swap their values change a sum of terms. */
-export function mix(hash: number, value: number): number {
-  const h = Math.imul(hash ^ value, 0x85ebca6b);
-  return (Math.imul(h ^ (h >>> 15), 0xc2b2ae35) + 0x9e3779b9) | 0;
 }
 
 /** Names a change in a sentence. `place` counts from 0. */

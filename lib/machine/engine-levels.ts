@@ -29,3 +29,9 @@ export const RESTORATION_LEVEL = 4;
 
 /** The answers to idempotency keys are tagged with their namespace, and are dropped with it. */
 export const KEY_OWNER_LEVEL = 4;
+
+/** What replicas compare of a user's machine does not depend on the order of an object's properties. */
+export const UNORDERED_DIGESTS_LEVEL = 4;
+
+/** The configuration records that the version in force of a defined machine has no timers. */
+export const TIMERS_BY_VERSION_LEVEL = 4;

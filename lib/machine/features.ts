@@ -1,6 +1,7 @@
 import type { Levels } from '../../protocol/client/client-codec.ts';
 import { crc32 } from '../../protocol/crc.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
+import { TIMERS_BY_VERSION_LEVEL } from './engine-levels.ts';
 import { versionsOf } from './questions.ts';
 import type { MachineVersion, StateMachine } from './state-machine.ts';
 
@@ -58,6 +59,8 @@ const WITH_LEVEL = /^(.*(?:level|version):)(\d+)$/;
 const MAX_FEATURE_LENGTH = 64;
 const MAX_WITH_COMMANDS = 48;
 const HASH_LENGTH = 4;
+/** Stands in the list of a version's commands if it has no timers. Earlier releases did not record that. */
+const NO_TIMERS = '(no timers)';
 
 /** Returns the name of a level of a machine or part. `combine` puts the part's name in front of it. */
 export function featureOfLevel(level: number): string {
@@ -143,6 +146,14 @@ export function commandsIn(features: readonly string[], prefix: string): (comman
   return (command) => lists.length === 0 || hashes.has(hashOfCommand(command));
 }
 
+/** Whether the version in force is known to have no timers. */
+export function lacksTimersIn(features: readonly string[], prefix: string): boolean {
+  return (
+    features.some((feature) => feature.startsWith(prefix + COMMANDS)) &&
+    commandsIn(features, prefix)(NO_TIMERS)
+  );
+}
+
 /**
  * Returns the features of a configuration after the activation of `added`, without the levels that higher ones replace.
  * It lists the commands of those `versions` that are in force: the next version's code tells from that which of its own
@@ -159,7 +170,9 @@ export function withFeatures(
     return match === null || Number(match[2]) >= highest(all, match[1]!);
   });
   if (!features.some((feature) => WITH_LEVEL.test(feature))) return features;
-  for (const { prefix, version, commands } of versions) {
+  const recordsTimers = engineLevelIn(features) >= TIMERS_BY_VERSION_LEVEL;
+  for (const { prefix, version, commands: own, hasTimers } of versions) {
+    const commands = recordsTimers ? [...(own ?? []), ...(hasTimers === false ? [NO_TIMERS] : [])] : own;
     if (commands === undefined || versionIn(features, prefix) !== Math.max(1, version)) continue;
     const start = prefix + COMMANDS;
     const room = HASH_LENGTH * Math.floor((MAX_FEATURE_LENGTH - start.length) / HASH_LENGTH);

@@ -95,6 +95,8 @@ export interface MachineVersion {
   readonly version: number;
   /** The names of its commands, if they have names. */
   readonly commands?: readonly string[] | undefined;
+  /** Whether it has `tick`. */
+  readonly hasTimers?: boolean | undefined;
   /** Whether it writes snapshots that the version in force can read, while that is an earlier one. */
   readonly savesEarlier: boolean;
 }

@@ -156,7 +156,9 @@ class RollOut {
     const isApplied = ({ raft }: SimNode): boolean =>
       raft!.state.appliedIndex === simulation.leader?.core.lastIndex;
     await this.#until('all entries are applied', () => nodes.every(isApplied));
-    if (new Set(nodes.map(({ raft }) => raft!.state.hash())).size > 1)
+    // Each write to a collection has been compared, and the versions may store an object's properties in different orders.
+    const sumOf = ({ raft }: SimNode): unknown => (isReadable ? raft!.state.answersHash : raft!.state.hash());
+    if (new Set(nodes.map(sumOf)).size > 1)
       throw new SafetyViolation('the same entries were applied, but the states differ');
     for (const client of [...simulation.clients]) await client.close();
   }

@@ -17,6 +17,10 @@ export interface ChangeEffect {
 export interface EffectsQuestion {
   readonly first: number;
   readonly digests: readonly number[];
+  /** The indexes of those whose answers clients have got as they are here. Absent from nodes of version 0.2.0. */
+  readonly answered?: readonly number[] | undefined;
+  /** The sender has given up its own state, and only passes on what the node that answered has done. */
+  readonly isWitness?: boolean | undefined;
 }
 
 /** The first entry of a question that differs. */
@@ -26,6 +30,12 @@ export interface EffectsAnswer {
   /** Whether the sender, as the leader, has given the entry's answers to clients. */
   readonly isAnswered: boolean;
   readonly changes: readonly ChangeEffect[];
+  /** The entry's digest. This and the next two are absent from nodes of version 0.2.0. */
+  readonly digest?: number | undefined;
+  /** Whether the sender has answered any entry that differs. With index 0: any since the two nodes last agreed. */
+  readonly senderHasAnswered?: boolean | undefined;
+  /** Whether an entry that differs is among the `answered` of the question. */
+  readonly askerHasAnswered?: boolean | undefined;
 }
 
 export function encodeEffectsQuestion(question: EffectsQuestion): Uint8Array {
@@ -37,7 +47,15 @@ export function decodeEffectsQuestion(bytes: Uint8Array, start: number, end: num
   const fields = decodeMap(bytes, start, end, 'effectsQuestion');
   const digests = fields.get('digests');
   if (!Array.isArray(digests) || !digests.every(Number.isInteger)) throw peerError('digests are not numbers');
-  return { first: fields.integer('first'), digests: digests as number[] };
+  const answered = fields.get('answered') ?? [];
+  if (!Array.isArray(answered) || !answered.every(Number.isInteger))
+    throw peerError('indexes are not numbers');
+  return {
+    first: fields.integer('first'),
+    digests: digests as number[],
+    answered: answered as number[],
+    isWitness: fields.get('isWitness') === true,
+  };
 }
 
 export function encodeEffectsAnswer(answer: EffectsAnswer): Uint8Array {
@@ -49,7 +67,15 @@ export function decodeEffectsAnswer(bytes: Uint8Array, start: number, end: numbe
   const fields = decodeMap(bytes, start, end, 'effectsAnswer');
   const changes = fields.get('changes');
   if (!Array.isArray(changes) || !changes.every(isChange)) throw peerError('changes are malformed');
-  return { index: fields.integer('index'), isAnswered: fields.flag('isAnswered'), changes };
+  const digest = fields.get('digest');
+  return {
+    index: fields.integer('index'),
+    isAnswered: fields.flag('isAnswered'),
+    changes,
+    digest: typeof digest === 'number' ? digest : undefined,
+    senderHasAnswered: fields.get('senderHasAnswered') === true,
+    askerHasAnswered: fields.get('askerHasAnswered') === true,
+  };
 }
 
 /** `index` is the lowest that the snapshot may have. */

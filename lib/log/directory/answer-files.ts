@@ -1,13 +1,16 @@
 import { ByteWriter, readU32, readU64 } from '../../../protocol/byte-writer.ts';
 import { crcOf } from '../../../protocol/crc.ts';
-import type { Index, Term } from '../../core/types.ts';
-import { type Disk, readSmallFile, writeFully } from '../disk/disk.ts';
+import type { Index, NodeId, Term } from '../../core/types.ts';
+import { type Disk, readSmallFile, replaceSmallFile, writeFully } from '../disk/disk.ts';
 
 /** A file ends after the write that makes it this large. Whole files are removed once a snapshot covers them. */
 const FILE_BYTES = 1 << 20;
 const MAX_FILE_BYTES = 64 << 20;
 const HEADER_BYTES = 28;
 const FILE_NAME = /^\d{12}$/;
+const DIVERGED = 'diverged';
+const WHOLE = 1;
+const ANSWERED = 2;
 
 /** What this node did when it applied an entry. */
 export interface AnswerRecord {
@@ -15,15 +18,30 @@ export interface AnswerRecord {
   readonly term: Term;
   /** False if the machine failed in the entry, so that only its first changes are here. */
   readonly isWhole: boolean;
+  /** Whether this node has given the entry's answers to clients. */
+  readonly isAnswered: boolean;
   /** The digest of each change, as u32. */
   readonly digests: Uint8Array;
+}
+
+/** What a node has learned when its state was found to differ from the cluster's. */
+export interface Divergence {
+  /** The state is wrong from this entry on, or from an earlier one if there is no `digest`. */
+  readonly index: Index;
+  readonly term: Term;
+  /** The digest of that entry on the node that has answered it; null if that is not known. */
+  readonly digest: number | null;
+  /** The node from which it differs. */
+  readonly peer: NodeId;
+  /** Whether this node has told clients of its own history, too. */
+  readonly isUndecidable: boolean;
 }
 
 /**
  * The files in which a node keeps a digest of each command that it has applied since its last snapshot, so that a
  * restart notices code that would do something else. Each is a sequence of records:
  * ```
- * | crc u32 | digestBytes u32 | index u64 | term u64 | isWhole u32 | digests … |
+ * | crc u32 | digestBytes u32 | index u64 | term u64 | flags u32 | digests … |
  * ```
  * Records reach the operating system before any answer leaves, so they outlast the process. They are not synced, which
  * would double the time of every commit: a power cut may take the last ones, and those entries then go unchecked.
@@ -62,17 +80,19 @@ export class AnswerFiles {
         const index = readU64(bytes, at + 8);
         this.#files.set(name, index);
         const digests = bytes.subarray(at + HEADER_BYTES, end);
-        yield { index, term: readU64(bytes, at + 16), isWhole: readU32(bytes, at + 24) === 1, digests };
+        const flags = readU32(bytes, at + 24);
+        const [isWhole, isAnswered] = [(flags & WHOLE) !== 0, (flags & ANSWERED) !== 0];
+        yield { index, term: readU64(bytes, at + 16), isWhole, isAnswered, digests };
         at = end;
       }
     }
   }
 
-  add(index: Index, term: Term, isWhole: boolean, digests: ByteWriter): void {
+  add({ index, term, isWhole, isAnswered, digests }: AnswerRecord): void {
     const out = this.#pending;
     const start = out.position;
-    out.u32(0).u32(digests.position).u64(index).u64(term).u32(Number(isWhole));
-    out.bytes(digests.buffer, 0, digests.position);
+    out.u32(0).u32(digests.length).u64(index).u64(term);
+    out.u32((isWhole ? WHOLE : 0) | (isAnswered ? ANSWERED : 0)).bytes(digests, 0, digests.length);
     out.patchU32(start, crcOf(out.buffer, start + 4, out.position, this.#owner));
     this.#lastIndex = index;
   }
@@ -100,6 +120,39 @@ export class AnswerFiles {
       this.#files.delete(name);
       this.#disk.unlink(`${this.path}/${name}`);
     }
+  }
+
+  get divergencePath(): string {
+    return `${this.path}/${DIVERGED}`;
+  }
+
+  /** Returns what `noteDivergence` has stored; null if nothing. A note that cannot be read still says that the state is wrong. */
+  readDivergence(): Divergence | null {
+    if (!this.#disk.exists(this.divergencePath)) return null;
+    const text = Buffer.from(readSmallFile(this.#disk, this.divergencePath, MAX_FILE_BYTES)).toString();
+    const unknown: Divergence = { index: 0, term: 0, digest: null, peer: 0, isUndecidable: false };
+    try {
+      return { ...unknown, ...(JSON.parse(text) as Partial<Divergence>) };
+    } catch {
+      return unknown;
+    }
+  }
+
+  /** Unlike the records, this is synced. */
+  noteDivergence(divergence: Divergence): void {
+    if (!this.#disk.exists(this.path)) this.#disk.mkdir(this.path);
+    replaceSmallFile(this.#disk, this.path, DIVERGED, Buffer.from(`${JSON.stringify(divergence)}\n`));
+  }
+
+  /** Called when the state is right again: removes the records from `index` on, which are wrong, and then the note. */
+  endDivergence(index: Index): void {
+    this.#pending.clear();
+    this.close();
+    const kept = [...this.read()].filter((record) => record.index < index);
+    this.removeThrough(Infinity);
+    for (const record of kept) this.add(record);
+    this.flush();
+    if (this.#disk.exists(this.divergencePath)) this.#disk.unlink(this.divergencePath);
   }
 
   /** Completes the file that is being written. */

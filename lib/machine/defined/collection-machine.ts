@@ -77,7 +77,9 @@ export interface CollectionMachineDefinition<
    */
   readonly makesRoom?: readonly (keyof Commands & string)[] | undefined;
   /** Returns when to call `tick` next, in milliseconds since 1970; null if nothing is due. Called after each change. */
-  readonly dueMs?: ((state: ReadonlyCollections<Types>) => number | null) | undefined;
+  readonly dueMs?:
+    | ((state: ReadonlyCollections<Types>, meta?: Pick<CommandMeta, 'version'>) => number | null)
+    | undefined;
   /**
    * Does whatever is due at `meta.timeMs`, under the same rules as commands. Every replica calls it at the same place
    * in the log. Handle a limited number of items per call: if more is due, the next call follows soon. Each new leader
@@ -142,7 +144,15 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       ...Object.keys(commands).map((name) => ({ name, right: 'write' as const, ...part })),
       ...Object.keys(queries).map((name) => ({ name, right: 'read' as const, ...part })),
     ];
-    this.versions = [{ prefix: '', version, commands: Object.keys(commands), savesEarlier: true }];
+    this.versions = [
+      {
+        prefix: '',
+        version,
+        commands: Object.keys(commands),
+        hasTimers: tick !== undefined,
+        savesEarlier: true,
+      },
+    ];
     this.#commands = commands;
     this.#queries = queries;
     this.#names = Object.keys(definition.collections).sort();
@@ -158,8 +168,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       };
     if (dueMs !== undefined && tick !== undefined)
       this.setTimers(
-        () => {
-          const ask = (): number | null => this.#with('read', () => dueMs(this.#state));
+        (meta) => {
+          const ask = (): number | null => this.#with('read', () => dueMs(this.#state, meta));
           // The answer is kept, and decides when `tick` runs. It must not rest on an error that `dueMs` has caught.
           const { pager } = this.#store.pool;
           return pager === null ? ask() : pager.bad.strictly(ask);

@@ -3,7 +3,7 @@ import { isPlainObject, isWellFormed } from '../../../protocol/msgpack/encodable
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
-import { crc32, crcOf } from '../../../protocol/crc.ts';
+import { crc32 } from '../../../protocol/crc.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from '../../bytes/keyed/keyed-map.ts';
 import type { KeyedCursor, KeyRange } from '../../bytes/keyed/keyed-cursor.ts';
 import { headerBytes, mapLength, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
@@ -261,7 +261,8 @@ export class KeyedCollection implements ByteCollection<unknown> {
   /** Sets the key in `keyBytes` to the value that `out` has from `start` on. */
   #store(keyEnd: number, { buffer, position }: ByteWriter, start: number): void {
     this.#map.set(keyBytes, 0, keyEnd, buffer, start, position);
-    this.#access.effects?.write(this.#interned, this.#seed, keyBytes, keyEnd, crcOf(buffer, start, position));
+    const { effects } = this.#access;
+    effects?.write(this.#interned, this.#seed, keyBytes, keyEnd, effects.checksumOf(buffer, start, position));
   }
 
   #cursor(range: EntryRange | undefined): KeyedCursor {

@@ -1,17 +1,23 @@
 import { types } from 'node:util';
 import { BYTE_ORDER_MARK_LEVEL } from '../engine-levels.ts';
 import { ATTACH, VERSIONS } from '../abilities.ts';
-import { commandsIn, versionIn } from '../features.ts';
+import { commandsIn, lacksTimersIn, versionIn } from '../features.ts';
 import type { MachineContext, MachineVersion, StateMachine, TickMeta } from '../state-machine.ts';
+import type { CommandMeta } from './machine-types.ts';
 import { type CommandFacts, factsWith } from './command-facts.ts';
 import { readInput } from './read-input.ts';
 import { offerFormerNames } from '../published/offered-members.ts';
+
+/** The second argument of `dueMs`. */
+type DueMeta = Pick<CommandMeta, 'version'>;
 
 interface InForce {
   readonly features: readonly string[];
   readonly version: number;
   readonly hasCommand: (command: string) => boolean;
   readonly Facts: typeof CommandFacts;
+  /** False while the timers belong to a version that has not begun. */
+  readonly hasTimers: boolean;
 }
 
 /** What both kinds of machines that `defineMachine` makes have in common: their names, versions and timers. */
@@ -40,7 +46,13 @@ export abstract class DefinedMachine {
     this.name = name;
     this.version = version;
     this.oldestVersion = oldestVersion;
-    this.#inForce = { features: [], version, hasCommand: () => true, Facts: factsWith(version) };
+    this.#inForce = {
+      features: [],
+      version,
+      hasCommand: () => true,
+      Facts: factsWith(version),
+      hasTimers: true,
+    };
   }
 
   /** @internal */
@@ -64,7 +76,9 @@ export abstract class DefinedMachine {
         version,
         hasCommand: commandsIn(features, this.#prefix),
         Facts: factsWith(version),
+        hasTimers: version === this.version || !lacksTimersIn(features, this.#prefix),
       };
+      this.changed();
     }
     return this.#inForce;
   }
@@ -74,9 +88,14 @@ export abstract class DefinedMachine {
     return readInput(bytes, start, end, (this.#context?.engineLevel ?? Infinity) >= BYTE_ORDER_MARK_LEVEL);
   }
 
-  protected setTimers(dueMs: () => number | null, tick: (meta: TickMeta) => unknown): void {
-    this.dueMs = () => (this.#dueMs === undefined ? (this.#dueMs = checkedTime(dueMs())) : this.#dueMs);
+  protected setTimers(dueMs: (meta: DueMeta) => number | null, tick: (meta: TickMeta) => unknown): void {
+    this.dueMs = () => {
+      const { hasTimers, version } = this.inForce;
+      if (this.#dueMs === undefined) this.#dueMs = hasTimers ? checkedTime(dueMs({ version })) : null;
+      return this.#dueMs;
+    };
     this.tick = (meta) => {
+      if (!this.inForce.hasTimers) return;
       this.changed();
       synchronous('tick', tick(meta));
     };

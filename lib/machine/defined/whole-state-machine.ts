@@ -57,7 +57,7 @@ export interface MachineDefinition<State, Command, Query, Result, Answer> {
    */
   readonly makesRoom?: ((command: Command) => boolean) | undefined;
   /** Returns when to call `tick` next, in milliseconds since 1970; null if nothing is due. Called after each change. */
-  readonly dueMs?: ((state: State) => number | null) | undefined;
+  readonly dueMs?: ((state: State, meta?: Pick<CommandMeta, 'version'>) => number | null) | undefined;
   /**
    * Does whatever is due at `meta.timeMs`, under the same rules as `apply`. Every replica calls it at the same place in
    * the log. Each new leader also causes one call (`meta.newLeader`), whether or not anything is due. Any error stops
@@ -84,7 +84,7 @@ const SNAPSHOT_CHUNK_BYTES = 256 * 1024;
 
 /** A machine whose state is one JavaScript value. Each snapshot encodes all of it at once. */
 export class WholeStateMachine extends DefinedMachine implements StateMachine {
-  readonly versions: readonly MachineVersion[] = [{ prefix: '', version: this.version, savesEarlier: false }];
+  readonly versions: readonly MachineVersion[];
   readonly #definition: WholeStateDefinition;
   readonly #memory = new StateMemory();
   #state: unknown;
@@ -96,11 +96,14 @@ export class WholeStateMachine extends DefinedMachine implements StateMachine {
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- this class implements the deprecated form
     this.#state = this.#savedAndLoaded(definition.initial());
     const { makesRoom, dueMs, tick } = definition;
+    this.versions = [
+      { prefix: '', version: this.version, hasTimers: tick !== undefined, savesEarlier: false },
+    ];
     if (makesRoom !== undefined)
       this.makesRoom = (bytes, start, end) => makesRoom(readInput(bytes, start, end));
     if (dueMs !== undefined && tick !== undefined)
       this.setTimers(
-        () => dueMs(this.#state),
+        (meta) => dueMs(this.#state, meta),
         (meta) => tick(this.#state, this.#withVersion({ ...meta }, tick.length > 1)),
       );
   }

@@ -3,6 +3,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
+import { UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
 import { attach } from '../questions.ts';
 import { PAUSE_COMMANDS } from '../abilities.ts';
 import { Effects } from '../effects.ts';
@@ -28,7 +29,7 @@ import { endsOf } from '../router.ts';
 import { Topics } from '../topics.ts';
 import { NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
 import { WriteHolds } from '../write-holds.ts';
-import { checksumOf, isMachineStatus, refuseLost } from './response-frame.ts';
+import { checksumOf, isMachineStatus, unorderedChecksumOf, refuseLost } from './response-frame.ts';
 
 /** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
 export interface ChangeObserver {
@@ -134,7 +135,10 @@ export class MachineChanges implements MachineContext {
       throw this.#threw('apply', error);
     }
     if (!isMachineStatus(status)) throw this.#fail(`answered with status ${status}`);
-    effects?.endCommand(checksumOf(status, out.buffer, body, out.position), status === Status.ok);
+    effects?.endCommand(
+      (effects.ignoresOrder ? unorderedChecksumOf : checksumOf)(status, out.buffer, body, out.position),
+      status === Status.ok,
+    );
     return status;
   }
 
@@ -240,6 +244,7 @@ export class MachineChanges implements MachineContext {
     this.#hasTimers = features.includes(TIMERS) && this.#machine.tick !== undefined;
     this.#hasEarlyOps = this.#lacksShared(features);
     this.engineLevel = engineLevelIn(features);
+    if (this.effects !== null) this.effects.ignoresOrder = this.engineLevel >= UNORDERED_DIGESTS_LEVEL;
   }
 }
 

@@ -3,6 +3,7 @@ import { encodeErrorResponse, frameRequestId } from '../../../protocol/client/cl
 import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { messageOf } from '../../../protocol/errors.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
+import { mix } from '../../bytes/unordered-checksum.ts';
 import { writeNil } from '../../bytes/msgpack-in-place.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
@@ -16,7 +17,7 @@ import { EFFECTS_LEVEL, PAGE_FILES_LEVEL, SESSION_GRACE_LEVEL } from '../engine-
 import { SUPPLIES } from '../abilities.ts';
 import { topicIn } from '../questions.ts';
 import { ask } from '../router.ts';
-import { type Effects, mix } from '../effects.ts';
+import type { Effects } from '../effects.ts';
 import { hashSnapshot } from '../shared/snapshot-stream.ts';
 import {
   type ApplyMeta,
@@ -37,6 +38,7 @@ import {
   fold,
   refuseUnread,
   type ReplyRun,
+  unorderedChecksumOf,
   writeTooLarge,
 } from './response-frame.ts';
 import { ReadViews } from '../read-views.ts';
@@ -242,6 +244,7 @@ export class ReplicatedState {
     let reader: ByteWriter | null = null;
     let at = start;
     let hash = this.#answersHash | 0;
+    const ignoresOrder = this.effects?.ignoresOrder === true;
     let lookedUpTo = start;
     let fetchedUpTo = start;
     let { reads } = pager;
@@ -278,7 +281,10 @@ export class ReplicatedState {
         if (refused !== null) this.#changes.refuses = isListed(refused, at - start);
         let status = runner.run(bytes, view, at, frameEnd, out, meta);
         if (pager.needsMaintenance) pager.maintain();
-        hash = fold(hash, status, out.buffer, header + FRAME_HEADER_BYTES, out.position);
+        const body = header + FRAME_HEADER_BYTES;
+        hash = ignoresOrder
+          ? mix(hash, unorderedChecksumOf(status, out.buffer, body, out.position))
+          : fold(hash, status, out.buffer, body, out.position);
         if (reader !== null) {
           if (out.position > MAX_RUN_ANSWER_BYTES) status = withhold(out, header);
           finishResponse(out, header, status, view.getUint32(at + 8, true));

@@ -8,6 +8,7 @@ import {
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { mix, unorderedChecksum } from '../../bytes/unordered-checksum.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { askMachine, type ChangeMeta, type StateMachine, thrownText } from '../state-machine.ts';
@@ -89,6 +90,11 @@ export function fold(hash: number, status: number, b: Uint8Array, start: number,
 /** Returns a checksum of a whole answer. As in `fold`, the text of a refusal is left out. */
 export function checksumOf(status: number, b: Uint8Array, start: number, end: number): number {
   return isRefusal(status) ? status : crcOf(b, start, end, status);
+}
+
+/** Stands for both of these from `UNORDERED_DIGESTS_LEVEL` on, if the machine runs a user's code. */
+export function unorderedChecksumOf(status: number, b: Uint8Array, start: number, end: number): number {
+  return isRefusal(status) ? status : mix(status, unorderedChecksum(b, start, end));
 }
 
 function isRefusal(status: number): boolean {

@@ -35,7 +35,7 @@ import { GiveWay } from '../loop/give-way.ts';
 import { Pipeline, type Proposals, type Submit } from '../loop/pipeline.ts';
 import { RecordBuffer } from '../loop/record-buffer.ts';
 import { Replies } from '../loop/replies.ts';
-import { STOPPING, TurnLoop } from '../loop/turn-loop.ts';
+import { STOPPING, TurnLoop, waitUntil } from '../loop/turn-loop.ts';
 import { Activation } from '../members/activation.ts';
 import { HandOver } from '../members/hand-over.ts';
 import { LevelWatch } from '../members/level-watch.ts';
@@ -293,10 +293,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       () => this.transport.close(),
       // A state that may be wrong must not replace the entries from which the next start could compute the right one.
       () => (this.failure === null && !this.answers.isInDoubt ? this.snapshots.takeLast() : undefined),
-      () =>
-        this.answerRecorder?.close(
-          this.failure?.code === 'STATE_DIVERGED' || (this.repair.wantedIndex > 0 && !this.repair.isForPage),
-        ),
+      () => this.answerRecorder?.close(),
       // Release the directory only when nothing here can write to it any more.
       () =>
         this.log
@@ -334,6 +331,10 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   async #resign(): Promise<void> {
     await this.services.leave();
     await this.leadership.resign();
+    // After its last snapshot, this node could no longer show what it has answered, and other code might outvote it.
+    const limits = { deadlineMs: this.loop.now + this.options.electionTimeoutMs };
+    if (!this.answers.isConfirmed)
+      await waitUntil(this.loop, () => this.answers.isConfirmed, limits, '').catch(() => undefined);
   }
 
   /** Ends all turns. Every waiting client gets a correct answer about the outcome of its request. */

@@ -173,13 +173,14 @@ export class PeerEvents implements TransportEvents {
         break;
       }
       case PeerKind.effectsQuestion:
-        this.#driver.effectsExchange.handleQuestion(from, decodeEffectsQuestion(bytes, start, end));
+        answers.handleQuestion(from, decodeEffectsQuestion(bytes, start, end));
         break;
       case PeerKind.effectsAnswer:
         this.#driver.effectsExchange.handleAnswer(from, decodeEffectsAnswer(bytes, start, end));
         break;
       case PeerKind.snapshotWanted:
-        this.#driver.repair.handleWanted(from, decodeSnapshotWanted(bytes, start, end));
+        if (!answers.holdsSnapshots)
+          this.#driver.repair.handleWanted(from, decodeSnapshotWanted(bytes, start, end));
         break;
       case PeerKind.clock:
         this.#driver.wallClocks.handleReading(from, decodeClock(bytes, start, end));

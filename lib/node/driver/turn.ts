@@ -73,7 +73,7 @@ export class Turn implements TurnSteps {
     replies.flush();
     transport.flush();
     driver.admission.turn();
-    driver.snapshots.maybeTake();
+    if (!driver.answers.holdsSnapshots) driver.snapshots.maybeTake();
     driver.loop.callWatchers();
     // Entries committed in this turn have made room in the pipeline after its batches were sealed.
     if (core.role === 'leader' && pipeline.isReady(now)) driver.loop.wake();
@@ -140,8 +140,8 @@ export class Turn implements TurnSteps {
     pageRepair.turn(loop.now);
     health.paging(isBehind, pager.slowReadMs);
     health.applying(applier.applied, core.commitIndex, loop.now);
-    health.isRepairing = pageRepair.isOutOfService || pageRepair.wantsSuccessor;
-    health.wantsSuccessor = pageRepair.wantsSuccessor;
+    health.wantsSuccessor = pageRepair.wantsSuccessor || this.#driver.answers.isWrong;
+    health.isRepairing = pageRepair.isOutOfService || health.wantsSuccessor;
   }
 
   /** Applies what is committed, and answers the reads that waited for it. */

@@ -1,13 +1,18 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { EffectsQuestion } from '../../../protocol/peer/peer-effects.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
+import type { Divergence } from '../../log/directory/answer-files.ts';
 import { EFFECTS_LEVEL, MACHINE_VERSIONS_LEVEL } from '../../machine/engine-levels.ts';
-import { versionsOf } from '../../machine/questions.ts';
 import { engineFeature, versionIn } from '../../machine/features.ts';
-import { type Finding, warning } from '../../util/finding.ts';
+import { versionsOf } from '../../machine/questions.ts';
+import { type Finding, problem, warning } from '../../util/finding.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { AnswerRecorder } from '../loop/answer-recorder.ts';
+import type { StateRepair } from '../snapshots/state-repair.ts';
+import { advice, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
 
 /**
@@ -19,30 +24,36 @@ const CHECK_EVERY = 256;
 /** How many of its own sums a node remembers, to compare them with those of nodes that are behind. */
 const MAX_CHECKS = 1024;
 
+/** A question is lost if the data lane of a peer that has just started is not connected yet. */
+const MAX_QUESTIONS = 5;
+
+const FETCHING = "this node's state differs from what clients were told, so it fetches the leader's";
+
 export interface AnswerCheckDeps extends Pick<
   CommonDeps,
-  'core' | 'state' | 'registry' | 'reports' | 'logger' | 'failed' | 'wake'
+  'id' | 'core' | 'state' | 'registry' | 'reports' | 'connected' | 'logger' | 'failed' | 'wake'
 > {
-  readonly effectsExchange: Pick<EffectsExchange, 'ask'>;
-  readonly repair: {
-    readonly wantedIndex: Index;
-    readonly isForPage: boolean;
-    begin(failure: Error): void;
-    end(): void;
-  };
+  readonly effectsExchange: Pick<EffectsExchange, 'ask' | 'testify' | 'handleQuestion' | 'agreed'>;
+  readonly repair: Pick<StateRepair, 'wantedIndex' | 'isForPage' | 'begin' | 'end'>;
+  readonly answerRecorder?: AnswerRecorder | null;
 }
 
 interface Dispute {
-  /** The last report that differed. */
-  report: PeerReport;
+  /** The last sum that differed. */
+  report: Pick<PeerReport, 'checkIndex' | 'answersHash'>;
   /** Undefined while the nodes are looking for it; null if they have not found it. */
   difference?: Difference | null;
+  /** The peer has not answered the question, so it is asked again after its next report. */
+  isUnanswered?: boolean;
+  /** What the other voters have done differently from this node. Undefined until they are asked, null until they have said. */
+  others?: readonly Difference[] | null;
 }
 
 /**
  * Compares the sum of this node's answers to all commands so far with those of other nodes. Replicas that applied the
- * same entries gave the same answers and made the same writes. A node that differs from the others (because a bit flipped in memory, or its
- * machine is not deterministic) must not serve any longer, because it is unknown what its state contains.
+ * same entries gave the same answers and made the same writes. If two differ (because a bit flipped in memory, or their
+ * code does not do the same), this class gathers the facts for `verdictOf`. A node whose state is wrong serves nothing,
+ * takes no snapshot and reports no sums until it has another's, also after a restart.
  */
 export class AnswerCheck {
   readonly #deps: AnswerCheckDeps;
@@ -55,25 +66,41 @@ export class AnswerCheck {
   #second = 0;
   /** Nodes whose sums differ from this node's. */
   readonly #differing = new Map<NodeId, Dispute>();
+  /** Nodes that have been told that this one has answered what they did differently. */
+  readonly #corrected = new Set<NodeId>();
   /** The last entry that an earlier process has applied. */
   readonly #startIndex: Index;
   /** Whether this process has neither agreed with a leader (or as one) yet, nor been repaired. */
   #isCatchingUp: boolean;
+  #hasStopped = false;
 
   constructor(deps: AnswerCheckDeps) {
     this.#deps = deps;
     this.#startIndex = deps.state.appliedIndex;
     this.#isCatchingUp = Boolean(deps.state.effects);
+    const divergence = deps.answerRecorder?.divergence;
+    if (divergence) this.#fetchState(divergence, '');
   }
 
-  /** Index at which the last sum was taken. */
+  /** Index at which the last sum was taken; 0 if there is none, or it is wrong. */
   get lastIndex(): Index {
-    return this.#lastIndex;
+    return this.isWrong ? 0 : this.#lastIndex;
   }
 
-  /** The last sum; 0 if there is none. */
+  /** The sum at `lastIndex`; 0 if there is none. */
   get lastSum(): number {
-    return this.#sums.get(this.#lastIndex) ?? 0;
+    return this.#sums.get(this.lastIndex) ?? 0;
+  }
+
+  /** Whether the machine runs a user's code, which may differ between nodes. */
+  get isOfUser(): boolean {
+    return this.#deps.state.effects !== null;
+  }
+
+  /** Whether this node knows that its state is not the cluster's. */
+  get isWrong(): boolean {
+    const { isForPage, wantedIndex } = this.#deps.repair;
+    return this.#hasStopped || (wantedIndex > 0 && !isForPage);
   }
 
   /** Whether the state of this node may be wrong, or half changed. */
@@ -84,28 +111,54 @@ export class AnswerCheck {
   /** Whether another node differs, and none has agreed since. */
   get mayDiffer(): boolean {
     return (
-      this.#isWrong ||
+      this.holdsSnapshots ||
       [...this.#differing.values()].some(
-        ({ report, difference }) => report.checkIndex > this.#agreedIndex && difference?.answeredBy !== 'own',
+        ({ report, difference }) =>
+          // A node that agrees may run the same wrong code.
+          (difference === null && this.isOfUser) ||
+          (report.checkIndex > this.#agreedIndex && difference?.answeredBy !== 'own'),
       )
+    );
+  }
+
+  /** Whether the state is wrong, or the nodes are finding out whether it is. */
+  get holdsSnapshots(): boolean {
+    return (
+      this.isWrong || this.#isAsking(({ difference, others }) => difference === undefined || others === null)
     );
   }
 
   /** Whether nothing may be applied or read, because the state is being replaced, or may have to be. */
   get holdsState(): boolean {
-    if (this.#isWrong || this.#deps.state.pager.lost !== null) return true;
-    if (!this.#isCatchingUp || this.#differing.size === 0) return false;
-    return [...this.#differing.values()].some(({ difference }) => difference === undefined);
+    if (this.isWrong || this.#deps.state.pager.lost !== null) return true;
+    if (this.#differing.size === 0) return false;
+    // A peer that is slow to answer must not hold up the leader, which is nearly always right.
+    const mayWait = this.#isCatchingUp || this.#deps.core.role !== 'leader';
+    return this.#isAsking(
+      ({ difference, others }) => (difference === undefined && mayWait) || others === null,
+    );
   }
 
-  /** Whether a member runs another version of the machine. */
-  get isRollingOut(): boolean {
-    const { core, state } = this.#deps;
-    return state.effects !== null && core.config.members.some(({ id }) => !this.#runsSameVersion(id));
+  /** Whether each voter that runs has checked the answers that this node has given, or knows that its own differ. */
+  get isConfirmed(): boolean {
+    const { connected, core, effectsExchange, reports, state } = this.#deps;
+    const answeredIndex = state.engineLevel < EFFECTS_LEVEL ? 0 : (state.effects?.answeredIndex ?? 0);
+    const isPending = (id: NodeId): boolean =>
+      (effectsExchange.agreed.get(id) ?? 0) < answeredIndex &&
+      connected.has(id) &&
+      !this.#corrected.has(id) &&
+      reports.of(id)?.checkIndex !== 0;
+    return !core.config.voters.some((id) => id !== this.#deps.id && isPending(id));
   }
 
-  /** Called when a snapshot has replaced the state. */
-  installed(): void {
+  #isAsking(isOpen: (dispute: Dispute) => boolean): boolean {
+    return this.#differing.size > 0 && [...this.#differing.values()].some(isOpen);
+  }
+
+  /** Called when a snapshot has replaced the state. The node's own may be as wrong as that was. */
+  installed(isOwn: boolean): void {
+    if (isOwn && this.isWrong) return;
+    this.#deps.answerRecorder?.endDivergence();
     this.#deps.repair.end();
     this.#sums.clear();
     this.#differing.clear();
@@ -125,8 +178,9 @@ export class AnswerCheck {
     for (const [id, report] of reports.all()) if (report.checkIndex === index) this.compare(id, report);
   }
 
-  /** Names the members whose answers differ, as long as no majority has decided who is faulty. */
+  /** Names the members whose answers differ, as long as it is not decided who is faulty. */
   findings(): Finding[] {
+    if (this.isWrong) return this.#hasStopped ? [] : [problem('node', 'ANSWERS_DIFFER', FETCHING)];
     const members = this.#deps.core.config.members.filter(({ id }) => this.#differing.has(id));
     return members.map(({ id }) => {
       const { report, difference } = this.#differing.get(id)!;
@@ -137,60 +191,155 @@ export class AnswerCheck {
 
   /** Compares this node's sum with what node `from` has reported. */
   compare(from: NodeId, report: PeerReport): void {
+    // It has given up its state, or has only just started.
+    if (report.checkIndex === 0 && this.#differing.get(from)?.difference?.answeredBy !== 'other')
+      this.#differing.delete(from);
     const own = this.#sums.get(report.checkIndex);
-    if (own === undefined || this.#isWrong) return;
+    if (own === undefined || this.isWrong) return;
     if (own === report.answersHash) {
       this.#differing.delete(from);
+      this.#corrected.delete(from);
       const { leader, role } = this.#deps.core;
       if (from === leader || role === 'leader') this.#isCatchingUp = false;
       this.#agreedIndex = Math.max(this.#agreedIndex, report.checkIndex);
+      this.#deps.effectsExchange.agreed.set(from, report.checkIndex);
       return;
     }
     const known = this.#differing.get(from);
-    if (known !== undefined) {
+    if (known !== undefined && known.isUnanswered !== true) {
       known.report = report;
       this.#judge(from, known);
       return;
     }
     const dispute: Dispute = { report };
     this.#differing.set(from, dispute);
-    this.#deps.effectsExchange.ask(from, report.checkIndex, (difference) => {
-      dispute.difference = difference;
+    this.#ask(from, dispute, MAX_QUESTIONS);
+  }
+
+  #ask(peer: NodeId, dispute: Dispute, tries: number): void {
+    const { connected, effectsExchange, logger, wake } = this.#deps;
+    const index = dispute.report.checkIndex;
+    effectsExchange.ask(peer, index, (difference, isUnanswered = false) => {
+      if (isUnanswered && tries > 1 && connected.has(peer)) {
+        this.#ask(peer, dispute, tries - 1);
+        return;
+      }
+      dispute.difference ??= difference;
+      dispute.isUnanswered = isUnanswered;
       const text = 'the answers of this node and of another differ: one of the two is faulty';
-      this.#deps.logger.error({ peer: from, index: report.checkIndex }, text + detailOf(difference));
-      if (this.#differing.get(from) === dispute) this.#judge(from, dispute);
-      this.#deps.wake();
+      logger.error({ peer, index }, text + detailOf(difference));
+      this.#judge(peer, dispute);
+      wake();
     });
   }
 
-  /**
-   * Stops this node if it is the one that is wrong. But a node that was down for an upgrade cannot help meeting entries
-   * of the old code, so it gets the leader's state once.
-   */
-  #judge(peer: NodeId, dispute: Dispute): void {
-    const { core, failed, logger, repair } = this.#deps;
-    const { difference } = dispute;
-    if (difference === undefined || this.#isWrong) return;
-    const text = this.#runsSameVersion(peer)
-      ? this.#byMajority(dispute)
-      : this.#betweenVersions(peer, difference);
-    if (text === null) return;
-    const failure = new CordwoodError('STATE_DIVERGED', text + detailOf(difference));
-    const wasMissed = difference === null ? this.#isAhead : difference.index > this.#startIndex;
-    if (!this.#isCatchingUp || !wasMissed || core.role === 'leader') {
-      failed(failure);
-      return;
-    }
-    this.#isCatchingUp = false;
-    const notice =
-      "this node's code treats entries that it has missed differently, so it fetches the leader's state";
-    logger.warn({ peer }, notice + detailOf(difference));
-    repair.begin(failure);
+  handleQuestion(from: NodeId, question: EffectsQuestion): void {
+    if (this.isWrong && question.isWitness === true) return;
+    const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong);
+    if (difference?.answeredBy === 'own') this.#corrected.add(from);
+    // Otherwise this node asks in turn, and learns the command and the key. But the asker is about to stop, or has no sums.
+    const isLastWord =
+      difference?.answeredBy === 'both' || (difference !== null && question.isWitness === true);
+    if (!isLastWord) return;
+    const dispute = this.#differing.get(from) ?? { report: { checkIndex: difference.index, answersHash: 0 } };
+    this.#differing.set(from, Object.assign(dispute, { difference }));
+    this.#judge(from, dispute);
   }
 
-  get #isWrong(): boolean {
-    const { isForPage, wantedIndex } = this.#deps.repair;
-    return wantedIndex > 0 && !isForPage;
+  #judge(peer: NodeId, dispute: Dispute): void {
+    const { core } = this.#deps;
+    const { difference } = dispute;
+    if (difference === undefined || this.isWrong || this.#differing.get(peer) !== dispute) return;
+    const runsSameVersion = this.#runsSameVersion(peer);
+    // Between versions, a difference that was not found is most likely one that the leader has answered.
+    const byRole = peer === core.leader ? 'other' : core.role === 'leader' ? 'own' : null;
+    const answeredBy = difference !== null ? difference.answeredBy : runsSameVersion ? null : byRole;
+    const isContradicted = answeredBy === 'other' || answeredBy === 'both';
+    if (runsSameVersion && isContradicted && dispute.others === undefined) this.#askOthers(peer, dispute);
+    if (dispute.others === null || (this.isWrong as boolean)) return;
+
+    const others = (dispute.others ?? []).filter(({ index }) => index > 0 && index === difference?.index);
+    const alike = others.filter(
+      ({ digest, outcome }) =>
+        outcome === difference!.outcome || (digest !== null && digest === difference!.digest),
+    );
+    const against = Math.max(this.#votesAgainst(dispute), 1 + alike.length);
+    const isLeader = core.role === 'leader';
+    const isBacked = !isLeader && core.leader !== 0 && !this.#differing.has(core.leader);
+    const { voters } = core.config;
+    // Of two voters, the leader decides. A difference from any other node must not stop one: it may be the healthy one.
+    const hasMajority = (votes: number): boolean =>
+      2 * votes > voters.length || (voters.length === 2 && this.#differing.has(core.leader));
+    const isOutvoted = isContradicted
+      ? hasMajority(against)
+      : hasMajority(this.#votesAgainst(dispute)) && !(isBacked && this.isOfUser);
+    const isFound = difference !== null && difference.index > 0;
+    const verdict = verdictOf({
+      answeredBy,
+      runsSameVersion,
+      isAheadAlone: this.#isAhead && !(isBacked && this.#runsSameVersion(core.leader)),
+      isOutvoted,
+      allDiffer: !isOutvoted && others.length > alike.length,
+      wasMissed: this.#isCatchingUp && (isFound ? difference.index > this.#startIndex : this.#isAhead),
+      isLeader,
+    });
+    if (verdict === 'stay') return;
+
+    const isProven = isFound && answeredBy === 'other';
+    const index = isProven ? difference.index : dispute.report.checkIndex;
+    const digest = isProven ? difference.digest : null;
+    const divergence = {
+      index,
+      term: core.termAt(index),
+      digest,
+      peer,
+      isUndecidable: verdict === 'undecidable',
+    };
+    const { answerRecorder, failed, state } = this.#deps;
+    // Below that level, no leader may be able to send its state.
+    if (difference !== null || state.engineLevel >= EFFECTS_LEVEL) answerRecorder?.noteDivergence(divergence);
+    if (verdict === 'repair') {
+      this.#fetchState(divergence, detailOf(difference));
+      return;
+    }
+    let text = isOutvoted ? advice.outvoted(against, dispute.report.checkIndex) : advice.contradicted(peer);
+    if (!runsSameVersion) text = advice.betweenVersions(peer);
+    if (verdict === 'undecidable') text = advice.undecidable(peer, ...this.#paths);
+    this.#hasStopped = true;
+    failed(new CordwoodError('STATE_DIVERGED', text + detailOf(difference)));
+  }
+
+  /** Finds out whether this node is the odd one out, one of many, or whether no two nodes agree. */
+  #askOthers(peer: NodeId, dispute: Dispute): void {
+    const { connected, core, effectsExchange, id: own, wake } = this.#deps;
+    const asked = core.config.voters.filter((id) => id !== own && id !== peer && connected.has(id));
+    const found: (Difference | null)[] = [];
+    dispute.others = asked.length === 0 ? [] : null;
+    for (const id of asked)
+      effectsExchange.ask(id, dispute.report.checkIndex, (difference) => {
+        if (found.push(difference) < asked.length) return;
+        dispute.others = found.filter((one) => one !== null);
+        this.#judge(peer, dispute);
+        wake();
+      });
+  }
+
+  #fetchState({ index, digest, peer }: Divergence, detail: string): void {
+    const { effectsExchange, logger, repair } = this.#deps;
+    this.#isCatchingUp = false;
+    logger.warn({ peer }, FETCHING + detail);
+    const failure = new CordwoodError('STATE_DIVERGED', advice.noSource(peer, this.#paths[0]) + detail);
+    // The leader may have done the same as this node, and not know that it is wrong.
+    repair.begin(
+      failure,
+      index,
+      (leader) => digest === null || effectsExchange.testify(leader, index, digest),
+    );
+  }
+
+  get #paths(): [file: string, directory: string] {
+    const files = this.#deps.answerRecorder?.files;
+    return [files?.divergencePath ?? 'answers/diverged', files?.path ?? 'answers'];
   }
 
   /** Whether this node runs a version of the machine that has not begun. */
@@ -199,50 +348,21 @@ export class AnswerCheck {
     return versionsOf(machine).some(({ prefix, version }) => versionIn(features, prefix) < version);
   }
 
-  #byMajority({ report, difference }: Dispute): string | null {
+  /** Counts the voters that have reported the same as the peer of this dispute. */
+  #votesAgainst({ report, difference }: Dispute): number {
     const { core, reports } = this.#deps;
-    const { voters } = core.config;
     // If the other nodes also differ from each other, they are not a majority against this one.
     const agrees = (id: NodeId): boolean => {
       const theirs = this.#differing.get(id)!.difference;
       if (theirs === undefined) return false;
-      if (theirs !== null && theirs.index === difference?.index) return theirs.outcome === difference.outcome;
+      if (theirs !== null && theirs.index > 0 && theirs.index === difference?.index)
+        return theirs.outcome === difference.outcome;
       const other = reports.of(id);
       return other?.checkIndex !== report.checkIndex || other.answersHash === report.answersHash;
     };
-    const against = [...this.#differing.keys()].filter(
+    return [...this.#differing.keys()].filter(
       (id) => isVoter(core.config, id) && this.#runsSameVersion(id) && agrees(id),
     ).length;
-    // Of two voters, the leader decides. A difference from any other node must not stop one: it may be the healthy one.
-    const outvoted = 2 * against > voters.length || (voters.length === 2 && this.#differing.has(core.leader));
-    if (!outvoted) return null;
-    return (
-      `the answers of this node differ from those of ${against} others at entry ${report.checkIndex}: its memory is faulty, or ` +
-      'its machine does not do the same on every node; start it again, and if it stops again, fix the machine, or replace ' +
-      'the member with a new one'
-    );
-  }
-
-  /**
-   * Between two versions of a machine, a majority proves nothing: it only shows how far the roll-out has come. What a
-   * client was told must stay true, so the node that answered is right. If neither did, the version in force is, unless
-   * the leader does as this node does.
-   */
-  #betweenVersions(peer: NodeId, difference: Difference | null): string | null {
-    const { core } = this.#deps;
-    const byRole = peer === core.leader ? 'other' : core.role === 'leader' ? 'own' : null;
-    const answeredBy = difference === null ? byRole : difference.answeredBy;
-    if (answeredBy === 'own') return null;
-    if (answeredBy === null) {
-      const isBacked =
-        core.role !== 'leader' && !this.#differing.has(core.leader) && this.#runsSameVersion(core.leader);
-      if (!this.#isAhead || isBacked) return null;
-    }
-    return (
-      `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +
-      `begun. Start this node with the code of node ${peer}. Then let the new code do as the old one did while meta.version ` +
-      'is the old one, and roll it out again'
-    );
   }
 
   /** Earlier releases announce no versions. */
@@ -256,5 +376,5 @@ export class AnswerCheck {
 }
 
 function detailOf(difference: Difference | null | undefined): string {
-  return difference ? `. First, ${difference.text}` : '';
+  return difference?.text ? `. First, ${difference.text}` : '';
 }

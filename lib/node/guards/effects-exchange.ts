@@ -9,6 +9,7 @@ import type { Index, NodeId } from '../../core/types.ts';
 import { EFFECTS_LEVEL } from '../../machine/engine-levels.ts';
 import { type EntryEffects, firstDifference } from '../../machine/effects.ts';
 import { engineFeature } from '../../machine/features.ts';
+import type { AnsweredBy } from './divergence.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
 /** The most entries in a question. */
@@ -18,14 +19,18 @@ const MAX_KEYS = 2048;
 
 /** Where this node and another first differ. */
 export interface Difference {
+  /** 0 if one of them has forgotten the entry, so that only `answeredBy` is known. */
   readonly index: Index;
+  /** What the other has done with that entry; null if it does not say. */
+  readonly digest: number | null;
   /** Equal for two other nodes that have done the same with that entry. */
   readonly outcome: string;
-  /** Names the command and the key. */
+  /** Names the command and the key; empty if they are not known. */
   readonly text: string;
-  /** Which of the two nodes has given that command's answer to the client, if one of them has. */
-  readonly answeredBy: 'own' | 'other' | null;
+  readonly answeredBy: AnsweredBy;
 }
+
+type Done = (difference: Difference | null, isUnanswered?: boolean) => void;
 
 export type EffectsExchangeDeps = Pick<
   CommonDeps,
@@ -35,7 +40,10 @@ export type EffectsExchangeDeps = Pick<
 /** Finds the command and the key in which two nodes differ, from what both remember of their last entries. */
 export class EffectsExchange {
   readonly #deps: EffectsExchangeDeps;
-  readonly #asked = new Map<NodeId, (difference: Difference | null) => void>();
+  /** The oldest question first: a peer answers them in turn. */
+  readonly #asked = new Map<NodeId, Done[]>();
+  /** The last index at which each peer has had the same sum as this node. */
+  readonly agreed: Map<NodeId, Index> = new Map();
 
   constructor(deps: EffectsExchangeDeps) {
     this.#deps = deps;
@@ -45,52 +53,109 @@ export class EffectsExchange {
    * Compares the entries up to `through` with those of `peer`. Calls `done` once, within an election timeout, and at once
    * if there is nothing to ask. It gets null if the difference was not found.
    */
-  ask(peer: NodeId, through: Index, done: (difference: Difference | null) => void): void {
-    const { electionTimeoutMs, registry, runtime, transport } = this.#deps;
-    this.#asked.get(peer)?.(null);
+  ask(peer: NodeId, through: Index, done: Done): void {
+    const { electionTimeoutMs, registry, runtime } = this.#deps;
     const run = this.#history.filter(({ index }) => index <= through).slice(-MAX_ENTRIES);
     if (run.length === 0 || !registry.supports(peer, engineFeature(EFFECTS_LEVEL))) {
       done(null);
       return;
     }
-    const end = (difference: Difference | null): void => {
+    const end: Done = (difference, isUnanswered) => {
       cancel();
-      this.#asked.delete(peer);
-      done(difference);
+      this.#asked.set(
+        peer,
+        this.#asked.get(peer)!.filter((other) => other !== end),
+      );
+      done(difference, isUnanswered);
     };
-    const cancel = runtime.timer(electionTimeoutMs, () => end(null));
-    this.#asked.set(peer, end);
-    const question = { first: run[0]!.index, digests: run.map(({ digest }) => digest) };
-    transport.send(peer, Lane.data, [encodeEffectsQuestion(question)]);
-    transport.flush();
+    const cancel = runtime.timer(electionTimeoutMs, () => end(null, true));
+    this.#asked.set(peer, [...(this.#asked.get(peer) ?? []), end]);
+    const answered = run.filter(({ isAnswered }) => isAnswered).map(({ index }) => index);
+    this.#send(
+      peer,
+      encodeEffectsQuestion({ first: run[0]!.index, digests: run.map(({ digest }) => digest), answered }),
+    );
   }
 
-  handleQuestion(peer: NodeId, { first, digests }: EffectsQuestion): void {
-    const { state, transport } = this.#deps;
-    const entry = this.#history.find(({ index, digest }) => (digests[index - first] ?? digest) !== digest);
+  /** Tells `peer` what the node that answered entry `index` has done with it. That node may be down. */
+  testify(peer: NodeId, index: Index, digest: number): void {
+    this.#send(
+      peer,
+      encodeEffectsQuestion({ first: index, digests: [digest], answered: [index], isWitness: true }),
+    );
+  }
+
+  /** Answers, and returns what the question has shown to this node; null if no difference. One that `abstains` shows none. */
+  handleQuestion(
+    peer: NodeId,
+    { first, digests, answered = [], isWitness }: EffectsQuestion,
+    abstains: boolean,
+  ): Difference | null {
+    const differing = (abstains ? [] : this.#history).filter(
+      ({ index, digest }) => (digests[index - first] ?? digest) !== digest,
+    );
+    const [entry] = differing;
+    const answeredThere = new Set(answered);
+    const askerHasAnswered = differing.some(({ index }) => answeredThere.has(index));
+    const senderHasAnswered = entry
+      ? differing.some(({ isAnswered }) => isAnswered)
+      : !abstains && this.#hasAnsweredSince(peer);
     let keys = 0;
-    const changes = (entry === undefined ? [] : state.effects!.changesOf(entry)).map((change) =>
+    const changes = (entry === undefined ? [] : this.#deps.state.effects!.changesOf(entry)).map((change) =>
       (keys += change.writes.length) > MAX_KEYS ? { ...change, writes: [] } : change,
     );
-    const answer = { index: entry?.index ?? 0, isAnswered: entry?.isAnswered ?? false, changes };
-    transport.send(peer, Lane.data, [encodeEffectsAnswer(answer)]);
-    transport.flush();
+    const { index = 0, isAnswered = false, digest = 0 } = entry ?? {};
+    if (isWitness !== true)
+      this.#send(
+        peer,
+        encodeEffectsAnswer({ index, isAnswered, changes, digest, senderHasAnswered, askerHasAnswered }),
+      );
+    if (entry === undefined) return null;
+    const answeredBy = whoHasAnswered(senderHasAnswered, askerHasAnswered);
+    return { index, digest: digests[index - first]!, outcome: '', text: '', answeredBy };
   }
 
-  handleAnswer(peer: NodeId, { index, isAnswered, changes }: EffectsAnswer): void {
+  handleAnswer(peer: NodeId, answer: EffectsAnswer): void {
+    this.#asked.get(peer)?.[0]?.(this.#differenceIn(peer, answer));
+  }
+
+  #differenceIn(peer: NodeId, answer: EffectsAnswer): Difference | null {
+    const { index, changes, digest = null } = answer;
+    const otherHasAnswered = answer.isAnswered || answer.senderHasAnswered === true;
     const own = this.#history.find((entry) => entry.index === index);
     const text = own && firstDifference(this.#deps.state.effects!.changesOf(own), changes, index);
-    const answeredBy = isAnswered ? 'other' : own?.isAnswered === true ? 'own' : null;
-    const outcome = changes.map(({ digest }) => digest).join();
-    this.#asked.get(peer)?.(text ? { index, outcome, text, answeredBy } : null);
+    if (text) {
+      const answeredBy = whoHasAnswered(own.isAnswered || answer.askerHasAnswered === true, otherHasAnswered);
+      return { index, digest, outcome: changes.map((change) => change.digest).join(), text, answeredBy };
+    }
+    const answeredBy = whoHasAnswered(this.#hasAnsweredSince(peer), otherHasAnswered);
+    // Both may have led since, and have answered only entries on which they agree.
+    if (answeredBy === null || answeredBy === 'both') return null;
+    return { index: 0, digest: null, outcome: '', text: '', answeredBy };
+  }
+
+  /** Whether this node has answered a client since it last agreed with `peer`, which may have restarted and forgotten. */
+  #hasAnsweredSince(peer: NodeId): boolean {
+    return (this.#deps.state.effects?.answeredIndex ?? 0) > (this.agreed.get(peer) ?? Infinity);
+  }
+
+  #send(peer: NodeId, frame: Uint8Array): void {
+    const { transport } = this.#deps;
+    transport.send(peer, Lane.data, [frame]);
+    transport.flush();
   }
 
   /** Ends all questions. */
   close(): void {
-    for (const end of [...this.#asked.values()]) end(null);
+    for (const end of [...this.#asked.values()].flat()) end(null);
   }
 
   get #history(): readonly EntryEffects[] {
     return this.#deps.state.effects?.history ?? [];
   }
+}
+
+function whoHasAnswered(own: boolean, other: boolean): AnsweredBy {
+  if (own) return other ? 'both' : 'own';
+  return other ? 'other' : null;
 }

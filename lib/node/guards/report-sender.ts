@@ -23,7 +23,7 @@ export interface ReportSenderDeps extends Pick<
   readonly space: Pick<SpaceGuard, 'low' | 'freeBytes'>;
   readonly memory: Pick<MemoryGuard, 'full'>;
   readonly health: Pick<Health, 'unwell'>;
-  readonly answers: Pick<AnswerCheck, 'lastIndex' | 'lastSum' | 'isRollingOut'>;
+  readonly answers: Pick<AnswerCheck, 'lastIndex' | 'lastSum' | 'isOfUser'>;
 }
 
 /**
@@ -44,6 +44,8 @@ export class ReportSender {
     memoryFull: false,
   };
   #toldMs = -Infinity;
+  /** The term of the entry whose sum was reported. */
+  #toldTerm = 0;
   #toldConfig: Config | null = null;
 
   constructor(deps: ReportSenderDeps) {
@@ -53,14 +55,17 @@ export class ReportSender {
   /**
    * Whether the others must hear something at once: this node went into quarantine or left it, and a change of members
    * would count on its vote, or be refused for lack of it; or the server has read its file of identities, which the
-   * others would take for a node without one; or its memory is full, or no longer; or its workers begin or end. While versions of the machine are mixed, sums
-   * leave with the heartbeats, so that a difference is found before the next node is restarted.
+   * others would take for a node without one; or its memory is full, or no longer; or its workers begin or end. A user's code may differ
+   * between nodes without a new version, so its sums leave with the heartbeats, and at once when a new leader begins: a
+   * difference should be found before another node answers, or is restarted.
    */
   get isUrgent(): boolean {
     const { answers, core, memory, options, reports } = this.#deps;
     const isNewSum = answers.lastIndex !== this.#told.checkIndex;
     return (
-      (isNewSum && options.runtime.now() - this.#toldMs >= options.heartbeatMs && answers.isRollingOut) ||
+      (isNewSum &&
+        answers.isOfUser &&
+        (options.runtime.now() - this.#toldMs >= options.heartbeatMs || this.#termOfSum > this.#toldTerm)) ||
       memory.full !== this.#told.memoryFull ||
       core.quarantined !== this.#told.quarantined ||
       reports.ownWork !== this.#told.work ||
@@ -86,12 +91,17 @@ export class ReportSender {
     if (isNews || now - this.#toldMs >= QUIET_TIMEOUTS * options.electionTimeoutMs) this.send();
   }
 
+  get #termOfSum(): number {
+    return this.#deps.core.termAt(this.#deps.answers.lastIndex);
+  }
+
   /** Reports to all members now. */
   send(): void {
     const { answers, core, transport, options, health, space, connected, reports, memory, registry } =
       this.#deps;
     this.#toldMs = options.runtime.now();
     this.#toldConfig = core.config;
+    if (answers.isOfUser) this.#toldTerm = this.#termOfSum;
     this.#told = {
       low: space.low,
       unwell: health.unwell,

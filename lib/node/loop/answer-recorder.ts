@@ -1,5 +1,5 @@
 import type { Index, Term } from '../../core/types.ts';
-import type { AnswerFiles } from '../../log/directory/answer-files.ts';
+import type { AnswerFiles, Divergence } from '../../log/directory/answer-files.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { Effects } from '../../machine/effects.ts';
 import type { Logger } from '../../util/logger.ts';
@@ -9,6 +9,8 @@ export interface AnswerRecorderDeps {
   readonly effects: Effects;
   readonly log: Pick<LogStore, 'snapshots'>;
   readonly logger: Logger;
+  /** What an earlier process has noted, if the replay has not made the state right. */
+  readonly divergence: Divergence | null;
 }
 
 /**
@@ -16,18 +18,26 @@ export interface AnswerRecorderDeps {
  * stop the node: the records are a safeguard, and clients must be able to make room on a full disk.
  */
 export class AnswerRecorder {
+  /** Set from when the state is found to be wrong until it has been replaced, also across restarts. */
+  divergence: Divergence | null;
   readonly #deps: AnswerRecorderDeps;
   #coveredIndex: Index = 0;
   #isFailing = false;
 
   constructor(deps: AnswerRecorderDeps) {
     this.#deps = deps;
+    this.divergence = deps.divergence;
+  }
+
+  get files(): Pick<AnswerFiles, 'path' | 'divergencePath'> {
+    return this.#deps.files;
   }
 
   /** Called after the entry at `index`. If it is not whole, the machine has failed in it. */
-  add(index: Index, term: Term, isWhole: boolean): void {
+  add(index: Index, term: Term, isWhole: boolean, isAnswered: boolean): void {
     const { effects, files } = this.#deps;
-    if (isWhole || effects.digests.position > 0) files.add(index, term, isWhole, effects.digests);
+    const digests = effects.digests.buffer.subarray(0, effects.digests.position);
+    if (isWhole || digests.length > 0) files.add({ index, term, isWhole, isAnswered, digests });
   }
 
   /** Must be called before the answers of the added entries leave. */
@@ -40,11 +50,22 @@ export class AnswerRecorder {
     });
   }
 
-  /** With `isWrong`, other nodes have shown that the records are not what the cluster did, so all of them go. */
-  close(isWrong: boolean): void {
+  noteDivergence(divergence: Divergence): void {
+    this.divergence = divergence;
+    this.#try(() => this.#deps.files.noteDivergence(divergence));
+  }
+
+  /** Called when another node's snapshot has replaced the state. */
+  endDivergence(): void {
+    if (this.divergence === null) return;
+    this.divergence = null;
+    this.#try(() => this.#deps.files.endDivergence(0));
+  }
+
+  close(): void {
     this.#try(() => {
       this.#deps.files.close();
-      this.#deps.files.removeThrough(isWrong ? Infinity : this.#snapshotIndex);
+      this.#deps.files.removeThrough(this.#snapshotIndex);
     });
   }
 

@@ -174,7 +174,8 @@ export class Applier {
       isWhole = true;
     } finally {
       // A command that could not read a page has not done what it will do at the next start.
-      if (state.pager.failure === null) answerRecorder?.add(index, recordTerm(bytes, at), isWhole);
+      if (state.pager.failure === null)
+        answerRecorder?.add(index, recordTerm(bytes, at), isWhole, runs.length > 0);
       // Do this after a failure, too, because all clients in `runs` have been answered.
       for (const { sink } of runs) if (sink !== null) replies.touch(sink);
     }

@@ -56,14 +56,17 @@ type ActivationDeps = Pick<
  *
  * The first leader of a new cluster activates everything. An upgraded cluster may still go back, so it activates a
  * feature only when a command needs it or an operator asks, and only while all members that were ever met are connected
- * and have it. The version of a defined machine begins by itself as soon as they all have it.
+ * and have it. The version of a defined machine begins by itself as soon as they all have it, unless `holdVersion`
+ * is set.
  */
 export class Activation {
   readonly #deps: ActivationDeps;
   /** Features of the machine, and those they require, that are not active in `#config`. */
   #missing: readonly string[] = [];
-  /** Versions of defined machines that are not in force in `#config`. */
+  /** Versions of defined machines that are not in force in `#config`, and are not held back. */
   #versions: readonly string[] = [];
+  /** Whether a version is not in force, held back or not. */
+  #isAhead = false;
   /** Whether `#config` lists other commands than the versions in force have. */
   #hasOtherCommands = false;
   #config: Config | null = null;
@@ -91,7 +94,9 @@ export class Activation {
   turn(): void {
     this.#beginCluster();
     this.#follow();
-    if (this.#missing.length > 0 && this.#deps.machine.featureOf === undefined) this.activate(this.#missing);
+    // Timers that have come with a new version would shut out the code before it, and run too early.
+    if (this.#missing.length > 0 && !this.#isAhead && this.#deps.machine.featureOf === undefined)
+      this.activate(this.#missing);
     if (this.#versions.length > 0) this.#beginVersions();
     if (this.#hasOtherCommands) this.#propose([]);
   }
@@ -105,8 +110,19 @@ export class Activation {
         ({ id }) => id !== own && (this.#lacks(id, feature) || (!connected.has(id) && this.#wasMet(id))),
       );
     const due = this.#versions.filter((feature) => !isHeldBack(feature));
-    const refusal = due.length === 0 ? null : this.activate(due);
+    if (due.length === 0) return null;
+    // In one entry, so that no command of the new version finds its timers missing.
+    const timers =
+      this.#deps.machine.featureOf === undefined ? this.#missing.filter((one) => !isHeldBack(one)) : [];
+    const refusal = this.activate([...timers, ...due]);
     return refusal?.status === Status.busy ? refusal : null;
+  }
+
+  /** Whether `feature` waits for an operator: a new version, and the timers that may have come with it. */
+  #isHeld(feature: string): boolean {
+    const { machine, options } = this.#deps;
+    const isWithVersion = machine.featureOf === undefined && (feature === TIMERS || feature === REVISIONS);
+    return options.holdVersion && this.#isAhead && (isVersion(feature) || isWithVersion);
   }
 
   #wasMet(id: NodeId): boolean {
@@ -178,7 +194,7 @@ export class Activation {
     const refusal = this.objectionTo(wanted);
     if (refusal !== null) return refusal;
     // A level shuts out the release before, so nothing is gained by holding back the rest of this one.
-    const rest = wanted.some(isLevel) ? this.#inactive(this.#common) : [];
+    const rest = wanted.some(isLevel) ? this.#inactive(this.#common).filter((one) => !this.#isHeld(one)) : [];
     const index = this.#propose([...rest, ...wanted]);
     if (typeof index !== 'number') {
       const message =
@@ -290,7 +306,8 @@ export class Activation {
     this.#config = config;
     this.#served.clear();
     const inactive = this.#inactive(this.#useful);
-    this.#versions = inactive.filter(isVersion);
+    this.#isAhead = inactive.some(isVersion);
+    this.#versions = this.#deps.options.holdVersion ? [] : inactive.filter(isVersion);
     this.#missing = inactive.filter((feature) => !CLUSTER_FEATURES.includes(feature) && !isVersion(feature));
     const { features = [] } = config;
     this.#hasOtherCommands =

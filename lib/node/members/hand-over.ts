@@ -143,12 +143,12 @@ export class HandOver {
   #forDamage(now: number): void {
     const { options, reports } = this.#deps;
     if (!this.#isDue('damage', now)) return;
-    const target = this.#best(
-      () => true,
-      (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)),
-    );
+    // Two nodes that have both given up their states would pass leadership back and forth.
+    const hasState = (id: NodeId): boolean =>
+      reports.of(id)?.unwell !== true || reports.of(id)!.checkIndex > 0;
+    const target = this.#best(hasState, (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)));
     if (this.#transfer('damage', target, now))
-      options.logger.warn({ target }, 'this leader hands over leadership: a damaged page is being repaired');
+      options.logger.warn({ target }, 'this leader hands over leadership: its data is being repaired');
   }
 
   /**

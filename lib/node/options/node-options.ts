@@ -138,6 +138,12 @@ export interface NodeOptions {
    */
   readonly leaseReads?: boolean | undefined;
   /**
+   * Holds back a new `version` of the machine until `admin.activateFeatures()` or `cordwood activate`. Until then the new
+   * code runs with the old `meta.version`, and every node can go back. The leader's option counts, so set it on all
+   * nodes. Default false: a version begins as soon as all members run it.
+   */
+  readonly holdVersion?: boolean | undefined;
+  /**
    * Time between heartbeats. Default 100. An idle leader sends one every seven tenths of `electionTimeoutMs`, if that
    * is longer.
    */

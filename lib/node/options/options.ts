@@ -58,6 +58,7 @@ export interface ResolvedOptions {
   readonly slot: ReplicaSlot | null;
   readonly priority: number;
   readonly leaseReads: boolean;
+  readonly holdVersion: boolean;
   readonly bootstrap: Config;
   readonly clusterName: string;
   readonly clientAddress: string;
@@ -107,6 +108,7 @@ const RULES: Rules<NodeOptions> = {
   joinSignal: signal,
   priority: wholeNumber(0, MAX_PRIORITY),
   leaseReads: flag,
+  holdVersion: flag,
   heartbeatMs: timeMs,
   electionTimeoutMs: timeMs,
   restMs: wholeNumber(0, MAX_REST_MS),
@@ -211,6 +213,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     slot: options.slot ?? null,
     priority: options.priority ?? 0,
     leaseReads: options.leaseReads ?? false,
+    holdVersion: options.holdVersion ?? false,
     bootstrap: joins ? nobody : bootstrapOf(members),
     clusterName: options.clusterName ?? '',
     clientAddress: options.clientAddress === undefined ? '' : address('clientAddress', options.clientAddress),

@@ -280,7 +280,7 @@ export async function installSnapshot(
   if (!keepsLog) cache.reset(meta.index + 1);
   const before = applier.applied;
   applier.reset(meta.index);
-  deps.answers.installed();
+  deps.answers.installed(rewinds);
   deps.pageRepair.installed(before);
   if (!rewinds && installedChannel.hasSubscribers)
     installedChannel.publish({ node: options.id, index: meta.index, term: meta.term });

@@ -14,10 +14,12 @@ export interface StateRepairDeps extends Pick<
   readonly transfers: { send(peer: NodeId, hasState: boolean): void };
 }
 
+/** A leader whose state is wrong stops if no other node has taken over after this many election timeouts. */
+const HAND_OVER_TIMEOUTS = 10;
+
 /**
- * Replaces the state of a node with the leader's: because a bad page cannot be repaired by itself, or because its new code
- * has done something else with entries that it missed while it was being upgraded. Its log is right, so it keeps storing
- * entries and voting. Nothing of this is recorded on disk: a node that restarts meanwhile finds the same fault again.
+ * Replaces the state of a node with the leader's: because a bad page cannot be repaired by itself, or because it differs
+ * from what clients were told. Its log is right, so it keeps storing entries and voting.
  */
 export class StateRepair {
   /** The state is wrong or incomplete until a snapshot of at least this index is installed; 0 if it is not. */
@@ -31,10 +33,13 @@ export class StateRepair {
     this.#deps = deps;
   }
 
-  /** Asks whoever leads, until `end`. If this node itself leads, nobody can help: it stops with `failure`. */
-  begin(failure: Error): void {
+  /**
+   * Asks whoever leads for a state of `index` or later, until `end`. If no other node takes the lead from this one, nobody
+   * can help: it stops with `failure`.
+   */
+  begin(failure: Error, index: Index, beforeAsking: (leader: NodeId) => unknown): void {
     this.end();
-    this.#keepAsking(failure, 0);
+    this.#keepAsking(failure, HAND_OVER_TIMEOUTS * this.#deps.options.electionTimeoutMs, index, beforeAsking);
   }
 
   /** Like `begin`, unless that has been called. The node stops only if it leads for `mayLeadMs`, and there is a `failure`. */
@@ -71,9 +76,14 @@ export class StateRepair {
     else if (!snapshots.counts.running) snapshots.ask('repair of a peer');
   }
 
-  #keepAsking(failure: Error | null, mayLeadMs: number): void {
+  #keepAsking(
+    failure: Error | null,
+    mayLeadMs: number,
+    fromIndex: Index = 0,
+    beforeAsking?: (leader: NodeId) => unknown,
+  ): void {
     const { core, failed, log, options, state, transport } = this.#deps;
-    this.wantedIndex = Math.max(1, state.appliedIndex);
+    this.wantedIndex = Math.max(1, state.appliedIndex, fromIndex);
     let leadsSinceMs = Infinity;
     const ask = (): void => {
       const nowMs = options.runtime.now();
@@ -86,6 +96,7 @@ export class StateRepair {
       if (core.leader === 0 || core.role === 'leader' || core.installing) return;
       // A snapshot that is older than this node's own would not count.
       const index = Math.max(this.wantedIndex, log.snapshots.latest?.meta.index ?? 0);
+      beforeAsking?.(core.leader);
       transport.send(core.leader, Lane.data, [encodeSnapshotWanted(index)]);
       transport.flush();
     };

@@ -152,8 +152,10 @@ async function assemble(
   const isRecorded = effects !== null && files !== undefined;
   // Code that lacks a feature would fail in the replay, for a reason that is harder to understand.
   if (isRecorded && log.recovery.damage === null) mustKnowFeatures(known, resolved.features);
-  const replayedBytes = isRecorded ? await replayChecked(state, effects, log, files, runtime) : 0;
-  const answerRecorder = isRecorded ? new AnswerRecorder({ files, effects, log, logger }) : null;
+  const { bytes: replayedBytes, divergence } = isRecorded
+    ? await replayChecked(state, effects, log, files, runtime)
+    : { bytes: 0, divergence: null };
+  const answerRecorder = isRecorded ? new AnswerRecorder({ files, effects, log, logger, divergence }) : null;
   const core = openCore(resolved, log, bootstrap, state.appliedIndex);
   mustKnowFeatures(core.config, resolved.features);
   // The last process may have ended before it recorded this.

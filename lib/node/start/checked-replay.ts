@@ -3,21 +3,31 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ChangeEffect } from '../../../protocol/peer/peer-effects.ts';
 import { recordBodyBytes, recordBytes } from '../../../protocol/record.ts';
 import type { Index, Term } from '../../core/types.ts';
-import type { AnswerFiles, AnswerRecord } from '../../log/directory/answer-files.ts';
+import type { AnswerFiles, AnswerRecord, Divergence } from '../../log/directory/answer-files.ts';
 import type { LogStore, Recovery } from '../../log/log-store.ts';
 import { type Effects, nameOfChange } from '../../machine/effects.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import { type Runtime, yieldToIo } from '../../util/runtime.ts';
+import { advice } from '../guards/divergence.ts';
 import { applyRecord } from '../loop/applier.ts';
 
 const READ_BYTES = 1 << 18;
 
+export interface Replayed {
+  /** Bytes of log that were applied. */
+  readonly bytes: number;
+  /** Set if the state is known to be wrong, so that it must be fetched from another node. */
+  readonly divergence: Divergence | null;
+}
+
 /**
  * Applies the entries that an earlier process had applied, and checks that each command does what it did then. This
  * happens before the node meets any other: once it has announced a new version, the cluster may put that in force, and
- * the old code could no longer start. Resolves to the number of bytes applied.
+ * the old code could no longer start.
  *
- * @throws CordwoodError `INCOMPATIBLE_VERSION`, which names the command
+ * If that process had diverged, no code is refused. Either it arrives at what clients were told, or the state is wrong.
+ *
+ * @throws CordwoodError `INCOMPATIBLE_VERSION`, which names the command; `STATE_DIVERGED` if an operator must choose
  */
 export async function replayChecked(
   state: ReplicatedState,
@@ -25,47 +35,87 @@ export async function replayChecked(
   log: LogStore,
   files: AnswerFiles,
   runtime: Runtime,
-): Promise<number> {
+): Promise<Replayed> {
+  const divergence = files.readDivergence();
+  if (divergence?.isUndecidable === true)
+    throw new CordwoodError(
+      'STATE_DIVERGED',
+      advice.undecidable(divergence.peer, files.divergencePath, files.path),
+    );
+  const replay = new Replay(state, effects, log, runtime);
   try {
-    return await replay(state, effects, log, files, runtime);
+    if (divergence === null) await replay.check(files, Infinity);
+    else if (await replay.mends(files, divergence)) files.endDivergence(divergence.index);
+    else return { bytes: replay.bytes, divergence };
+    return { bytes: replay.bytes, divergence: null };
   } catch (error) {
     // Only a node that has started can fetch a page from its peers.
     if (state.pager.lost === null) throw error;
-    return 0;
+    return { bytes: 0, divergence };
   }
 }
 
-async function replay(
-  state: ReplicatedState,
-  effects: Effects,
-  log: LogStore,
-  files: AnswerFiles,
-  runtime: Runtime,
-): Promise<number> {
-  const { recovery } = log;
-  let slice: Uint8Array = new Uint8Array(0);
-  let at = 0;
-  let applied = 0;
-  for (const record of files.read()) {
-    // The leader's log may have had the entry before this one did. If index and term agree, so do all entries up to it.
-    if (record.index <= state.appliedIndex || termAt(recovery, record.index) !== record.term) continue;
-    while (state.appliedIndex < record.index) {
-      const index = state.appliedIndex + 1;
-      if (at >= slice.length) {
-        await yieldToIo(runtime);
-        await state.pager.caughtUp();
-        slice = (await log.read(index, recovery.lastIndex, READ_BYTES)).bytes;
-        at = 0;
-      }
-      const apply = (): void => applyRecord(state, index, slice, at, []);
-      if (index === record.index) compare(apply, effects, record, files.path);
-      else apply();
-      const bytes = recordBytes(recordBodyBytes(slice, at));
-      at += bytes;
-      applied += bytes;
+class Replay {
+  bytes = 0;
+  readonly #state: ReplicatedState;
+  readonly #effects: Effects;
+  readonly #log: LogStore;
+  readonly #runtime: Runtime;
+  #slice: Uint8Array = new Uint8Array(0);
+  #at = 0;
+
+  constructor(state: ReplicatedState, effects: Effects, log: LogStore, runtime: Runtime) {
+    this.#state = state;
+    this.#effects = effects;
+    this.#log = log;
+    this.#runtime = runtime;
+  }
+
+  /** Applies and checks the recorded entries before `endIndex`. */
+  async check(files: AnswerFiles, endIndex: Index): Promise<void> {
+    for (const record of files.read()) {
+      if (record.index >= endIndex || !this.#isAhead(record)) continue;
+      await this.#applyThrough(record.index, (apply) => compare(apply, this.#effects, record, files.path));
+      if (record.isAnswered) this.#effects.noteAnswered();
     }
   }
-  return applied;
+
+  /** Whether this code repeats the entries before a divergence, and then does what the client was told. */
+  async mends(files: AnswerFiles, divergence: Divergence): Promise<boolean> {
+    if (divergence.digest === null || !this.#isAhead(divergence)) return false;
+    try {
+      await this.check(files, divergence.index);
+    } catch (error) {
+      if (CordwoodError.is(error) && error.code === 'INCOMPATIBLE_VERSION') return false;
+      throw error;
+    }
+    await this.#applyThrough(divergence.index, (apply) => apply());
+    return this.#effects.history.at(-1)?.digest === divergence.digest;
+  }
+
+  /** The leader's log may have had an entry before this one did. If index and term agree, so do all entries up to it. */
+  #isAhead({ index, term }: { readonly index: Index; readonly term: Term }): boolean {
+    return index > this.#state.appliedIndex && term > 0 && termAt(this.#log.recovery, index) === term;
+  }
+
+  async #applyThrough(last: Index, applyLast: (apply: () => void) => void): Promise<void> {
+    const [state, log] = [this.#state, this.#log];
+    while (state.appliedIndex < last) {
+      const index = state.appliedIndex + 1;
+      if (this.#at >= this.#slice.length) {
+        await yieldToIo(this.#runtime);
+        await state.pager.caughtUp();
+        this.#slice = (await log.read(index, log.recovery.lastIndex, READ_BYTES)).bytes;
+        this.#at = 0;
+      }
+      const apply = (): void => applyRecord(state, index, this.#slice, this.#at, []);
+      if (index === last) applyLast(apply);
+      else apply();
+      const bytes = recordBytes(recordBodyBytes(this.#slice, this.#at));
+      this.#at += bytes;
+      this.bytes += bytes;
+    }
+  }
 }
 
 /** Returns 0 for an entry that is not in the log, or if the log is damaged. */

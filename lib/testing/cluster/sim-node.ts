@@ -20,6 +20,7 @@ import { decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
 import type { Disk } from '../../log/disk/disk.ts';
+import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { nobody } from '../../node/options/options.ts';
@@ -50,6 +51,7 @@ export interface SimWorld extends World<SimNode> {
   processAt(id: NodeId): SimNode | undefined;
   readonly clusterId: string;
   readonly memoryBytes: number | undefined;
+  readonly onDiverged: ((node: NodeId, error: Error) => void) | undefined;
   makeMachine(id: NodeId): Pick<NodeOptions, 'machine' | 'observer'>;
   /** Returns the features of the release that a node starts with; undefined for this one. */
   featuresOf(id: NodeId): readonly string[] | undefined;
@@ -285,6 +287,8 @@ export class SimNode {
     // can.
     // Only replicas stop when they are removed; their next start empties the directory.
     if ((told && !decayed && this.#raft === null) || code === 'NODE_REMOVED') this.refused = error;
+    else if (simulation.onDiverged && (code === 'STATE_DIVERGED' || code === 'INCOMPATIBLE_VERSION'))
+      simulation.onDiverged(this.id, error);
     else if (!told && !storage.faulty) {
       simulation.fail(error instanceof Error ? error : new Error(String(error)));
     }
@@ -333,6 +337,7 @@ export class SimNode {
       memory: new PeerFile(disk, DATA_PATH),
       log,
       ram: this.memory,
+      ...(simulation.onDiverged && { answers: new AnswerFiles(storage.answers, '/answers', id) }),
       introduce: (address, _timeoutMs, _signal, request) => simIntroduce(deps, peerOf(address), request),
       connect: async (events, policy) => (this.#transport = new SimTransport({ ...deps, events, policy })),
       journal: {

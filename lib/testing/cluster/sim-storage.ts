@@ -30,6 +30,8 @@ interface Place {
 export class SimStorage {
   /** The content of the disk, for checks from outside. Processes use the disk that `powerOn` returns. */
   disk!: MemoryDisk;
+  /** Holds the digests of the answers. Faults do not reach it, so that it does not shift those of older seeds. */
+  answers: MemoryDisk = new MemoryDisk();
   /** Number of data directories so far: each `wipe` begins another one. */
   generation = 0;
   /**
@@ -106,6 +108,7 @@ export class SimStorage {
 
   /** Removes everything, so that the next start finds an empty disk. The process must be down. */
   wipe(): void {
+    this.answers = new MemoryDisk();
     this.tainted = true;
     this.#full = false;
     this.#renew();

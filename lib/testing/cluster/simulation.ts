@@ -21,6 +21,11 @@ export interface SimulationOptions extends WorldOptions {
   readonly machine: (node: NodeId) => StateMachine;
   /** @internal Creates what observes the machine of one process. */
   readonly observerOf?: ((node: NodeId, machine: StateMachine) => NodeOptions['observer']) | undefined;
+  /**
+   * @internal Lets nodes check their replays, and remember that they have diverged, as real ones do. A node that stops for
+   * either reason is reported to this function, and does not fail the run.
+   */
+  readonly onDiverged?: ((node: NodeId, error: Error) => void) | undefined;
   /** Node options that override the simulator's own defaults. */
   readonly options?: Partial<NodeOptions> | undefined;
   /** @internal Returns the features of an earlier release that a node is to start with; undefined for this one. */
@@ -217,6 +222,11 @@ export class Simulation extends World<SimNode> {
   }
 
   // --- asked by the nodes -------------------------------------------------------------------------------------------
+
+  /** @internal */
+  get onDiverged(): SimulationOptions['onDiverged'] {
+    return this.#options.onDiverged;
+  }
 
   /** @internal */
   makeMachine(id: NodeId): Pick<NodeOptions, 'machine' | 'observer'> {

@@ -9,7 +9,10 @@ t.test('answers that differ are a finding until they agree again', async (t) => 
   const check = new AnswerCheck({
     core: { config, role: 'leader' },
     state: { timeMs: 1000, answersHash: 7, machine: {}, effects: null },
-    effectsExchange: { ask: (_peer: number, _index: number, done: (found: null) => void) => done(null) },
+    effectsExchange: {
+      ask: (_peer: number, _index: number, done: (found: null) => void) => done(null),
+      agreed: new Map(),
+    },
     reports: { all: () => [], of: () => undefined },
     repair: { wantedIndex: 0 },
     wake: () => undefined,
@@ -29,9 +32,12 @@ t.test('of two voters, the follower stops only if it differs from its leader', a
   const stops = (leader: number, differing: number): boolean => {
     let hasStopped = false;
     const check = new AnswerCheck({
-      core: { config, role: 'follower', leader },
+      core: { config, role: 'follower', leader, termAt: () => 1 },
       state: { timeMs: 1000, answersHash: 7, machine: {}, effects: null },
-      effectsExchange: { ask: (_peer: number, _index: number, done: (found: null) => void) => done(null) },
+      effectsExchange: {
+        ask: (_peer: number, _index: number, done: (found: null) => void) => done(null),
+        agreed: new Map(),
+      },
       reports: { all: () => [], of: () => undefined },
       repair: { wantedIndex: 0 },
       wake: () => undefined,

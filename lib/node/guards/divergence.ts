@@ -1,0 +1,73 @@
+import type { NodeId } from '../../core/types.ts';
+
+/** Which of two nodes has given a client an answer that the other contradicts. */
+export type AnsweredBy = 'own' | 'other' | 'both' | null;
+
+/** What a node knows when its answers differ from those of a peer. */
+export interface DisputeFacts {
+  readonly answeredBy: AnsweredBy;
+  readonly runsSameVersion: boolean;
+  /** This node runs a version of the machine that has not begun, and its leader does not do as it does. */
+  readonly isAheadAlone: boolean;
+  /** A majority of the voters has done one and the same thing, and this node another. */
+  readonly isOutvoted: boolean;
+  /** A third node has done yet another thing with the same entry, as happens if a command stores a clock. */
+  readonly allDiffer: boolean;
+  /** The entry is one that this process has missed, and it has not agreed with a leader yet. */
+  readonly wasMissed: boolean;
+  readonly isLeader: boolean;
+}
+
+/**
+ * - `stay`: this node's history counts, or nothing shows that it does not.
+ * - `repair`: it is wrong, and the node takes the leader's state while it runs.
+ * - `stop`: it is wrong, and the node stops. It is repaired when it starts again.
+ * - `undecidable`: clients were told both. The node stops until an operator has chosen.
+ */
+export type Verdict = 'stay' | 'repair' | 'stop' | 'undecidable';
+
+/**
+ * The history that a client was told wins. A majority decides only where nobody is known to have answered: during a
+ * roll-out, it shows no more than how far that has come.
+ */
+export function verdictOf(facts: DisputeFacts): Verdict {
+  const { answeredBy, runsSameVersion, isOutvoted, wasMissed, isLeader } = facts;
+  if (answeredBy === 'own') return 'stay';
+  // No state is better than another, and replicas that fetched one after each command could never take over.
+  if (runsSameVersion && facts.allDiffer) return 'stay';
+  if (answeredBy === 'both') return 'undecidable';
+  if (answeredBy === null && !(runsSameVersion ? isOutvoted : facts.isAheadAlone)) return 'stay';
+  if (isLeader) return 'stop';
+  // A node that was down for its upgrade cannot help meeting entries of the old code.
+  if (wasMissed) return 'repair';
+  // If it is not the odd one out, its stop might cost the cluster its majority.
+  return runsSameVersion && !isOutvoted ? 'repair' : 'stop';
+}
+
+/** The sentences of `STATE_DIVERGED`. `file` holds the verdict, and `directory` that file and the digests of the answers. */
+export const advice = {
+  betweenVersions: (peer: NodeId): string =>
+    `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +
+    `begun. Start this node with the code of node ${peer}. Then let the new code do as the old one did while meta.version ` +
+    'is the old one, and roll it out again',
+
+  outvoted: (against: number, index: number): string =>
+    `the answers of this node differ from those of ${against} others at entry ${index}: its memory is faulty, or ` +
+    'its machine does not do the same on every node; start it again, and if it stops again, fix the machine, or replace ' +
+    'the member with a new one',
+
+  contradicted: (peer: NodeId): string =>
+    `node ${peer} has told a client something else than this node has done: the two run different code under one version, ` +
+    `or the machine does not do the same on every node. Start this node again with the code of node ${peer}. Then raise ` +
+    'version, and let the new code do as the old one did while meta.version is the old one',
+
+  noSource: (peer: NodeId, file: string): string =>
+    `the state of this node differs from what clients were told, and no node with the right one leads. Start node ${peer}, ` +
+    `and then this node again. If node ${peer} is lost for good, start this node with its code. If that ends here too, ` +
+    `remove ${file} and start it with the code that it ran, which gives up the answers that differ`,
+
+  undecidable: (peer: NodeId, file: string, directory: string): string =>
+    `this node and node ${peer} have both answered clients, and contradict each other. Nothing was deleted. Choose the ` +
+    `history that is to stay: on its node, remove ${file}, and on all others, ${directory}. Then start all nodes with the ` +
+    'code of the first, and again if one stops',
+};

@@ -1,0 +1,376 @@
+// However new code is rolled out, what a client was told stays true, and each error's advice leads back to a working cluster.
+import assert from 'node:assert/strict';
+import t from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import {
+  collection,
+  type Collection,
+  CommandError,
+  defineMachine,
+  type StateMachine,
+  type TickMeta,
+} from '../../../lib/machine/index.ts';
+import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
+import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { simulateUpgrade } from '../../../lib/testing/simulate-upgrade.ts';
+import type { CordwoodError } from '../../../protocol/errors.ts';
+
+type Code = () => StateMachine;
+
+/** `refuses` says, for the version in force, whether an overdraft is refused. */
+const bank =
+  (version: number, refuses: (inForce: number) => boolean): Code =>
+  () =>
+    defineMachine({
+      name: 'bank',
+      version,
+      oldestVersion: 1,
+      collections: { accounts: collection<number>() },
+      commands: {
+        add({ accounts }, cents: number, meta) {
+          const balance = (accounts.get('ann') ?? 0) + cents;
+          if (balance < 0 && refuses(meta.version)) throw new CommandError('Not enough money.');
+          accounts.set('ann', balance);
+          return balance;
+        },
+      },
+      queries: { balance: ({ accounts }) => accounts.get('ann') ?? 0 },
+    });
+
+const OLD = bank(1, () => false);
+const RIGHT = bank(2, (inForce) => inForce >= 2);
+const WITHOUT_VERSION = bank(1, () => true);
+const TOO_EARLY = bank(2, () => true);
+
+class Cluster {
+  readonly simulation: Simulation;
+  /** The last error with which each node has stopped, or has refused to start. */
+  readonly errors = new Map<SimNode, Error>();
+  readonly #codes = new Map<number, Code>();
+
+  constructor(code: Code, seed = 1, options: Partial<NodeOptions> = {}) {
+    this.simulation = new Simulation({
+      seed,
+      nodes: 3,
+      options,
+      machine: (id) => (this.#codes.get(id) ?? code)(),
+      onDiverged: (id, error) => this.errors.set(this.simulation.node(id)!, error),
+    });
+  }
+
+  /** Resolves to the leader, and then the others. */
+  async roles(): Promise<[SimNode, SimNode, SimNode]> {
+    await this.simulation.run(1000);
+    const { leader, nodes } = this.simulation;
+    return [leader!, ...nodes.filter((node) => node !== leader)] as never;
+  }
+
+  async done<T>(call: Promise<T>): Promise<T | string> {
+    let isOver = false;
+    const ended = call
+      .catch((error: unknown) => (error as CordwoodError).code)
+      .finally(() => (isOver = true));
+    await this.simulation.until('an answer', () => isOver, 10_000);
+    return ended;
+  }
+
+  send(command: unknown): Promise<unknown> {
+    return this.done(this.simulation.client({ timeoutMs: 3000 }).send(command));
+  }
+
+  /** What each node that runs answers by itself. */
+  balances(): Promise<unknown[] | string> {
+    const ask = ({ id }: SimNode): Promise<unknown> =>
+      this.simulation
+        .client({ addresses: [clientAddressOf(id)], preferLeader: false, timeoutMs: 1000 })
+        .ask(['balance'], { level: 'local' })
+        .catch(() => 'none');
+    return this.done(Promise.all(this.simulation.nodes.filter(({ up }) => up).map(ask)));
+  }
+
+  async stop(node: SimNode): Promise<void> {
+    await this.done(new Promise((resolve) => node.run(() => resolve(node.raft?.close()))));
+    node.crash(false);
+  }
+
+  async start(code: Code, ...nodes: SimNode[]): Promise<void> {
+    for (const node of nodes) {
+      this.errors.delete(node);
+      this.#codes.set(node.id, code);
+      node.start();
+    }
+    await this.simulation.run(1500);
+  }
+
+  async replace(code: Code, ...nodes: SimNode[]): Promise<void> {
+    for (const node of nodes) {
+      await this.stop(node);
+      await this.start(code, node);
+    }
+  }
+
+  /** Starts the nodes that stop, as a supervisor does, until all run. */
+  async supervise(code: Code): Promise<void> {
+    for (let i = 0; i < 2 || (i < 5 && this.errors.size > 0); i++)
+      await this.start(code, ...this.errors.keys());
+  }
+
+  async lead(node: SimNode): Promise<void> {
+    const leader = this.simulation.leader!;
+    if (leader !== node) leader.run(() => leader.raft!.transferLeadershipTo(node.id));
+    await this.simulation.until('the transfer', () => this.simulation.leader === node, 3000);
+    await this.simulation.run(200);
+  }
+
+  /** Kills the leader as soon as it has answered, before nodes have compared their answers. */
+  async answerAndDie(leader: SimNode, command: unknown): Promise<unknown> {
+    return this.done(
+      this.simulation
+        .client()
+        .send(command)
+        .finally(() => leader.crash(false)),
+    );
+  }
+}
+
+/** Two followers get other code, and the leader then accepts an overdraft that they refuse. */
+async function overdrawn(code: Code, seed = 1): Promise<[Cluster, SimNode, SimNode, SimNode]> {
+  const cluster = new Cluster(OLD, seed);
+  const [leader, ...others] = await cluster.roles();
+  await cluster.send(['add', 100]);
+  await cluster.replace(code, ...others);
+  assert.equal(await cluster.send(['add', -150]), -50);
+  return [cluster, leader, ...others];
+}
+
+t.test('without a new version, the majority takes the state of the leader that has answered', async (t) => {
+  const [cluster] = await overdrawn(WITHOUT_VERSION);
+  await cluster.simulation.run(2000);
+  t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
+});
+
+t.test('also if that leader is replaced at once', async (t) => {
+  for (const seed of [1, 2]) {
+    const [cluster, leader] = await overdrawn(WITHOUT_VERSION, seed);
+    await cluster.replace(WITHOUT_VERSION, leader);
+    // One of them may have led for a moment.
+    await cluster.supervise(WITHOUT_VERSION);
+    t.strictSame(await cluster.balances(), [-50, -50, -50]);
+  }
+});
+
+t.test('a single node with other code stops, and comes back with any code', async (t) => {
+  for (const code of [OLD, WITHOUT_VERSION]) {
+    const cluster = new Cluster(OLD);
+    const [, odd] = await cluster.roles();
+    await cluster.replace(WITHOUT_VERSION, odd);
+    t.equal(await cluster.send(['add', -50]), -50);
+    await cluster.simulation.run(1000);
+    t.match([...cluster.errors.values()], [{ message: /those of 2 others .* start it again/ }]);
+    await cluster.start(code, odd);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
+  }
+});
+
+t.test(
+  'new code that leads too early: the others follow the advice, although it cannot replay their logs',
+  async (t) => {
+    for (const seed of [1, 2]) {
+      const cluster = new Cluster(OLD, seed);
+      const [first, second, early] = await cluster.roles();
+      t.equal(await cluster.send(['add', -50]), -50);
+      await cluster.replace(TOO_EARLY, early);
+      await cluster.lead(early);
+      t.equal(await cluster.send(['add', -1]), 'BAD_COMMAND');
+      await cluster.simulation.run(1000);
+      for (const node of [first, second])
+        t.match(cluster.errors.get(node), {
+          message: new RegExp(`Start this node with the code of node ${early.id}`),
+        });
+      if (seed === 2) {
+        // As a supervisor does. An orderly stop must not make a snapshot of what is wrong.
+        await cluster.stop(early);
+        await cluster.start(OLD, first);
+        await cluster.stop(first);
+        await cluster.start(TOO_EARLY, early);
+      }
+      await cluster.start(TOO_EARLY, first, second);
+      await cluster.simulation.run(2000);
+      t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
+      t.equal(await cluster.send(['add', 51]), 1);
+    }
+  },
+);
+
+t.test(
+  'while the node that has answered is down, the others serve nothing; each way out works',
+  async (t) => {
+    const ways = {
+      'it returns': [-50, -50, -50],
+      'its code': [-50, -50],
+      'the note is removed': [100, 100],
+    };
+    for (const [way, balances] of Object.entries(ways)) {
+      const [cluster, leader, ...others] = await overdrawn(TOO_EARLY);
+      await cluster.simulation.run(1000);
+      leader.crash(false);
+      await cluster.start(TOO_EARLY, ...others);
+      t.strictSame(await cluster.balances(), ['none', 'none']);
+      await cluster.simulation.until('a node gives up', () => cluster.errors.size > 0, 20_000);
+      t.match([...cluster.errors.values()][0], {
+        message: /no node with the right one leads.*remove \/answers\/diverged/,
+      });
+      for (const node of others) if (node.up) await cluster.stop(node);
+      if (way === 'it returns') await cluster.start(OLD, leader);
+      if (way === 'the note is removed')
+        for (const { storage } of others) storage.answers.unlink('/answers/diverged');
+      await cluster.start(way === 'its code' ? OLD : TOO_EARLY, ...others);
+      await cluster.simulation.run(2000);
+      t.strictSame(await cluster.balances(), balances, way);
+    }
+  },
+);
+
+t.test('a node that was down and does the same wrong thing is no source', async (t) => {
+  const cluster = new Cluster(OLD);
+  const [leader, witness, absent] = await cluster.roles();
+  await cluster.replace(TOO_EARLY, witness);
+  await cluster.stop(absent);
+  t.equal(await cluster.send(['add', -50]), -50);
+  await cluster.simulation.run(1000);
+  await cluster.stop(leader);
+  await cluster.start(TOO_EARLY, witness, absent);
+  await cluster.simulation.run(1000);
+  t.notOk((await cluster.balances()).includes(0 as never));
+  await cluster.start(OLD, leader);
+  await cluster.supervise(TOO_EARLY);
+  t.strictSame(await cluster.balances(), [-50, -50, -50]);
+});
+
+t.test('a leader that dies right after its answer is still right when it returns', async (t) => {
+  const cluster = new Cluster(OLD);
+  const [leader, ...others] = await cluster.roles();
+  await cluster.replace(WITHOUT_VERSION, ...others);
+  await cluster.send(['add', 0]);
+  t.equal(await cluster.answerAndDie(leader, ['add', -50]), -50);
+  await cluster.simulation.run(1000);
+  await cluster.start(OLD, leader);
+  await cluster.supervise(WITHOUT_VERSION);
+  t.strictSame(await cluster.balances(), [-50, -50, -50]);
+});
+
+t.test('if two leaders have answered differently, an operator chooses', async (t) => {
+  for (const keepsFirst of [true, false]) {
+    const cluster = new Cluster(OLD);
+    const [first, ...others] = await cluster.roles();
+    await cluster.replace(WITHOUT_VERSION, ...others);
+    await cluster.send(['add', 0]);
+    t.equal(await cluster.answerAndDie(first, ['add', -50]), -50);
+    t.equal(await cluster.send(['add', 7]), 7);
+    const second = cluster.simulation.leader!;
+    await cluster.start(OLD, first);
+    await cluster.start(OLD, first);
+    await cluster.start(WITHOUT_VERSION, second);
+    const message = /have both answered clients.*remove \/answers\/diverged, and on all others, \/answers\./;
+    t.match(
+      [cluster.errors.get(first), cluster.errors.get(second)],
+      [{ message }, { message }],
+      'also after a restart',
+    );
+
+    const { nodes } = cluster.simulation;
+    for (const node of nodes) {
+      if (node.up) await cluster.stop(node);
+      const { answers } = node.storage;
+      const removed = node === (keepsFirst ? first : second) ? ['diverged'] : answers.readdir('/answers');
+      for (const name of removed) answers.unlink(`/answers/${name}`);
+    }
+    await cluster.start(keepsFirst ? OLD : WITHOUT_VERSION, ...nodes);
+    await cluster.supervise(keepsFirst ? OLD : WITHOUT_VERSION);
+    t.strictSame(
+      [await cluster.balances(), cluster.errors.size],
+      [nodes.map(() => (keepsFirst ? -43 : 7)), 0],
+    );
+  }
+});
+
+interface Seats {
+  readonly held: Collection<number>;
+}
+
+/** Version 2 lets reservations expire. Version 1 has no timers at all. */
+const seats =
+  (version: number): Code =>
+  () =>
+    defineMachine({
+      name: 'seats',
+      version,
+      oldestVersion: 1,
+      collections: { held: collection<number>() },
+      commands: {
+        hold: ({ held }, seat: string, { timeMs, revision }) => (held.set(seat, timeMs + 30), revision),
+      },
+      queries: { count: ({ held }) => held.size },
+      ...(version > 1 && {
+        dueMs: ({ held }: { readonly held: Pick<Seats['held'], 'size' | 'entries'> }) =>
+          held.size === 0 ? null : Math.min(...[...held.entries()].map(([, endMs]) => endMs)),
+        tick({ held }: Seats, meta: TickMeta) {
+          for (const [seat, endMs] of [...held.entries()]) if (endMs <= meta.timeMs) held.delete(seat);
+        },
+      }),
+    });
+
+t.test('timers that come with a version begin with it, alone and beside the data types', async (t) => {
+  for (const around of [(code: Code) => code, (code: Code) => () => builtInMachine({ parts: [code()] })]) {
+    const upgrade = simulateUpgrade({
+      from: around(seats(1)),
+      to: around(seats(2)),
+      seeds: 1,
+      expectedErrors: ['TIMEOUT'],
+      step: ({ client, rng }) => client.send(['hold', `${Math.floor(rng.next() * 9)}`]),
+      async last({ client }) {
+        // The run fails unless the timers release all seats.
+        while ((await client.ask(['count'])) !== 0);
+      },
+    });
+    await t.resolves(upgrade);
+  }
+});
+
+t.test('holdVersion keeps the way back open until an operator activates the version', async (t) => {
+  const cluster = new Cluster(seats(1), 1, { holdVersion: true });
+  const nodes = await cluster.roles();
+  const client = cluster.simulation.client();
+  await cluster.replace(seats(2), ...nodes);
+  await cluster.send(['hold', 'a']);
+  await cluster.replace(seats(1), nodes[0]);
+  t.strictSame([await cluster.done(client.ask(['count'])), cluster.errors.size], [1, 0]);
+  await cluster.replace(seats(2), nodes[0]);
+  t.match(await cluster.done(client.admin.activateFeatures()), { activated: { length: 3 } });
+  await cluster.simulation.run(500);
+  t.equal(await cluster.done(client.ask(['count'])), 0);
+  await cluster.replace(seats(1), nodes[0]);
+  t.match(cluster.errors.get(nodes[0]), { code: 'INCOMPATIBLE_VERSION' });
+
+  const held = new Cluster(OLD, 1, { holdVersion: true });
+  await held.replace(RIGHT, ...(await held.roles()));
+  t.equal(await held.send(['add', -1]), -1, 'the new code runs as the old version');
+});
+
+t.test("the order of an object's properties is no difference, in writes or in answers", async (t) => {
+  const orders =
+    (make: (id: string) => object): Code =>
+    () =>
+      defineMachine({
+        name: 'orders',
+        collections: { all: collection<object>() },
+        commands: { put: ({ all }, id: string) => (all.set(id, make(id)), make(id)) },
+      });
+  const from = orders((id) => ({ id, items: [{ cents: 5, count: 1 }] }));
+  const rollOut = (to: Code): Promise<unknown> =>
+    simulateUpgrade({ from, to, seeds: 1, step: ({ client }) => client.send(['put', 'a']) });
+  await t.resolves(rollOut(orders((id) => ({ items: [{ count: 1, cents: 5 }], id }))));
+  await t.rejects(rollOut(orders((id) => ({ id, items: [{ cents: 1, count: 5 }] }))), /differs in key "a"/);
+});
