@@ -230,7 +230,7 @@ interface InstallDeps extends Pick<
   readonly cache: EntryCache;
   readonly applier: Applier;
   readonly repair: Pick<StateRepair, 'wants'>;
-  readonly answers: { installed(): void };
+  readonly answers: { installed(isOwn: boolean): void };
   readonly pageRepair: { installed(before: Index): void };
 }
 

@@ -17,7 +17,7 @@ function pairsOf(workload: Workload): Pair[] {
   const excluded = Object.keys(workload.excludes ?? {});
   const met = events.filter(({ name }) => !excluded.includes(name));
   assert.equal(met.length + excluded.length, events.length, `${workload.name} excludes an unknown event`);
-  return met
+  return [...met, ...(workload.ownEvents ?? [])]
     .filter(({ embedsPrograms }) => embedsPrograms !== true || workload.canEmbed === true)
     .map((event) => ({ workload, event }));
 }

@@ -13,6 +13,7 @@ import { AuthFile } from './host/auth-file.ts';
 import { Replacements } from './host/replacements.ts';
 import { type Endpoint, VirtualSockets } from './host/virtual-sockets.ts';
 import { drainCallbacks, useVirtualTime } from './host/virtual-time.ts';
+import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 
 /** Below this much free space, a node refuses writes. */
 export const MIN_FREE_BYTES: number = 256 << 10;
@@ -27,9 +28,11 @@ export interface DeploymentOptions {
   readonly trace?: ((line: string) => void) | undefined;
   /** The features of the release that is installed at first. Default: those of this version. */
   readonly features?: readonly string[] | undefined;
-  /** The nodes have an `--auth` file. */
+  /** A user's machine. Nodes that stop because their code differs are then restarted like any other. */
+  readonly machine?: (() => StateMachine) | undefined;
   /** The nodes ship a continuous backup to it. */
   readonly backupStore?: MemoryStore | undefined;
+  /** The nodes have an `--auth` file. */
   readonly hasAuth?: boolean | undefined;
 }
 
@@ -45,6 +48,8 @@ export class Deployment {
   readonly auth: AuthFile | undefined;
   /** The nodes that have this version installed, if the cluster began with an older one. */
   readonly upgraded: Set<number> = new Set();
+  /** The nodes that have another machine installed than the first. */
+  readonly codes: Map<number, () => StateMachine> = new Map();
   /** When a node last learned of another leader, or that there is none. */
   leaderChangedMs = 0;
   readonly #replacements = new Replacements();
@@ -56,14 +61,15 @@ export class Deployment {
   readonly #stopped = new Set<SimNode>();
   #programs = 0;
 
-  constructor({ seed, trace, features, hasAuth = false, backupStore }: DeploymentOptions) {
+  constructor({ seed, trace, machine, features, hasAuth = false, backupStore }: DeploymentOptions) {
     this.rng = new Random(seed ^ 0x51ed270b);
     this.backupStore = backupStore;
     this.simulation = new Simulation({
       seed,
       trace,
       nodes: 3,
-      machine: () => builtInMachine(),
+      machine: (id) => (this.codes.get(id) ?? machine ?? builtInMachine)(),
+      onDiverged: machine && (() => undefined),
       features: (id) => (this.upgraded.has(id) ? undefined : features),
       options: {
         heartbeatMs: 100,

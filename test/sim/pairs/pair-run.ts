@@ -173,6 +173,7 @@ export async function runPair(
   const deployment = new Deployment({
     seed,
     trace,
+    machine: workload.machine,
     features: event.release?.features,
     hasAuth: event.hasAuth,
     backupStore: event.hasBackup === true ? new MemoryStore() : undefined,

@@ -1,5 +1,7 @@
+import type { ClusterEvent } from './pair-run.ts';
 import type { Program } from './program.ts';
 import type { Version } from './releases.ts';
+import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 
 /** What users do with a cluster, and what they may rely on. Any file `test/…/x.workload.ts` exports `workloads`. */
 export interface Workload {
@@ -10,6 +12,10 @@ export interface Workload {
   readonly since?: Version;
   /** It reaches the cluster only through `program.connect`, so its programs can run in the processes of nodes. */
   readonly canEmbed?: boolean;
+  /** The machine that the nodes run at first. Default: the built-in one. */
+  readonly machine?: () => StateMachine;
+  /** Events that only this workload meets, besides those that all do. */
+  readonly ownEvents?: readonly ClusterEvent[];
   /** The events that it does not meet, by name, each with the reason. */
   readonly excludes?: Readonly<Record<string, string>>;
   /** Called once for each run. What the programs were told is kept in its closure, where it outlives them. */

@@ -1,0 +1,110 @@
+import assert from 'node:assert/strict';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { collection, CommandError, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
+import type { Deployment } from '../../sim/pairs/deployment.ts';
+import type { ClusterEvent } from '../../sim/pairs/pair-run.ts';
+import type { Workload } from '../../sim/pairs/workload.ts';
+
+/** At first, an order without a coupon is refused. `accepts` says, for the version in force, whether that is corrected. */
+const shop = (version: number, accepts: (inForce: number) => boolean) => (): StateMachine => {
+  const orders = defineMachine({
+    name: 'shop',
+    version,
+    oldestVersion: 1,
+    collections: { orders: collection<boolean>() },
+    commands: {
+      order({ orders }, [id, hasCoupon]: [string, boolean], meta) {
+        if (!hasCoupon && !accepts(meta.version)) throw new CommandError('No coupon.');
+        orders.set(id, hasCoupon);
+      },
+      clear({ orders }) {
+        for (const id of [...orders.keys()]) orders.delete(id);
+      },
+    },
+    queries: { ids: ({ orders }) => [...orders.keys()] },
+  });
+  return builtInMachine({ parts: [orders] });
+};
+
+/** Long enough for a node that stops to be restarted and repaired. */
+const STEP_MS = 4000;
+
+/** Installs `code` on one node after the other. A node that stops with an error is restarted as it is. */
+function rollOut(
+  name: string,
+  code: () => StateMachine,
+  order: 'leader first' | 'leader last',
+): ClusterEvent {
+  return {
+    name: `roll-out ${name}, ${order}`,
+    losesNodes: true,
+    errors: ['TIMEOUT', 'NO_LEADER'],
+    async happen(deployment: Deployment) {
+      const leader = await deployment.ready();
+      const others = deployment.nodes.filter((node) => node !== leader);
+      for (const node of order === 'leader first' ? [leader, ...others] : [...others, leader]) {
+        if (node.raft?.failure === null) await deployment.stop(node);
+        deployment.codes.set(node.id, code);
+        deployment.start(node);
+        if (node === leader && order === 'leader first') {
+          const successor = await deployment.ready();
+          // The new code answers while the others still have the old one.
+          if (successor !== node)
+            await deployment.inNode(successor, (raft) => raft.transferLeadershipTo(node.id)).catch(String);
+        }
+        await deployment.sleep(STEP_MS);
+      }
+    },
+  };
+}
+
+const CODES = {
+  'with a version': shop(2, (inForce) => inForce >= 2),
+  'without a version': shop(1, () => true),
+  'that ignores meta.version': shop(2, () => true),
+};
+
+const OLDER_RELEASE = 'the features of earlier releases are those of the built-in machine alone';
+
+/** An order that was accepted stays, and one that was refused never appears, however the correction is rolled out. */
+const orders: Workload = {
+  name: 'a machine with versions',
+  machine: shop(1, () => false),
+  ownEvents: Object.entries(CODES).flatMap(([name, code]) => [
+    rollOut(name, code, 'leader first'),
+    rollOut(name, code, 'leader last'),
+  ]),
+  excludes: {
+    'rolling upgrade': OLDER_RELEASE,
+    'rolling upgrade from 0.2': OLDER_RELEASE,
+    'quota full': "namespaces do not have a program's own machine",
+  },
+  create() {
+    const outcomes = new Map<string, string>();
+    return {
+      async main(program) {
+        const client = await program.connect();
+        await program.repeat(async () => {
+          const id = program.unique();
+          const hasCoupon = program.rng.next() < 0.95;
+          const { outcome } = await program.attempt(
+            () => client.send(['order', [id, hasCoupon]]),
+            'BAD_COMMAND',
+          );
+          outcomes.set(id, outcome);
+          if (outcome === 'applied') program.progress();
+        });
+      },
+      async verify(program) {
+        const client = await program.connect();
+        const stored = new Set(await client.ask<string[]>(['ids']));
+        for (const [id, outcome] of outcomes)
+          if (outcome !== 'unknown')
+            assert.equal(stored.has(id), outcome === 'applied', `order ${id} was ${outcome}`);
+        await client.send(['clear']);
+      },
+    };
+  },
+};
+
+export const workloads: readonly Workload[] = [orders];
