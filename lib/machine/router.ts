@@ -121,6 +121,18 @@ export function* endsOf(machine: Askable, key: Ability, onlyActive = false): Gen
   }
 }
 
+/**
+ * Adds up a figure of the active machines among `endsOf`. A quota reads one for each run of requests, and generators would
+ * take several times as long.
+ */
+export function sumOf(machine: Askable, key: Ability, figureOf: (end: Askable) => number): number {
+  const contents = contentsOf(machine, key);
+  if (contents === undefined) return figureOf(machine);
+  let sum = 0;
+  for (const child of contents.children(true)) sum += sumOf(child.machine, key, figureOf);
+  return sum;
+}
+
 /** Yields each part that has `key`, in all namespaces. */
 export function* holdersOf<Key extends Ability>(machine: Askable, key: Key): Generator<Child<Having<Key>>> {
   for (const end of endsOf(machine, key)) if (end.machine[key] !== undefined) yield end as Child<Having<Key>>;

@@ -1,6 +1,6 @@
 import { PREFETCH, SUPPLIES } from '../abilities.ts';
 import { attach, lacksMakesRoom, topicIn, workOf } from '../questions.ts';
-import { ask, type Askable, CONTENTS, endsOf, holdersOf, route } from '../router.ts';
+import { ask, type Askable, CONTENTS, endsOf, holdersOf, route, sumOf } from '../router.ts';
 import { type MachineContext, type StateMachine, unpagedBytesOf } from '../state-machine.ts';
 import type { WorkContext } from '../work-context.ts';
 import { noteAsked } from './hidden-machine.ts';
@@ -65,28 +65,18 @@ const OF_CHILDREN: ThisType<Container> & Partial<StateMachine> & Record<'lacksMa
     return Object.fromEntries(holders.flatMap(({ machine }) => Object.entries(machine.counts() ?? {})));
   },
   get heapBytes() {
-    return sumOf(this, 'heapBytes', ({ heapBytes = Infinity }) => heapBytes);
+    return sumOf(this[INSIDE], 'heapBytes', ({ heapBytes = Infinity }) => heapBytes);
   },
   get storedBytes() {
-    return sumOf(this, 'storedBytes', ({ storedBytes = 0 }) => storedBytes);
+    return sumOf(this[INSIDE], 'storedBytes', ({ storedBytes = 0 }) => storedBytes);
   },
   get unpagedBytes() {
-    return sumOf(this, 'unpagedBytes', unpagedBytesOf);
+    return sumOf(this[INSIDE], 'unpagedBytes', unpagedBytesOf);
   },
   get pools() {
     return [...endsOf(this[INSIDE], 'pools')].flatMap(({ machine }) => machine.pools ?? []);
   },
 };
-
-function sumOf(
-  container: Container,
-  key: keyof StateMachine & `${string}Bytes`,
-  bytesOf: (part: Askable) => number,
-): number {
-  let bytes = 0;
-  for (const { machine } of endsOf(container[INSIDE], key, true)) bytes += bytesOf(machine);
-  return bytes;
-}
 
 /** Gives the machines of a class the methods that version 0.2.0 had in place of `Abilities`. */
 export function offerFormerNames(prototype: object): void {
