@@ -14,6 +14,8 @@ export class TimeLimit {
   error: CordwoodError | null = null;
   /** Ends the present wait. */
   onOver: ((error: CordwoodError) => void) | null = null;
+  /** Where `TimeLimits` has it. */
+  place = 0;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
 
@@ -48,6 +50,7 @@ export class TimeLimit {
   }
 
   end(): void {
+    this.onOver = null;
     if (this.#signal !== undefined) forgetAbort(this.#signal, this);
   }
 
@@ -59,10 +62,11 @@ export class TimeLimit {
   }
 }
 
-/** The time limits of one client. They share a timer, which would otherwise be a tenth of a transaction's cost. */
+/** The time limits of one client. They share a timer. */
 export class TimeLimits {
   readonly #runtime: Runtime;
-  readonly #running = new Set<TimeLimit>();
+  /** No `Set`: its outgrown tables would keep ended transactions alive until the next full collection. */
+  readonly #running: TimeLimit[] = [];
   #dueMs = Infinity;
   #cancel: (() => void) | null = null;
 
@@ -72,15 +76,16 @@ export class TimeLimits {
 
   begin(nowMs: number, timeoutMs: number, signal: AbortSignal | undefined): TimeLimit {
     const limit = new TimeLimit(nowMs, timeoutMs, signal);
-    this.#running.add(limit);
+    limit.place = this.#running.push(limit) - 1;
     if (limit.untilMs < this.#dueMs) this.#arm(limit.untilMs, nowMs);
     return limit;
   }
 
   end(limit: TimeLimit): void {
     limit.end();
-    this.#running.delete(limit);
-    if (this.#running.size === 0) this.#arm(Infinity, 0);
+    const last = this.#running.pop()!;
+    if (last !== limit) this.#running[(last.place = limit.place)] = last;
+    if (this.#running.length === 0) this.#arm(Infinity, 0);
   }
 
   #arm(dueMs: number, nowMs: number): void {
