@@ -43,7 +43,7 @@ export function register(program: Command): void {
     .option(
       '--role <role[:name]>',
       `allow only this, for a name, a prefix with * after it, or all names; repeat it for more (${roleNames(BUILT_IN).join(', ')})`,
-      (role, before: readonly string[] = []) => [...before, role],
+      (role, before: readonly string[] | undefined) => [...(before ?? []), role],
     )
     .option('--no-namespace-drop', 'let the client use every namespace, but drop none')
     .option('--json', 'print both as one JSON object on stdout')

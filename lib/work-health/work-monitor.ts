@@ -159,7 +159,7 @@ export class WorkMonitor implements NodeService {
         this.#pace(ended.splice(0));
         this.#release(this.#checkedQueues);
         await yieldToIo(runtime);
-        if (loop.stopped) break;
+        if (this.#node.loop.stopped) break;
       }
     }
     this.#pace(ended);
