@@ -274,10 +274,9 @@ t.test(
       t.notMatch(output(), names[i] === 'blog' ? /\S/ : /Warning|UNAUTH/);
     }
     t.strictSame(await failedAttempts(), failedBefore, 'no job has failed');
-    t.strictSame(await prometheus.fired(), [
-      'shop CordwoodNamespaceAlmostFull',
-      'shop CordwoodNamespaceFull',
-    ]);
+    // How long a commit takes depends on the machine that runs the test.
+    const alerts = (await prometheus.fired()).filter((alert) => alert !== 'cluster CordwoodSlowCommits');
+    t.strictSame(alerts, ['shop CordwoodNamespaceAlmostFull', 'shop CordwoodNamespaceFull']);
   },
 );
 
