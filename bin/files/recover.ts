@@ -163,7 +163,7 @@ function show(
         lost: plan.lost,
         replaced: plan.replaced,
         quorumLeft: plan.quorumLeft,
-        mayLose: plan.mayLose,
+        mayLose: plan.mayLose || best.damagedPageFiles > 0,
       }),
     );
     return;
@@ -182,14 +182,20 @@ function show(
       printLine('     ANOTHER DIRECTORY than the one the others know this node by: that one is lost');
   }
   if (plan.lost.length > 0) printLine(`not here: ${plan.lost.map((id) => `node ${id}`).join(', ')}`);
-  printLine(
-    plan.mayLose
-      ? `MAY BE LOST: what was acknowledged after entry ${best.lastIndex} and was on the lost or damaged disks only.`
-      : plan.config.copies === undefined
-        ? 'Nothing that was acknowledged is lost: every majority includes one of these nodes.'
-        : `Nothing that was acknowledged is lost: each write has ${plan.config.copies} copies, one of them here. Only if fewer ` +
-          'were set while these nodes were down, the latest writes may be missing.',
-  );
+  if (best.damagedPageFiles > 0)
+    printLine(
+      `MAY BE LOST: what the damaged records in the page files of node ${best.identity.nodeId} held. The rest is kept, ` +
+        'and `cordwood explain` will name the keys. Nodes that are started as they are repair each other.',
+    );
+  if (plan.mayLose || best.damagedPageFiles === 0)
+    printLine(
+      plan.mayLose
+        ? `MAY BE LOST: what was acknowledged after entry ${best.lastIndex} and was on the lost or damaged disks only.`
+        : plan.config.copies === undefined
+          ? 'Nothing that was acknowledged is lost: every majority includes one of these nodes.'
+          : `Nothing that was acknowledged is lost: each write has ${plan.config.copies} copies, one of them here. Only if fewer ` +
+            'were set while these nodes were down, the latest writes may be missing.',
+    );
   if (withJournals.length > 0) {
     const nodes = namedNodes(withJournals.map(({ identity }) => identity!.nodeId));
     printLine(

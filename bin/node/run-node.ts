@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
+import { dedicateProcess } from '../../lib/node/guards/process-memory.ts';
 import { shellCommand } from '../../lib/util/text.ts';
 import type { Server } from '../../lib/server/index.ts';
 import { dataDirOf, AUTO, type NumberedOptions, type StartOptions } from './start-options.ts';
@@ -52,6 +53,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       options = await withOwnNumber({ ...given, data: dataDir }, { machine, logger, signal: joining.signal });
       settings = nodeSettings(options);
     }
+    dedicateProcess();
     const opening = RaftNode.start({
       ...settings,
       machine,

@@ -15,6 +15,7 @@ import {
 } from './paging/slab-sizes.ts';
 import { PLACE_BYTES, type SizeClasses, SlabPlaces } from './paging/slab-places.ts';
 import { SlabTable, type TabledPool } from './paging/slab-table.ts';
+import { SpilledAges } from './paging/spilled-ages.ts';
 import type { PoolContent } from './repair/pool-content.ts';
 
 export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder };
@@ -77,6 +78,7 @@ export class SlabPool implements PagedPool, TabledPool {
   readonly #open: (OpenChunks | undefined)[] = Array.from({ length: SLAB_BYTES.length });
   #idleBytes = 0;
   readonly #views: SlabViews;
+  readonly #spilledAges = new SpilledAges();
   /**
    * Slabs that were given up while a view may have referred to them, each with the newest view at that time. No later
    * view refers to the slab. They are listed under the newest open view that may, so that thousands of short views do not
@@ -233,7 +235,9 @@ export class SlabPool implements PagedPool, TabledPool {
   /** See `Chunk.takenAt`. */
   takenAt(slab: Slab): number {
     const frame = this.#places.frame(slab);
-    return frame === 0 ? 0 : this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)]!;
+    return frame === 0
+      ? this.#spilledAges.get(slab)
+      : this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)]!;
   }
 
   /** Returns the size of the slabs that wait for a view to be closed: all of them, if the state has been replaced. */
@@ -260,6 +264,8 @@ export class SlabPool implements PagedPool, TabledPool {
       if (loans !== undefined) this.#due.push(loans);
       this.#lent.delete(closed);
     }
+    const { newest } = this.#spilledAges;
+    if (newest > 0 && !this.#views.anyOpen(0, newest)) this.#spilledAges.clear();
     if (!this.settleSome()) return;
     if (this.#pager !== null) this.#pager.settleLater(this);
     else unsettled.add((this.#weakly ??= new WeakRef(this)));
@@ -325,6 +331,8 @@ export class SlabPool implements PagedPool, TabledPool {
       if (wasUsed) this.#fill(slab, chunk.takenAt[place]!, memory, start);
       else {
         if (this.#places.address(slab) === 0) this.#write(slab, memory, start);
+        const takenAt = chunk.takenAt[place]!;
+        this.#spilledAges.set(slab, takenAt > 0 && this.#views.anyOpen(0, takenAt) ? takenAt : 0);
         places.setFrame(slab, 0);
         this.allocatedBytes += slabBytes;
         if (stays) this.#vacate(chunk, place);
@@ -349,7 +357,7 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   load(slab: Slab, bytes: Uint8Array): void {
-    this.#fill(slab, 0, bytes, 0);
+    this.#fill(slab, this.#spilledAges.get(slab), bytes, 0);
     this.allocatedBytes -= bytes.length;
     this.#pager!.bad.forget(this.#places.address(slab), this);
   }

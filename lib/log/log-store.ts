@@ -225,9 +225,11 @@ export interface LogStats {
   readonly segments: number;
   readonly logBytes: number;
   readonly snapshotBytes: number;
+  /** When the scrubber began its last complete round, in milliseconds since 1970; absent before that, or without a thread. */
+  readonly verifiedMs?: number | undefined;
 }
 
-export type SegmentStats = Omit<LogStats, 'snapshotBytes'>;
+export type SegmentStats = Omit<LogStats, 'snapshotBytes' | 'verifiedMs'>;
 
 export interface SnapshotStore {
   /** The newest durable snapshot. */

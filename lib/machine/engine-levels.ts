@@ -35,3 +35,6 @@ export const UNORDERED_DIGESTS_LEVEL = 4;
 
 /** The configuration records that the version in force of a defined machine has no timers. */
 export const TIMERS_BY_VERSION_LEVEL = 4;
+
+/** A snapshot may name more than 4,095 page files. */
+export const MANY_FILES_LEVEL = 4;

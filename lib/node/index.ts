@@ -16,6 +16,7 @@ export type { CommandWaiters, WorkContext } from '../machine/work-context.ts';
 export type { QueueHealth, Trouble } from '../../protocol/client/work-list.ts';
 export type { WorkFilter, WorkList, WorkSurvey } from '../../protocol/client/work-list.ts';
 export type { Finding, FindingCode, FindingCodes } from '../util/finding.ts';
+export type { IntegrityStatus } from './status/status.ts';
 export type { PagingStatus } from '../bytes/paging/pager.ts';
 export type { MemoryStatus } from './guards/memory-guard.ts';
 export type { LatencyCounts } from './loop/latency.ts';

@@ -33,6 +33,7 @@ export const FindingCodes = [
   'DISK_LOW',
   'DISK_FULL',
   'DISK_STALLED',
+  'DISK_TOO_SMALL',
   'PAGES_DAMAGED',
   // writes
   'SATURATED',

@@ -49,9 +49,15 @@ export function encodeValue(value: unknown): Uint8Array {
   }
 }
 
-/** Decodes the map in exactly `bytes[start, end)`, of at most `MAX_FIELDS_BYTES`; `what` begins the error message. */
-export function decodeFields(bytes: Uint8Array, start: number, end: number, what: string): DecodedMap {
-  if (end - start > MAX_FIELDS_BYTES) throw new CordwoodError('TOO_LARGE', `${what}: ${end - start} bytes`);
+/** Decodes the map in exactly `bytes[start, end)`, of at most `maxBytes`; `what` begins the error message. */
+export function decodeFields(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  what: string,
+  maxBytes: number = MAX_FIELDS_BYTES,
+): DecodedMap {
+  if (end - start > maxBytes) throw new CordwoodError('TOO_LARGE', `${what}: ${end - start} bytes`);
   let value: unknown;
   try {
     value = decodeValue(bytes, start, end);

@@ -82,11 +82,12 @@ export function decodeMap(
   start: number,
   end: number,
   kind: keyof typeof PeerKind,
+  maxBytes?: number,
 ): DecodedMap {
   if (end - start < PEER_HEADER_BYTES || peerFrameKind(bytes, start) !== PeerKind[kind])
     throw peerError(`no ${kind} frame`);
   checkPeerFrame(bytes, start, end, end);
-  return decodeFields(bytes, start + PEER_HEADER_BYTES, end, kind);
+  return decodeFields(bytes, start + PEER_HEADER_BYTES, end, kind, maxBytes);
 }
 
 export function peerFrameKind(bytes: Uint8Array, start: number): number {

@@ -1,5 +1,5 @@
 import { copyOf } from '../byte-writer.ts';
-import { PeerKind } from '../constants.ts';
+import { MAX_PEER_BODY_BYTES, PeerKind } from '../constants.ts';
 import type { DecodedMap } from '../msgpack/msgpack.ts';
 import { decodeMap, mapFrame, peerError } from './peer-frame.ts';
 
@@ -75,7 +75,7 @@ export function encodeRepairQuestion({ token, first, last, ranges }: RepairQuest
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeRepairQuestion(bytes: Uint8Array, start: number, end: number): RepairQuestion {
-  const fields = decodeMap(bytes, start, end, 'repairQuestion');
+  const fields = decodeMap(bytes, start, end, 'repairQuestion', MAX_PEER_BODY_BYTES);
   return {
     token: fields.integer('token'),
     first: fields.integer('first'),
@@ -93,7 +93,7 @@ export function encodeRepairAnswer({ pieces, ...others }: RepairAnswer): Uint8Ar
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number): RepairAnswer {
-  const fields = decodeMap(bytes, start, end, 'repairAnswer');
+  const fields = decodeMap(bytes, start, end, 'repairAnswer', MAX_PEER_BODY_BYTES);
   const pieces = fields.list('pieces', MAX_REPAIR_RANGES).map((piece) => {
     const [why, rest] = [oneOf(piece, 'end', ENDS), piece.fields('rest')];
     if ((rest === null) !== (why === 'all' || why === 'absent'))

@@ -2,7 +2,7 @@ import type { SnapshotMeta } from '../../lib/core/types.ts';
 import { type ByteWriter, copyOf, readU32, writeU32 } from '../byte-writer.ts';
 import { crc32 } from '../crc.ts';
 import { decodeConfig, encodeConfig } from './config-codec.ts';
-import { PEER_HEADER_BYTES, PeerKind, SnapshotStatus } from '../constants.ts';
+import { MAX_PEER_BODY_BYTES, PEER_HEADER_BYTES, PeerKind, SnapshotStatus } from '../constants.ts';
 import { decodeFields } from '../msgpack/msgpack.ts';
 import {
   beginPeerFrame,
@@ -132,7 +132,7 @@ export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest)
 export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: number): SnapshotManifest {
   if (end - start < PEER_HEADER_BYTES) throw peerError('snapshotBegin is cut short');
   checkPlainFrame(bytes, start, end);
-  const fields = decodeFields(bytes, start + PEER_HEADER_BYTES, end, 'snapshotBegin');
+  const fields = decodeFields(bytes, start + PEER_HEADER_BYTES, end, 'snapshotBegin', MAX_PEER_BODY_BYTES);
   const config = fields.get('config');
   if (!(config instanceof Uint8Array)) throw peerError('snapshotBegin: no configuration');
   const digest = fields.string('digest', 64);

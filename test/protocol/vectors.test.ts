@@ -577,6 +577,31 @@ golden(
     }),
     peer('effectsAnswer', { index: 0, isAnswered: false, changes: [] }, ', no entry differs'),
     peer('snapshotWanted', { index: 770 }),
+    peer('repairQuestion', {
+      token: 9,
+      first: 768,
+      last: 770,
+      ranges: [
+        { store: '["","map","[16,0,8]"]', owner: 0, key: '6d0061', before: '6d0063', span: null },
+        {
+          store: '["","stack","stacks"]',
+          owner: 3,
+          key: '73',
+          before: null,
+          span: { offset: 4096, bytes: 2 },
+        },
+      ],
+    }),
+    peer('repairAnswer', {
+      token: 9,
+      state: 'ready',
+      index: 769,
+      pieces: [
+        { content: '', end: 'unreadable', rest: { owner: 0, key: '6d0062', before: '6d0063', span: null } },
+        { content: '0501', end: 'all', rest: null },
+      ],
+    }),
+    peer('repairNotice', { index: 771, lostAt: 64, refused: [{ index: 771, offset: 0 }] }),
     peer('mergedQuestion', { content: '0100' }),
     peer('mergedChanges', { content: '0800000004000000' }),
     peer('mergedClose', { forMs: 20_000 }),

@@ -95,7 +95,7 @@ t.test(
 
 t.test('inner pages, values of several slabs and stacks are repaired', async (t) => {
   const cluster = new DamagedCluster(3);
-  const large = Buffer.alloc(600_000, 'abcdefg');
+  const large = Buffer.alloc(1_200_000, 'abcdefg');
   await cluster.done<unknown>([
     ...upTo(300).map((n) => cluster.client.map('m').put(keyOf(n).padStart(400, '-'), n)),
     ...upTo(20).map((n) => cluster.client.push('s', valueOf(n))),

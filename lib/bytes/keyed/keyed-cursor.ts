@@ -58,6 +58,11 @@ export class KeyedCursor {
     this.#page = this.entry.page;
   }
 
+  /** @internal See `Pager.reads`. */
+  get reads(): number {
+    return this.#memory.pool.pager?.reads ?? 0;
+  }
+
   /** Moves to the next entry. Returns false if there is none. */
   next(): boolean {
     const isSame = this.#changes === this.#tree.changes;

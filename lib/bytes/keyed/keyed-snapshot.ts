@@ -20,6 +20,8 @@ const WITH_PAGES = 0x2_0000;
 const CHUNK_BYTES = 256 * 1024;
 const MAP_HEADER_BYTES = 12;
 const ENTRY_HEADER_BYTES = 8;
+/** An empty chunk lets the reader give the node a turn. */
+const PAUSE = new Uint8Array(0);
 
 /** Yields a map as bytes. Each chunk is valid until the next one is requested. */
 export function* writeMap(map: KeyedMapView): Generator<Uint8Array, void, undefined> {
@@ -36,6 +38,7 @@ export function* writeMap(map: KeyedMapView): Generator<Uint8Array, void, undefi
   out.u32(map.headBytes).u64(map.count);
   const cursor = map.cursor();
   const { entry, key } = cursor;
+  let { reads } = cursor;
   while (cursor.next()) {
     const { valueBytes } = entry;
     out.u32(key.position).u32(valueBytes);
@@ -47,6 +50,9 @@ export function* writeMap(map: KeyedMapView): Generator<Uint8Array, void, undefi
       for (const piece of entry.valuePieces()) yield* flush(out.bytes(piece));
     }
     if (out.position >= CHUNK_BYTES / 2) yield* flush(out);
+    // A chunk of small values takes hundreds of reads, and the node answers nothing meanwhile.
+    if (cursor.reads !== reads) yield PAUSE;
+    ({ reads } = cursor);
   }
   yield* flush(out);
 }

@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
-import type { NamedPageFile } from './page-record.ts';
+import { type NamedPageFile, NARROW_SLOTS } from './page-record.ts';
 
 /** Makes a file durable up to its `bytes`, and reads it back from `from` on. Rejects if either fails. */
 export type SyncPages = (file: NamedPageFile, from: number) => Promise<void>;
@@ -23,8 +23,10 @@ export class Checkpoint {
   readonly files: PageFiles;
   readonly #pager: CheckpointPager;
   readonly #sync: SyncPages;
-  /** With the function that unpins each. */
-  readonly #named = new Map<PageFile, () => void>();
+  /** A snapshot has slots of its own, without gaps. Those in memory may be high although there are few files. */
+  readonly #named = new Map<PageFile, { readonly slot: number; readonly unpin: () => void }>();
+  /** Those of them that may have something to sync. */
+  readonly #unsynced = new Set<PageFile>();
   /** The damaged files that are named only for their bad pages. */
   readonly #kept = new Set<PageFile>();
 
@@ -44,8 +46,19 @@ export class Checkpoint {
     }
   }
 
-  name(file: PageFile): void {
-    if (!this.#named.has(file)) this.#named.set(file, this.#pager.pin([file.number]));
+  /** Returns the file's slot in this snapshot. */
+  name(file: PageFile): number {
+    const known = this.#named.get(file);
+    if (known !== undefined) return known.slot;
+    const slot = this.#named.size + 1;
+    if (slot >= NARROW_SLOTS && !this.files.mayBeMany)
+      throw new CordwoodError(
+        'DISK_FULL',
+        `it would have more than ${NARROW_SLOTS - 1} page files, which needs a finalized upgrade`,
+      );
+    this.#named.set(file, { slot, unpin: this.#pager.pin([file.number]) });
+    if (!this.#kept.has(file)) this.#unsynced.add(file);
+    return slot;
   }
 
   /** Names a damaged file for a page that no node could supply. It was durable before it was damaged. */
@@ -66,9 +79,11 @@ export class Checkpoint {
     await this.#pager.until(
       () => this.files.queuedBytes === 0 || this.files.writtenBytes >= writtenBytes + queuedBytes,
     );
-    for (const file of this.#named.keys())
-      if (!this.#kept.has(file) && file.writtenBytes - file.syncedBytes > (syncBlocks - 1) * blockBytes)
+    for (const file of this.#unsynced) {
+      if (file.writtenBytes - file.syncedBytes > (syncBlocks - 1) * blockBytes)
         await this.#syncTo(file, file.writtenBytes);
+      if (this.files.isComplete(file) && file.syncedBytes === file.bytes) this.#unsynced.delete(file);
+    }
   }
 
   /** Makes all records durable that the tables have named, and resolves to their files. */
@@ -81,12 +96,12 @@ export class Checkpoint {
     await this.#pager.until(() => ends.every(({ file, bytes }) => file.writtenBytes >= bytes));
     for (const { file, bytes } of ends) if (file.syncedBytes < bytes) await this.#syncTo(file, bytes);
     for (const { file } of ends) if (file.isDamaged && !this.#kept.has(file)) throw damagedFile(file);
-    return ends.map(({ file, bytes }) => named(file, bytes));
+    return ends.map(({ file, bytes }) => ({ ...named(file, bytes), slot: this.name(file) }));
   }
 
   /** Unpins the files. Idempotent. */
   release(): void {
-    for (const unpin of this.#named.values()) unpin();
+    for (const { unpin } of this.#named.values()) unpin();
   }
 
   async #syncTo(file: PageFile, bytes: number): Promise<void> {

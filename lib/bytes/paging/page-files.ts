@@ -8,6 +8,7 @@ import {
   isIntact,
   MAX_FILE_BYTES,
   type NamedPageFile,
+  NARROW_SLOTS,
   positionOf,
   RECORD_HEADER_BYTES,
   recordBytes,
@@ -28,6 +29,8 @@ export interface PageFileSizes {
   /** Records are written in blocks of this size, or alone if they are larger. */
   readonly blockBytes: number;
   readonly minFileBytes: number;
+  /** For tests. Default: `MAX_FILE_BYTES`. */
+  readonly maxFileBytes?: number;
 }
 
 export const DEFAULT_SIZES: PageFileSizes = { blockBytes: MAX_TRANSFER_BYTES, minFileBytes: 2 << 20 };
@@ -75,6 +78,8 @@ export class PageFiles {
   writtenBytes = 0;
   /** Whether the last job found no space. Nothing is written until `retry` is called or a file was removed. */
   isFull = false;
+  /** Whether a snapshot may name more files than earlier releases can read. */
+  mayBeMany = false;
   /** After a `read` that returned null: whether the disk delivered all bytes. */
   wasReadWhole = false;
   readonly sizes: PageFileSizes;
@@ -84,6 +89,7 @@ export class PageFiles {
   readonly byNumber: Map<number, PageFile> = new Map();
   readonly #events: PageFileEvents;
   readonly #bySlot: (PageFile | undefined)[] = [undefined];
+  readonly #freeSlots: number[] = [];
   /** By number. The files need not be known otherwise: a snapshot may have been received and never installed. */
   readonly #pins = new Map<number, number>();
   #lastNumber: number;
@@ -103,9 +109,9 @@ export class PageFiles {
     this.readAhead = new ReadAhead(device);
   }
 
-  /** Whether nearly all addresses are in use, which takes more than 120 GiB of files. */
+  /** Whether there are nearly as many files as a snapshot can name. Half of the slots are for a state that replaces this one. */
   get isExhausted(): boolean {
-    return this.byNumber.size >= SLOTS - RESERVED_SLOTS;
+    return this.byNumber.size >= (this.mayBeMany ? SLOTS / 2 : NARROW_SLOTS) - RESERVED_SLOTS;
   }
 
   /** Whether there is no file and no job, as on most nodes in most turns. */
@@ -115,7 +121,10 @@ export class PageFiles {
 
   /** The size at which a new file is begun. */
   get maxFileBytes(): number {
-    return Math.min(Math.max(this.sizes.minFileBytes, FILE_SHARE * this.liveBytes), MAX_FILE_BYTES);
+    return Math.min(
+      Math.max(this.sizes.minFileBytes, FILE_SHARE * this.liveBytes),
+      this.sizes.maxFileBytes ?? MAX_FILE_BYTES,
+    );
   }
 
   /** Whether the device has all that the file will ever hold. */
@@ -273,10 +282,9 @@ export class PageFiles {
   }
 
   #add(number: number, seed: number, bytes: number, use: PageFile['use']): PageFile {
-    const free = this.#bySlot.indexOf(undefined, 1);
-    const slot = free < 0 ? this.#bySlot.length : free;
+    const slot = this.#freeSlots.pop() ?? this.#bySlot.length;
     if (slot >= SLOTS)
-      throw new CordwoodError('DISK_FULL', 'The page files have reached their limit of 128 GiB.');
+      throw new CordwoodError('DISK_FULL', 'The page files have reached their limit of 16 TiB.');
     const sizes = { bytes, writtenBytes: bytes, syncedBytes: bytes, liveBytes: 0 };
     const file = {
       number,
@@ -306,6 +314,7 @@ export class PageFiles {
 
   #remove(file: PageFile): void {
     this.#bySlot[file.slot] = undefined;
+    this.#freeSlots.push(file.slot);
     this.byNumber.delete(file.number);
     this.bytes -= file.bytes;
     if (file.use === 'retained') this.retainedBytes -= file.bytes;

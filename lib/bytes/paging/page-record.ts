@@ -13,11 +13,17 @@ import { MAX_SLAB_BYTES, type Slab } from './slab-sizes.ts';
 export const RECORD_HEADER_BYTES = 16;
 export const UNIT_BYTES = 32;
 
-/** Where a record is: the file's slot and the position in units, in 32 bits. 0 is no address. */
+/** Where a record is: the file's slot and the position in units, in 39 bits. 0 is no address. */
 export type Address = number;
 const POSITION_BITS = 20;
 export const MAX_FILE_BYTES: number = UNIT_BYTES << POSITION_BITS;
-export const SLOTS: number = 2 ** (32 - POSITION_BITS);
+const UNITS_PER_SLOT = 2 ** POSITION_BITS;
+/** 16 TiB. The list of so many files still fits into a frame. */
+export const SLOTS: number = 2 ** 19;
+/** The slots whose addresses have 32 bits. Before `MANY_FILES_LEVEL`, a snapshot has no others. */
+export const NARROW_SLOTS: number = 2 ** (32 - POSITION_BITS);
+/** What the upper bits of an address count. */
+export const BANK: number = 2 ** 32;
 
 /** A page file as a snapshot names it. */
 export interface NamedPageFile {
@@ -32,15 +38,15 @@ export interface NamedPageFile {
 }
 
 export function addressOf(slot: number, position: number): Address {
-  return ((slot << POSITION_BITS) | (position / UNIT_BYTES)) >>> 0;
+  return slot * UNITS_PER_SLOT + position / UNIT_BYTES;
 }
 
 export function slotOf(address: Address): number {
-  return address >>> POSITION_BITS;
+  return Math.floor(address / UNITS_PER_SLOT);
 }
 
 export function positionOf(address: Address): number {
-  return (address & ((1 << POSITION_BITS) - 1)) * UNIT_BYTES;
+  return (address % UNITS_PER_SLOT) * UNIT_BYTES;
 }
 
 export function recordBytes(slabBytes: number): number {

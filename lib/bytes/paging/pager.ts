@@ -287,6 +287,11 @@ export class Pager {
     }
   }
 
+  /** Called with whether all members can read a snapshot that names more than 4,095 files. */
+  allowManyFiles(mayBeMany: boolean): void {
+    if (this.#files !== null) this.#files.mayBeMany = mayBeMany;
+  }
+
   /** Called now and then: tries again to write what found no space. */
   retry(): void {
     this.#files?.retry();

@@ -1,5 +1,5 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
-import type { Address } from './page-record.ts';
+import { type Address, BANK } from './page-record.ts';
 import type { Slab } from './slab-sizes.ts';
 
 const SEGMENT_BITS = 13;
@@ -22,6 +22,9 @@ export class SlabPlaces {
   readonly #frames: Int32Array[] = [];
   readonly #addresses: Uint32Array[] = [];
   readonly #sizeClasses: Uint8Array[] = [];
+  /** The upper bits of addresses. A segment has them only once it needs them, beyond 128 GiB of files. */
+  readonly #banks = new Map<number, Uint8Array>();
+  #hasBanks = false;
 
   frame(slab: Slab): number {
     return this.#frames[slab >>> SEGMENT_BITS]![slab & MASK]!;
@@ -32,11 +35,13 @@ export class SlabPlaces {
   }
 
   address(slab: Slab): Address {
-    return this.#addresses[slab >>> SEGMENT_BITS]![slab & MASK]!;
+    const low = this.#addresses[slab >>> SEGMENT_BITS]![slab & MASK]!;
+    return this.#hasBanks ? low + BANK * (this.#banks.get(slab >>> SEGMENT_BITS)?.[slab & MASK] ?? 0) : low;
   }
 
   setAddress(slab: Slab, address: Address): void {
     this.#addresses[slab >>> SEGMENT_BITS]![slab & MASK] = address;
+    if (this.#hasBanks || address >= BANK) this.#setBank(slab, Math.floor(address / BANK));
   }
 
   sizeClass(slab: Slab): number {
@@ -63,6 +68,16 @@ export class SlabPlaces {
       this.#sizeClasses.map((segment) => copyOf(segment)),
       count,
     );
+  }
+
+  #setBank(slab: Slab, bank: number): void {
+    const segment = slab >>> SEGMENT_BITS;
+    if (!this.#banks.has(segment)) {
+      if (bank === 0) return;
+      this.#banks.set(segment, new Uint8Array(SEGMENT_SLABS));
+      this.#hasBanks = true;
+    }
+    this.#banks.get(segment)![slab & MASK] = bank;
   }
 }
 

@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { type ChunkReader, damaged } from '../chunk-reader.ts';
 import type { Checkpoint } from './checkpoint.ts';
 import type { PageFile } from './page-files.ts';
-import { type Address, addressOf, positionOf, recordBytes, slotOf, UNIT_BYTES } from './page-record.ts';
+import { type Address, addressOf, BANK, positionOf, recordBytes, slotOf, UNIT_BYTES } from './page-record.ts';
 import type { SizeClasses } from './slab-places.ts';
 import { type Slab, SLAB_BYTES, UNUSED_NUMBER } from './slab-sizes.ts';
 
@@ -14,9 +14,11 @@ import { type Slab, SLAB_BYTES, UNUSED_NUMBER } from './slab-sizes.ts';
  * | pool u32 | numbers u32 | run … |
  * run: | sizeClass u8 | count u8 | address of the first u32 |       sizeClass 255: these numbers are not in use
  * ```
+ * The size class 254, with the count 0, is no run: it gives the upper bits of all addresses that follow. They begin as 0.
  */
 const RUN_BYTES = 6;
 const MAX_RUN = 255;
+const NEW_BANK = 0xfe;
 /** A step ends after so many slabs, or after half a block has been saved. Either takes a fraction of a millisecond. */
 const STEP_SLABS = 16_384;
 const STEP_BLOCKS = 1 / 2;
@@ -42,6 +44,7 @@ export class SlabTable {
   readonly #pool: TabledPool;
   readonly #checkpoint: Checkpoint;
   readonly #sizeClasses: SizeClasses;
+  #bank = 0;
 
   /** @internal Use `SlabPool.capture`. */
   constructor(pool: TabledPool, checkpoint: Checkpoint, sizeClasses: SizeClasses) {
@@ -91,11 +94,17 @@ export class SlabTable {
       if (sizeClass === runClass && address === next && file === runFile && runCount < MAX_RUN)
         out.buffer[out.position - RUN_BYTES + 1] = ++runCount;
       else {
+        const named = file === null ? 0 : addressOf(checkpoint.name(file), positionOf(address));
+        const bank = Math.floor(named / BANK);
+        if (file !== null && bank !== this.#bank)
+          out
+            .u8(NEW_BANK)
+            .u8(0)
+            .u32((this.#bank = bank));
         out
           .u8((runClass = sizeClass))
           .u8((runCount = 1))
-          .u32(address);
-        if (file !== null && file !== runFile) checkpoint.name(file);
+          .u32(named % BANK);
         runFile = file;
       }
       next = bytes === 0 ? 0 : address + recordBytes(bytes) / UNIT_BYTES;
@@ -111,6 +120,7 @@ export async function readSlabTable(reader: ChunkReader, pool: TabledPool): Prom
   const number = await reader.u32();
   const count = await reader.u32();
   pool.beginTable(number, count);
+  let bank = 0;
   for (let done = 0; done < count;) {
     await reader.fill(RUN_BYTES);
     const { buffer } = reader;
@@ -122,7 +132,11 @@ export async function readSlabTable(reader: ChunkReader, pool: TabledPool): Prom
         pool.addUnused(length);
         continue;
       }
-      const address = readU32(buffer, reader.at + 2);
+      if (sizeClass === NEW_BANK && length === 0) {
+        bank = readU32(buffer, reader.at + 2);
+        continue;
+      }
+      const address = bank * BANK + readU32(buffer, reader.at + 2);
       const file = loading.get(slotOf(address));
       const end = positionOf(address) + length * recordBytes(SLAB_BYTES[sizeClass] ?? Infinity);
       if (file === undefined || end > file.bytes) throw damaged('a slab is in none of its page files');

@@ -142,6 +142,8 @@ function inspectFiles(
   for (const { path: file, reason } of unreadable) {
     if (log?.file !== file) problems.push({ file, offset: 0, reason });
   }
+  for (const { path: file, reason } of snapshots.flatMap(({ damagedPages }) => damagedPages))
+    problems.push({ file, offset: 0, reason });
   const doubt = votes === '' ? null : (doubtIn(votes, `${path}/${VOTE_FILE}`) ?? rottenCopy(disk, votes));
   if (doubt !== null) problems.push(doubt);
   return {

@@ -79,6 +79,11 @@ export class SalvagedLog {
         : (meta?.config ?? inLog?.config ?? null);
   }
 
+  /** How many of the page files that a new directory would get have records that do not verify. */
+  get damagedPageFiles(): number {
+    return this.#snapshot?.incoming?.damagedSlots?.length ?? 0;
+  }
+
   /** Returns the state for a new directory that begins with all usable entries, followed by `extra`. */
   beginning(hardState: HardState, extra: LogSlice): Beginning {
     const [disk, image] = [this.#disk, this.#image];
@@ -130,22 +135,31 @@ export function salvageJournal(disk: Disk, path: string, owner: number): Salvage
   };
 }
 
-/** Returns the newest whole snapshot, and the log of `path` without damaged segments that this snapshot covers. */
+/** Returns the best snapshot, and the log of `path` without damaged segments that this snapshot covers. */
 function usableFiles(
   disk: Disk,
   path: string,
   owner: number,
   snapshots: readonly SnapshotReport[],
 ): { snapshot: Beginning['snapshot']; recovered: RecoveredLog } {
-  const newest = snapshots.find(({ snapshot }) => snapshot !== null);
-  const { meta = null, sizeBytes: afterBytes = 0, pages = [] } = newest?.snapshot ?? {};
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
   const found = findLog(disk, logDirectory, owner);
+  const readable = snapshots.find(({ snapshot }) => snapshot !== null);
+  const whole = snapshots.find(({ problem }) => problem === null);
+  // The log may still have all that damaged pages held.
+  const isCovered = found.image.lastIndex >= (readable?.snapshot!.meta.index ?? 0) && found.damage === null;
+  const newest = isCovered && followsOn(found.image, whole?.snapshot!.meta ?? null) ? whole : readable;
+  const { meta = null, sizeBytes: afterBytes = 0, pages = [] } = newest?.snapshot ?? {};
+  const damagedSlots = newest?.damagedPages.map(({ slot }) => slot) ?? [];
   return {
     snapshot:
       meta === null
         ? null
-        : { meta, incoming: { afterBytes, pages }, content: () => contentOfFile(disk, newest!.file) },
+        : {
+            meta,
+            incoming: { afterBytes, pages, damagedSlots },
+            content: () => contentOfFile(disk, newest!.file, damagedSlots),
+          },
     recovered: recoverFromSnapshot(disk, logDirectory, owner, meta, found) ?? found,
   };
 }

@@ -7,6 +7,7 @@ import type { Disk } from '../disk/disk.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import type { IncomingPages, StoredSnapshot } from '../log-store.ts';
 import { checkPageSizes, PageStreamWriter, syncPageFile, verifyPageFile } from '../pages/named-pages.ts';
+import { pageFilePath } from '../pages/page-directory.ts';
 import { dataPathOf, SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.ts';
 import { parseSnapshotName, snapshotName } from './snapshot-format.ts';
 
@@ -24,7 +25,10 @@ export interface SnapshotReport {
   readonly fileBytes: number;
   /** Null: the snapshot cannot be read. */
   readonly snapshot: StoredSnapshot | null;
+  /** Why it cannot, or else what is wrong with the first of `damagedPages`. */
   readonly problem: string | null;
+  /** Its page files that are missing or do not verify. The snapshot can be used, without what the bad records held. */
+  readonly damagedPages: readonly { readonly slot: number; readonly path: string; readonly reason: string }[];
 }
 
 /**
@@ -58,8 +62,8 @@ export function inspectSnapshots(disk: Disk, directory: string, owner: number): 
 export function summarize(reports: readonly SnapshotReport[]): RecoveredSnapshots {
   return {
     latest: reports.find(({ snapshot }) => snapshot !== null)?.snapshot ?? null,
-    unreadable: reports.flatMap(({ file, problem }) =>
-      problem === null
+    unreadable: reports.flatMap(({ file, problem, snapshot }) =>
+      problem === null || snapshot !== null
         ? []
         : [{ path: file, reason: problem, index: parseSnapshotName(basename(file))!.index }],
     ),
@@ -85,14 +89,31 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
         `${file} does not match its file name, or belongs to another node`,
       );
     const { pages = [] } = snapshot;
-    checkPageSizes(disk, dataPathOf(file), pages);
-    if (deep) for (const page of pages) verifyPageFile(disk, dataPathOf(file), page);
-    return { file, snapshot, fileBytes, problem: null };
+    if (!deep) checkPageSizes(disk, dataPathOf(file), pages);
+    const damagedPages = deep ? pages.flatMap((page) => damageOf(disk, dataPathOf(file), page)) : [];
+    return { file, snapshot, fileBytes, problem: damagedPages[0]?.reason ?? null, damagedPages };
   } catch (error) {
     if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;
-    return { file, snapshot: null, fileBytes: reader?.fileBytes ?? 0, problem: (error as Error).message };
+    return {
+      file,
+      snapshot: null,
+      fileBytes: reader?.fileBytes ?? 0,
+      problem: (error as Error).message,
+      damagedPages: [],
+    };
   } finally {
     reader?.close();
+  }
+}
+
+function damageOf(disk: Disk, dataPath: string, page: NamedPageFile): SnapshotReport['damagedPages'] {
+  try {
+    checkPageSizes(disk, dataPath, [page]);
+    verifyPageFile(disk, dataPath, page);
+    return [];
+  } catch (error) {
+    if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;
+    return [{ slot: page.slot, path: pageFilePath(dataPath, page.number), reason: (error as Error).message }];
   }
 }
 

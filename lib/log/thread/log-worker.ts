@@ -87,6 +87,8 @@ class LogThread {
   readonly #spaceChecks: PeriodicTask;
   /** When there last was something to do. */
   #workedMs = 0;
+  /** When this round of the scrubber began, in milliseconds since 1970. */
+  #roundMs = 0;
   /** For how long this round of the scrubber has run at the higher speed. It rests for as long again. */
   #hurriedMs = 0;
   /** The free space that the node was last told of. */
@@ -148,6 +150,8 @@ class LogThread {
     this.#scrubber.step();
     // A small log is read in no time: without a pause, scrubbing would cause most of an idle node's CPU use.
     if (this.#scrubber.rounds !== before) {
+      if (before > 0) this.#send({ kind: 'verified', sinceMs: this.#roundMs });
+      this.#roundMs = Date.now();
       const restMs = SCRUB_REST_MS + this.#hurriedMs;
       this.#hurriedMs = 0;
       return restMs;

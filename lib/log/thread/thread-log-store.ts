@@ -92,6 +92,7 @@ class ThreadLogStore implements LogStore {
   /** Rejects `open`, and tells the node once the log is open. */
   #onFailure: (error: Error) => void = () => {};
   #stats: SegmentStats = { segments: 0, logBytes: 0 };
+  #verified: Pick<LogStats, 'verifiedMs'> = {};
   #durable = 0;
   #announces = true;
   #failure: Error | null = null;
@@ -145,7 +146,7 @@ class ThreadLogStore implements LogStore {
   }
 
   get stats(): LogStats {
-    return { ...this.#stats, snapshotBytes: this.snapshots.bytes };
+    return { ...this.#stats, snapshotBytes: this.snapshots.bytes, ...this.#verified };
   }
 
   append(write: LogWrite): void {
@@ -264,6 +265,9 @@ class ThreadLogStore implements LogStore {
             offset: 0,
             reason: message.error.message,
           });
+        break;
+      case 'verified':
+        this.#verified = { verifiedMs: message.sinceMs };
         break;
       case 'damage':
         this.#events.onDamage?.(message.damage);

@@ -87,6 +87,7 @@ export type FromLogThread =
   /** The result of the `read` or `quarantine` with this id. */
   | ({ readonly kind: 'answer' } & CallOutcome)
   | { readonly kind: 'damage'; readonly damage: LogDamage }
+  | { readonly kind: 'verified'; readonly sinceMs: number }
   | { readonly kind: 'space'; readonly space: DiskSpace }
   | { readonly kind: 'unsynced'; readonly where: UnsyncedNames }
   | { readonly kind: 'stats'; readonly stats: SegmentStats }

@@ -13,7 +13,7 @@ import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import { Pager } from '../../bytes/paging/pager.ts';
 import { LastView } from '../../bytes/short-copy.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
-import { EFFECTS_LEVEL, PAGE_FILES_LEVEL, SESSION_GRACE_LEVEL } from '../engine-levels.ts';
+import { EFFECTS_LEVEL, MANY_FILES_LEVEL, PAGE_FILES_LEVEL, SESSION_GRACE_LEVEL } from '../engine-levels.ts';
 import { SUPPLIES } from '../abilities.ts';
 import { topicIn } from '../questions.ts';
 import { ask } from '../router.ts';
@@ -571,6 +571,7 @@ export class ReplicatedState {
   #followPools(): void {
     if (!this.pager.isConnected) return;
     const { keyed, sessions } = this.#runner;
+    this.pager.allowManyFiles(this.engineLevel >= MANY_FILES_LEVEL);
     this.pager.keepOnly([sessions.pool, keyed.store.pool, ...poolsOf(this.machine)]);
   }
 

@@ -50,17 +50,42 @@ export interface Reading {
 /** Returns the pager's budget until the node has read its data and measures its memory. */
 export function firstCacheBytes(memory: ProcessMemory, maxMemoryBytes: number | null | undefined): number {
   const { heap, buffers } = memory.atStart;
-  return cacheBytesOf(memory, maxMemoryBytes ?? memory.limitBytes(), UNSEEN_BYTES + heap + buffers);
+  const limitBytes = maxMemoryBytes ?? memory.limitBytes();
+  return cacheBytesOf(
+    memory,
+    limitBytes,
+    UNSEEN_BYTES + heap + buffers,
+    mostCacheBytes(memory, limitBytes, maxMemoryBytes),
+  );
 }
 
 function roomForCache(limitBytes: number, neededBytes: number): number {
   return USABLE_BY_CACHE * limitBytes - neededBytes - BESIDE_CACHE_BYTES;
 }
 
-function cacheBytesOf(memory: ProcessMemory, limitBytes: number, neededBytes: number): number {
+/** A program that names a limit has said how much the node may take. */
+function mostCacheBytes(
+  { cacheShare }: ProcessMemory,
+  limitBytes: number,
+  given: number | null | undefined,
+): number {
+  return typeof given === 'number' || cacheShare === undefined
+    ? Infinity
+    : Math.max(MIN_CACHE_BYTES, Math.floor(cacheShare * limitBytes));
+}
+
+function cacheBytesOf(
+  memory: ProcessMemory,
+  limitBytes: number,
+  neededBytes: number,
+  mostBytes: number,
+): number {
   return (
     memory.imposedCacheBytes ??
-    Math.max(MIN_CACHE_BYTES, Math.floor(CACHE_SHARE * roomForCache(limitBytes, neededBytes)))
+    Math.min(
+      mostBytes,
+      Math.max(MIN_CACHE_BYTES, Math.floor(CACHE_SHARE * roomForCache(limitBytes, neededBytes))),
+    )
   );
 }
 
@@ -108,8 +133,9 @@ export class MemoryGauge {
     if (this.#wantsCollection(reading, fullFrom, isFull, nowMs)) reading = this.collect(nowMs);
     else {
       // Garbage must not shrink the cache: evicting makes more garbage.
-      const bytes = cacheBytesOf(this.#memory, this.#limit.bytes, reading.neededBytes);
-      if (bytes > state.pager.budgetBytes || this.#limit.bytes < limitBefore) state.pager.budgetBytes = bytes;
+      const bytes = cacheBytesOf(this.#memory, this.#limit.bytes, reading.neededBytes, this.#mostCacheBytes);
+      const hasLessRoom = this.#limit.bytes < limitBefore || state.pager.budgetBytes > this.#mostCacheBytes;
+      if (bytes > state.pager.budgetBytes || hasLessRoom) state.pager.budgetBytes = bytes;
     }
     if (reading.fill < LOW_FILL) this.#probedFill = 0;
     return reading;
@@ -167,7 +193,12 @@ export class MemoryGauge {
     this.#collectionsPaidMs = Math.max(this.#collectionsPaidMs, nowMs) + COLLECTION_SHARE * tookMs;
     const reading = this.measure();
     const { fill, held, neededBytes } = reading;
-    state.pager.budgetBytes = cacheBytesOf(this.#memory, this.#limit.bytes, neededBytes);
+    state.pager.budgetBytes = cacheBytesOf(
+      this.#memory,
+      this.#limit.bytes,
+      neededBytes,
+      this.#mostCacheBytes,
+    );
     this.#collected = { ms: nowMs, version: this.#version, fill };
     const isUnknown = state.heapBytes + state.unpagedBytes === Infinity || this.#serviceBytes > 0;
     if (isUnknown && this.#probe === null && fill >= Math.max(LOW_FILL, 1.1 * this.#probedFill)) {
@@ -180,6 +211,10 @@ export class MemoryGauge {
       snapshots.ask('measuring memory');
     }
     return reading;
+  }
+
+  get #mostCacheBytes(): number {
+    return mostCacheBytes(this.#memory, this.#limit.bytes, this.#deps.options.maxMemoryBytes);
   }
 
   #withoutPager({ heap, buffers }: HeldMemory): HeldMemory {

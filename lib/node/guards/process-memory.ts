@@ -22,9 +22,36 @@ export interface ProcessMemory {
   readonly imposedFill?: number | undefined;
   /** For simulations and tests: the pager's budget. */
   readonly imposedCacheBytes?: number | undefined;
+  /** The share of `limitBytes` that this node's cache may take at most; absent if it may take all that is free. */
+  readonly cacheShare?: number | undefined;
   held(): HeldMemory;
   /** Collects all garbage now, so that `held` is what is really in use. */
   collect(): void;
+}
+
+/**
+ * The share for the caches of all embedded nodes together. What a cache gives up stays with the allocator, where the
+ * program's heap cannot use it, so the program's part must be left free from the beginning.
+ */
+const GUEST_SHARE = 1 / 4;
+
+/** The number of nodes in this thread, and whether the process exists only to run one. */
+let nodes = 0;
+let isDedicated = false;
+
+/** Lets the cache of a node take all memory that is free. */
+export function dedicateProcess(): void {
+  isDedicated = true;
+}
+
+/** Counts a node among those that share the memory, until the returned function is called. */
+export function shareMemory(): () => void {
+  let isCounted = true;
+  nodes++;
+  return () => {
+    if (isCounted) nodes--;
+    isCounted = false;
+  };
 }
 
 type Collect = (options?: { type: 'minor' }) => void;
@@ -36,6 +63,9 @@ export function processMemory(): ProcessMemory {
     atStart: held(),
     limitBytes: processLimitBytes,
     heapLimitBytes: heapLimitBytes(),
+    get cacheShare() {
+      return isDedicated ? undefined : GUEST_SHARE / Math.max(1, nodes);
+    },
     held,
     collect() {
       SlabPool.settleAll();

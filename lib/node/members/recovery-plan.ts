@@ -1,3 +1,4 @@
+import { pageFileNumber } from '../../log/pages/page-directory.ts';
 import { canElect, canWrite, isVoter, memberIds } from '../../core/quorum.ts';
 import type { Config, NodeId, Term } from '../../core/types.ts';
 import type { SalvagedLog } from '../../log/directory/salvage-log.ts';
@@ -34,7 +35,9 @@ export interface RecoveryPlan {
  * @throws CordwoodError `WRONG_CLUSTER` if they are of different clusters, `BAD_OPTION` if two are of one node
  */
 export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
-  const byLog = [...survivors].sort((a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex);
+  const byLog = [...survivors].sort(
+    (a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || a.damagedPageFiles - b.damagedPageFiles,
+  );
   const replaced = byLog.filter((one) => isReplaced(one, byLog));
   const kept = byLog.filter((one) => !replaced.includes(one));
   // A node that came back empty may have reached a later term by itself, but it holds no data that was acknowledged
@@ -58,8 +61,11 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
   }
   const config = configOf(best);
   const present = kept.map(({ identity }) => identity.nodeId);
+  // Nodes with damaged pages start, and repair each other.
   const whole = new Set(
-    kept.filter(({ report }) => report.problems.length === 0).map(({ identity }) => identity.nodeId),
+    kept
+      .filter(({ report }) => report.problems.every(({ file }) => pageFileNumber(file) !== null))
+      .map(({ identity }) => identity.nodeId),
   );
   const { outgoing, outgoingCopies } = config;
   const sets: Config[] = [

@@ -185,7 +185,8 @@ export interface NodeOptions {
   readonly minFreeBytes?: number | undefined;
   /**
    * The memory that the whole process may take. The node moves data to disk, or else refuses it (`MEMORY_FULL`), before it
-   * gets there: docs/sizing.md, "Memory". Default: the limit of the container, or the memory of the host.
+   * gets there: docs/sizing.md, "Memory". Default: the limit of the container, or the memory of the host; the caches of
+   * all nodes in the process then take a quarter of that at most.
    */
   readonly maxMemoryBytes?: number | undefined;
   /**

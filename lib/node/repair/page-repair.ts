@@ -113,8 +113,11 @@ export class PageRepair {
     return this.#isBlocked && (this.#culprit?.missing ?? null) !== null;
   }
 
-  get counts(): { readonly pages: number; readonly bytes: number; readonly rewinds: number } {
-    return { ...this.#fetch.counts, rewinds: this.#rewinds };
+  get counts(): Record<'damagedPages' | 'lostPages' | 'repairedPages' | 'repairedBytes' | 'rewinds', number> {
+    const { bad } = this.#deps.state.pager;
+    const { pages: repairedPages, bytes: repairedBytes } = this.#fetch.counts;
+    const lostPages = [...bad.all()].filter(({ missing }) => missing?.isLost === true).length;
+    return { damagedPages: bad.count, lostPages, repairedPages, repairedBytes, rewinds: this.#rewinds };
   }
 
   isSettled(page: BadPage): boolean {

@@ -9,7 +9,7 @@ import { PageThread } from '../../log/thread/page-thread.ts';
 import { openLogStore, openJournalStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { warning } from '../../util/finding.ts';
-import { processMemory } from '../guards/memory-guard.ts';
+import { processMemory, shareMemory } from '../guards/process-memory.ts';
 import { everyStep } from '../../util/every-step.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { bootstrapOf, nobody, type ResolvedOptions } from '../options/options.ts';
@@ -61,6 +61,8 @@ export async function openSystemEnvironment(
   };
   /** What must be closed if the start fails, the last first. The thread of an open log would keep the process alive. */
   const undo: (() => Promise<void> | void)[] = [() => secure?.close()];
+  const leaveMemory = shareMemory();
+  undo.push(leaveMemory);
   try {
     const directory = await takeOver({ takeoverMs, logger, signal, tellPredecessor }, () =>
       DataDirectory.open(wanted),
@@ -105,6 +107,7 @@ export async function openSystemEnvironment(
       answers: new AnswerFiles(new NodeDisk(), `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
       findings: () => [...findings, ...(secure?.findings() ?? [])],
       release: (keepsPage) => {
+        leaveMemory();
         closing.abort();
         secure?.close();
         return everyStep([() => pages.close(keepsPage), () => directory.close()]);

@@ -41,7 +41,7 @@ export interface DescribedNode extends CommonDeps {
   readonly waiters: Waiters;
   readonly snapshots: Snapshots;
   readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
-  readonly pageRepair: Pick<PageRepair, 'findings'>;
+  readonly pageRepair: Pick<PageRepair, 'counts' | 'findings'>;
   readonly services: Pick<Services, 'backupStatus' | 'findings' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;
   readonly membership: Membership;

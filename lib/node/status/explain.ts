@@ -1,3 +1,4 @@
+import { pageBytesOf } from '../../log/pages/named-pages.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter, memberIds, votesNeeded, zonesOf } from '../../core/quorum.ts';
 import type { Config, NodeId } from '../../core/types.ts';
@@ -247,8 +248,22 @@ function unreachedPeer({ transport }: DescribedNode, peer: NodeId): Finding {
   return warning('peer', 'PEER_DOWN', `${message} at ${faultText(fault)}`, { peer, data });
 }
 
+/** Returns about how much a leader would send to this node, which keeps its own data until it has all of that. */
+export function catchUpBytesOf({ core, log, state }: DescribedNode): number {
+  if (core.config.members.length < 2) return 0;
+  return (
+    log.stats.snapshotBytes + Math.max(pageBytesOf(log.snapshots.latest ?? {}), state.pager.status.liveBytes)
+  );
+}
+
 /** Explains what is wrong with the disk and the process. */
-function* aboutDiskAndProcess({ health, snapshots, space }: DescribedNode): Generator<Finding> {
+function* aboutDiskAndProcess(node: DescribedNode): Generator<Finding> {
+  const { health, snapshots, space } = node;
+  const neededBytes = catchUpBytesOf(node);
+  if (space.known && !space.low && neededBytes > space.freeBytes) {
+    const text = `a copy of the data takes ${neededBytes} bytes, and ${space.freeBytes} are free: this node could not catch up after a long absence`;
+    yield warning('disk', 'DISK_TOO_SMALL', text, { data: { neededBytes, freeBytes: space.freeBytes } });
+  }
   if (space.low) {
     const data = { freeBytes: space.freeBytes };
     const low = `the disk of this node is nearly full, ${data.freeBytes} bytes are left`;

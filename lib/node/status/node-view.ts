@@ -7,7 +7,7 @@ import { VERSION } from '../../version.ts';
 import { isChanging, shownConfig } from '../members/config-change.ts';
 import { quorumOf } from '../members/quorum-view.ts';
 import type { DescribedNode } from './described-node.ts';
-import { explain, type Explanation, whyNoLeader } from './explain.ts';
+import { catchUpBytesOf, explain, type Explanation, whyNoLeader } from './explain.ts';
 import type { MembersView, MemberView, NodeMetrics, NodeStatus } from './status.ts';
 
 /**
@@ -97,6 +97,11 @@ export class NodeView {
       clockOffsets: wallClocks.offsets(),
       memory: memory.status,
       paging: state.pager.status,
+      integrity: {
+        verifiedMs: log.stats.verifiedMs ?? 0,
+        ...this.#node.pageRepair.counts,
+        catchUpBytes: catchUpBytesOf(this.#node),
+      },
       ...countsOf(state.machine),
       ...this.#node.services.metrics(),
       ...(backup && { backup }),

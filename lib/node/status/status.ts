@@ -96,6 +96,8 @@ export interface NodeMetrics {
   readonly memory?: MemoryStatus | undefined;
   /** How much of the data is in memory, and how much in page files. */
   readonly paging?: PagingStatus | undefined;
+  /** What has been checked on the disk, found damaged, and repaired. */
+  readonly integrity?: IntegrityStatus | undefined;
   /** The CRDTs; absent if there are none. Each service that holds data has a field with its name. */
   readonly merged?: ServiceStatus;
   /** The continuous backup; absent without `backupTo`. */
@@ -149,4 +151,20 @@ export interface MembersView {
   readonly features: readonly string[];
   /** How many voters a write, an election and a read need. */
   readonly quorum: QuorumView;
+}
+
+/** The state of the data on a node's disk. Counts are since its start. */
+export interface IntegrityStatus {
+  /** All data that was on the disk at this time has been checked since. In milliseconds since 1970; 0: not yet. */
+  readonly verifiedMs: number;
+  /** Pages that cannot be read now, and those of them that no other node has. */
+  readonly damagedPages: number;
+  readonly lostPages: number;
+  /** What other nodes have supplied for damaged pages. */
+  readonly repairedPages: number;
+  readonly repairedBytes: number;
+  /** How often the node has gone back to its snapshot, to repair a page of its own or of a peer. */
+  readonly rewinds: number;
+  /** The free space that the node needs to receive a copy of all data; 0 if it is the only member. */
+  readonly catchUpBytes: number;
 }

@@ -117,6 +117,7 @@ const STATUS_OF_CODE: Partial<Record<ErrorCode, number>> = {
   JOB_FAILED: 424,
   BUSY: 429,
   SESSION_FULL: 429,
+  DATA_LOST: 500,
   OUTCOME_UNKNOWN: 504,
 };
 

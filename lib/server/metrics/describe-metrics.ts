@@ -1,4 +1,5 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
+import type { IntegrityStatus } from '../../node/status/status.ts';
 import type { PagingStatus } from '../../bytes/paging/pager.ts';
 import type { MemoryStatus } from '../../node/guards/memory-guard.ts';
 import type { BackupStatus } from '../../node/services/node-service.ts';
@@ -52,6 +53,7 @@ export function describeNode(
   to.gauge('cordwood_disk_low', '1: too little space to take writes.', Number(status.diskLow));
   if (metrics.memory !== undefined) describeMemory(to, metrics.memory);
   if (metrics.paging !== undefined) describePaging(to, metrics.paging);
+  if (metrics.integrity !== undefined) describeIntegrity(to, metrics.integrity);
   if (metrics.backup !== undefined) describeBackup(to, metrics.backup);
   to.gauge('cordwood_quarantined', '1: neither votes nor serves.', Number(status.quarantine !== null));
   const { wallMs = 0, clusterMs = 0 } = metrics.clockOffsets ?? {};
@@ -132,6 +134,32 @@ function describeBackup(to: MetricSink, backup: BackupStatus): void {
       'Unix time at which the newest base was taken.',
       backup.baseMs / 1000,
     );
+}
+
+function describeIntegrity(to: MetricSink, status: IntegrityStatus): void {
+  to.gauge(
+    'cordwood_verified_timestamp_seconds',
+    'All data of this time has been checked since; 0: not yet.',
+    status.verifiedMs / 1000,
+  );
+  to.gauge('cordwood_pages_damaged', 'Pages that cannot be read.', status.damagedPages);
+  to.gauge('cordwood_pages_lost', 'Pages that no node can read.', status.lostPages);
+  to.counter(
+    'cordwood_pages_repaired_total',
+    'Damaged pages that other nodes have supplied.',
+    status.repairedPages,
+  );
+  to.counter('cordwood_page_repaired_bytes_total', 'Bytes that were fetched for them.', status.repairedBytes);
+  to.counter(
+    'cordwood_rewinds_total',
+    'Times that a repair has made the node apply its log again.',
+    status.rewinds,
+  );
+  to.gauge(
+    'cordwood_disk_catch_up_bytes',
+    'Free space that is needed to receive a copy of all data.',
+    status.catchUpBytes,
+  );
 }
 
 function describePaging(to: MetricSink, paging: PagingStatus): void {

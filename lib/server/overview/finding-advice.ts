@@ -94,6 +94,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   DISK_LOW: ({ node }) => [`Free up space on the disk of node ${node}, or remove data.`],
   DISK_FULL: ({ node }) => [`Free up space on the disk of node ${node} now.`],
   DISK_STALLED: ({ node }) => [`Check the disk of node ${node}, and replace it if this lasts.`],
+  DISK_TOO_SMALL: ({ node }) => [`Give node ${node} a larger disk, or remove data.`],
+  PAGES_DAMAGED: ({ node }) => [`Start all members, and check the disk of node ${node}.`],
   SATURATED: () => ['Look for a slow disk or a missing majority.', 'If there is neither, send less.'],
   NO_SUCCESSOR: START_VOTERS,
   COPIES_UNREACHABLE: START_VOTERS,

@@ -1,5 +1,6 @@
 import t from 'tap';
 import type { KeyedMap } from '../../../lib/bytes/keyed/keyed-map.ts';
+import { writeMap } from '../../../lib/bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import { MAX_SLAB_BYTES, sizeClassOf, SLAB_BYTES } from '../../../lib/bytes/paging/slab-sizes.ts';
@@ -141,6 +142,27 @@ t.test('a full disk loses nothing, holds up applying, and can be emptied', async
   paged.settle(pager);
   t.strictSame([pager.isFull, pager.isBehind, pager.status.cacheBytes <= 256 * KIB], [false, false, true]);
   t.ok(upTo(10).every((n) => paged.holds(count - 1 - n, 50_000)));
+});
+
+t.test('an open view retains what it can read, and not what comes and goes after it', async (t) => {
+  const paged = new Paged(0).fill(100);
+  const view = paged.store.view();
+  for (let round = 0; round < 8; round++) paged.fill(100);
+  t.ok(paged.pager.slabBytes < 250 * KIB, `${paged.pager.slabBytes} bytes`);
+  view.release();
+  t.ok(upTo(100).every((n) => paged.holds(n)));
+});
+
+t.test('a reader of a view gives way after each wait for the disk', async (t) => {
+  const paged = new Paged(0).fill(600);
+  const view = paged.store.view();
+  let [most, reads] = [0, paged.pager.reads];
+  const first = reads;
+  for (const _ of writeMap(view.maps[0]!)) {
+    most = Math.max(most, paged.pager.reads - reads);
+    ({ reads } = paged.pager);
+  }
+  t.ok(reads - first > 20 && most <= 3, `${most} of ${reads - first} reads at once`);
 });
 
 t.test('a damaged byte is never served, wherever it is', async (t) => {

@@ -19,6 +19,7 @@ import {
   isMessageKind,
 } from '../../../protocol/peer/peer-codec.ts';
 import * as introductions from '../../../protocol/peer/introduction.ts';
+import * as repair from '../../../protocol/peer/peer-repair.ts';
 import * as effects from '../../../protocol/peer/peer-effects.ts';
 import * as handshake from '../../../protocol/peer/peer-handshake.ts';
 import {
@@ -155,6 +156,12 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
       return effects.encodeEffectsAnswer(rest as effects.EffectsAnswer);
     case 'snapshotWanted':
       return effects.encodeSnapshotWanted(rest['index']);
+    case 'repairQuestion':
+      return repair.encodeRepairQuestion(withBytes(rest) as repair.RepairQuestion);
+    case 'repairAnswer':
+      return repair.encodeRepairAnswer(withBytes(rest) as repair.RepairAnswer);
+    case 'repairNotice':
+      return repair.encodeRepairNotice(rest as repair.RepairNotice);
     case 'mergedQuestion':
     case 'mergedChanges':
     case 'mergedKeys':
@@ -219,6 +226,12 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
       return { kind: 'effectsAnswer', ...effects.decodeEffectsAnswer(bytes, 0, end) };
     case PeerKind.snapshotWanted:
       return { kind: 'snapshotWanted', index: effects.decodeSnapshotWanted(bytes, 0, end) };
+    case PeerKind.repairQuestion:
+      return { kind: 'repairQuestion', ...withHex(repair.decodeRepairQuestion(bytes, 0, end)) };
+    case PeerKind.repairAnswer:
+      return { kind: 'repairAnswer', ...withHex(repair.decodeRepairAnswer(bytes, 0, end)) };
+    case PeerKind.repairNotice:
+      return { kind: 'repairNotice', ...repair.decodeRepairNotice(bytes, 0, end) };
     case PeerKind.mergedQuestion:
     case PeerKind.mergedChanges:
     case PeerKind.mergedKeys:
@@ -267,3 +280,18 @@ export function jsonOf(value: unknown): unknown {
 }
 
 export const encodeJsonValue = ({ value }: Fields): Uint8Array => encodeValue(valueOf(value));
+
+/** The fields of repair frames that are binary. Vectors have them in hex. */
+const BINARY = ['key', 'before', 'content'];
+
+function withBytes(fields: object): unknown {
+  return JSON.parse(JSON.stringify(fields), (name, value: unknown) =>
+    BINARY.includes(name) && typeof value === 'string' ? unhex(value) : value,
+  );
+}
+
+function withHex(fields: object): object {
+  return JSON.parse(
+    JSON.stringify(fields, (_, value: unknown) => (value instanceof Uint8Array ? hex(value) : value)),
+  ) as object;
+}

@@ -9,7 +9,6 @@ import type { Disk } from '../../../lib/log/disk/disk.ts';
 import { beginningAt } from '../../../lib/node/backup/restored-log.ts';
 import { SimRuntime } from '../../../lib/testing/cluster/sim-runtime.ts';
 import { streamBeginning, writeBeginning } from '../../../lib/log/directory/new-directory.ts';
-import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { covers } from '../../../lib/machine/features.ts';
@@ -18,6 +17,7 @@ import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { type Deployment, MIN_FREE_BYTES } from './deployment.ts';
+import { diskEvents } from './disk-events.ts';
 import type { ClusterEvent } from './pair-run.ts';
 import { BEFORE_LEVELS, type Release, RELEASE_0_2 } from './releases.ts';
 
@@ -140,33 +140,7 @@ export const events: readonly ClusterEvent[] = [
     endsLeases: true,
     stopsExpiry: true,
   },
-  {
-    name: 'pages damaged',
-    isBrief: true,
-    losesNodes: true,
-    async happen(deployment) {
-      const leader = await deployment.ready();
-      const { memory, storage } = leader;
-      const { pager } = leader.raft!.state;
-      const { imposedCacheBytes } = memory;
-      pager.budgetBytes = memory.imposedCacheBytes = 0;
-      await deployment.sleep(200);
-      leader.run(() => leader.raft!.snapshot());
-      await deployment.sleep(200);
-      for (const path of storage.disk.files().filter((name) => name.endsWith('.pages')))
-        for (let at = 0, { length } = storage.disk.content(path); at < length; at += 64)
-          storage.disk.corrupt(path, at, 1);
-      await deployment.sleep(1000);
-      // The programs may have needed none of the pages.
-      if (!leader.core.installing) attempt(() => leader.raft!.state.hash());
-      memory.imposedCacheBytes = imposedCacheBytes;
-      await deployment.until(
-        'the repair',
-        () => !storage.hasDamagedPages() && pager.lost === null && !leader.core.installing,
-        60_000,
-      );
-    },
-  },
+  ...diskEvents,
   rollingUpgrade('rolling upgrade', BEFORE_LEVELS),
   rollingUpgrade('rolling upgrade from 0.2', RELEASE_0_2),
   {

@@ -1,0 +1,128 @@
+// What can happen to page files.
+import assert from 'node:assert/strict';
+import { attempt, systemError } from '../../../lib/log/disk/disk-error.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { isValueOf, rot } from '../support/rot.ts';
+import type { Deployment } from './deployment.ts';
+import type { ClusterEvent } from './pair-run.ts';
+
+const MAP = 'rotten';
+const valueOf = (key: string): Buffer => Buffer.alloc(2000, key);
+
+export const diskEvents: readonly ClusterEvent[] = [
+  {
+    name: 'pages damaged',
+    isBrief: true,
+    losesNodes: true,
+    async happen(deployment) {
+      const leader = await deployment.ready();
+      const { disk } = leader.storage;
+      await withoutCaches(deployment, [leader], async () => {
+        for (const path of disk.files().filter((name) => name.endsWith('.pages')))
+          for (let at = 0, { length } = disk.content(path); at < length; at += 64) disk.corrupt(path, at, 1);
+        await deployment.sleep(1000);
+      });
+    },
+  },
+  {
+    name: 'rot on all nodes',
+    isBrief: true,
+    losesNodes: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes, rng } = deployment;
+      await withoutCaches(deployment, nodes, async () => {
+        const shift = Math.floor(rng.between(0, nodes.length));
+        // Each map and each stack stays whole on one node only.
+        for (const [i, node] of nodes.entries())
+          rot(node, ({ owner }, { name }) => (owner + name.length + shift) % nodes.length !== i);
+        await deployment.sleep(1000);
+      });
+    },
+  },
+  {
+    name: 'one value lost',
+    isBrief: true,
+    losesNodes: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const keys = ['the lost one', ...'abcdefgh'];
+      await deployment.administer((client) =>
+        Promise.all(keys.map((key) => client.map(MAP).put(key, valueOf(key)))),
+      );
+      await withoutCaches(deployment, deployment.nodes, async () => {
+        for (const node of deployment.nodes)
+          assert.equal(
+            rot(node, (place) => isValueOf(place, keys[0]!)),
+            1,
+          );
+        await deployment.administer(async (client) => {
+          const map = client.map(MAP);
+          await assert.rejects(map.get(keys[0]!, { timeoutMs: 20_000 }), { code: 'DATA_LOST' });
+          for (const key of keys.slice(1)) assert.ok(valueOf(key).equals((await map.get(key)) as Buffer));
+          for (const key of keys) await map.delete(key);
+        });
+      });
+    },
+  },
+  passingFault('EIO for a second', 'EIO', () => true),
+  passingFault(
+    'out of files for a second',
+    'EMFILE',
+    (operation) => operation === 'open' || operation === 'create',
+  ),
+];
+
+/** All nodes have it at once, with their page files. */
+function passingFault(name: string, code: string, fails: (operation: string) => boolean): ClusterEvent {
+  return {
+    name,
+    isBrief: true,
+    losesNodes: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes, simulation } = deployment;
+      const starts = simulation.counts.get('starts');
+      await withoutCaches(deployment, nodes, async () => {
+        const before = nodes.map(({ storage }) => storage.disk.onCall);
+        for (const { storage } of nodes)
+          storage.disk.onCall = ({ operation, path }) => {
+            if (path.endsWith('.pages') && fails(operation)) throw systemError(code, `${code}: for a moment`);
+            return undefined;
+          };
+        await deployment.sleep(1000);
+        for (const [i, { storage }] of nodes.entries()) storage.disk.onCall = before[i]!;
+      });
+      assert.equal(simulation.counts.get('starts'), starts, 'a node has stopped');
+    },
+  };
+}
+
+/** Moves the data of these nodes to the page files of a snapshot, lets `harm` happen, and waits until all is repaired. */
+async function withoutCaches(
+  deployment: Deployment,
+  nodes: readonly SimNode[],
+  harm: () => Promise<void>,
+): Promise<void> {
+  const before = nodes.map(({ memory }) => memory.imposedCacheBytes);
+  for (const { memory, raft } of nodes) raft!.state.pager.budgetBytes = memory.imposedCacheBytes = 0;
+  await deployment.sleep(200);
+  for (const node of nodes) node.run(() => node.raft!.snapshot());
+  await deployment.sleep(300);
+  await harm();
+  for (let waitedMs = 0; !nodes.every(isWhole); waitedMs += 250) {
+    assert.ok(waitedMs < 60_000, 'the pages have not been repaired');
+    // The programs may need none of the pages, and the scrubber is slow.
+    for (const { core, raft } of nodes) if (!core.installing) attempt(() => raft!.state.hash());
+    await deployment.sleep(250);
+  }
+  for (const [i, { memory }] of nodes.entries()) memory.imposedCacheBytes = before[i]!;
+}
+
+function isWhole({ core, raft, storage }: SimNode): boolean {
+  const { pager } = raft!.state;
+  const isServing = raft!.explain().findings.every(({ code }) => code !== 'QUARANTINED');
+  return (
+    !core.installing && pager.lost === null && pager.bad.isEmpty && isServing && !storage.hasDamagedPages()
+  );
+}
