@@ -9,7 +9,7 @@ import {
   VERSIONS,
   WORK,
 } from './abilities.ts';
-import { askMakesRoom } from './published/hidden-machine.ts';
+import { askMakesRoom } from './hidden-machine.ts';
 import { ask, type Askable, descend, type Having, holdersOf, NOBODY, route } from './router.ts';
 import type { MachineContext, MachineVersion } from './state-machine.ts';
 import { inScope } from './topics.ts';

@@ -3,7 +3,7 @@ import { attach, lacksMakesRoom, topicIn, workOf } from '../questions.ts';
 import { ask, type Askable, CONTENTS, endsOf, holdersOf, route, sumOf } from '../router.ts';
 import { type MachineContext, type StateMachine, unpagedBytesOf } from '../state-machine.ts';
 import type { WorkContext } from '../work-context.ts';
-import { noteAsked } from './hidden-machine.ts';
+import { noteAsked } from '../hidden-machine.ts';
 
 /*
  * Programs call the members of this package's machines by name, above all in wrappers that are written by hand. The
@@ -62,6 +62,7 @@ const OF_CHILDREN: ThisType<Container> & Partial<StateMachine> & Record<'lacksMa
   },
   counts() {
     const holders = [...holdersOf(this[INSIDE], 'counts')];
+    // eslint-disable-next-line @typescript-eslint/no-unnecessary-condition -- a user's part may return nothing
     return Object.fromEntries(holders.flatMap(({ machine }) => Object.entries(machine.counts() ?? {})));
   },
   get heapBytes() {

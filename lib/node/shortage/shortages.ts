@@ -1,5 +1,5 @@
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
-import { hiddenBehind } from '../../machine/published/hidden-machine.ts';
+import { hiddenBehind } from '../../machine/hidden-machine.ts';
 import { nestedIn } from '../../machine/questions.ts';
 import type { Askable } from '../../machine/router.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';

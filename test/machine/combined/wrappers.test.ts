@@ -133,7 +133,7 @@ t.test('one namespace of a wrapped machine can be backed up alone', async (t) =>
     await Client.local(node, { namespace }).push(`of ${namespace}`, 1);
   const view = snapshotOfNamespace(machine, node.status().config.features!, 'blog');
   let saved = '';
-  for await (const chunk of view.chunks()) saved += Buffer.from(chunk).toString('latin1');
+  for (const chunk of view.chunks()) saved += Buffer.from(chunk).toString('latin1');
   view.release();
   t.strictSame([saved.includes('of blog'), saved.includes('of shop')], [true, false]);
 });

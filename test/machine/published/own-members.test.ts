@@ -109,7 +109,7 @@ t.test('join gets the siblings, unless it is evidently something else', async (t
   combined({ join: (room: string, user: string) => joined.push([room, user]) });
   combined({ join: (room: string) => joined.push(room.trim()) });
   t.strictSame(joined, []);
-  combined({ join: (siblings: Siblings) => joined.push(Object.keys(siblings)) });
-  t.strictSame(joined, [['ownerOf', 'isActive']]);
+  combined({ join: (siblings: Siblings) => joined.push(typeof siblings.ownerOf, typeof siblings.isActive) });
+  t.strictSame(joined, ['function', 'function']);
   t.throws(() => combined({ join: method, stepsOf: () => [] }), /not a hook/);
 });

@@ -1,4 +1,4 @@
-import type { Askable } from '../router.ts';
+import type { Askable } from './router.ts';
 
 /*
  * A wrapper that is written by hand passes on `makesRoom`, but no abilities. Its "yes" would let BullMQ's results and logs
