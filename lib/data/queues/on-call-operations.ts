@@ -151,7 +151,7 @@ export const onCallOperations: Readonly<
   }),
   retry: write(RETRY, {
     summary: 'retry failed jobs',
-    help: 'Retries a job that failed permanently, those with a group or a reason, or all of them. Prints how many. A job that a newer one with its key has superseded is removed instead.',
+    help: 'Retries a job that failed permanently, those with a group or a reason, or all of them. Prints how many. A job that a debounced push has superseded is removed instead.',
     makesRoom: true,
     takes: [name, optional(id), ...FILTER],
     answers: integer('retried'),

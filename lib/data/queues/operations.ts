@@ -101,7 +101,7 @@ export const Queues: Operations<
       jobCancelled: 'job {0} was cancelled',
       noJob: 'there is no job {0}: it was cancelled or discarded, or it is done and no result of it is kept',
       resultWanted: 'job {0} is not acknowledged yet: somebody waits for its result, so send that',
-      superseded: 'job {0} is not retried: a newer job with its key was added after it, so discard it',
+      superseded: 'job {0} is not retried: a debounced push has replaced it with a newer job, so discard it',
       notDelayed: 'there is no delayed job {0}',
       waitsForKey: 'job {0} waits until another job with its key has ended',
       noJobWithKey: 'no job with this key is waiting, delayed or taken',

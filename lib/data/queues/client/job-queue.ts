@@ -366,7 +366,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
 
   /**
    * Retries a failed job, those that match a filter, or all of them. Resolves to the number of jobs that are retried. A job
-   * is removed instead if a newer one with its key was added after it.
+   * is removed instead if a push with its key and `debounce` has come since.
    *
    * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` for the id of such a job
    */

@@ -264,9 +264,9 @@ export class JobMoves {
   }
 
   /** Makes a job that was just pushed one that has failed permanently, as it was in a backup. */
-  markFailed(job: JobCursor, nowMs: number, tries: number, reason: Uint8Array): void {
+  markFailed(job: JobCursor, nowMs: number, tries: number, reason: Uint8Array, isSuperseded: boolean): void {
     job.tries = tries;
-    this.#bury(job, nowMs, reason);
+    this.#bury(job, nowMs, reason, isSuperseded);
   }
 
   /** Moves a failed job back to the waiting ones, with its count of attempts reset. Returns false if it is superseded. */
@@ -359,7 +359,7 @@ export class JobMoves {
   }
 
   /** Moves a job to the failed ones, with what it needs to be found and retried. */
-  #bury(job: JobCursor, nowMs: number, reason: Uint8Array): void {
+  #bury(job: JobCursor, nowMs: number, reason: Uint8Array, isSuperseded = false): void {
     const jobs = this.#jobs;
     const { isKeyed } = job;
     const key = jobs.keyOf(job);
@@ -367,15 +367,15 @@ export class JobMoves {
     jobs.move(job, State.failed, nowMs, reason);
     jobs.formerKeys.keep(job, { ...job.record.read(), key });
     job.editRecord().set(Note.dueMs, dueMs);
-    if (isKeyed && dueMs === null) jobs.formerKeys.noteLastFailed(job, key);
+    if (isKeyed && !isSuperseded) jobs.formerKeys.noteRetryable(job, key);
     jobs.addNotice(job);
     jobs.bounds.add(job);
     if (isKeyed) this.#passKey(job, key, nowMs);
   }
 
   /**
-   * Lets a failed job wait again, as soon as its key is free. If a newer job has had that key, it removes the job instead
-   * and returns false, so that the last value wins.
+   * Lets a failed job wait again, as soon as its key is free. If a debounced push has superseded it, it removes the job
+   * instead and returns false, so that the last value wins.
    */
   #revive(job: JobCursor, nowMs: number): boolean {
     const jobs = this.#jobs;

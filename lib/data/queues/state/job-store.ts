@@ -50,8 +50,8 @@ const WITHOUT_TIMERS = [
   'pausedGroups',
   'policies',
   'formerNames',
-  'lastFailed',
-  'retriedRuns',
+  'retryable',
+  'keyWaiters',
   'unreported',
   'claimed',
   'failedOrder',
@@ -241,7 +241,7 @@ export class JobStore {
     if (kind !== null) return kind;
     if (this.read(job, State.taken)) return Timer.lease;
     if (this.read(job, State.delayed)) return Timer.delay;
-    if (this.notices.tokenOf(job.key) !== null) return Timer.notice;
+    if (this.notices.isClaimed(job.key)) return Timer.notice;
     return this.readResult(job) ? Timer.result : Timer.schedule;
   }
 
@@ -350,7 +350,6 @@ export class JobStore {
     job.tries = 0;
     job.isKeyed = false;
     if (job.extras.isStored) job.extras.write();
-    if (key !== null) this.formerKeys.noteHolder(job.key.queue, key);
     this.#enterWithKey(job, state, timeMs, key, source, start, end);
   }
 

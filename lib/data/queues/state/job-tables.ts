@@ -3,7 +3,7 @@ import type { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { QueueLevel } from '../levels.ts';
 import { Note } from './attempts/job-record.ts';
 import { TAKE_HEAD_BYTES } from './attempts/takes.ts';
-import { CLAIM_BYTES } from './failed/failure-notices.ts';
+import { CLAIM_BYTES, NOTICE_BYTES } from './failed/failure-notices.ts';
 import { Group, Rule } from './groups/group-cursor.ts';
 import { EXTRAS_HEAD_BYTES } from './job-extras.ts';
 import { rowBytes } from './number-row.ts';
@@ -48,8 +48,8 @@ type Section =
   | 'pausedGroups'
   | 'policies'
   | 'formerNames'
-  | 'lastFailed'
-  | 'retriedRuns'
+  | 'retryable'
+  | 'keyWaiters'
   | 'unreported'
   | 'claimed'
   | 'failedOrder';
@@ -94,10 +94,10 @@ const SECTIONS: readonly (readonly [name: Section, headBytes: number, since: num
   ['policies', rowBytes(Policy), QueueLevel.attempts],
   /** These three belong to `FormerKeys`. */
   ['formerNames', 0, QueueLevel.attempts],
-  ['lastFailed', 0, QueueLevel.attempts],
-  ['retriedRuns', 0, QueueLevel.attempts],
+  ['retryable', 0, QueueLevel.attempts],
+  ['keyWaiters', 0, QueueLevel.attempts],
   /** These two belong to `FailureNotices`. */
-  ['unreported', 0, QueueLevel.attempts],
+  ['unreported', NOTICE_BYTES, QueueLevel.attempts],
   ['claimed', CLAIM_BYTES, QueueLevel.attempts],
   /** See `FailedBounds`. */
   ['failedOrder', 0, QueueLevel.attempts],

@@ -57,6 +57,8 @@ export class PushCommands {
     if (isNew && !queue.hasRoomFor(count))
       return refuse(out, Status.limit, `the queue has reached its limit of ${queue.get(Head.maxJobs)} jobs`);
     writeUint(out, isNew ? moves.lastId + 1 : sameId);
+    const isFailed = isOne && command.failedTries.isGiven;
+    if (isDebounced && !isFailed) jobs.formerKeys.supersede(job.key.queue, command.key);
     let firstPushMs: number | null = null;
     if (isOne && command.maxWaitMs.isGiven) {
       firstPushMs = (isNew ? null : job.record.get(Note.firstPushMs)) ?? nowMs;
@@ -75,12 +77,13 @@ export class PushCommands {
       if (hasNotes) noteOptions(job, command, firstPushMs);
       at = next;
     }
-    if (isOne && command.failedTries.isGiven)
+    if (isFailed)
       moves.markFailed(
         job,
         nowMs,
         command.failedTries.number,
         command.reason.isGiven ? command.reason.text : NO_REASON,
+        isDebounced,
       );
     return Status.ok;
   }

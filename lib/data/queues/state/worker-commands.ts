@@ -208,7 +208,9 @@ export class WorkerCommands {
       const token = readUint(bytes, at, values.end);
       at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth);
       job.key.id = id > 0 && id < JOB_IDS_END ? id : 0;
-      if (ofFailed.number === 1 ? this.#confirm(job, token) : this.#finishPlain(job, token, nowMs)) continue;
+      const isSettled =
+        ofFailed.number === 1 ? jobs.notices.confirm(job.key, token) : this.#finishPlain(job, token, nowMs);
+      if (isSettled) continue;
       writeUint(out, place);
       left++;
     }
@@ -221,13 +223,6 @@ export class WorkerCommands {
     const isPlain = isTakenWith(this.#jobs, job, token) && this.#jobs.keepResultMsOf(job) === 0;
     if (isPlain) this.#moves.finish(job, nowMs);
     return isPlain;
-  }
-
-  #confirm({ key }: JobCursor, token: number): boolean {
-    const { notices } = this.#jobs;
-    const isClaimed = notices.tokenOf(key) === token;
-    if (isClaimed) notices.remove(key);
-    return isClaimed;
   }
 
   /** Removes a job that was read. Keeps its result if it has one, or if one was asked for. */

@@ -126,6 +126,16 @@ t.test('a take that may have had no answer is free, but a job that kills the lea
   t.strictSame(jobs.outcomes(2), ['lost']);
 });
 
+t.test('a suspect that kills its worker before its handler begins fails, too', async (t) => {
+  const jobs = withJobs(1);
+  jobs.takeAs('a');
+  jobs.pass(1, true);
+  jobs.pass(LEASE_MS);
+  t.match(jobs.takeAs('b'), [{ atOnce: 0 }]);
+  jobs.pass(LEASE_MS);
+  t.strictSame(jobs.outcomes(1), ['excused', 'lost']);
+});
+
 t.test('a worker that returns can finish or give back a job that has failed meanwhile', async (t) => {
   const jobs = withJobs(2, { maxTries: 1, timeLimitMs: 100, keepResultMs: 3_600_000 });
   const [[finished], [unstarted]] = [jobs.takeAs('a'), jobs.takeAs('b')];
@@ -225,6 +235,31 @@ t.test(
     t.strictSame(jobs.counts, [0, 0, 0, 2]);
   },
 );
+
+t.test('a late confirmation of a failure counts, but not for the next failure of its job', async (t) => {
+  const jobs = new RecordedJobs();
+  const claim = (): Held | undefined =>
+    (jobs.send(Table.takeFailed, { count: 1 })?.['jobs'] as Held[] | undefined)?.[0];
+  const confirms = ({ id, token }: Held): boolean =>
+    (jobs.send(Table.ackFailed, { values: [id, token] })!['left'] as number[]).length === 0;
+  const id = jobs.addFailed('first');
+  const slow = claim()!;
+  jobs.pass(LEASE_MS);
+  const next = claim()!;
+  t.ok(confirms(slow));
+  jobs.pass(LEASE_MS);
+  t.equal(claim(), undefined);
+
+  jobs.send(Table.retry, { id });
+  jobs.report(Table.fail, jobs.take()!, { reason: 'second', final: true });
+  t.notOk(confirms(next));
+  const last = claim()!;
+  t.notOk(confirms(next));
+  jobs.pass(LEASE_MS);
+  await jobs.restart();
+  t.ok(confirms(last));
+  t.equal(claim(), undefined);
+});
 
 t.test('jitter spreads retries, also at the ceiling', async (t) => {
   const jobs = withJobs(200, { backoffMs: 60_000, maxBackoffMs: 10_000, jitterPercent: 50 });

@@ -2,12 +2,13 @@
 import t from 'tap';
 import { Queues as Table } from '../../../../lib/data/queues/operations.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { randomFrom } from '../../../support/random.ts';
 import { type Held, RecordedJobs } from '../support/attempts.ts';
 
 const SAVE = { key: 'page', debounce: true };
 
-t.test('a failed job is retried with its key, unless a newer one has had it', async (t) => {
+t.test('a failed job is retried with its key, unless a debounced push has replaced it', async (t) => {
   const jobs = new RecordedJobs();
   const [older, newer] = [jobs.addFailed('down', SAVE, 'draft 1'), jobs.addFailed('down', SAVE, 'draft 2')];
   t.throws(() => jobs.send(Table.retry, { id: older }), { code: 'CONFLICT', message: /newer job/ });
@@ -19,6 +20,35 @@ t.test('a failed job is retried with its key, unless a newer one has had it', as
   jobs.add('draft 4', SAVE);
   jobs.drain();
   t.strictSame([await jobs.carryOut(Table.retry), jobs.counts], [{ retried: 0 }, [0, 0, 0, 0]]);
+});
+
+t.test('a push without debounce replaces no failed job: all are retried, one after the other', async (t) => {
+  const jobs = new RecordedJobs();
+  for (const mail of ['Monday', 'Tuesday']) jobs.addFailed('down', { key: 'ann' }, mail);
+  jobs.add('Wednesday', { key: 'ann' });
+  let running = jobs.take()!;
+  t.strictSame(await jobs.carryOut(Table.retry), { retried: 2 });
+  await jobs.restart();
+  for (const value of ['Monday', 'Tuesday']) {
+    t.equal(jobs.take(), null);
+    jobs.ack(running);
+    t.match((running = jobs.take()!), { value });
+  }
+});
+
+t.test('a copy of a queue has the last value of each key, and every job that waits for one', async (t) => {
+  const [jobs, copy] = [new RecordedJobs(), new RecordedJobs()];
+  const ids = [jobs.addFailed('down', SAVE, 'draft 1'), jobs.add('draft 2', SAVE)];
+  jobs.take();
+  const retried = jobs.addFailed('down', { key: 'ann' }, 'Monday');
+  ids.push(jobs.add('draft 3', SAVE), jobs.add('Tuesday', { key: 'ann' }), retried);
+  jobs.send(Table.retry, { id: retried });
+  for (const id of ids) {
+    const push = jobs.part.pushOf('q', id);
+    if (push !== null) copy.send(Table.push, { ...push, value: decodeValue(push['value'] as Uint8Array) });
+  }
+  t.strictSame(await copy.carryOut(Table.retry), { retried: 0 });
+  t.strictSame(copy.drain(), ['draft 3', 'Tuesday', 'Monday']);
 });
 
 t.test('a job after a cancelled one waits until that has stopped', async (t) => {
@@ -86,13 +116,14 @@ for (const seed of [1, 2, 3])
     const push = (step: number): unknown => {
       const key = `k${pick(4)}`;
       const options = [{}, { group: `g${pick(2)}` }, { keepResultMs: 500 }, { delayMs: 50 }][pick(4)];
-      return jobs.add([key, step], { key, debounce: pick(2) === 0, ...options });
+      const debounce = pick(2) === 0;
+      return jobs.add([key, step, debounce], { key, debounce, ...options });
     };
     const take = (): void => {
       for (const job of jobs.takeAs(`w${pick(2)}`, 1 + pick(3))) {
-        const [key, step] = job.value as [string, number];
+        const [key, step, isDebounced] = job.value as [string, number, boolean?];
         if (step < (newest.get(key) ?? 0)) t.fail(`${key} went back to ${step}`);
-        newest.set(key, step);
+        if (isDebounced === true) newest.set(key, step);
         held.push(job);
       }
       const keys = jobs.list('taken').map(({ value }) => (value as string[])[0]);

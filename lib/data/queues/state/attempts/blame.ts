@@ -23,7 +23,8 @@ export interface EndedLease {
 export function isToBlame({ take, company, atOnce, leaderMs }: EndedLease): boolean {
   // Only a worker with a name has promised to say when a job begins, or to renew its leases.
   if (take.worker.length === 0) return company === 1;
-  if (atOnce === ALONE) return (take.signs & Sign.begun) !== 0;
+  // One that has not begun may still have killed its worker, for example while its value was decoded.
+  if (atOnce === ALONE && (take.signs & Sign.begun) !== 0) return true;
   const mayBeUnanswered = (take.signs & Sign.renewed) === 0 && leaderMs >= take.takenMs;
   return company === 1 && !mayBeUnanswered;
 }

@@ -3,7 +3,9 @@ import { getU64, setU64 } from '../../../../../protocol/byte-writer.ts';
 import { JOB_AT, type JobKey, KEY_END } from '../job-key.ts';
 import type { QueueTimers } from '../queue-timers.ts';
 
-/** The head of a claim: `| untilMs u64 | token u64 |`. */
+/** The head of a notice that waits: `| firstToken u64 |`, the token of its first claim; 0: it has had none. */
+export const NOTICE_BYTES = 8;
+/** The head of a claim: `| firstToken u64 | untilMs u64 |`. */
 export const CLAIM_BYTES = 16;
 
 /**
@@ -25,8 +27,11 @@ export class FailureNotices {
 
   /** Adds the notice of a job, or takes it back from the worker that has claimed it. */
   add(key: JobKey): void {
+    const unreported = this.#unreported;
+    const firstToken = this.#firstTokenOf(key);
     this.remove(key);
-    this.#unreported.set(key.bytes, JOB_AT, KEY_END, key.bytes, 0, 0);
+    unreported.set(key.bytes, JOB_AT, KEY_END, key.bytes, 0, 0);
+    setU64(unreported.entry.page, unreported.entry.headAt, firstToken);
   }
 
   /** Points `key` to the first job of its queue whose notice waits. Returns false if there is none. */
@@ -37,26 +42,39 @@ export class FailureNotices {
 
   claim(key: JobKey, untilMs: number, token: number): void {
     const claimed = this.#claimed;
+    const firstToken = this.#firstTokenOf(key) || token;
     this.claims++;
     this.#unreported.delete(key.bytes, JOB_AT, KEY_END);
     claimed.set(key.bytes, JOB_AT, KEY_END, key.bytes, 0, 0);
-    setU64(claimed.entry.page, claimed.entry.headAt, untilMs);
-    setU64(claimed.entry.page, claimed.entry.headAt + 8, token);
+    setU64(claimed.entry.page, claimed.entry.headAt, firstToken);
+    setU64(claimed.entry.page, claimed.entry.headAt + 8, untilMs);
     this.#timers.add(key, untilMs);
   }
 
-  /** Returns the token with which a job's notice is claimed; null if it is not. */
-  tokenOf(key: JobKey): number | null {
-    const claimed = this.#claimed;
-    if (claimed.count === 0 || !claimed.find(key.bytes, JOB_AT, KEY_END)) return null;
-    return getU64(claimed.entry.page, claimed.entry.headAt + 8);
+  isClaimed({ bytes }: JobKey): boolean {
+    return this.#claimed.count > 0 && this.#claimed.find(bytes, JOB_AT, KEY_END);
+  }
+
+  /**
+   * Removes a notice that was reported, also if the claim has ended: a callback that always takes longer would otherwise be
+   * called forever. Returns false for the token of an earlier failure of the job.
+   */
+  confirm(key: JobKey, token: number): boolean {
+    const isReported = token >= (this.#firstTokenOf(key) || Infinity);
+    if (isReported) this.remove(key);
+    return isReported;
   }
 
   remove(key: JobKey): void {
     const claimed = this.#claimed;
     this.#unreported.delete(key.bytes, JOB_AT, KEY_END);
-    if (this.tokenOf(key) === null) return;
-    this.#timers.delete(key, getU64(claimed.entry.page, claimed.entry.headAt));
+    if (!this.isClaimed(key)) return;
+    this.#timers.delete(key, getU64(claimed.entry.page, claimed.entry.headAt + 8));
     claimed.delete(key.bytes, JOB_AT, KEY_END);
+  }
+
+  #firstTokenOf(key: JobKey): number {
+    const map = this.isClaimed(key) ? this.#claimed : this.#unreported;
+    return map.find(key.bytes, JOB_AT, KEY_END) ? getU64(map.entry.page, map.entry.headAt) : 0;
   }
 }

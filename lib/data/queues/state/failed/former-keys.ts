@@ -1,9 +1,10 @@
+import type { Slot } from '../../../../bytes/command-reader.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { get48 } from '../../../../machine/shared/due-times.ts';
 import { MAX_JOB_KEY_BYTES } from '../../limits.ts';
 import { type History, Note, NOTHING } from '../attempts/job-record.ts';
 import type { JobCursor } from '../job-cursor.ts';
-import { type JobKey, NameIndex, type Text, textOf } from '../job-key.ts';
+import type { JobKey } from '../job-key.ts';
 import type { JobTables } from '../job-tables.ts';
 
 const NAME_AT = 6;
@@ -24,7 +25,7 @@ class IdLists {
     this.map.set(this.#bytes, 0, this.#write(queue, name, id), NOTHING, 0, 0);
   }
 
-  delete({ queue, id }: JobKey, name: Uint8Array): void {
+  delete({ queue, id }: Pick<JobKey, 'queue' | 'id'>, name: Uint8Array): void {
     this.map.delete(this.#bytes, 0, this.#write(queue, name, id));
   }
 
@@ -55,21 +56,21 @@ export class FormerKeys {
   readonly #byKey: IdLists;
   /** Only of jobs that are done. The others have their group in their extras. */
   readonly #byGroup: IdLists;
-  /** By key: the failed job after which no other job with that key was added. Only this one may be retried. */
-  readonly #lastFailed: NameIndex;
-  /** By key: runs of a schedule that were retried while another job held their key. They stay delayed until it is free. */
-  readonly #retriedRuns: IdLists;
+  /** The failed jobs that no debounced push has superseded. */
+  readonly #retryable: IdLists;
+  /** Jobs that were retried while another job held their key. They stay delayed until it is free. */
+  readonly #waiters: IdLists;
 
   constructor(tables: JobTables) {
     this.#byKey = new IdLists(tables.formerNames, 0);
     this.#byGroup = new IdLists(tables.formerNames, 1);
-    this.#lastFailed = new NameIndex(tables.lastFailed);
-    this.#retriedRuns = new IdLists(tables.retriedRuns);
+    this.#retryable = new IdLists(tables.retryable);
+    this.#waiters = new IdLists(tables.keyWaiters);
   }
 
   /** Whether any job waits for a key. */
   get hasWaiters(): boolean {
-    return this.#retriedRuns.map.count > 0;
+    return this.#waiters.map.count > 0;
   }
 
   /** Stores a job's history, and lists the job under the key and the group in it. Either may be empty. */
@@ -88,33 +89,42 @@ export class FormerKeys {
     job.record.write({ ...history, key: NOTHING, group: NOTHING });
     this.#byGroup.delete(job.key, group);
     this.#byKey.delete(job.key, key);
-    this.#retriedRuns.delete(job.key, key);
-    if (this.#isLastFailed(job, key)) this.#lastFailed.delete(job.key.queue, textOf(key));
+    this.#waiters.delete(job.key, key);
+    this.#retryable.delete(job.key, key);
     return key;
   }
 
-  noteLastFailed(job: JobCursor, key: Uint8Array): void {
-    this.#lastFailed.set(textOf(key), job.key);
+  noteRetryable(job: JobCursor, key: Uint8Array): void {
+    this.#retryable.add(job.key, key);
   }
 
-  /** Called for each job that gets a key. */
-  noteHolder(queue: number, key: Text): void {
-    if (this.#lastFailed.map.count > 0) this.#lastFailed.delete(queue, key);
+  /**
+   * Called for a debounced push, whose value replaces all earlier ones with its key. A plain push replaces nothing: the
+   * mail of today does not make up for the one that failed yesterday.
+   */
+  supersede(queue: number, key: Slot): void {
+    const retryable = this.#retryable;
+    if (retryable.map.count === 0) return;
+    for (let id; (id = retryable.next(queue, key.text, 0)) < Infinity;)
+      retryable.delete({ queue, id }, key.text);
   }
 
   /** Whether a failed job would undo the work of a newer one. Runs of a schedule do not: each has its own time. */
   isSuperseded(job: JobCursor): boolean {
     const { key } = job.record.read();
-    return key.length > 0 && job.record.get(Note.dueMs) === null && !this.#isLastFailed(job, key);
+    const { queue, id } = job.key;
+    return (
+      key.length > 0 && job.record.get(Note.dueMs) === null && this.#retryable.next(queue, key, id) !== id
+    );
   }
 
   addWaiter(job: JobCursor, key: Uint8Array): void {
-    this.#retriedRuns.add(job.key, key);
+    this.#waiters.add(job.key, key);
   }
 
   /** These return an id, or Infinity if there is none. */
   firstWaiter(queue: number, key: Uint8Array): number {
-    return this.#retriedRuns.next(queue, key, 0);
+    return this.#waiters.next(queue, key, 0);
   }
 
   nextWithKey(queue: number, key: Uint8Array, from: number): number {
@@ -123,9 +133,5 @@ export class FormerKeys {
 
   nextInGroup(queue: number, group: Uint8Array, from: number): number {
     return this.#byGroup.next(queue, group, from);
-  }
-
-  #isLastFailed({ key: { queue, id } }: JobCursor, key: Uint8Array): boolean {
-    return this.#lastFailed.idOf(queue, textOf(key)) === id;
   }
 }

@@ -4,7 +4,7 @@ import type { JobStore } from '../job-store.ts';
 import { State } from '../queue-head.ts';
 import { HELD_MS } from '../successors.ts';
 
-/** Returns the fields of a `push` that adds a job like this one; null if it was cancelled or is gone. */
+/** Returns the fields of a `push` that adds a job like this one; null if it is gone, or would be after its attempt. */
 export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | null {
   const job = jobs.cursor();
   const bytes = Buffer.from(name);
@@ -12,8 +12,11 @@ export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | nu
   job.key.id = id;
   if (!jobs.readAny(job) || job.extras.isCancelled) return null;
   const { body, extras, record, state, timeMs } = job;
+  // The push of its successor would find the key in use, and the newer value would be dropped.
+  if (state === State.taken && jobs.successors.partnerOf(job.key) > 0) return null;
   const textOf = (text: Uint8Array): string | undefined => Buffer.from(text).toString() || undefined;
-  const key = textOf(jobs.keyOf(job));
+  // So would a retried job that waits for its key.
+  const key = job.isKeyed || state === State.failed ? textOf(jobs.keyOf(job)) : undefined;
   jobs.readBody(job);
   const reason = body.buffer.toString('utf8', job.prefix.start, job.valueAt);
   return {
@@ -30,5 +33,6 @@ export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | nu
     maxBackoffMs: record.get(Note.maxBackoffMs) ?? undefined,
     jitterPercent: record.get(Note.jitterPercent) ?? undefined,
     ...(state === State.failed && { failedTries: job.tries, reason }),
+    ...(state === State.failed && jobs.formerKeys.isSuperseded(job) && { debounce: true }),
   };
 }
