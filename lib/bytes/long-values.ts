@@ -62,8 +62,8 @@ export class LongValues {
   /** Frees the memory as soon as no view refers to the value. */
   free(slab: Slab, bytes: number): void {
     for (; bytes > MAX_SLAB_BYTES; bytes -= MAX_SLAB_BYTES, slab = this.#next.get(slab)!)
-      this.#pool.lend(slab);
-    this.#pool.lend(slab);
+      this.#pool.deferFree(slab);
+    this.#pool.deferFree(slab);
   }
 
   /** Writes `| links u32 |` and `| slab u32 | next u32 |` for each, as far as the slabs are in `table`. */

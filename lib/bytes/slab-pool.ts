@@ -1,6 +1,6 @@
 import { copyBytes } from '../../protocol/byte-writer.ts';
 import { allocate, Chunk, chunkBytesOf, NO_SLAB, OpenChunks, type SlabHolder } from './paging/chunk.ts';
-import { Loans } from './paging/loans.ts';
+import { DeferredFrees } from './paging/deferred-frees.ts';
 import type { Checkpoint } from './paging/checkpoint.ts';
 import { type Address, recordBytes, UNIT_BYTES } from './paging/page-record.ts';
 import type { PagedPool } from './paging/paged-pool.ts';
@@ -23,8 +23,8 @@ export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder };
 /** How many bytes of unused chunks are kept. */
 const IDLE_BYTES = 1024 * 1024;
 /** How many slabs are reclaimed when a view is closed, and how many with each later call. */
-const LOANS_AT_ONCE = 1000;
-const LOANS_IN_PASSING = 8;
+const FREES_AT_ONCE = 1000;
+const FREES_IN_PASSING = 8;
 
 /**
  * Where a slab is in memory, as one number: `| chunk 22 bits | place 8 bits | USED |`. It is 0 if the slab is only on
@@ -44,7 +44,7 @@ export interface SlabViews {
   readonly lastId: number;
   /** Whether any view is open whose number is above `after` and not above `upTo`. */
   anyOpen(after: number, upTo: number): boolean;
-  /** Returns the newest of these views, or 0. With this method, `endLoans` can be told which view was closed. */
+  /** Returns the newest of these views, or 0. With this method, `freeDeferred` can be told which view was closed. */
   newestOpen?(after: number, upTo: number): number;
   /** Called between two commands, when slabs may have left their places in memory. */
   slabsMoved?(): void;
@@ -84,9 +84,9 @@ export class SlabPool implements PagedPool, TabledPool {
    * view refers to the slab. They are listed under the newest open view that may, so that thousands of short views do not
    * each go through all that a backup holds.
    */
-  readonly #lent = new Map<number, Loans>();
-  /** Lent slabs that may have become free since a view was closed. None of the lists is empty. */
-  readonly #due: Loans[] = [];
+  readonly #deferred = new Map<number, DeferredFrees>();
+  /** Deferred slabs that may have become free since a view was closed. None of the lists is empty. */
+  readonly #due: DeferredFrees[] = [];
   #weakly: WeakRef<SlabPool> | undefined;
   #pager: Pager | null = null;
   #number = 0;
@@ -225,7 +225,7 @@ export class SlabPool implements PagedPool, TabledPool {
    * Takes back a slab to which views may refer. It is not reused before all of these views are closed. The caller may know
    * `takenAt` of a slab that has been on disk.
    */
-  lend(slab: Slab, takenAt = 0): void {
+  deferFree(slab: Slab, takenAt = 0): void {
     const frame = this.#places.frame(slab);
     if (frame !== 0 && takenAt > this.takenAt(slab))
       this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)] = takenAt;
@@ -243,7 +243,7 @@ export class SlabPool implements PagedPool, TabledPool {
   /** Returns the size of the slabs that wait for a view to be closed: all of them, if the state has been replaced. */
   heldBy(view: number): number {
     if (this.#isRetired) return view === this.#views.newestOpen?.(0, Infinity) ? this.allocatedBytes : 0;
-    return this.#lent.get(view)?.bytes ?? 0;
+    return this.#deferred.get(view)?.bytes ?? 0;
   }
 
   /**
@@ -254,15 +254,15 @@ export class SlabPool implements PagedPool, TabledPool {
    * If there are many slabs, most of them are reclaimed by the next calls of `allocate` and `settle`: reclaiming a hundred
    * thousand at once would block the node for a tenth of a second.
    */
-  endLoans(view?: number): void {
+  freeDeferred(view?: number): void {
     if (this.#isRetired) {
       this.retire();
       return;
     }
-    for (const closed of view === undefined ? [...this.#lent.keys()] : [view]) {
-      const loans = this.#lent.get(closed);
-      if (loans !== undefined) this.#due.push(loans);
-      this.#lent.delete(closed);
+    for (const closed of view === undefined ? [...this.#deferred.keys()] : [view]) {
+      const frees = this.#deferred.get(closed);
+      if (frees !== undefined) this.#due.push(frees);
+      this.#deferred.delete(closed);
     }
     const { newest } = this.#spilledAges;
     if (newest > 0 && !this.#views.anyOpen(0, newest)) this.#spilledAges.clear();
@@ -285,11 +285,11 @@ export class SlabPool implements PagedPool, TabledPool {
 
   /** Reclaims a few slabs of views that have been closed. Cheap if there are none. */
   settle(): void {
-    if (this.#due.length > 0) this.#settle(LOANS_IN_PASSING);
+    if (this.#due.length > 0) this.#settle(FREES_IN_PASSING);
   }
 
   settleSome(): boolean {
-    this.#settle(LOANS_AT_ONCE);
+    this.#settle(FREES_AT_ONCE);
     return this.#due.length > 0;
   }
 
@@ -391,8 +391,8 @@ export class SlabPool implements PagedPool, TabledPool {
   /** Returns the size classes of the slabs that are in use now, without those that only views refer to. */
   inventory(): SizeClasses {
     const slabs = this.#places.copySizeClasses(this.#numbers);
-    for (const loans of [...this.#lent.values(), ...this.#due])
-      loans.forEach((slab) => slabs.set(slab, UNUSED_NUMBER));
+    for (const frees of [...this.#deferred.values(), ...this.#due])
+      frees.forEach((slab) => slabs.set(slab, UNUSED_NUMBER));
     return slabs;
   }
 
@@ -558,9 +558,9 @@ export class SlabPool implements PagedPool, TabledPool {
       return;
     }
     const view = this.#views.newestOpen?.(takenAt, lastView) ?? 0;
-    let loans = this.#lent.get(view);
-    if (loans === undefined) this.#lent.set(view, (loans = new Loans()));
-    loans.push(slab, lastView, this.bytes(slab));
+    let frees = this.#deferred.get(view);
+    if (frees === undefined) this.#deferred.set(view, (frees = new DeferredFrees()));
+    frees.push(slab, lastView, this.bytes(slab));
   }
 }
 

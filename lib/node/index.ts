@@ -11,10 +11,16 @@ export type { S3Credentials } from '../backup/stores/s3-store.ts';
 export type { DiagnosticEvents } from '../util/diagnostics.ts';
 export type { EventSource } from '../util/listeners.ts';
 export type { Explanation } from './status/explain.ts';
-export type { QueueReport, ScheduleReport } from '../../protocol/client/work-list.ts';
+export type {
+  QueueHealth,
+  QueueReport,
+  ScheduleReport,
+  Trouble,
+  WorkFilter,
+  WorkList,
+  WorkSurvey,
+} from '../../protocol/client/work-list.ts';
 export type { CommandWaiters, WorkContext } from '../machine/work-context.ts';
-export type { QueueHealth, Trouble } from '../../protocol/client/work-list.ts';
-export type { WorkFilter, WorkList, WorkSurvey } from '../../protocol/client/work-list.ts';
 export type { Finding, FindingCode, FindingCodes } from '../util/finding.ts';
 export type { IntegrityStatus } from './status/status.ts';
 export type { PagingStatus } from '../bytes/paging/pager.ts';

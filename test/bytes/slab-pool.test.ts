@@ -88,13 +88,13 @@ t.test('a slab that a capture refers to is not reused before the captures are re
   const pool = new SlabPool(views);
   const shown = pool.allocate(1024);
   const view = views.open();
-  pool.lend(shown);
+  pool.deferFree(shown);
   const others = Array.from({ length: 200 }, () => pool.allocate(1024));
   t.notOk(others.includes(shown));
   views.close(view);
-  pool.endLoans();
+  pool.freeDeferred();
   t.equal(pool.allocate(1024), shown);
-  pool.lend(shown);
+  pool.deferFree(shown);
   t.equal(pool.allocate(1024), shown, 'at once when there is no capture');
 });
 
@@ -106,15 +106,15 @@ t.test('slabs of a closed snapshot are reused even if an older view is open', as
   const backup = views.open();
   const young = pool.allocate(1024);
   const snapshot = views.open();
-  pool.lend(old);
-  pool.lend(young);
+  pool.deferFree(old);
+  pool.deferFree(young);
   t.notOk([old, young].includes(pool.allocate(1024)));
   views.close(snapshot);
-  pool.endLoans();
+  pool.freeDeferred();
   t.equal(pool.allocate(1024), young);
   t.not(pool.allocate(1024), old);
   views.close(backup);
-  pool.endLoans();
+  pool.freeDeferred();
   t.equal(pool.allocate(1024), old);
 });
 
@@ -123,9 +123,9 @@ t.test('slabs that a closed view has left come back on request, without further 
   const pool = new SlabPool(views);
   const slabs = Array.from({ length: 3000 }, () => pool.allocate(8192));
   const view = views.open();
-  for (const slab of slabs) pool.lend(slab);
+  for (const slab of slabs) pool.deferFree(slab);
   views.close(view);
-  pool.endLoans();
+  pool.freeDeferred();
   t.ok(pool.allocatedBytes > 1000 * 8192, 'most wait for later calls');
   SlabPool.settleAll();
   t.ok(pool.allocatedBytes <= 1 << 20);

@@ -63,6 +63,6 @@ export class FrozenMap implements KeyedReader, TreeRoot {
 
   release(): void {
     this.#memory.views.close(this.#id);
-    this.#memory.pool.endLoans(this.#id);
+    this.#memory.pool.freeDeferred(this.#id);
   }
 }

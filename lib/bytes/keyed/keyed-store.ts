@@ -131,6 +131,6 @@ export class KeyedView {
   release(): void {
     if (!this.#memory.views.isOpen(this.#id)) return;
     this.#memory.views.close(this.#id);
-    this.#memory.pool.endLoans(this.#id);
+    this.#memory.pool.freeDeferred(this.#id);
   }
 }

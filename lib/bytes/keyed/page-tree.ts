@@ -245,7 +245,7 @@ export class PageTree implements TreeRoot {
     const page = pool.view(copy);
     copyPage(pool.view(slab), baseOf(pool, slab), page, baseOf(pool, copy));
     setStamp(page, baseOf(pool, copy), this.#views.lastId);
-    pool.lend(slab, stampOf(pool.view(slab), baseOf(pool, slab)));
+    pool.deferFree(slab, stampOf(pool.view(slab), baseOf(pool, slab)));
     return copy;
   }
 
@@ -302,7 +302,7 @@ export class PageTree implements TreeRoot {
     if (level === 0) this.#lowerRoot();
     else if (used === 0 && level === this.height) {
       this.#pathAt = -1;
-      this.#pool.lend(slab);
+      this.#pool.deferFree(slab);
       this.#dropChild(level - 1);
     } else this.#join(level);
   }
@@ -316,7 +316,7 @@ export class PageTree implements TreeRoot {
       this.root = childAt(page, baseOf(this.#pool, slab), -1);
       this.height--;
       this.#pathAt = -1;
-      this.#pool.lend(slab);
+      this.#pool.deferFree(slab);
     }
   }
 
@@ -332,7 +332,7 @@ export class PageTree implements TreeRoot {
       this.#shrink(level);
       return;
     }
-    this.#pool.lend(slab);
+    this.#pool.deferFree(slab);
     if (level > 0) this.#dropChild(level - 1);
     else {
       this.root = this.#newPage();
@@ -378,7 +378,7 @@ export class PageTree implements TreeRoot {
       writeChild(page, base, countOf(page, base), separator, childAt(rightPage, rightBase, -1));
     }
     appendCells(page, base, rightPage, rightBase, 0, countOf(rightPage, rightBase));
-    pool.lend(right);
+    pool.deferFree(right);
     removeCell(parent, parentBase, between);
     this.#shrink(level - 1);
   }

@@ -97,13 +97,13 @@ export class TreeContent implements PoolContent {
             yield;
           }
       for (let slab = 0; isWhole && slab < unseen.length; slab++) {
-        if (unseen.get(slab) !== UNUSED_NUMBER) pool.lend(slab);
+        if (unseen.get(slab) !== UNUSED_NUMBER) pool.deferFree(slab);
         if (slab % (STEP_PAGES * STEP_PAGES) === 0) yield;
       }
       return isWhole;
     } finally {
       views.close(view);
-      pool.endLoans(view);
+      pool.freeDeferred(view);
     }
   }
 

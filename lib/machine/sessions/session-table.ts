@@ -72,7 +72,7 @@ interface UseList {
  * same session at the same command (dissertation 6.3: otherwise one replica executes a retry that another refuses).
  */
 export class SessionTable {
-  readonly #views = new LiveViews<Session, Uint8Array>(captureSession, () => this.pool.endLoans());
+  readonly #views = new LiveViews<Session, Uint8Array>(captureSession, () => this.pool.freeDeferred());
   /** For answers that are parked. */
   readonly pool: SlabPool = new SlabPool(this.#views);
   readonly #parked = new LongValues(this.pool);

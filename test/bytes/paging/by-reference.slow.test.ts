@@ -49,7 +49,7 @@ for (const budgetBytes of [0, 400 << 10, 64 << 20])
       for (let round = 1; round <= 6; round++) {
         for (let i = 0; i < 20; i++) apply();
         hashes.set(plain.appliedIndex, plain.hash());
-        // A view for a backup lends slabs that the snapshot must leave out.
+        // A view for a backup keeps slabs that the snapshot must leave out.
         const older = round % 2 === 0 ? paged.state.snapshot() : null;
         let isSaved = false as boolean;
         const saved = paged.save().finally(() => (isSaved = true));

@@ -335,7 +335,7 @@ export class SlabStack implements Named, Tracked, SlabHolder {
 
   /** Releases a slab that begins at `start` in the stream. */
   #giveUp(slab: Slab, start: number): void {
-    if (start < this.#sharedTo) this.#pool.lend(slab);
+    if (start < this.#sharedTo) this.#pool.deferFree(slab);
     else this.#pool.give(slab);
   }
 

@@ -19,7 +19,7 @@ export class StackTable {
   readonly views: LiveViews<SlabStack, StackCapture> = new LiveViews(
     (stack) => stack.capture(this.nameOf(stack)),
     (id) => {
-      this.pool.endLoans(id);
+      this.pool.freeDeferred(id);
     },
   );
   readonly pool: SlabPool = new SlabPool(this.views);

@@ -5,9 +5,9 @@ const NONE = new Float64Array(0);
 
 /**
  * A stack of slabs, each with the number of a view. It is no array of objects, because a backlog that is drained during a
- * snapshot lends millions of slabs.
+ * snapshot defers the freeing of millions of slabs.
  */
-export class Loans {
+export class DeferredFrees {
   count = 0;
   /** Size of all slabs that were pushed. */
   bytes = 0;
