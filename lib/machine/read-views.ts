@@ -85,7 +85,7 @@ export class ReadViews {
   /** Gives a view to a reader that has none. */
   join(connection: ByteWriter, reader: number, view: ReadView): void {
     let readers = this.#readers.get(connection);
-    if (readers === undefined) this.#readers.set(connection, (readers = new Map()));
+    if (readers === undefined) this.#readers.set(connection, (readers = new Map<number, ReadView>()));
     if (view.readers++ === 0) this.#open.add(view);
     readers.set(reader, view);
     if (readers.size > MAX_READERS) this.release(connection, readers.keys().next().value!);

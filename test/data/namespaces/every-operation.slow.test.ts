@@ -98,6 +98,9 @@ t.test('a namespace answers as a cluster of its own does, and leaves the others 
   }
 });
 
+/** What any user may send, because it touches no data. */
+const FREE = OPERATIONS.filter(({ needsNoPermission }) => needsNoPermission === true);
+
 t.test('a token that may only push to one queue can do nothing else', async (t) => {
   const shared = await shareOneNode(t);
   const only = [{ kind: 'queues', name: 'mail', operations: ['push'] }];
@@ -105,7 +108,7 @@ t.test('a token that may only push to one queue can do nothing else', async (t) 
   const apis = await apisOf(signup);
   const owner = Client.local(shared.node);
   const hash = (): string => hashSnapshot(shared.node.replica.machine.snapshot());
-  for (const operation of OPERATIONS) {
+  for (const operation of OPERATIONS.filter((one) => !FREE.includes(one))) {
     const isPush = operation === Queues.push || operation === Queues.pushMany;
     const [, given] = await prepare(owner, operation, undefined, isPush ? 'mail2' : undefined);
     const before = hash();
@@ -140,6 +143,7 @@ t.test('a token that may only push to one queue can do nothing else', async (t) 
 });
 
 t.test('every operation says where its names are', async (t) => {
+  t.strictSame(FREE.map(({ audit }) => audit), ['transaction.term', 'transaction.release']);
   /** Texts that name something within the data that the first field names. Any other needs `names` in its table. */
   const inner = ['after', 'group', 'key', 'last', 'member', 'owner', 'prefix', 'reason', 'schedule', 'state'];
   for (const operation of OPERATIONS.filter(

@@ -238,7 +238,7 @@ export class Attempt {
 
   #underWay<T>(read: Promise<T>): Promise<T> {
     this.#readsUnderWay++;
-    const done = (): void => void this.#readsUnderWay--;
+    const done = (): number => this.#readsUnderWay--;
     // This runs before the caller's continuation, because it is registered first.
     read.then(done, done);
     return read;

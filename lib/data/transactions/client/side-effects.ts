@@ -102,7 +102,7 @@ export class SideEffects {
     if (this.#heads.some((head) => head.includes(subject))) this.#ownConflicts++;
   }
 
-  static #onCommand(bytes: Uint8Array, start: number, end: number): void {
+  static #onCommand(this: void, bytes: Uint8Array, start: number, end: number): void {
     const effects = current.getStore();
     if (effects === undefined || !effects.#isWatched || effects.#heads.length === MAX_HEADS) return;
     if (effects.#heads.push(Buffer.from(bytes.subarray(start, Math.min(end, start + HEAD_BYTES)))) > 1)

@@ -181,7 +181,7 @@ export class TransactionRunner<Handle> {
             attempt.end('thrown' in ending || attempt.reader.lost !== null);
             resolve(ending);
           } catch (error) {
-            reject(error as Error);
+            reject(error);
           }
         });
       };
