@@ -143,7 +143,10 @@ t.test('a token that may only push to one queue can do nothing else', async (t) 
 });
 
 t.test('every operation says where its names are', async (t) => {
-  t.strictSame(FREE.map(({ audit }) => audit), ['transaction.term', 'transaction.release']);
+  t.strictSame(
+    FREE.map(({ audit }) => audit),
+    ['transaction.term', 'transaction.release'],
+  );
   /** Texts that name something within the data that the first field names. Any other needs `names` in its table. */
   const inner = ['after', 'group', 'key', 'last', 'member', 'owner', 'prefix', 'reason', 'schedule', 'state'];
   for (const operation of OPERATIONS.filter(

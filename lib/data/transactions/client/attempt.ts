@@ -18,6 +18,7 @@ import { ViewReader, type ViewReaders, type WriteQuery } from './view-reader.ts'
  */
 const MAX_BUSY_MS = 5;
 const MAX_READS_IN_A_ROW = 1000;
+const MAX_STRAY_PAUSES = 10_000;
 /** How much of what was read a handle may keep, so that it need not ask again. */
 const MAX_CACHED_BYTES = 16 << 20;
 /** So many handles are found faster in a list than in a `Map`. */
@@ -73,13 +74,16 @@ export class Attempt {
   #readsUnderWay = 0;
   #hasStrayReads = false;
   #readsInARow = 0;
+  #strayPauses = 0;
   #turnedMs: number;
+  /** Since when the function has had the time to itself. */
+  #ownSinceMs: number;
 
   /** @internal */
   constructor(readers: ViewReaders, limit: TimeLimit, hasKey: boolean, nowMs: number) {
     this.#calls = readers.calls;
     this.#limit = limit;
-    this.#turnedMs = nowMs;
+    this.#turnedMs = this.#ownSinceMs = nowMs;
     this.hasKey = hasKey;
     this.reader = new ViewReader(readers, this, nowMs);
   }
@@ -183,6 +187,7 @@ export class Attempt {
   beginEnd(): void {
     if (this.#phase === Phase.running) this.#phase = Phase.ending;
     if (this.#readsUnderWay > 0) this.#hasStrayReads = true;
+    this.#spend();
   }
 
   /**
@@ -216,11 +221,19 @@ export class Attempt {
     return this.observed.length + this.required.length + this.changes.length >= MAX_STEPS;
   }
 
+  /** Counts the time since the function last used the transaction, unless it has waited for a read. Returns the time. */
+  #spend(): number {
+    const nowMs = this.#calls.runtime.now();
+    if (this.#readsUnderWay === 0 && this.#phase !== Phase.ended) this.#limit.spend(nowMs - this.#ownSinceMs);
+    this.#ownSinceMs = nowMs;
+    return nowMs;
+  }
+
   #mustPause(): boolean {
     if (this.#phase === Phase.ending) this.#hasStrayReads = true;
-    const nowMs = this.#calls.runtime.now();
+    const nowMs = this.#spend();
     return (
-      this.#limit.isOver(nowMs) ||
+      this.#limit.error !== null ||
       this.reader.lost !== null ||
       ++this.#readsInARow > MAX_READS_IN_A_ROW ||
       nowMs > this.#turnedMs + MAX_BUSY_MS
@@ -232,13 +245,17 @@ export class Attempt {
     await yieldToIo(runtime);
     this.#readsInARow = 0;
     this.#turnedMs = runtime.now();
+    // No limit ends code that a function has left behind, because its transaction is over.
+    if (this.#phase === Phase.discarded && ++this.#strayPauses > MAX_STRAY_PAUSES) throw closed();
     const error = this.#limit.error ?? this.reader.lost;
     if (error !== null) throw error;
   }
 
   #underWay<T>(read: Promise<T>): Promise<T> {
     this.#readsUnderWay++;
-    const done = (): number => this.#readsUnderWay--;
+    const done = (): void => {
+      if (--this.#readsUnderWay === 0) this.#ownSinceMs = this.#calls.runtime.now();
+    };
     // This runs before the caller's continuation, because it is registered first.
     read.then(done, done);
     return read;

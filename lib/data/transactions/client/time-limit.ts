@@ -1,15 +1,22 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { forgetAbort, listenForAbort } from '../../../client/calls/abort-signals.ts';
-import { MAX_TIMER_MS } from '../../../util/check-options.ts';
+import { TICK_MS } from '../../../client/calls/running-clock.ts';
 import type { Runtime } from '../../../util/runtime.ts';
+
+const STEPS = 32;
+/** Timers are this late even in an idle process. */
+const LATE_MS = 5;
 
 /**
  * Ends the waits of a transaction at its time limit or its signal. No commit is under way during any of them.
  *
- * Unlike the timeout of a call, it goes on while the event loop is blocked: the function itself may be what blocks it.
+ * Like the timeout of a call, it nearly stands still while others block the event loop. Time in the function always counts.
  */
 export class TimeLimit {
-  readonly untilMs: number;
+  untilMs: number;
+  readonly beganMs: number;
+  /** How often its timer ticks. A blocked event loop uses up no more than this. */
+  readonly stepMs: number;
   /** Why the transaction must end; null if it need not. */
   error: CordwoodError | null = null;
   /** Ends the present wait. */
@@ -17,10 +24,13 @@ export class TimeLimit {
   /** Where `TimeLimits` has it. */
   place = 0;
   readonly #timeoutMs: number;
+  #spentMs = 0;
   readonly #signal: AbortSignal | undefined;
 
   constructor(nowMs: number, timeoutMs: number, signal: AbortSignal | undefined) {
+    this.beganMs = nowMs;
     this.untilMs = nowMs + timeoutMs;
+    this.stepMs = Math.max(timeoutMs / STEPS, TICK_MS);
     this.#timeoutMs = timeoutMs;
     this.#signal = signal;
     if (signal?.aborted === true) this.onAbort();
@@ -31,10 +41,13 @@ export class TimeLimit {
     this.#fail('ABORTED', 'was aborted');
   }
 
-  /** Looks at the time itself, because no timer fires while promises keep resolving. */
-  isOver(nowMs: number): boolean {
-    if (nowMs > this.untilMs) this.expire();
-    return this.error !== null;
+  /** Counts time in the function. No timer fires while it computes, or while promises keep resolving. */
+  spend(ms: number): void {
+    if ((this.#spentMs += ms) > this.#timeoutMs) this.expire();
+  }
+
+  assertNotOver(): void {
+    if (this.error !== null) throw this.error;
   }
 
   expire(): void {
@@ -43,7 +56,7 @@ export class TimeLimit {
 
   race<T>(wait: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      if (this.error !== null) throw this.error;
+      this.assertNotOver();
       this.onOver = reject;
       wait.then(resolve, reject);
     });
@@ -77,7 +90,8 @@ export class TimeLimits {
   begin(nowMs: number, timeoutMs: number, signal: AbortSignal | undefined): TimeLimit {
     const limit = new TimeLimit(nowMs, timeoutMs, signal);
     limit.place = this.#running.push(limit) - 1;
-    if (limit.untilMs < this.#dueMs) this.#arm(limit.untilMs, nowMs);
+    const dueMs = Math.min(limit.untilMs, nowMs + limit.stepMs);
+    if (dueMs < this.#dueMs) this.#arm(dueMs, nowMs);
     return limit;
   }
 
@@ -91,18 +105,16 @@ export class TimeLimits {
   #arm(dueMs: number, nowMs: number): void {
     this.#cancel?.();
     this.#dueMs = dueMs;
-    this.#cancel =
-      dueMs === Infinity
-        ? null
-        : this.#runtime.timer(Math.min(Math.ceil(dueMs - nowMs), MAX_TIMER_MS), this.#expire);
+    this.#cancel = dueMs === Infinity ? null : this.#runtime.timer(Math.ceil(dueMs - nowMs), this.#expire);
   }
 
   readonly #expire = (): void => {
     const nowMs = this.#runtime.now();
     let dueMs = Infinity;
     for (const limit of this.#running) {
+      limit.untilMs += Math.max(0, nowMs - Math.max(this.#dueMs + LATE_MS, limit.beganMs));
       if (limit.untilMs <= nowMs) limit.expire();
-      else dueMs = Math.min(dueMs, limit.untilMs);
+      else dueMs = Math.min(dueMs, limit.untilMs, nowMs + limit.stepMs);
     }
     this.#arm(dueMs, nowMs);
   };

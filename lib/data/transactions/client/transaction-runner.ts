@@ -101,13 +101,13 @@ export class TransactionRunner<Handle> {
       const levels = idempotencyKey === undefined ? null : calls.whenLevelsKnown();
       if (levels !== null) await limit.race(levels);
       for (let attempts = 1; ; attempts++, beganMs = runtime.now()) {
-        if (limit.isOver(beganMs)) throw limit.error!;
+        limit.assertNotOver();
         const attempt = new Attempt(this.#readers, limit, idempotencyKey !== undefined, beganMs);
         const ending = await this.#try(work, attempt, limit, effects);
         const mayHaveNested = this.#begun !== begun;
         const endedMs = runtime.now();
         if (effects !== undefined && effects.fault !== null) throw effects.fault;
-        if (limit.isOver(endedMs)) throw limit.error!;
+        limit.assertNotOver();
         const isWriter = 'result' in ending && attempt.changes.length > 0;
         const confirming = isWriter ? null : attempt.reader.confirm();
         if (confirming !== null) await limit.race(confirming);
