@@ -39,7 +39,9 @@ export class ImageShipper {
   /** Writes a base of the present state, and with it a copy of the journal. */
   async shipBase(signal: AbortSignal, events: BaseEvents): Promise<Base> {
     const leader = this.#leader;
-    const { clusterId, core, services, state } = leader.node;
+    const { answers, clusterId, core, services, state } = leader.node;
+    if (answers.holdsSnapshots)
+      throw new CordwoodError('BUSY', "this node's state may differ from the cluster's");
     const repository = leader.repository.with({ signal });
     const index = state.appliedIndex;
     if (index <= core.prevIndex || core.installing) {

@@ -11,7 +11,6 @@ import { type Finding, problem, warning } from '../../util/finding.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
-import type { StateRepair } from '../snapshots/state-repair.ts';
 import { advice, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
 
@@ -34,7 +33,12 @@ export interface AnswerCheckDeps extends Pick<
   'id' | 'core' | 'state' | 'registry' | 'reports' | 'connected' | 'logger' | 'failed' | 'wake'
 > {
   readonly effectsExchange: Pick<EffectsExchange, 'ask' | 'testify' | 'handleQuestion' | 'agreed'>;
-  readonly repair: Pick<StateRepair, 'wantedIndex' | 'isForPage' | 'begin' | 'end'>;
+  readonly repair: {
+    readonly wantedIndex: Index;
+    readonly isForPage: boolean;
+    begin(failure: Error, index: Index, beforeAsking: (leader: NodeId) => unknown): void;
+    end(): void;
+  };
   readonly answerRecorder?: AnswerRecorder | null;
 }
 
@@ -256,7 +260,7 @@ export class AnswerCheck {
     const answeredBy = difference !== null ? difference.answeredBy : runsSameVersion ? null : byRole;
     const isContradicted = answeredBy === 'other' || answeredBy === 'both';
     if (runsSameVersion && isContradicted && dispute.others === undefined) this.#askOthers(peer, dispute);
-    if (dispute.others === null || (this.isWrong as boolean)) return;
+    if (dispute.others === null || this.isWrong) return;
 
     const others = (dispute.others ?? []).filter(({ index }) => index > 0 && index === difference?.index);
     const alike = others.filter(

@@ -63,6 +63,8 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly space: SpaceGuard;
   readonly waiters: Pick<Waiters, 'waiting'>;
   readonly memory: MemoryGuard;
+  /** A state that is wrong, or may be, must not be saved anywhere. */
+  readonly answers: { readonly holdsSnapshots: boolean };
   /** Absent if the node's environment has no place for a journal. */
   readonly journalFiles: JournalFiles | undefined;
   readonly pipeline: Pick<Pipeline, 'proposeEmpty'>;

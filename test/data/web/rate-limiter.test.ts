@@ -50,7 +50,7 @@ t.test('limiters of one name with different windows do not share a count', async
 t.test("beside a program's own machine, the window is recorded only if there are maps", async (t) => {
   for (const hasMaps of [false, true]) {
     const machineOf = (): StateMachine => {
-      const base = defineMachine<unknown[], unknown>({
+      const base = defineMachine<unknown[]>({
         name: 'journal',
         version: 1,
         initial: () => [],

@@ -9,6 +9,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';
 import { workMonitorOf } from '../../../lib/work-health/work-monitor.ts';
+import { until } from '../../support/until.ts';
 
 const warnings: string[] = [];
 process.removeAllListeners('warning').on('warning', ({ message }) => warnings.push(message));
@@ -78,7 +79,8 @@ for (const [kind, machineOf] of Object.entries(MACHINES))
     const client = Client.local(node);
     t.equal(await client.send('a', { idempotencyKey: 'first' }), 1);
     t.equal(await client.ask('a', { level: 'local' }), 1);
-    await node.snapshot();
+    node.snapshot();
+    await until('the snapshot', () => node.status().snapshotIndex > 0);
     t.strictSame(
       [workMonitorOf(node)!.survey().queues, node.metrics().machine, node.failure, called],
       [[], {}, null, []],

@@ -119,7 +119,7 @@ class Cluster {
 
   async lead(node: SimNode): Promise<void> {
     const leader = this.simulation.leader!;
-    if (leader !== node) leader.run(() => leader.raft!.transferLeadershipTo(node.id));
+    if (leader !== node) leader.run(() => void leader.raft!.transferLeadershipTo(node.id));
     await this.simulation.until('the transfer', () => this.simulation.leader === node, 3000);
     await this.simulation.run(200);
   }
