@@ -7,6 +7,14 @@ const MAX_DEPTH = 64;
 const SHORT_BYTES = 24;
 const PRIME = 0x01000193;
 
+/** The size of the commonest values by their first byte, which spares them the scan; 0 for all others. */
+const SCALAR_BYTES = Uint8Array.from({ length: 256 }, (_, tag) => {
+  if (tag < 0x80 || tag >= 0xe0 || tag === 0xc0 || tag === 0xc2 || tag === 0xc3) return 1;
+  if (tag >= 0xa0 && tag < 0xc0) return 1 + (tag & 0x1f);
+  if (tag >= 0xcc && tag <= 0xd3) return 1 + (1 << (tag & 3));
+  return tag === 0xcb ? 9 : 0;
+});
+
 /** Where the value that `hashOf` has read ends; negative if it is not msgpack. */
 let valueEnd = 0;
 
@@ -20,9 +28,11 @@ export function unorderedChecksum(bytes: Uint8Array, start: number, end: number)
 }
 
 function hashOf(bytes: Uint8Array, at: number, end: number, depth: number): number {
+  const size = at < end ? SCALAR_BYTES[bytes[at]!]! : 0;
+  if (size > 0) return hashOfScalar(bytes, at, at + size <= end ? at + size : -1);
   const pairs = mapLength(bytes, at, end);
   const items = pairs < 0 ? arrayLength(bytes, at, end) : -1;
-  if (pairs < 0 && items < 0) return hashOfScalar(bytes, at, end);
+  if (pairs < 0 && items < 0) return hashOfScalar(bytes, at, msgpackEnd(bytes, at, end, 0));
   valueEnd = depth < MAX_DEPTH ? at + headerBytes(bytes[at]!) : -1;
   let hash = pairs < 0 ? items : ~pairs;
   for (let i = 0; i < items && valueEnd >= 0; i++) hash = mix(hash, hashOf(bytes, valueEnd, end, depth + 1));
@@ -33,8 +43,8 @@ function hashOf(bytes: Uint8Array, at: number, end: number, depth: number): numb
   return mix(hash, pairs < 0 ? 1 : 2);
 }
 
-function hashOfScalar(bytes: Uint8Array, at: number, end: number): number {
-  const to = (valueEnd = msgpackEnd(bytes, at, end, 0));
+function hashOfScalar(bytes: Uint8Array, at: number, to: number): number {
+  valueEnd = to;
   if (to - at > SHORT_BYTES) return crcOf(bytes, at, to) | 0;
   let hash = 0x811c9dc5 | 0;
   while (at < to) hash = Math.imul(hash ^ bytes[at++]!, PRIME);
