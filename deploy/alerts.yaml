@@ -42,6 +42,19 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is nearly full
           description: Free up space, or the cluster will take no writes.
+      - alert: CordwoodDiskTooSmall
+        expr: cordwood_disk_catch_up_bytes > (cordwood_disk_free_bytes > 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has no room to catch up after a long absence'
+          description: Give it a larger disk, or remove data.
+      - alert: CordwoodDataLost
+        expr: cordwood_pages_lost > 0
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} has damaged data that no other node can supply'
+          description: cordwood explain names it. Overwrite or remove it.
       - alert: CordwoodMemoryLow
         expr: cordwood_memory_fill_ratio > 0.8
         for: 5m

@@ -16,7 +16,7 @@ import {
 import { PLACE_BYTES, type SizeClasses, SlabPlaces } from './paging/slab-places.ts';
 import { SlabTable, type TabledPool } from './paging/slab-table.ts';
 import { SpilledAges } from './paging/spilled-ages.ts';
-import type { PoolContent } from './repair/pool-content.ts';
+import type { PoolContent } from './paging/pool-content.ts';
 
 export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder };
 

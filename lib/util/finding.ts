@@ -35,6 +35,7 @@ export const FindingCodes = [
   'DISK_STALLED',
   'DISK_TOO_SMALL',
   'PAGES_DAMAGED',
+  'DATA_LOST',
   // writes
   'SATURATED',
   'COPIES_UNREACHABLE',

@@ -101,7 +101,7 @@ t.test('page files survive kill -9, reach a follower, are repaired, and can be r
   });
   away.start();
   await until('the repair', () =>
-    /damaged[^]*installing a snapshot/.test(readFileSync(away.logFile, 'utf8')),
+    /damaged[^]*repaired from other nodes[^]*snapshot taken/.test(readFileSync(away.logFile, 'utf8')),
   );
   await cluster.converged();
   t.ok(away.alive);

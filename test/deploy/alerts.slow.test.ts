@@ -76,6 +76,14 @@ const CASES: Readonly<Record<string, Cases>> = {
   CordwoodQuarantined: gauge('quarantined', from(NOW, 1), 0),
   CordwoodClockDiffers: gauge('clock_offset_seconds', -3, 1),
   CordwoodDiskLow: gauge('disk_low', from(NOW, 1), 0),
+  CordwoodDiskTooSmall: {
+    fires: { small: cluster({ disk_catch_up_bytes: 900, disk_free_bytes: 800 }) },
+    quiet: {
+      large: cluster({ disk_catch_up_bytes: 900, disk_free_bytes: 1000 }),
+      unknown: cluster({ disk_catch_up_bytes: 900, disk_free_bytes: 0 }),
+    },
+  },
+  CordwoodDataLost: gauge('pages_lost', from(NOW, 1), 0),
   CordwoodMemoryLow: gauge('memory_fill_ratio', 0.9, from(28, 0.9, 0.7)),
   CordwoodMemoryFull: gauge('memory_full', from(NOW, 1), 0),
   CordwoodSnapshotsFail: gauge('snapshots_total{outcome="failed"}', from(25, 1), from(25, 0, 4)),

@@ -1,7 +1,7 @@
 // Damage to page files costs what is damaged, and nothing more.
 import t from 'tap';
 import type { Client } from '../../lib/built-in/client.ts';
-import type { Place } from '../../lib/bytes/repair/pool-content.ts';
+import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { systemError } from '../../lib/log/disk/disk-error.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import type { SimulationOptions } from '../../lib/testing/cluster/simulation.ts';

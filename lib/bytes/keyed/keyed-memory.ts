@@ -3,7 +3,7 @@ import type { ChunkReader } from '../chunk-reader.ts';
 import { LongValues } from '../long-values.ts';
 import { OpenViews } from '../open-views.ts';
 import { readSlabTable, type SlabTable } from '../paging/slab-table.ts';
-import { TreeContent } from '../repair/tree-content.ts';
+import { TreeContent } from './tree-content.ts';
 import { SlabPool } from '../slab-pool.ts';
 import { MAX_STAMP } from './page.ts';
 

@@ -1,6 +1,6 @@
 import type { RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
-import type { Place } from '../../bytes/repair/pool-content.ts';
+import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageFilePath } from '../../log/pages/page-directory.ts';
 import type { CommonDeps } from '../common-deps.ts';

@@ -1,6 +1,6 @@
 import type { ContentRange, RepairPiece } from '../../../protocol/peer/peer-repair.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
-import type { Place } from '../../bytes/repair/pool-content.ts';
+import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { Store } from './stores.ts';
 

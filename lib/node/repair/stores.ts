@@ -1,5 +1,5 @@
 import type { PagedPool } from '../../bytes/paging/paged-pool.ts';
-import type { PoolContent } from '../../bytes/repair/pool-content.ts';
+import type { PoolContent } from '../../bytes/paging/pool-content.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import { type Container, INSIDE } from '../../machine/published/offered-members.ts';
 import { type Askable, holdersOf } from '../../machine/router.ts';

@@ -96,6 +96,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   DISK_STALLED: ({ node }) => [`Check the disk of node ${node}, and replace it if this lasts.`],
   DISK_TOO_SMALL: ({ node }) => [`Give node ${node} a larger disk, or remove data.`],
   PAGES_DAMAGED: ({ node }) => [`Start all members, and check the disk of node ${node}.`],
+  DATA_LOST: () => ['Overwrite or remove the data that the message names.'],
   SATURATED: () => ['Look for a slow disk or a missing majority.', 'If there is neither, send less.'],
   NO_SUCCESSOR: START_VOTERS,
   COPIES_UNREACHABLE: START_VOTERS,

@@ -7,7 +7,8 @@ import type { Deployment } from './deployment.ts';
 import type { ClusterEvent } from './pair-run.ts';
 
 const MAP = 'rotten';
-const valueOf = (key: string): Buffer => Buffer.alloc(2000, key);
+/** The first is longer than what a node reads ahead, where it would still have a good copy. */
+const valueOf = (key: string): Buffer => Buffer.alloc(key.length > 1 ? 140_000 : 2000, key);
 
 export const diskEvents: readonly ClusterEvent[] = [
   {

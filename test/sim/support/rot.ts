@@ -1,6 +1,6 @@
 // Damage that is aimed at what pages hold, since their layout differs from node to node.
 import { positionOf, RECORD_HEADER_BYTES } from '../../../lib/bytes/paging/page-record.ts';
-import type { Place } from '../../../lib/bytes/repair/pool-content.ts';
+import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { pageFilePath } from '../../../lib/log/pages/page-directory.ts';
 import { type Store, storesOf } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';

@@ -1,7 +1,7 @@
 import { type ByteWriter, copyOf } from '../../../../protocol/byte-writer.ts';
 import type { ContentRange } from '../../../../protocol/peer/peer-repair.ts';
 import { UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
-import { type Copied, type Place, type PoolContent, quoted } from '../../../bytes/repair/pool-content.ts';
+import { type Copied, type Place, type PoolContent, quoted } from '../../../bytes/paging/pool-content.ts';
 import type { Slab, SlabPool } from '../../../bytes/slab-pool.ts';
 import type { SlabStack } from './slab-stack.ts';
 

@@ -1,5 +1,5 @@
 import { readU32, viewOf } from '../../../protocol/byte-writer.ts';
-import { LONG_VALUE_BYTES } from '../keyed/keyed-entry.ts';
+import { LONG_VALUE_BYTES } from './keyed-entry.ts';
 import {
   CELL_HEADER_BYTES,
   cellAt,
@@ -10,10 +10,10 @@ import {
   markCell,
   PAGE_BYTES,
   setChild,
-} from '../keyed/page.ts';
+} from './page.ts';
 import type { LongValues } from '../long-values.ts';
 import type { Slab, SlabPool } from '../slab-pool.ts';
-import type { Place } from './pool-content.ts';
+import type { Place } from '../paging/pool-content.ts';
 
 const ENTRY_HEADER_BYTES = 8;
 const CHILD_BYTES = 4;

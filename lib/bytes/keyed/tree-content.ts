@@ -1,6 +1,6 @@
 import { type ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.ts';
 import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
-import { KeyedEntry } from '../keyed/keyed-entry.ts';
+import { KeyedEntry } from './keyed-entry.ts';
 import {
   CELL_HEADER_BYTES,
   cellAt,
@@ -9,13 +9,13 @@ import {
   keyBytesAt,
   PAGE_BYTES,
   search,
-} from '../keyed/page.ts';
-import { baseOf, childIndex } from '../keyed/page-tree.ts';
+} from './page.ts';
+import { baseOf, childIndex } from './page-tree.ts';
 import type { LongValues } from '../long-values.ts';
 import { type BadPage, UnreadablePage } from '../paging/bad-pages.ts';
 import { UNUSED_NUMBER } from '../paging/slab-sizes.ts';
 import { MAX_SLAB_BYTES, type Slab, type SlabPool } from '../slab-pool.ts';
-import { type Copied, type Place, type PoolContent, quoted } from './pool-content.ts';
+import { type Copied, type Place, type PoolContent, quoted } from '../paging/pool-content.ts';
 import { rebuildSubtree } from './subtree.ts';
 
 const NO_KEY = new Uint8Array(0);

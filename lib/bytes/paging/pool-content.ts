@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
-import type { BadPage } from '../paging/bad-pages.ts';
-import type { Slab } from '../paging/slab-sizes.ts';
+import type { BadPage } from './bad-pages.ts';
+import type { Slab } from './slab-sizes.ts';
 
 /** What a slab holds, in terms that mean the same on every replica. */
 export interface Place extends ContentRange {
