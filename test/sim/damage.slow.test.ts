@@ -180,7 +180,7 @@ for (const nodes of [1, 3]) {
     await cluster.saveAll();
     for (const node of cluster.nodes) rot(node, ({ key, span }) => span !== null && key.length === 3);
     const calls = ['good', 'bad', 'good', 'bad', 'good'].map((name) =>
-      client.pop(name).catch(({ code }: { code: string }) => code),
+      client.pop(name).catch((error: unknown) => (error as { code: string }).code),
     );
     t.strictSame(await cluster.done(calls, false), [11, 'DATA_LOST', 10, 'DATA_LOST', 9]);
     for (const node of cluster.nodes) node.crash(true);

@@ -272,7 +272,8 @@ export class PageFetch {
     const { peers } = this.#questions;
     if (job.isHidden) {
       if (this.#current().some((other) => !other.isHidden && other.page.missing === null)) return;
-    } else if (store !== null) {
+    } else if (store === null) for (const peer of peers) job.deny(peer, 'unable');
+    else {
       if (job.rest === null || applier.applied < job.readAt || peers.some((peer) => !job.asked.has(peer)))
         return;
       // The peers may have denied it because it has been deleted meanwhile.
@@ -284,7 +285,7 @@ export class PageFetch {
     const silent = peers.filter((peer) => denials.get(peer) === 'silent');
     const mayWait = silent.length > 0 && this.#ageOf(page) < PATIENCE;
     job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
-    if (store === null || !page.file.isRestored) this.needsRewind = true;
+    if (!page.file.isRestored) this.needsRewind = true;
     else if (!mayWait) this.#giveUp(job, silent);
   }
 
@@ -292,7 +293,8 @@ export class PageFetch {
     const { id, logger } = this.#deps.options;
     const said = [...denials.values()];
     const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));
-    const what = `${place === null ? 'a value below another damaged page' : store!.content.describe(place)} of ${store!.owner}`;
+    const content = place === null ? 'a value below another damaged page' : store!.content.describe(place);
+    const what = store ? `${content} of ${store.owner}` : 'a page of the machine';
     const where = `${pageFilePath('.', page.file.number).slice(2)} of node ${id} is damaged at byte ${page.position}`;
     const others =
       silent.length > 0

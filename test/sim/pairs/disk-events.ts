@@ -47,7 +47,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     losesNodes: true,
     async happen(deployment) {
       await deployment.ready();
-      const keys = ['the lost one', ...'abcdefgh'];
+      const keys = ['the lost one', 'a', 'b', 'c', 'd'];
       await deployment.administer((client) =>
         Promise.all(keys.map((key) => client.map(MAP).put(key, valueOf(key)))),
       );
