@@ -165,6 +165,8 @@ for (const nodes of [1, 3]) {
       await cluster.simulation.run(500);
       t.equal(node.raft!.status().snapshotIndex, node.core.lastIndex, 'snapshots go on');
     }
+    await t.rejects(cluster.one(cluster.leader.raft!.backup()), { code: 'DATA_LOST' });
+    t.match(cluster.leader.raft!.metrics().integrity, { damagedPages: 1, lostPages: 1 });
     for (const node of cluster.nodes) node.crash(true);
     await cluster.put(1);
     t.strictSame(await cluster.unread(20), [7]);

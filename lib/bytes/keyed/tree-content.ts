@@ -1,15 +1,7 @@
 import { type ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.ts';
 import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
 import { KeyedEntry } from './keyed-entry.ts';
-import {
-  CELL_HEADER_BYTES,
-  cellAt,
-  childAt,
-  countOf,
-  keyBytesAt,
-  PAGE_BYTES,
-  search,
-} from './page.ts';
+import { CELL_HEADER_BYTES, cellAt, childAt, countOf, keyBytesAt, PAGE_BYTES, search } from './page.ts';
 import { baseOf, childIndex } from './page-tree.ts';
 import type { LongValues } from '../long-values.ts';
 import { type BadPage, UnreadablePage } from '../paging/bad-pages.ts';

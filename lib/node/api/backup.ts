@@ -1,6 +1,7 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { journalSnapshotMeta } from '../../log/journal-format.ts';
 import { encodeJournalEnd } from '../../log/snapshots/backup-file.ts';
@@ -205,6 +206,8 @@ async function* snapshotFile(
 
 /** Returns a view of the state. This fails if the machine holds something that it cannot save. */
 function viewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
+  // Otherwise the backup would break off there, and over HTTP without a reason.
+  for (const page of state.pager.bad.all()) if (page.missing !== null) throw new UnreadablePage(page);
   try {
     return namespace === undefined ? state.snapshot() : state.snapshotOfNamespace(namespace);
   } catch (cause) {

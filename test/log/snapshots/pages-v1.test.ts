@@ -8,7 +8,8 @@ import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { withFile } from '../../../lib/log/disk/disk.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import { inspectSnapshots } from '../../../lib/log/snapshots/snapshot-files.ts';
+import { contentOfFile } from '../../../lib/log/snapshots/snapshot-file.ts';
+import { inspectSnapshots, SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { PagedReplica } from '../../bytes/paging/paged-replica.ts';
 import { applyOne, ask } from '../../machine/support/run-machine.ts';
 import { Random } from '../../support/random.ts';
@@ -58,6 +59,33 @@ t.test('inspect notices a changed header or slab, and a file that is missing or 
   t.match(problemOf(disk), /missing or cut short/);
   disk.unlink(name);
   t.match(problemOf(disk), /missing or cut short/);
+});
+
+t.test('a copy of a snapshot with a damaged page file lacks only what the bad record held', async (t) => {
+  const disk = fixture();
+  const hasValue = (name: string): number =>
+    Buffer.from(disk.content(name)).indexOf(valueOf(7).subarray(0, 100_000));
+  const name = disk.files().findLast((each) => hasValue(each) >= 0)!;
+  disk.corrupt(name, hasValue(name), 1);
+  const { file, snapshot, damagedPages } = inspectSnapshots(disk, 'data/snapshots', 0)[0]!;
+  t.match(damagedPages, [{ path: name }]);
+  const damagedSlots = damagedPages.map(({ slot }) => slot);
+  const copy = new MemoryDisk();
+  copy.mkdir('data/snapshots');
+  const files = new SnapshotFiles(copy, 'data/snapshots', 0, null);
+  const handle = files.create(snapshot!.meta, {
+    afterBytes: snapshot!.sizeBytes,
+    pages: snapshot!.pages!,
+    damagedSlots,
+  });
+  for (const piece of contentOfFile(disk, file, damagedSlots)) files.write(handle, piece);
+  files.commit(handle);
+  const replica = new PagedReplica(copy, 0, new Random(1));
+  await replica.finish(replica.open());
+  const get = (n: number): Buffer =>
+    (ask(replica.state.machine, [MapOp.get, 'm', `${n}`]).value as Buffer[])[2]!;
+  t.throws(() => get(7), { code: 'LOG_DAMAGED' });
+  for (let n = 0; n < KEYS; n++) assert.ok(n === 7 || valueOf(n).equals(get(n)), `value ${n}`);
 });
 
 t.test('a start removes no page file while the snapshot that may name it cannot be read', async (t) => {

@@ -1,6 +1,11 @@
 import t from 'tap';
-import { MemoryGauge, type MemoryGaugeDeps } from '../../../lib/node/guards/memory-gauge.ts';
-import type { HeldMemory, ProcessMemory } from '../../../lib/node/guards/process-memory.ts';
+import { firstCacheBytes, MemoryGauge, type MemoryGaugeDeps } from '../../../lib/node/guards/memory-gauge.ts';
+import {
+  type HeldMemory,
+  type ProcessMemory,
+  processMemory,
+  shareMemory,
+} from '../../../lib/node/guards/process-memory.ts';
 
 const MIB = 1 << 20;
 
@@ -84,3 +89,17 @@ for (const [situation, waitMs, snapshotMs] of [
     while (node.isFull && node.nowMs < emptiedMs + 600_000) node.look(100);
     t.ok(node.nowMs - emptiedMs <= 5500 + waitMs, `after ${node.nowMs - emptiedMs} ms of virtual time`);
   });
+
+t.test(
+  'embedded nodes share a quarter of the memory for their caches, unless the program names a limit',
+  async (t) => {
+    const memory = Object.assign(processMemory(), { limitBytes: () => 4096 * MIB });
+    t.teardown(shareMemory());
+    t.equal(firstCacheBytes(memory, undefined), 1024 * MIB);
+    const leave = shareMemory();
+    t.equal(firstCacheBytes(memory, undefined), 512 * MIB);
+    t.ok(firstCacheBytes(memory, 4096 * MIB) > 2048 * MIB);
+    leave();
+    t.equal(firstCacheBytes(memory, undefined), 1024 * MIB);
+  },
+);
