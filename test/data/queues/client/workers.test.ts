@@ -1,6 +1,7 @@
 // What workers do at a time limit, a cancellation or a close, and with results and batches.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
+import { performance } from 'node:perf_hooks';
 import t, { type Test } from 'tap';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import {
@@ -153,6 +154,11 @@ t.test('a batch is settled together, except for jobs that its handler has settle
 });
 
 t.test('an ack shares its entry with the next take, and free slots share one command', async (t) => {
+  // On a busy machine, these handlers would seem to compute, and be spread over several turns. The node needs its clock.
+  const now = performance.now.bind(performance);
+  const callerOf = ({ stack }: Error): string => stack!.split('\n')[2]!;
+  performance.now = () => (callerOf(new Error('now')).includes('start-queue') ? 0 : now());
+  t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
   for (const concurrency of [1, 20]) {
     const queue = client.queue(`busy ${concurrency}`);
     await queue.pushMany(Array.from({ length: 20 * concurrency }, () => 0));

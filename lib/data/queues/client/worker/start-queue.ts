@@ -14,17 +14,19 @@ const TURN_MS = 20;
 /**
  * Starts handlers in their order, and lets the event loop turn between those that compute. A handler may compute only
  * after its first `await`, so they start in rounds. A round includes its microtasks, and its duration decides how large the
- * next one is.
+ * next one is. It asks for a turn only when it needs one, because that costs more than a quick handler.
  */
 export class StartQueue<Item> {
   readonly #runtime: Runtime;
   readonly #start: (item: Item, nowMs: number) => void;
   readonly #items: Item[] = [];
   #perRound = 1;
-  #isInTurn = false;
+  #awaitsTurn = false;
   /** How many handlers the open round has started; 0: there is none. */
   #inRound = 0;
-  #startsLeft = 0;
+  #startsLeft = STARTS_PER_TURN;
+  /** How long the rounds have taken since the event loop is known to have turned. */
+  #busyMs = 0;
   #turnEndMs = 0;
 
   constructor(runtime: Runtime, start: (item: Item, nowMs: number) => void) {
@@ -40,23 +42,25 @@ export class StartQueue<Item> {
   run(): void {
     if (this.#items.length === 0) return;
     const nowMs = performance.now();
-    if (!this.#isInTurn) this.#beginTurn(nowMs);
+    if (this.#inRound === 0) this.#turnEndMs = nowMs + TURN_MS - this.#busyMs;
     // Answers that arrive together share a round, and so their acks share a command again.
     const most = Math.min(this.#perRound - this.#inRound, this.#startsLeft, this.#items.length);
     if (most > 0 && nowMs < this.#turnEndMs) inEmptyContext(() => this.#startUpTo(most, nowMs));
+    if (this.#items.length > 0) this.#awaitTurn();
   }
 
-  #beginTurn(nowMs: number): void {
-    this.#isInTurn = true;
-    this.#startsLeft = STARTS_PER_TURN;
-    this.#turnEndMs = nowMs + TURN_MS;
+  #awaitTurn(): void {
+    if (this.#awaitsTurn) return;
+    this.#awaitsTurn = true;
     // After the commands that this turn makes have been sent.
     soon(() => this.#runtime.defer(this.#endTurn));
   }
 
   readonly #endTurn = (): void => {
+    this.#awaitsTurn = false;
+    this.#startsLeft = STARTS_PER_TURN;
+    this.#busyMs = 0;
     // The round is still open if fake timers have replaced `nextTick`.
-    this.#isInTurn = false;
     this.#inRound = 0;
     this.run();
   };
@@ -74,8 +78,13 @@ export class StartQueue<Item> {
 
   readonly #endRound = (beganMs: number): void => {
     if (this.#inRound === 0) return;
-    this.#perRound = Math.max(1, Math.floor((this.#inRound * TURN_MS) / (performance.now() - beganMs)));
+    const tookMs = performance.now() - beganMs;
+    this.#perRound = Math.max(1, Math.floor((this.#inRound * TURN_MS) / tookMs));
     this.#inRound = 0;
+    this.#busyMs += tookMs;
+    // Both in good time: the jobs of an answer that is split would need two commands from then on.
+    if (this.#busyMs > TURN_MS / 2) this.#awaitTurn();
+    if (this.#items.length === 0) this.#startsLeft = STARTS_PER_TURN;
     this.run();
   };
 }
