@@ -207,7 +207,8 @@ async function* snapshotFile(
 /** Returns a view of the state. This fails if the machine holds something that it cannot save. */
 function viewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
   // Otherwise the backup would break off there, and over HTTP without a reason.
-  for (const page of state.pager.bad.all()) if (page.missing !== null) throw new UnreadablePage(page);
+  for (const page of namespace === undefined ? state.pager.bad.all() : [])
+    if (page.missing !== null) throw new UnreadablePage(page);
   try {
     return namespace === undefined ? state.snapshot() : state.snapshotOfNamespace(namespace);
   } catch (cause) {

@@ -1,6 +1,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { SlabPool } from '../../bytes/slab-pool.ts';
+import { isOutOfFiles } from '../../log/disk/disk-error.ts';
 import { heapLimitBytes, processLimitBytes } from './memory-limits.ts';
 
 /** Memory that the JavaScript runtime has handed out and not yet taken back, in bytes. It includes garbage. */
@@ -61,7 +62,7 @@ export function processMemory(): ProcessMemory {
   let gc: Collect | undefined;
   return {
     atStart: held(),
-    limitBytes: processLimitBytes,
+    limitBytes,
     heapLimitBytes: heapLimitBytes(),
     get cacheShare() {
       return isDedicated ? undefined : GUEST_SHARE / Math.max(1, nodes);
@@ -77,10 +78,31 @@ export function processMemory(): ProcessMemory {
   };
 }
 
+/** The last figures that could be had. */
+let lastHeld: HeldMemory = { heap: 0, buffers: 0 };
+let lastLimitBytes: number | undefined;
+
+/** Returns null while the process has no descriptor left: on Linux, the runtime reads a file for this. */
+function usage(): NodeJS.MemoryUsage | null {
+  try {
+    return process.memoryUsage();
+  } catch (error) {
+    if (isOutOfFiles(error)) return null;
+    throw error;
+  }
+}
+
 function held(): HeldMemory {
+  const now = usage();
   // `external` lacks shared buffers, and `arrayBuffers` lacks large strings that were read from buffers.
-  const { heapUsed, external, arrayBuffers } = process.memoryUsage();
-  return { heap: heapUsed, buffers: Math.max(external, arrayBuffers) };
+  if (now !== null) lastHeld = { heap: now.heapUsed, buffers: Math.max(now.external, now.arrayBuffers) };
+  return lastHeld;
+}
+
+function limitBytes(): number {
+  // Without a descriptor, the container's limit cannot be read, and the host's memory would take its place.
+  if (lastLimitBytes === undefined || usage() !== null) lastLimitBytes = processLimitBytes();
+  return lastLimitBytes;
 }
 
 /** Returns the runtime's garbage collector without leaving it in the program's global scope. */

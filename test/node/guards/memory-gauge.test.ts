@@ -103,3 +103,12 @@ t.test(
     t.equal(firstCacheBytes(memory, undefined), 1024 * MIB);
   },
 );
+
+t.test('a process without a free descriptor keeps the figures that it had', async (t) => {
+  const memory = processMemory();
+  const before = [memory.held(), memory.limitBytes()];
+  t.capture(process, 'memoryUsage', () => {
+    throw Object.assign(new Error('EMFILE: too many open files, uv_resident_set_memory'), { code: 'EMFILE' });
+  });
+  t.strictSame([memory.held(), memory.limitBytes()], before);
+});
