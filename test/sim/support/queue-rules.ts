@@ -56,8 +56,6 @@ export class QueueRules {
   readonly #passed = new Map<string, Set<string>>();
   readonly #queue: string;
   readonly #jobs = new Map<number, KnownJob>();
-  /** By key: the last job that was added with it. */
-  readonly #newest = new Map<string | null, number>();
   #revision = 0;
   #lastId = 0;
 
@@ -113,7 +111,6 @@ export class QueueRules {
     const same = [...this.#jobs].find(([, job]) => key !== null && job.key === key && !job.mayHaveFailed);
     if (same !== undefined) throw new Error(`jobs ${same[0]} and ${id} have the same key`);
     this.#lastId = id;
-    if (key !== null) this.#newest.set(key, id);
     const isWaiting = !((delayMs ?? 0) > 0);
     this.#jobs.set(id, {
       key,
@@ -202,14 +199,15 @@ export class QueueRules {
       return;
     }
     if (!isHolder) throw new Error(`a late answer for job ${id} counted`);
-    // A late `giveBack` finds the job failed, and its key used by a newer one.
-    const isSuperseded = op === QueueOp.giveBack && (this.#newest.get(job.key) ?? id) > id;
-    if (op === QueueOp.ack || isSuperseded) this.#jobs.delete(id);
+    if (op === QueueOp.ack) this.#jobs.delete(id);
     else if (op === QueueOp.extend) job.endMs = timeMs + (result as number);
     else {
       if (op === QueueOp.giveBack) job.tries--;
       job.token = 0;
-      job.isWaiting = op === QueueOp.giveBack;
+      // A late `giveBack` may find the job failed, and its key in use. It is then delayed.
+      const sharesKey =
+        job.key !== null && [...this.#jobs.values()].some((other) => other !== job && other.key === job.key);
+      job.isWaiting = op === QueueOp.giveBack && !sharesKey;
       job.mayHaveFailed = op === QueueOp.fail && result === null;
     }
   }
