@@ -53,6 +53,7 @@ export {
   type LeaderHint,
   negotiateVersion,
   type OpenSessionOptions,
+  type Levels,
   type Welcome,
   frameSeq,
   frameSession,

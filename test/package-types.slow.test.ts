@@ -191,6 +191,7 @@ function optionsIn(declaration: ts.Node): ts.PropertySignature[] {
 }
 
 function mayBeUndefined({ type }: ts.PropertySignature): boolean {
+  if (type?.kind === ts.SyntaxKind.UnknownKeyword) return true;
   return (
     type !== undefined &&
     ts.isUnionTypeNode(type) &&

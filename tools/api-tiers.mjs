@@ -3,7 +3,7 @@
 /** What an application uses. */
 export const RECOMMENDED = `
   RaftNode NodeOptions ReplicaOptions NodeTlsOptions NodeEvents NodeFailure NodeStatus ReadyOptions CloseOptions
-  TransferOptions LeaderInfo Logger Explanation Finding Backup BackupOptions VERSION
+  TransferOptions LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
   Client ClientOptions LocalClientOptions ClientEvents ClientTlsOptions TokenOption ClusterAdmin
   CallOptions CommandOptions QueryOptions TakeOptions ReadLevelName CordwoodError ErrorCode Outcome WithSchema
   Transaction TransactionOptions MapInTransaction CounterInTransaction StackInTransaction QueueInTransaction

@@ -54,7 +54,7 @@ export interface MachinePart extends Omit<StateMachine, 'apply' | 'query'> {
   stepsOf?(bytes: Uint8Array, start: number, end: number): readonly number[];
 }
 
-/** @internal Lets the compiler check the abilities of this package's parts. */
+// @internal: lets the compiler check the abilities of this package's parts.
 // eslint-disable-next-line @typescript-eslint/no-empty-object-type -- it is merged with the declaration above
 export interface MachinePart extends Abilities {}
 
