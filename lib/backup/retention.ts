@@ -1,4 +1,4 @@
-import { extentOf } from './choose-history.ts';
+import { ENDED_AFTER_MS, extentOf } from './choose-history.ts';
 import { partsOfBase, partsOfJournal, type PartsId } from './images.ts';
 import { Bases, type History, Journals, listHistories, Parts, Pieces } from './object-names.ts';
 import { drain, pipelined, type Repository } from './repository.ts';
@@ -8,14 +8,16 @@ const ABANDONED_MS = 3_600_000;
 const DELETIONS = 8;
 
 /**
- * Deletes what no restore to a time from `sinceMs` on needs, in `history` and in the earlier ones of its line. However
+ * Deletes what no restore to a time in the last `keepMs` needs, in `history` and in the earlier ones of its line. However
  * wrong the clock is, the two newest bases stay, with all entries after them. Other lines belong to other clusters.
  */
 export async function deleteExpired(
   repository: Repository,
   history: History,
-  sinceMs: number,
+  nowMs: number,
+  keepMs: number,
 ): Promise<void> {
+  const sinceMs = nowMs - keepMs;
   const remove = (names: AsyncIterable<string> | Iterable<string>): Promise<void> =>
     drain(
       pipelined(
@@ -54,9 +56,10 @@ export async function deleteExpired(
   if (needed < 0) return;
   for (const earlier of await listHistories(repository)) {
     if (earlier.line !== history.line || earlier.generation >= history.generation) continue;
-    // One that is still written to belongs to the cluster of which this one is a copy.
+    // One that is still written to belongs to the cluster of which this one is a copy. That may be idle for a day,
+    // however short the copy's own `keepMs` is.
     const toMs = (await extentOf(repository, earlier))?.toMs ?? 0;
-    if (toMs > Math.min(sinceMs, oldest.takenMs)) continue;
+    if (toMs > Math.min(sinceMs, oldest.takenMs, nowMs - ENDED_AFTER_MS)) continue;
     await remove((await Bases.all(repository, earlier)).map((base) => Bases.nameOf(earlier, base)));
     await remove(repository.names(earlier.folder));
   }

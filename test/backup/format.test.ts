@@ -17,6 +17,7 @@ import {
 } from '../../lib/backup/object-names.ts';
 import { drain, type Repository } from '../../lib/backup/repository.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
+import { deleteExpired } from '../../lib/backup/retention.ts';
 import { EntryKind } from '../../lib/core/types.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
@@ -255,4 +256,18 @@ await t.test('what version 0.3.0 has written can be restored', async (t) => {
       );
     t.strictSame(entries, ['entry 3', 'entry 4', 'entry 5']);
   }
+});
+
+await t.test('a copy that keeps little leaves the history of an idle cluster alone', async (t) => {
+  const repository = new MemoryStore().repository();
+  const original = new Author(repository);
+  await original.base(2);
+  const copy = new Author(repository, { startMs: START_MS + 60_000, after: original });
+  await copy.base(2);
+  const leftAfter = async (elapsedMs: number): Promise<string[]> => {
+    await deleteExpired(repository, copy.history, START_MS + elapsedMs, 3_600_000);
+    return (await listHistories(repository)).map(({ name }) => name);
+  };
+  t.strictSame(await leftAfter(DAY_MS), [original.history.name, copy.history.name]);
+  t.strictSame(await leftAfter(3 * DAY_MS), [copy.history.name], 'until that has ended');
 });

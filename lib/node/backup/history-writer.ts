@@ -206,9 +206,9 @@ export class HistoryWriter {
       if (why !== null) await this.#shipBase(why, signal);
       this.#upkeepMs = runtime.now();
       this.#isUpkeepDue = false;
-      const sinceMs = Math.min(clock.read(), runtime.wallNow()) - leader.settings.keepMs;
+      const nowMs = Math.min(clock.read(), runtime.wallNow());
       // Not repeated until it works: a bucket may forbid deletions, and bases must go on.
-      await deleteExpired(repository, this.history, sinceMs).then(
+      await deleteExpired(repository, this.history, nowMs, leader.settings.keepMs).then(
         () => leader.troubles.succeeded(DELETING),
         (error: unknown) => signal.aborted || leader.troubles.failed(DELETING, error),
       );
