@@ -26,7 +26,9 @@ export interface BackupCommandOptions extends ClusterOptions {
 /** `cordwood backup FILE`. Resolves to the exit status. */
 export async function backup(given: string, options: BackupCommandOptions): Promise<number> {
   const { keep } = options;
-  const file = placeOf(keep === undefined ? given : nextInSeries(given), options.force === true);
+  // Each namespace has a series of its own, or its backups would push out those of everything.
+  const ending = options.namespace === undefined ? '.backup' : `.${options.namespace}.backup`;
+  const file = placeOf(keep === undefined ? given : nextInSeries(given, ending), options.force === true);
   // The backup gets its name only after it has been read again and verified. Until then, the file name is unique to
   // this process. If two processes that back up to one file shared the name, the one that is refused would remove the
   // other's file.
@@ -39,7 +41,7 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
     const checked = await checkBackup(unfinished);
     await renameWhenUnshared(unfinished, file);
     new NodeDisk().syncDirectory(path.dirname(file));
-    if (keep !== undefined) pruneSeries(file, keep);
+    if (keep !== undefined) pruneSeries(file, ending, keep);
     printFacts(file, checked, options.json === true);
     return ExitCode.ok;
   } catch (error) {
@@ -76,17 +78,17 @@ export function removeOnSignal(remove: () => void): () => void {
   return forget;
 }
 
-/** Only files with such names are ever removed. Sorted by name, they are in the order of their time. */
-const NAME = /^cordwood-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z\.backup$/;
+/** Only files with such a name and the ending of the series are ever removed. Sorted by name, they are in the order of their time. */
+const NAME = /^cordwood-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z/;
 
 /**
  * Returns the file for a backup at this moment. The directory must exist already, because otherwise its disk may not be
  * mounted.
  */
-function nextInSeries(directory: string): string {
+function nextInSeries(directory: string, ending: string): string {
   if (fs.statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true)
     throw new UsageError(`--keep needs a directory that exists, and ${directory} is not one`);
-  return path.join(directory, `cordwood-${new Date().toISOString().replaceAll(/[:.]/g, '-')}.backup`);
+  return path.join(directory, `cordwood-${new Date().toISOString().replaceAll(/[:.]/g, '-')}${ending}`);
 }
 
 /**
@@ -94,11 +96,11 @@ function nextInSeries(directory: string): string {
  *
  * @param newest a file that is kept even if the clock has gone back and others have later names
  */
-function pruneSeries(newest: string, keep: number): void {
+function pruneSeries(newest: string, ending: string, keep: number): void {
   const directory = path.dirname(newest);
   const others = fs
     .readdirSync(directory)
-    .filter((name) => NAME.test(name) && name !== path.basename(newest))
+    .filter((name) => NAME.test(name) && name.replace(NAME, '') === ending && name !== path.basename(newest))
     .sort();
   const removed = others.slice(0, Math.max(0, others.length - (keep - 1)));
   for (const name of removed) fs.rmSync(path.join(directory, name), { force: true });
