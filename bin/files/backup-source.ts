@@ -1,4 +1,4 @@
-import { statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { readKeyFile } from '../../lib/backup/backup-keys.ts';
 import { listText, type Target } from '../../lib/backup/choose-history.ts';
@@ -33,6 +33,7 @@ export function openRepository(url: string, { backupKeyFile }: SourceOptions): R
 export function refuseContinuousOptions(given: string, options: object, names: readonly string[]): void {
   const name = names.find((each) => Reflect.get(options, each) !== undefined);
   if (name === undefined) return;
+  if (!existsSync(given)) throw new UsageError(`${given} does not exist`);
   const flag = `--${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
   throw new UsageError(`${flag} needs a continuous backup (--backup-to), and ${given} is not one`);
 }
@@ -63,6 +64,15 @@ export function targetOf({ to, history }: SourceOptions): Target {
 
 export function describePoint({ base, end }: RestorePoint): string {
   return `the backup of cluster ${base.about.clusterId} at entry ${end.index}, of ${isoTime(end.timeMs)}`;
+}
+
+/** Says that the backup ends before the time that was asked for; null if it does not. */
+export function shortfallOf({ end, extent }: RestorePoint, { timeMs }: Target): string | null {
+  if (timeMs === undefined || timeMs <= extent.toMs) return null;
+  return (
+    `the backup ends at ${isoTime(extent.toMs)}, with entry ${end.index}, which is before ${isoTime(timeMs)}: ` +
+    'the cluster has written nothing since, or its backup has stopped, or the time has the wrong zone'
+  );
 }
 
 export function warnOfOthers({ history, passedOver }: RestorePoint): void {

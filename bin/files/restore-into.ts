@@ -7,6 +7,7 @@ import type { Client } from '../../lib/client/client.ts';
 import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { connectOptions } from '../../lib/command-line/connect-options.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
+import { toStderr } from '../../lib/command-line/numbers.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 import { whileConnected } from '../../lib/command-line/with-client.ts';
 import type { CopyOptions, CopySource, CopyStep, DataCopy } from '../../lib/operations/data-copy.ts';
@@ -21,6 +22,7 @@ import {
   isContinuous,
   openRepository,
   refuseContinuousOptions,
+  shortfallOf,
   type SourceOptions,
   targetOf,
 } from './backup-source.ts';
@@ -67,7 +69,9 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
       const items = await itemsOf(source, kind, options);
       await makeRoom(client, items, options);
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
-      await copyAll(client, source, items, { isPaused: options.paused === true, skipsIds });
+      await copyAll(client, source, items, { isPaused: options.paused === true, skipsIds }).catch(
+        (error: unknown) => partly(error, options),
+      );
       report(origin, to, items, options.json === true);
     } finally {
       forget();
@@ -80,15 +84,23 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
 /** Resolves to a description of what was read. */
 async function withContent(
   given: string,
-  options: SourceOptions,
+  options: RestoreIntoOptions,
   use: (content: PastContent) => Promise<void>,
 ): Promise<string> {
   if (isContinuous(given)) {
     const repository = openRepository(given, options);
-    const point = await findRestorePoint(repository, targetOf(options));
+    const target = targetOf(options);
+    const point = await findRestorePoint(repository, target);
     // A warning would come too late: this changes the cluster.
     if (point.passedOver.length > 0)
       throw severalHistories(repository.shown, [point.extent, ...point.passedOver]);
+    const shortfall = shortfallOf(point, target);
+    if (shortfall !== null && options.replace === true)
+      throw new CordwoodError(
+        'NOT_FOUND',
+        `${shortfall}. Nothing was changed: --to ${point.end.index} replaces the data with that state`,
+      );
+    if (shortfall !== null) toStderr(shortfall);
     const { base, bytes } = point;
     await use({
       machine: base.about.machine,
@@ -140,14 +152,11 @@ async function forAll(items: readonly Item[], work: (item: Item) => Promise<void
   for (let at = 0; at < items.length; at += WINDOW) await Promise.all(items.slice(at, at + WINDOW).map(work));
 }
 
-async function makeRoom(
-  client: Client,
-  items: readonly Item[],
-  { merge, replace }: RestoreIntoOptions,
-): Promise<void> {
+async function makeRoom(client: Client, items: readonly Item[], options: RestoreIntoOptions): Promise<void> {
+  const { merge, replace } = options;
   if (merge === true) return;
   await forAll(items, async ({ copy, as }) => {
-    if (replace === true) await copy.remove(client, as).catch(partly);
+    if (replace === true) await copy.remove(client, as).catch((error: unknown) => partly(error, options));
     else if (await copy.exists(client, as)) {
       const choices = '--as restores beside it, --merge adds to it, and --replace deletes it first';
       throw new CordwoodError(
@@ -196,14 +205,20 @@ async function copyAll(
     await Promise.all(last.map(([item, step]) => send(item, step)));
   } catch (error) {
     await Promise.allSettled(sent);
-    partly(error);
+    throw error;
   } finally {
     progress.end();
   }
 }
 
-function partly(error: unknown): never {
-  const message = `${messageOf(error)}. A part may have been restored: repeat the command with --replace`;
+function partly(error: unknown, { replace }: RestoreIntoOptions): never {
+  // Whoever did not choose --replace may have data there that no backup has.
+  const advice =
+    replace === true
+      ? 'repeat the command'
+      : '--merge completes a map or a BullMQ queue, but would add other jobs, values and counts twice. --replace begins ' +
+        'anew, but deletes what clients have written there, too';
+  const message = `${messageOf(error)}. A part may have been restored: ${advice}`;
   throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
     outcome: 'unknown',
     cause: error,

@@ -3,6 +3,7 @@ import { PART_BYTES } from '../../lib/backup/images.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { SERVICES } from '../../lib/built-in/services.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
+import { toStderr } from '../../lib/command-line/numbers.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 import type { Config } from '../../lib/core/types.ts';
 import {
@@ -23,6 +24,7 @@ import {
   isContinuous,
   openRepository,
   refuseContinuousOptions,
+  shortfallOf,
   type SourceOptions,
   targetOf,
   warnOfOthers,
@@ -86,6 +88,8 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
   checkPlan(options);
   const point = await findRestorePoint(openRepository(url, options), target);
   warnOfOthers(point);
+  const shortfall = shortfallOf(point, target);
+  if (shortfall !== null) toStderr(shortfall);
   const { base, end, history } = point;
   const { clusterId, machine, meta } = base.about;
   const cluster = planCluster(options, ['restore', history.name, String(end.index), String(end.crc)]);
@@ -106,6 +110,10 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
     write: (directory, whose) =>
       streamNewDirectory(disk, directory, whose, beginningAt(point, cluster, steps)),
   });
+  if (options.json !== true)
+    printLine(
+      "The new cluster has no backup until you give its nodes the old one's --backup-to, and its key.",
+    );
   // The old cluster may still be shipping, and each host would then find another latest state.
   if (options.json !== true && cluster.places.length < cluster.members.length && options.to === undefined)
     printLine(`On the other hosts, add: --history ${history.name} --to ${end.index}`);

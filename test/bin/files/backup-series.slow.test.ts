@@ -27,16 +27,30 @@ t.test('--keep names backups by time and removes the oldest', async (t) => {
     'other files stay',
   );
 
-  const ofOne = await cordwood(['backup', dir, '--keep', '1', '--namespace', 'default', '--addr', server.address]);
+  const ofOne = await cordwood([
+    'backup',
+    dir,
+    '--keep',
+    '1',
+    '--namespace',
+    'default',
+    '--addr',
+    server.address,
+  ]);
   t.equal(ofOne.code, 0);
-  t.ok(left.every((name) => readdirSync(dir).includes(name)), 'a backup of one namespace pushes out no whole one');
+  t.ok(
+    left.every((name) => readdirSync(dir).includes(name)),
+    'a backup of one namespace pushes out no whole one',
+  );
   others.push(readdirSync(dir).find((name) => name.endsWith('Z.default.backup'))!);
 
   // After the clock has gone back, the new backup has not the latest name, and stays anyway.
   const later = ['2999-01-01', '2999-01-02'].map((day) => `cordwood-${day}T00-00-00-000Z.backup`);
   for (const name of later) writeFileSync(path.join(dir, name), 'later');
   t.match(await backup(dir), { code: 0 });
-  const now = readdirSync(dir).filter((name) => /^cordwood-2\d{3}-/.test(name) && ![...later, ...others].includes(name));
+  const now = readdirSync(dir).filter(
+    (name) => /^cordwood-2\d{3}-/.test(name) && ![...later, ...others].includes(name),
+  );
   t.ok(readdirSync(dir).includes(others.at(-1)!), 'nor the other way round');
   t.equal(now.length, 1);
   t.not(now[0], left[1]);

@@ -1,5 +1,5 @@
 // A shop makes a mistake, and takes it back: whole, and in parts while it keeps running.
-import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { Client, RaftNode } from '../../../lib/index.ts';
@@ -95,6 +95,29 @@ await t.test('one map comes back, and what was written since stays', async (t) =
   t.strictSame(values, [{ n: 1 }, { n: 2 }, 'newer', 'newer']);
 });
 
+await t.test('a time after the end of the backup replaces nothing', async (t) => {
+  const later = new Date(Date.now() + 59_000).toISOString();
+  const stopped = `${dir}/stopped`;
+  cpSync(`${backup}/histories`, `${stopped}/histories`, { recursive: true });
+  await client.map('other').put('late', 'in no backup');
+  const args = ['--addr', server.address, '--to', later, '--map', 'other', '--replace'];
+  t.match(await withKey('restore', stopped, ...args), {
+    code: 1,
+    stderr: /the backup ends at .* Nothing was changed/,
+  });
+  t.equal(await client.map('other').get('late'), 'in no backup');
+  t.match(await withKey('restore', `${dir}/absent`, ...args), { code: 2, stderr: /absent does not exist/ });
+});
+
+await t.test('a merge that fails does not advise deleting what is newer', async (t) => {
+  const full = Client.local(node, { namespace: 'full' });
+  t.teardown(() => full.close());
+  await full.counter('visits').add(Number.MAX_SAFE_INTEGER);
+  t.match(await into('--to', before, '--namespace', 'shop', '--as', 'full', '--merge'), {
+    stderr: /A part may have been restored: --merge completes .* deletes what clients have written/,
+  });
+});
+
 await t.test('a namespace comes back under another name', async (t) => {
   t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), {
     code: 0,
@@ -148,7 +171,7 @@ await t.test('the whole cluster comes back paused, and hands out nothing again',
     `${dir}/new`,
     '--paused',
   );
-  t.match(made, { code: 0, stdout: new RegExp(`at entry ${before}, of 20`) });
+  t.match(made, { code: 0, stdout: new RegExp(`at entry ${before}, of 20[^]*no backup until`) });
   const restored = await RaftNode.start({ id: 1, cluster, dataDir: `${dir}/new/1` });
   const [again, itsShop, later] = [undefined, 'shop', 'later'].map((namespace) =>
     Client.local(restored, { namespace }),
