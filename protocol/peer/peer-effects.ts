@@ -53,8 +53,8 @@ export function decodeEffectsQuestion(bytes: Uint8Array, start: number, end: num
   return {
     first: fields.integer('first'),
     digests: digests as number[],
-    answered: answered as number[],
-    isWitness: fields.get('isWitness') === true,
+    answered: fields.has('answered') ? (answered as number[]) : undefined,
+    isWitness: fields.get('isWitness') === true || undefined,
   };
 }
 
@@ -73,8 +73,8 @@ export function decodeEffectsAnswer(bytes: Uint8Array, start: number, end: numbe
     isAnswered: fields.flag('isAnswered'),
     changes,
     digest: typeof digest === 'number' ? digest : undefined,
-    senderHasAnswered: fields.get('senderHasAnswered') === true,
-    askerHasAnswered: fields.get('askerHasAnswered') === true,
+    senderHasAnswered: fields.get('senderHasAnswered') === true || undefined,
+    askerHasAnswered: fields.get('askerHasAnswered') === true || undefined,
   };
 }
 

@@ -83,7 +83,7 @@ t.test('frames of an unknown kind are ignored', async (t) => {
   t.teardown(() => cluster.close());
   const node = cluster.node(1);
   node.onFrame = (received, link) => {
-    for (const kind of [0x42, 0x92]) link.sendRaw(frame(kind, 0, received.requestId, new Uint8Array(3)));
+    for (const kind of [0x42, 0x9e]) link.sendRaw(frame(kind, 0, received.requestId, new Uint8Array(3)));
     link.answer(received);
   };
   // Without a session: were the connection to end, the command would be unknown.

@@ -85,7 +85,7 @@ t.test('the error for text that curl sends as a form says how to send it', async
     const reply = await ask(port, '/v1/maps/config/color', { method: 'PUT', body, headers: form });
     t.match(errorOf(reply), {
       message:
-        'takes {"value", "ifRevision", "ttlMs", "ifLock"}, or text with the header Content-Type: text/plain',
+        'takes {"value", "ifRevision", "ttlMs", "ifLock", "keepTtl"}, or text with the header Content-Type: text/plain',
     });
   }
 });

@@ -103,6 +103,7 @@ function leaderWithLease(commitIndex: number, readMs: number) {
       role: 'leader',
       installing: false,
       commitIndex,
+      termCommitted: true,
       leaseUntil: () => 100,
       clock() {},
       dropLease() {},
@@ -112,6 +113,7 @@ function leaderWithLease(commitIndex: number, readMs: number) {
     state: {
       appliedIndex: 5,
       pager: { reads: 0 },
+      views: { provisional: { term: 0, isTaken: false } },
       query: (_bytes: Uint8Array, _start: number, _end: number, out: ByteWriter) => {
         runtime.advance(readMs);
         out.u32(0);

@@ -10,6 +10,7 @@ function leader() {
     knowsKey: () => false,
     topics: new Topics(),
     topicOf: () => null,
+    pager: { bad: { lastMissed: null }, failure: null },
   };
   const waiters = new Waiters({
     core: { role: 'leader', termCommitted: true },

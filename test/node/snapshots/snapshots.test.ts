@@ -69,6 +69,8 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
       electionTimeoutMs: 1000,
       snapshotLogBytes: 64,
     },
+    pageRepair: { holdsSnapshots: false, saved: () => undefined },
+    services: { keepsLogAfter: () => Infinity },
     connected: new Set(),
     transfers: { pinned: Infinity },
     wake: () => undefined,

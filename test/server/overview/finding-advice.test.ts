@@ -4,7 +4,7 @@ import { adviceFor } from '../../../lib/server/overview/finding-advice.ts';
 
 const finding = { message: 'it is so', node: 1, about: 2, addresses: [] };
 /** Findings that only describe how things are. */
-const NOTHING_TO_DO = ['LEADS', 'FOLLOWS', 'FORWARDED', 'QUORUM'];
+const NOTHING_TO_DO = ['LEADS', 'FOLLOWS', 'FORWARDED', 'QUORUM', 'BACKUP_CURRENT'];
 
 t.test('every finding has steps', async (t) => {
   for (const code of FindingCodes) {
