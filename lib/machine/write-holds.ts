@@ -33,7 +33,8 @@ interface Hold {
   readonly number: number;
   readonly untilMs: number;
   readonly size: number;
-  readonly byPart: ReadonlyMap<object, { readonly keys: Set<string>; readonly ranges: KeySpan[] }>;
+  /** Sorted, and without overlaps. */
+  readonly byPart: ReadonlyMap<object, readonly KeySpan[]>;
 }
 
 /**
@@ -70,13 +71,13 @@ export class WriteHolds {
     const old = this.#holds.get(ticket);
     const growth = spans.length - (old?.size ?? 0);
     if (this.#spans + growth > MAX_SPANS || (old === undefined && this.#holds.size === MAX_HOLDS)) return;
-    const byPart = new Map<object, { keys: Set<string>; ranges: KeySpan[] }>();
+    const byPart = new Map<object, KeySpan[]>();
     for (const span of spans) {
       let ofPart = byPart.get(span.part);
-      if (ofPart === undefined) byPart.set(span.part, (ofPart = { keys: new Set(), ranges: [] }));
-      if (span.from === span.to) ofPart.keys.add(span.from);
-      else ofPart.ranges.push(span);
+      if (ofPart === undefined) byPart.set(span.part, (ofPart = []));
+      if (span.from <= span.to) ofPart.push(span);
     }
+    for (const [part, ofPart] of byPart) byPart.set(part, merged(ofPart));
     this.#holds.set(ticket, { number: old?.number ?? ++this.newest, untilMs, size: spans.length, byPart });
     this.#spans += growth;
     this.version++;
@@ -108,11 +109,26 @@ export class WriteHolds {
   }
 }
 
+/** Returns spans with the same keys, sorted and without overlaps. */
+function merged(spans: KeySpan[]): KeySpan[] {
+  const result: KeySpan[] = [];
+  for (const span of spans.sort((a, b) => (a.from < b.from ? -1 : a.from > b.from ? 1 : 0))) {
+    const last = result.at(-1);
+    if (last === undefined || last.to < span.from) result.push(span);
+    else if (last.to < span.to) result[result.length - 1] = { ...last, to: span.to };
+  }
+  return result;
+}
+
+/** A binary search: comparing 10,000 changes with each of 10,000 ranges would keep the leader from its heartbeats. */
 function overlaps({ byPart }: Hold, { part, from, to }: KeySpan): boolean {
   const held = byPart.get(part);
   if (held === undefined) return false;
-  if (held.ranges.some((range) => range.from <= to && from <= range.to)) return true;
-  if (from === to) return held.keys.has(from);
-  for (const key of held.keys) if (from <= key && key <= to) return true;
-  return false;
+  let low = 0;
+  for (let high = held.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if (held[middle]!.to < from) low = middle + 1;
+    else high = middle;
+  }
+  return low < held.length && held[low]!.from <= to;
 }
