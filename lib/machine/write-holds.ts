@@ -125,7 +125,7 @@ function overlaps({ byPart }: Hold, { part, from, to }: KeySpan): boolean {
   const held = byPart.get(part);
   if (held === undefined) return false;
   let low = 0;
-  for (let high = held.length; low < high; ) {
+  for (let high = held.length; low < high;) {
     const middle = (low + high) >>> 1;
     if (held[middle]!.to < from) low = middle + 1;
     else high = middle;

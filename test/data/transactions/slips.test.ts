@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { Client, type Transaction } from '../../../lib/client/index.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
@@ -16,6 +17,7 @@ t.test('a function that ends with reads under way commits nothing', async (t) =>
     list: (tx) => tx.map('stock').list().next(),
     counter: (tx) => tx.counter('stock').get(),
     stack: (tx) => tx.stack('stock').pop(),
+    top: (tx) => tx.stack('stock').top(),
     queue: (tx) => tx.queue('stock').size(),
   };
   for (const [name, read] of Object.entries(reads))
@@ -34,6 +36,56 @@ t.test('a function that ends with reads under way commits nothing', async (t) =>
       await t.resolves(stray, 'no rejection is left unhandled');
     }
   t.strictSame([await client.map('orders').count(), await client.map('stock').get('apple')], [0, 5]);
+});
+
+t.test('a forgotten await is caught by the changes before it, or by those after it', async (t) => {
+  const slips: ((tx: Transaction) => unknown)[] = [
+    (tx) => tx.map('slip').put('left', Number(tx.map('stock').get('apple')) - 1),
+    (tx) =>
+      void tx
+        .map('stock')
+        .get('apple')
+        .then((left) => tx.stack('slip').push(left)),
+    (tx) => {
+      tx.map('slip').put('order', 1);
+      void tx
+        .map('stock')
+        .get('apple')
+        .then(() => setImmediate());
+    },
+  ];
+  for (const slip of slips) await t.rejects(client.transaction(slip), { code: 'BAD_COMMAND' });
+  t.strictSame(
+    [await client.map('slip').count(), await client.transaction((tx) => tx.stack('slip').size())],
+    [0, 0],
+  );
+});
+
+t.test('a read under way that nothing depends on only causes a warning', async (t) => {
+  await client.stack('harmless').pushMany([1, 2, 3]);
+  const apples = (tx: Transaction) => tx.map('stock').get('apple');
+  const { left } = await client.transaction((tx) => ({ left: apples(tx) }));
+  t.equal(await left, 5);
+  t.equal(await client.transaction((tx) => Promise.race([apples(tx), Promise.resolve('cached')])), 'cached');
+  await client.transaction((tx) => {
+    void tx.stack('harmless').pop();
+    void tx.stack('harmless').pop();
+    tx.counter('harmless').add();
+  });
+  // The loser needs several queries.
+  await client.transaction((tx) => {
+    for (let i = 0; i < 200; i++) tx.map('harmless').put(`${i}`, i);
+  });
+  await client.transaction(async (tx) => {
+    await Promise.race([apples(tx), tx.map('harmless').count()]);
+    tx.counter('harmless').add();
+  });
+  await client.transaction(async (tx) => {
+    await Promise.race([setImmediate(), tx.map('harmless').count()]);
+    tx.counter('harmless').add();
+  });
+  t.strictSame([await client.stack('harmless').size(), await client.counter('harmless').get()], [1, 3]);
+  t.match(warnings.splice(0), [/reads were under way/]);
 });
 
 t.test('timeoutMs ends a function that never lets the event loop turn', async (t) => {
@@ -130,9 +182,9 @@ t.test('an option is obeyed or refused', async (t) => {
     [1, 2].forEach((n) => tx.map('options').put('new', n, { ifRevision: 0 }));
   await t.rejects(client.transaction(twice), { code: 'CONFLICT' });
   t.equal(await run('map', 'get', 'a', { level: 'local' }), 1);
-  await run('map', 'delete', 'a', { ifRevision: revision });
+  await run('map', 'delete', 'a', { ifRevision: revision, requestId: 7 });
   t.equal(await client.map('options').count(), 0);
-  t.match(warnings.splice(0), [/ignores the option level/]);
+  t.match(warnings.splice(0), [/ignores the option level/, /ignores the option requestId/]);
 });
 
 t.test('a key that is used for another transaction is refused where that can be told', async (t) => {
@@ -149,7 +201,11 @@ t.test('a key that is used for another transaction is refused where that can be 
   );
   for (const work of [order, order, deployed]) t.equal(await client.transaction(work, options), 'first');
   const refund = (tx: Transaction): void => tx.counter('refunds').add();
-  await t.rejects(client.transaction(refund, options), { code: 'KEY_REUSED', outcome: 'not_applied' });
+  await t.rejects(client.transaction(refund, options), {
+    code: 'KEY_REUSED',
+    outcome: 'not_applied',
+    message: /If it is a repeat, its work is done/,
+  });
 
   const pay = (cents: number): Promise<void> =>
     client.transaction((tx) => tx.counter('refunds').add(cents), {

@@ -5,7 +5,11 @@ import { Random } from '../../support/random.ts';
 
 const part = {};
 const keyOf = (n: number): string => String(n).padStart(6, '0');
-const spanOf = (from: number, length: number): KeySpan => ({ part, from: keyOf(from), to: keyOf(from + length) });
+const spanOf = (from: number, length: number): KeySpan => ({
+  part,
+  from: keyOf(from),
+  to: keyOf(from + length),
+});
 
 t.test('a hold blocks exactly the writes that overlap what was read', async (t) => {
   const random = new Random(1);

@@ -89,9 +89,9 @@ export class MapInTransaction<Value = unknown, Input = Value> {
    * Resolves to a value with its revision, and with `endMs` if it expires; to undefined if there is no such key. An entry
    * that this transaction has put gets both only at the commit.
    */
-  async entry(
-    key: string,
-  ): Promise<{ key: string; value: Value; revision?: number; endMs?: number } | undefined> {
+  entry(key: string): Promise<{ key: string; value: Value; revision?: number; endMs?: number } | undefined>;
+  async entry(key: string, options?: unknown): Promise<object | undefined> {
+    checkReadOptions(options);
     const found = await this.#find(key);
     if (found === undefined) return undefined;
     const { revision, endMs } = found;

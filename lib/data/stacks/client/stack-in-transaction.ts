@@ -36,7 +36,7 @@ export class StackInTransaction<T = unknown> {
   push(value: T): void;
   push(value: T, options?: unknown): void {
     checkChangeOptions(this.#attempt, options);
-    this.#attempt.assertOpen();
+    this.#attempt.willChange();
     this.#pushed.push(this.#attempt.encode(value));
   }
 
@@ -44,7 +44,7 @@ export class StackInTransaction<T = unknown> {
   pop(): Promise<T | undefined>;
   async pop(options?: unknown): Promise<T | undefined> {
     checkChangeOptions(this.#attempt, options);
-    this.#attempt.assertOpen();
+    this.#attempt.willChange(true);
     return decode(await this.#attempt.paced(this.#pushed.pop() ?? this.#storedAt(this.#pops++))) as
       | T
       | undefined;

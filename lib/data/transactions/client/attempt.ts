@@ -9,6 +9,7 @@ import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-code
 import { yieldToIo } from '../../../util/runtime.ts';
 import { MAX_STEPS } from '../operations.ts';
 import { nameOfStep, type Step } from './steps.ts';
+import { StrayReads } from './stray-reads.ts';
 import type { TimeLimit } from './time-limit.ts';
 import { ViewReader, type ViewReaders, type WriteQuery } from './view-reader.ts';
 
@@ -26,7 +27,7 @@ const FIRST_HANDLES = 8;
 
 const Phase = {
   running: 0,
-  /** The function has ended. Promises that it has left behind get one turn to show themselves. */
+  /** The function has ended. Code that it has left behind gets its answers, and a turn to show what it does. */
   ending: 1,
   /** What the attempt has gathered is final. */
   ended: 2,
@@ -64,6 +65,7 @@ export class Attempt {
   unchecked = 0;
   readonly #calls: PartCalls;
   readonly #limit: TimeLimit;
+  readonly #strays = new StrayReads();
   /** The first handles, as type, name and handle in turn, and the others by type and name. */
   readonly #firstHandles: unknown[] = [];
   #handles: Map<string, unknown> | undefined;
@@ -72,7 +74,7 @@ export class Attempt {
   #valueBytes = 0;
   #cachedBytes = 0;
   #readsUnderWay = 0;
-  #hasStrayReads = false;
+  #onAnswered: (() => void) | null = null;
   #readsInARow = 0;
   #strayPauses = 0;
   #turnedMs: number;
@@ -173,6 +175,13 @@ export class Attempt {
     if (this.#phase === Phase.ended || this.#phase === Phase.abandoned) throw closed();
   }
 
+  /** @internal Like `assertOpen`, for a change that a handle keeps until the end. `isRead`: whether it is a read, too. */
+  willChange(isRead = false): void {
+    this.assertOpen();
+    this.#strays.onChange(this.#phase === Phase.ending);
+    if (isRead) this.#strays.excuse();
+  }
+
   /** @internal */
   get isRunning(): boolean {
     return this.#phase === Phase.running;
@@ -186,18 +195,25 @@ export class Attempt {
   /** @internal Called when the function has ended. */
   beginEnd(): void {
     if (this.#phase === Phase.running) this.#phase = Phase.ending;
-    if (this.#readsUnderWay > 0) this.#hasStrayReads = true;
+    this.#strays.onEnd(this.#readsUnderWay);
     this.#spend();
   }
 
+  /** @internal Returns whether reads must be answered before `end`. If so, `then` is called when they are. */
+  waitsForReads(then: () => void): boolean {
+    if (this.#readsUnderWay === 0 || this.#strays.areSlip) return false;
+    this.#onAnswered = then;
+    return true;
+  }
+
   /**
-   * @internal Called a turn later.
+   * @internal Called a turn after that, and after the last answer.
    * @throws CordwoodError if what the function has done must not be committed
    */
   end(hasThrown: boolean): void {
     if (this.#phase !== Phase.ending) return;
     try {
-      if (this.#hasStrayReads && !hasThrown) throw strayReads();
+      if (!hasThrown) this.#strays.check();
       // What a function throws is validated, too, if it may rest on reads from different moments.
       if (!hasThrown || this.reader.isMixed || this.reader.isProvisional)
         for (const addSteps of this.#atEnd) addSteps();
@@ -230,7 +246,7 @@ export class Attempt {
   }
 
   #mustPause(): boolean {
-    if (this.#phase === Phase.ending) this.#hasStrayReads = true;
+    this.#strays.onRead(this.#phase !== Phase.running);
     const nowMs = this.#spend();
     return (
       this.#limit.error !== null ||
@@ -254,7 +270,12 @@ export class Attempt {
   #underWay<T>(read: Promise<T>): Promise<T> {
     this.#readsUnderWay++;
     const done = (): void => {
-      if (--this.#readsUnderWay === 0) this.#ownSinceMs = this.#calls.runtime.now();
+      this.#strays.onAnswer(--this.#readsUnderWay);
+      if (this.#readsUnderWay > 0) return;
+      this.#ownSinceMs = this.#calls.runtime.now();
+      const then = this.#onAnswered;
+      this.#onAnswered = null;
+      then?.();
     };
     // This runs before the caller's continuation, because it is registered first.
     read.then(done, done);
@@ -275,6 +296,7 @@ export class Attempt {
       throw new CordwoodError('UNSUPPORTED', `${nameOfStep(operation)} cannot be a ${role} of a transaction`);
     }
     if (this.#isFull) throw tooManySteps();
+    if (steps !== this.observed) this.#strays.onChange(this.#phase === Phase.ending);
     steps.push({ operation, fields, write });
   }
 }
@@ -287,13 +309,5 @@ function tooManySteps(): CordwoodError {
   return new CordwoodError(
     'LIMIT',
     `a transaction that writes has at most ${MAX_STEPS} reads and changes: split it into several`,
-  );
-}
-
-function strayReads(): CordwoodError {
-  return new CordwoodError(
-    'BAD_COMMAND',
-    'the transaction has changed nothing, because its function ended while reads were under way. Await each of them: ' +
-      'in place of forEach(async …), use for … of, or await Promise.all(items.map(…))',
   );
 }

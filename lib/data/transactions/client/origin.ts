@@ -61,9 +61,14 @@ export function isRepeat(sent: Origin, answered: unknown): boolean {
   const first = answered as unknown as Origin;
   if (first[0] === sent[0]) return false;
   if (!isAnother(sent, first)) return true;
+  // A repeat from new code that puts only random keys looks the same. With a new key, it would be committed twice.
+  const isCertain = sent[1] !== null && first[1] !== null;
   throw new CordwoodError(
     'KEY_REUSED',
-    'the idempotency key belongs to another transaction, which was committed. This one has changed nothing: give it a key of its own',
+    isCertain
+      ? 'the idempotency key belongs to another transaction, which was committed. This one has changed nothing: give it a key of its own'
+      : 'a transaction with this idempotency key was committed, with other data. This one has changed nothing. If it is a ' +
+          'repeat, its work is done; only if it is another transaction, give it a key of its own',
   );
 }
 

@@ -3,8 +3,8 @@ import { cannotObey, warnIgnored } from '../../../client/calls/check-call.ts';
 import { shown } from '../../../util/check-options.ts';
 import type { Attempt } from './attempt.ts';
 
-/** Programs give these to all their calls. A step that ignores one does the same as if it obeyed. */
-const HARMLESS = ['signal', 'timeoutMs', 'level', 'maxStalenessMs', 'pageSize', 'waitMs'];
+/** A change that ignored one of these would do something else. Any `if…` is a condition, also if it is misspelt. */
+const DECISIVE = /^(if[A-Z_]|(revision|ttlMs|keepTtl|prefix|after|before|limit)$)/;
 /** A read that ignored one of these would answer another question. */
 const NARROWING = ['prefix', 'after', 'before', 'limit'];
 const OF_TRANSACTION = 'a transaction has one set of options, the second argument of client.transaction';
@@ -18,7 +18,8 @@ export function checkReadOptions(options: unknown, isOfRange = false): void {
 }
 
 /**
- * Refuses the options of a change that are neither `obeyed` nor harmless: a condition that is misspelt must not pass.
+ * Checks the options of a change that are not `obeyed`. It refuses those that matter, and warns of the others: programs give
+ * one object to all their calls.
  *
  * @throws TypeError `BAD_OPTION`
  */
@@ -31,10 +32,11 @@ export function checkChangeOptions(
     throw badArgument(new TypeError(`the options must be an object, not ${shown(options)}`));
   for (const name of namesIn(options)) {
     if (obeyed.includes(name)) continue;
-    if (HARMLESS.includes(name) || (name === 'idempotencyKey' && hasKey)) warnIgnored(name, OF_TRANSACTION);
-    else if (name === 'idempotencyKey') throw cannotObey(name, OF_TRANSACTION);
-    else if (name === 'ifLock') throw cannotObey(name, 'use tx.requireLock');
-    else throw cannotObey(name, `in a transaction, it takes ${obeyed.join(' and ') || 'no options'}`);
+    if (name === 'idempotencyKey' && !hasKey) throw cannotObey(name, OF_TRANSACTION);
+    if (name === 'ifLock') throw cannotObey(name, 'use tx.requireLock');
+    if (DECISIVE.test(name))
+      throw cannotObey(name, `in a transaction, it takes ${obeyed.join(' and ') || 'no options'}`);
+    warnIgnored(name, OF_TRANSACTION);
   }
 }
 

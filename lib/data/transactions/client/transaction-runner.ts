@@ -173,17 +173,20 @@ export class TransactionRunner<Handle> {
         reject(error);
       };
       const finish = (ending: Ending): void => {
-        attempt.beginEnd();
-        this.#inNextTurn(() => {
-          if (isOver) return;
+        const endSoon = (): void => this.#inNextTurn(end);
+        const end = (): void => {
+          const hasFailed = 'thrown' in ending || attempt.reader.lost !== null;
+          if (isOver || (!hasFailed && attempt.waitsForReads(endSoon))) return;
           effects?.unwatch();
           try {
-            attempt.end('thrown' in ending || attempt.reader.lost !== null);
+            attempt.end(hasFailed);
             resolve(ending);
           } catch (error) {
             reject(error);
           }
-        });
+        };
+        attempt.beginEnd();
+        endSoon();
       };
       const fail = (thrown: unknown): void => finish({ thrown });
       try {
