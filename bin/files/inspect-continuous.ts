@@ -60,7 +60,7 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
     printLine(JSON.stringify({ backup: repository.shown, whole, verified, histories }));
   else {
     printLine(`backup      ${oneLine(repository.shown)}`);
-    for (const report of histories) print(report);
+    for (const report of histories) print(report, histories.length > 1 || options.history !== undefined);
     if (!whole) printLine('NOT WHOLE   see above');
     else if (verified) printLine('whole       every object was read, and is as it was written');
     else printLine('listed      no entry is missing; --verify reads every object');
@@ -137,7 +137,9 @@ function newest(pieces: readonly Piece[]): readonly Piece[] {
   return pieces.slice(Math.max(tooOld + 1, pieces.length - SEARCHED_PIECES));
 }
 
-function print(report: HistoryReport): void {
+/** `isOneOfSeveral`: the same index may mean another state in another history. */
+function print(report: HistoryReport, isOneOfSeveral: boolean): void {
+  const choice = isOneOfSeveral ? `--history ${report.history} ` : '';
   const { clusterId, destructive, machine, searchedSinceMs } = report;
   const whose =
     clusterId === undefined ? '' : `, of cluster ${oneLine(clusterId)} with the machine ${oneLine(machine!)}`;
@@ -150,7 +152,7 @@ function print(report: HistoryReport): void {
   for (const { index, timeMs, namespace, command } of destructive ?? []) {
     const where = namespace === DEFAULT_NAMESPACE ? '' : ` in ${oneLine(namespace)}`;
     printLine(
-      `deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: --to ${index - 1}`,
+      `deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: ${choice}--to ${index - 1}`,
     );
   }
   if (searchedSinceMs !== undefined)

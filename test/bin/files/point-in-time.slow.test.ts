@@ -82,6 +82,11 @@ await t.test('inspect finds the moment', async (t) => {
   );
 });
 
+await t.test('inspect names the history where an index alone may not do', async (t) => {
+  const [history] = readdirSync(`${backup}/histories`)[0]!.split('.') as [string];
+  t.match((await withKey('inspect', backup, '--history', history)).stdout, `before it: --history ${history} --to ${before}`);
+});
+
 await t.test('one map comes back, and what was written since stays', async (t) => {
   t.match(await into('--to', before, '--map', 'orders'), {
     code: 1,
