@@ -67,7 +67,7 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
       const origin = await withContent(given, options, (content) => past.load(content));
       const source = past.source(from, Date.now());
       const items = await itemsOf(source, kind, options);
-      await makeRoom(client, items, options);
+      await makeRoom(client, source, items, options);
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
       await copyAll(client, source, items, { isPaused: options.paused === true, skipsIds }).catch(
         (error: unknown) => partly(error, options),
@@ -152,9 +152,24 @@ async function forAll(items: readonly Item[], work: (item: Item) => Promise<void
   for (let at = 0; at < items.length; at += WINDOW) await Promise.all(items.slice(at, at + WINDOW).map(work));
 }
 
-async function makeRoom(client: Client, items: readonly Item[], options: RestoreIntoOptions): Promise<void> {
+async function makeRoom(
+  client: Client,
+  source: CopySource,
+  items: readonly Item[],
+  options: RestoreIntoOptions,
+): Promise<void> {
   const { merge, replace } = options;
-  if (merge === true) return;
+  if (merge === true) {
+    for (const { copy, name, as } of items) {
+      const obstacle = (await copy.obstacle?.(source, name, client, as)) ?? null;
+      if (obstacle !== null)
+        throw new CordwoodError(
+          'CONFLICT',
+          `the ${copy.noun} ${as} ${obstacle}, and nothing was changed: --as restores beside it`,
+        );
+    }
+    return;
+  }
   await forAll(items, async ({ copy, as }) => {
     if (replace === true) await copy.remove(client, as).catch((error: unknown) => partly(error, options));
     else if (await copy.exists(client, as)) {

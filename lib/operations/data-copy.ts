@@ -49,6 +49,8 @@ export interface DataCopy {
   /** Whether the running cluster has data under this name. */
   exists(client: Client, name: string): Promise<boolean>;
   remove(client: Client, name: string): Promise<unknown>;
+  /** Resolves to why `name` cannot be merged into `as`; to null if it can. */
+  obstacle?(source: CopySource, name: string, client: Client, as: string): Promise<string | null>;
   /** The ops of the commands that delete much at once. */
   readonly destructive: readonly number[];
   /** Describes a command with such an op, given its elements; null if it is harmless, or continues an earlier one. */

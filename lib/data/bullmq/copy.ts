@@ -5,7 +5,7 @@ import type { Answer } from '../../client/client-core.ts';
 import { skippedAhead } from '../../machine/sessions/restoration.ts';
 import type { CopySource, CopyStep, DataCopy } from '../../operations/data-copy.ts';
 import { RulesPart } from './state/bull-part.ts';
-import { BULL_OP, type ImportedJob, List, type Standing } from './state/calls.ts';
+import { BULL_OP, type ImportedJob, List, type Standing, type StoredJob } from './state/calls.ts';
 import { claimKey } from './state/deduplication.ts';
 import { readLink } from './state/flows.ts';
 import { type JobRecord, numberAt } from './state/records.ts';
@@ -35,17 +35,14 @@ export const copy: DataCopy = {
   noun: 'BullMQ queue',
   item: 'job',
   names: (source) => partOf(source).look('', ({ tables }) => [...tables.queues.keys()]),
-  *steps(source, name, { as, isPaused, skipsIds }) {
+  *steps(source, name, { as, isPaused }) {
     const part = partOf(source);
     const [lastId, wasPaused, settings] = part.look(
       name,
       (store, queue) => [queue.lastId, queue.isPaused, store.tables.settings.get(name) ?? []] as const,
     );
-    yield setup(
-      'reserveIds',
-      as,
-      skipsIds ? Math.max(lastId, skippedAhead(0, 0, source.nowMs).idFloor) : lastId,
-    );
+    // A queue that was obliterated, if only by `--replace`, has forgotten the ids that it gave after the backup.
+    yield setup('reserveIds', as, Math.max(lastId, skippedAhead(0, 0, source.nowMs).idFloor));
     yield setup('configure', as, settings);
     // A job must not end before its log and its links are there.
     yield setup('pause', as, true);
@@ -71,6 +68,25 @@ export const copy: DataCopy = {
   async remove(client, name) {
     answerOf(await client.command(call('pause', name, true)));
     while (answerOf(await client.command(call('obliterate', name, true, 1000))) === 'more');
+  },
+  // After `obliterate`, ids begin again at 1. The old job would be left out, and the new one get its log and children.
+  async obstacle(source, name, client, as) {
+    const clashOf = async ([id, jobName, , , timestamp]: StoredJob): Promise<string | null> => {
+      const other = answerOf(await client.query(call('job', as, id))) as StoredJob | null;
+      return other === null || (other[1] === jobName && other[4] === timestamp) ? null : id;
+    };
+    for (const list of LISTS)
+      for (let after: string | undefined, isDone = false; !isDone;) {
+        const jobs = partOf(source).look(name, (store, queue) => {
+          const page = store.jobs(queue, list, PAGE, { after });
+          after = page.at(-1)?.place;
+          return page.map((job) => store.show(job));
+        });
+        isDone = jobs.length < PAGE;
+        const id = (await Promise.all(jobs.map(clashOf))).find((each) => each !== null);
+        if (id !== undefined) return `has given the id ${id} to another job`;
+      }
+    return null;
   },
   destructive: [BULL_OP],
   describe([, name, inputs]) {

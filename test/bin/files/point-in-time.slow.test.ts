@@ -84,7 +84,10 @@ await t.test('inspect finds the moment', async (t) => {
 
 await t.test('inspect names the history where an index alone may not do', async (t) => {
   const [history] = readdirSync(`${backup}/histories`)[0]!.split('.') as [string];
-  t.match((await withKey('inspect', backup, '--history', history)).stdout, `before it: --history ${history} --to ${before}`);
+  t.match(
+    (await withKey('inspect', backup, '--history', history)).stdout,
+    `before it: --history ${history} --to ${before}`,
+  );
 });
 
 await t.test('one map comes back, and what was written since stays', async (t) => {

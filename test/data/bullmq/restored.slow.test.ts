@@ -74,6 +74,26 @@ await t.test('into the running cluster, and as a new one', async (t) => {
   ).moveToCompleted(1, 'token', false);
   t.equal(await copy.getJobState(parent.id!), 'waiting', 'the flow goes on');
 
+  await queue.obliterate({ force: true });
+  const newer = await queue.add('newer', 5);
+  const part = [
+    'restore',
+    backupTo.url,
+    '--to',
+    to,
+    '--addr',
+    address,
+    '--namespace',
+    'shop',
+    '--bullmq',
+    'bull:mail',
+  ];
+  t.match(await cordwood([...part, '--merge']), { code: 1, stderr: /has given the id 1 to another job/ });
+  t.match(await queue.getJobLogs(newer.id!), { count: 0 });
+  t.match(await cordwood([...part, '--replace']), { code: 0 });
+  t.ok(Number((await queue.add('next', 6)).id) > Number(lost.id), 'no id is given again');
+  t.match(await cordwood([...part, '--merge']), { code: 0 }, 'its own jobs are no obstacle');
+
   const cluster = [`127.0.0.1:${(await freePorts(1))[0]}`];
   t.match(
     await cordwood([
