@@ -2,6 +2,7 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { QueueLevel } from '../levels.ts';
 import { QueueOp } from '../operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
@@ -10,9 +11,11 @@ import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { MAX_TIMER_MS } from '../../../util/check-options.ts';
+import { isListenedTo } from '../../../util/is-listened-to.ts';
 import { MovableTimer } from '../../../util/movable-timer.ts';
 import type { Cancellations } from './cancellations.ts';
-import { isUnrecoverable, jobTimeout, reasonOf } from './failure.ts';
+import { isOutage, isUnrecoverable, jobTimeout, reasonOf } from './failure.ts';
+import { hasCode, insist } from './insist.ts';
 import { JobLog } from './job-log.ts';
 import type { FailOptions } from './job-types.ts';
 import type { Standing } from './worker/outcomes.ts';
@@ -25,6 +28,8 @@ const SAFETY = 0.1;
 const RENEWALS = 3;
 /** A new leader waits five seconds for renewals, so one that has failed in an outage is repeated sooner than that. */
 const RENEW_AGAIN_MS = 1000;
+/** The delay of a job that `fail` gives back, because its error was one of Cordwood. */
+const POSTPONE_MS = 2000;
 const OF_FAIL = new Set(['final']);
 const NO_FIELDS: readonly unknown[] = [];
 
@@ -56,6 +61,8 @@ export interface JobOrigin {
 export interface JobKeeper {
   /** Whether the job is certain to be settled in the end. It is then renewed until the cluster refuses. */
   readonly alwaysSettles: boolean;
+  /** Aborts when it takes no more jobs. */
+  readonly stopped: AbortSignal;
   readonly onOver: () => void;
 }
 
@@ -99,6 +106,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
   counts: boolean | undefined;
   /** @internal What the program has passed to `fail`. */
   failure: { readonly error: unknown } | undefined;
+  /** @internal Whether something listened when its signal aborted. */
+  hasPassedStopOn = false;
   readonly #origin: JobOrigin;
   #leaseMs: number;
   /** The length that the program has asked for last. The cluster remembers only that of the take. */
@@ -116,6 +125,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
   #limitTimer: MovableTimer | undefined;
   #renewal: NodeJS.Timeout | undefined;
   #keeper: JobKeeper | undefined;
+  /** Set for the jobs of `work` and `consume`, also after they are over. */
+  #workerStopped: AbortSignal | undefined;
   #log: JobLog | undefined;
 
   /**
@@ -181,7 +192,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   /** Whether the job was acknowledged, given back or failed, or is lost. */
   get isOver(): boolean {
     this.#noteInterest();
-    if (this.#keeper?.alwaysSettles === true && this.hasLapsed()) this.#lapse();
+    if (this.#keeper !== undefined && this.hasLapsed()) this.#lapse();
     return (this.#wasSeenOver = this.#state !== null || this.#stopReason?.code === 'CONFLICT');
   }
 
@@ -227,43 +238,47 @@ export class Job<Value = unknown> implements AsyncDisposable {
   /** Acknowledges that the job is done: no worker gets it again. */
   async ack(options?: CommandOptions): Promise<void> {
     if (options !== undefined || !this.needsOnlyAck) {
-      await this.settle(QueueOp.ack, NO_FIELDS, options);
+      await this.#report(QueueOp.ack, NO_FIELDS, options);
       return;
     }
     const { acks } = this.#origin;
     this.flushLog();
-    await new Promise<unknown>((resolve, reject) => {
+    await new Promise<unknown>((resolve) => {
       acks.keepOrder();
       acks.add(this, undefined, (_job, _note, isSettled, error) => {
         if (isSettled) this.markSettled();
-        if (error !== undefined) reject(error);
-        else resolve(isSettled ? null : this.settle(QueueOp.ack, NO_FIELDS));
+        if (error !== undefined) resolve(this.#repeat(error, QueueOp.ack, NO_FIELDS));
+        else resolve(isSettled ? null : this.#report(QueueOp.ack, NO_FIELDS));
       });
     });
   }
 
   /** Like `ack`, with a result for those who wait for it. It is kept for the job's `keepResultMs`, or else an hour. */
   async finish(result: unknown, options?: CommandOptions): Promise<void> {
-    await this.settle(QueueOp.ack, fieldsOf(result), options);
+    await this.#report(QueueOp.ack, fieldsOf(result), options);
   }
 
   /** Returns the job without counting an attempt. Another worker gets it after `delayMs`. */
   async giveBack(delayMs?: number, options?: CommandOptions): Promise<void> {
     const refusal = delayMs === undefined ? refusalOf(options, ['delayMs']) : null;
     if (refusal !== null) throw refusal;
-    await this.settle(QueueOp.giveBack, fieldsOf(wholeMs(delayMs)), options);
+    await this.#report(QueueOp.giveBack, fieldsOf(wholeMs(delayMs)), options);
   }
 
   /**
    * Reports that the job has failed. It is retried after a pause; after the last attempt, with `final`, or for an
    * `UnrecoverableError`, it joins the failed jobs. Of an error, the message, the causes and a short stack are kept.
-   * Resolves to the pause in milliseconds, or to null.
+   * Resolves to the pause in milliseconds, or to null. In `work` and `consume`, an error of Cordwood that passes, such as a
+   * full quota, costs no attempt.
    */
   fail(reason: unknown = '', options?: FailOptions): Promise<number | null> {
     const isFinal = options?.final ?? isUnrecoverable(reason);
     const fields = isFinal ? [reasonOf(reason), isFinal] : [reasonOf(reason)];
     this.failure = { error: reason };
-    return this.settle(QueueOp.fail, fields, withoutFields(options, OF_FAIL));
+    const others = withoutFields(options, OF_FAIL);
+    const mayWait = this.#workerStopped !== undefined && this.#origin.calls.level('queue') >= QueueLevel.attempts;
+    if (isFinal || !mayWait || !isOutage(reason)) return this.#report(QueueOp.fail, fields, others);
+    return this.#report(QueueOp.giveBack, [POSTPONE_MS, ...fields], others).then(() => POSTPONE_MS);
   }
 
   /** For `await using`: fails the job if its block is left before the job is settled, as by an exception. */
@@ -348,6 +363,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   /** @internal The keeper must call `renew` after `renewalInMs`: most jobs are over before that, and need no timer. */
   keep(keeper: JobKeeper): void {
     this.#keeper = keeper;
+    this.#workerStopped = keeper.stopped;
   }
 
   /** @internal Renews the lease now, and from then on until the job is over. */
@@ -359,7 +375,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
       (error: unknown) =>
         this.#renewIn(Math.min(this.#leaseMs / RENEWALS, isRetryable(error) ? RENEW_AGAIN_MS : Infinity)),
     );
-    if (this.#keeper?.alwaysSettles !== true) this.#watch();
+    // A program that has not looked at the lease goes on with its job during an outage, so the renewals go on, too.
+    if (this.#keeper?.alwaysSettles !== true && (this.isWatched || this.#limitMs < Infinity)) this.#watch();
   }
 
   /** @internal Aborts the signal, but keeps the job, so that it can still be finished or given back. */
@@ -376,7 +393,35 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   #tell(reason: CordwoodError): void {
     this.#stopReason ??= reason;
-    this.#controller?.abort(this.#stopReason);
+    if (this.#controller === null) return;
+    this.hasPassedStopOn ||= isListenedTo(this.#controller.signal);
+    this.#controller.abort(this.#stopReason);
+  }
+
+  /** Sends a report that the program has made itself. */
+  #report(op: QueueOp, fields: readonly unknown[], options?: CommandOptions): Promise<number | null> {
+    return this.settle(op, fields, options).catch((error: unknown) => this.#repeat(error, op, fields, options));
+  }
+
+  /** `work` and `consume` outlast an outage, and so do the reports on their jobs, unless the program has set a limit. */
+  async #repeat(
+    error: unknown,
+    op: QueueOp,
+    fields: readonly unknown[],
+    options?: CommandOptions,
+  ): Promise<number | null> {
+    const stopped = this.#workerStopped;
+    if (stopped === undefined || options?.timeoutMs !== undefined) throw error;
+    let answer: number | null = null;
+    let tries = 0;
+    const refusal = await insist(this, stopped, async () => {
+      if (tries++ === 0) throw error;
+      answer = await this.settle(op, fields, options);
+    });
+    if (refusal === null) return answer;
+    if (!refusal.mayBeSettled || !hasCode(refusal.error, op === QueueOp.ack ? 'NOT_FOUND' : 'CONFLICT'))
+      throw refusal.error;
+    return null;
   }
 
   #leaseError(): CordwoodError {

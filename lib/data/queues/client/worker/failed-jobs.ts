@@ -9,7 +9,7 @@ import { pause } from '../../../../util/runtime.ts';
 import { warnOnce } from '../../../../util/warn-once.ts';
 import { Queues } from '../../operations.ts';
 import { describeFailure } from '../failure.ts';
-import { PAUSE_MS } from './free-slots.ts';
+import { PAUSE_MS } from '../insist.ts';
 import type { JobFeed } from './job-feed.ts';
 import type { JobSource } from '../job-source.ts';
 import type { FailedJob } from '../job-types.ts';

@@ -2,12 +2,12 @@ import { setTimeout } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRetryable } from '../../../../client/retry.ts';
 import { soon } from '../../../../util/runtime.ts';
+import { PAUSE_MS } from '../insist.ts';
 import type { JobSource } from '../job-source.ts';
 import type { TakeJobOptions } from '../job-types.ts';
 import type { Job } from '../job.ts';
 import { LOOK_MS, type Suspects } from './suspects.ts';
 
-export const PAUSE_MS = 200;
 /** How long a worker that has stopped waits for the answers to its takes. */
 const LAST_ANSWER_MS = 5000;
 /** How often a new worker pauses for the levels to become known. Then its takes find out what is wrong. */

@@ -5,6 +5,7 @@ import { badArgument, CordwoodError } from '../../../../../protocol/errors.ts';
 import { assertOptions } from '../../../../client/calls/check-call.ts';
 import type { PartCalls } from '../../../../client/part-calls.ts';
 import { MAX_TIMER_MS } from '../../../../util/check-options.ts';
+import { QueueOp } from '../../operations.ts';
 import { FreeSlots, type SlotListener } from './free-slots.ts';
 import type { JobSource } from '../job-source.ts';
 import type { JobsOptions } from '../job-types.ts';
@@ -135,7 +136,7 @@ export class JobFeed<Value> {
       this.onOver?.();
       this.#checkIdle();
     };
-    const keeper: JobKeeper = { alwaysSettles: this.#listener.worker !== undefined, onOver };
+    const keeper: JobKeeper = { alwaysSettles: this.#listener.worker !== undefined, stopped: this.stopped, onOver };
     const nowMs = performance.now();
     let delayMs = Infinity;
     for (const job of answer.jobs) {
@@ -216,7 +217,7 @@ function noteWork({ noteWork: note }: PartCalls, stopped: AbortSignal, graceMs: 
 /** Gives back jobs that are not settled. If that fails, they are no longer renewed, and return when their leases end. */
 export async function giveBack(jobs: readonly Job[]): Promise<void> {
   const open = jobs.filter((job) => job.end !== 'settled');
-  await Promise.all(open.map((job) => job.giveBack().catch(() => job.lose())));
+  await Promise.all(open.map((job) => job.settle(QueueOp.giveBack, []).catch(() => job.lose())));
 }
 
 function isOpen(job: Job): boolean {

@@ -1,10 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { CordwoodError } from '../../../../../protocol/errors.ts';
 import { isRetryable } from '../../../../client/retry.ts';
 import { QueueLevel } from '../../levels.ts';
 import { QueueOp } from '../../operations.ts';
 import { describeFailure, isUnrecoverable, reasonOf } from '../failure.ts';
-import { PAUSE_MS } from './free-slots.ts';
+import { hasCode, insist, type Refusal } from '../insist.ts';
 import type { JobSource } from '../job-source.ts';
 import type { Job } from '../job.ts';
 
@@ -14,6 +13,8 @@ const NO_FIELDS: readonly unknown[] = [];
 /** An ack that says that there is a result. It is refused if somebody has begun to wait for that during the attempt. */
 const WITHHELD = [null, null, true];
 const MAX_FAULT_LENGTH = 200;
+/** A cluster that takes no report for this long counts as down. */
+const OUTAGE_MS = 1000;
 const ABOUT_RESULT = new Set([
   'TOO_LARGE',
   'LIMIT',
@@ -72,8 +73,19 @@ export class Reporter<Value> {
   fail(job: Job<Value>, error: unknown, together: number): Promise<void> {
     const reason = reasonOf(error ?? String(error));
     const isFinal = isUnrecoverable(error) && this.#has(QueueLevel.debounce);
-    if (this.sharesBlame(together)) return this.#end(job, QueueOp.fail, [reason, null, together]);
-    return this.#end(job, QueueOp.fail, isFinal ? [reason, true] : [reason]);
+    const fields = this.sharesBlame(together) ? [reason, null, together] : isFinal ? [reason, true] : [reason];
+    if (job.end === 'timedOut' && this.#has(QueueLevel.attempts)) return this.#failUnlessDown(job, error, fields);
+    return this.#end(job, QueueOp.fail, fields);
+  }
+
+  /** A handler that passes its time limit during an outage may only have waited for the cluster. */
+  async #failUnlessDown(job: Job<Value>, error: unknown, fields: readonly unknown[]): Promise<void> {
+    try {
+      await job.settle(QueueOp.fail, fields, { timeoutMs: OUTAGE_MS });
+    } catch (refusal) {
+      // If the first report was only slow, it has counted, and this one is refused.
+      await (isRetryable(refusal) ? this.postpone(job, error, 0) : this.#end(job, QueueOp.fail, fields));
+    }
   }
 
   /** Whether jobs that have failed together are tried again in smaller batches, at no cost. */
@@ -91,31 +103,14 @@ export class Reporter<Value> {
     return this.#end(job, QueueOp.giveBack, fields);
   }
 
-  /**
-   * Repeats a command about a job until the cluster has answered, also after the lease: until another worker takes the job,
-   * a late report still counts. Only a worker that has stopped gives up then. Resolves to null, or to why it has failed.
-   */
-  async insist(
-    job: Job<Value>,
-    send: () => Promise<unknown>,
-    mayBeSettled = false,
-  ): Promise<{ readonly error: unknown; readonly mayBeSettled: boolean } | null> {
-    for (;;) {
-      try {
-        await send();
-        return null;
-      } catch (error) {
-        if (!isRetryable(error) || (this.#stopped.aborted && job.hasLapsed())) return { error, mayBeSettled };
-        mayBeSettled ||= CordwoodError.is(error) && error.outcome === 'unknown';
-        await sleep(PAUSE_MS);
-      }
-    }
+  insist(job: Job<Value>, send: () => Promise<unknown>, mayBeSettled = false): Promise<Refusal | null> {
+    return insist(job, this.#stopped, send, mayBeSettled);
   }
 
   async #ackWith(job: Job<Value>, result: unknown): Promise<void> {
     const mayAsk = result !== undefined && this.#has(QueueLevel.debounce);
     if (!job.keepsResult) await job.settle(QueueOp.ack, mayAsk ? WITHHELD : NO_FIELDS);
-    if (job.end !== 'settled') await job.finish(result);
+    if (job.end !== 'settled') await job.settle(QueueOp.ack, result === undefined ? NO_FIELDS : [result]);
   }
 
   async #end(job: Job<Value>, op: QueueOp, fields: readonly unknown[]): Promise<void> {
@@ -134,8 +129,4 @@ export class Reporter<Value> {
 /** Whether an ack without the result may succeed. Encoding it can throw anything, for example in a getter. */
 function isAboutResult(error: unknown): boolean {
   return !CordwoodError.is(error) || ABOUT_RESULT.has(error.code);
-}
-
-function hasCode(error: unknown, ...codes: string[]): boolean {
-  return CordwoodError.is(error) && codes.includes(error.code);
 }

@@ -225,8 +225,8 @@ export class Worker<Value> {
   /** Resolves when the slot may take its next job. */
   async #reportOthers(all: readonly [Job<Value>, Report][], ending: Ending, error: unknown): Promise<void> {
     const reporter = this.#reporter;
-    // The error may also be that of a job which was cancelled meanwhile.
-    const together = all.filter(([, report]) => report !== 'nothing').length;
+    // The error may also be that of a job which was cancelled meanwhile, or which the handler has failed before it threw.
+    const together = all.length;
     const rests = all.some(([, report]) => report === 'postpone');
     const restMs = this.#restMs;
     if (rests) this.#restMs = Math.min(2 * restMs, LONGEST_REST_MS);
@@ -284,15 +284,15 @@ class TimeLimit extends MovableTimer {
 }
 
 /**
- * A handler may look at the signal of one job, and break off its whole batch. So the jobs whose signals it has not looked at
- * are unfinished, too, if that one has aborted.
+ * A handler may break off its whole batch because the signal of one job has aborted. The others are finished only if it
+ * has evidently skipped that one: it has looked at the signal of each, and nothing has carried the abort further.
  */
 function standingsOf(jobs: readonly Job[]): Standing[] {
   const told = jobs.find((job) => job.isWatched && job.stopReason !== null && job.end !== 'settled');
-  return jobs.map((job) => {
-    if (told === undefined || job.standing !== 'held' || job.isWatched) return job.standing;
-    return told.standing === 'toldOfLease' ? 'toldOfLease' : 'toldOfClose';
-  });
+  const mayBeBrokenOff = (job: Job): boolean => job.hasPassedStopOn || (!job.isWatched && job.standing === 'held');
+  if (told === undefined || !jobs.some(mayBeBrokenOff)) return jobs.map(({ standing }) => standing);
+  const unfinished = told.standing === 'toldOfLease' ? 'toldOfLease' : 'toldOfClose';
+  return jobs.map(({ standing }) => (standing === 'held' ? unfinished : standing));
 }
 
 function stopReasonOf(jobs: readonly Job[]): unknown {

@@ -1,0 +1,38 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { isRetryable } from '../../../client/retry.ts';
+
+export const PAUSE_MS = 200;
+
+/** Why a command about a job has failed. */
+export interface Refusal {
+  readonly error: unknown;
+  /** An earlier try had an unknown outcome, so the refusal may only show that it was carried out. */
+  readonly mayBeSettled: boolean;
+}
+
+/**
+ * Repeats a command about a job until the cluster has answered, also after the lease: until another worker takes the job,
+ * a late report still counts. Only a worker that has stopped gives up then. Resolves to null if it was carried out.
+ */
+export async function insist(
+  job: { hasLapsed(): boolean },
+  stopped: AbortSignal,
+  send: () => Promise<unknown>,
+  mayBeSettled = false,
+): Promise<Refusal | null> {
+  for (;;) {
+    try {
+      await send();
+      return null;
+    } catch (error) {
+      if (!isRetryable(error) || (stopped.aborted && job.hasLapsed())) return { error, mayBeSettled };
+      mayBeSettled ||= CordwoodError.is(error) && error.outcome === 'unknown';
+      await sleep(PAUSE_MS);
+    }
+  }
+}
+
+export function hasCode(error: unknown, ...codes: string[]): boolean {
+  return CordwoodError.is(error) && codes.includes(error.code);
+}
