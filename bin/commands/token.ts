@@ -1,4 +1,5 @@
 import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { isDeepStrictEqual } from 'node:util';
 import type { Command } from 'commander';
 import { BUILT_IN } from '../../lib/built-in/data-types.ts';
 import type { Grant } from '../../lib/operations/grants.ts';
@@ -106,13 +107,11 @@ interface UserEntry {
  */
 function printNewToken(name: string, options: TokenOptions): void {
   const only = options.role?.map(grantOf);
-  const ofRoles: Right[] | undefined =
-    only && (only.every(({ role }) => role === READ_ONLY) ? ['read'] : ['read', 'write']);
-  const rights = options.rights === undefined ? ofRoles : rightsOf(options.rights);
+  const rights = options.rights === undefined ? undefined : rightsOf(options.rights);
   const { token, digest } = asUsage(() => newToken(name));
   const mayDropNamespaces = options.namespaceDrop === false ? false : undefined;
   const confined = givenOf({ namespace: options.namespace, only, mayDropNamespaces });
-  const entry = { tokens: [digest], rights: rights ?? ['read'], ...confined };
+  const entry = { tokens: [digest], rights: rights ?? rightsOfRoles(only), ...confined };
   asUsage(() => readIdentities(JSON.stringify({ users: { [name]: entry } })));
   if (options.auth !== undefined) addToken(options.auth, name, digest, rights, confined);
   if (options.json === true) {
@@ -124,6 +123,10 @@ function printNewToken(name: string, options: TokenOptions): void {
   process.stderr.write(
     `For "users" in the --auth file:\n  ${JSON.stringify(name)}: ${JSON.stringify(entry)}\n`,
   );
+}
+
+function rightsOfRoles(only: readonly Grant[] = []): Right[] {
+  return only.every(({ role }) => role === READ_ONLY) ? ['read'] : ['read', 'write'];
 }
 
 /** @param text `worker`, `worker:mail` or `worker:mail/*` */
@@ -138,7 +141,7 @@ function grantOf(text: string): Grant {
   return name.endsWith('*') ? { role, prefix: name.slice(0, -1) } : { role, name };
 }
 
-/** If `rights` is undefined, the permissions of the name do not change; a new name gets `read`. */
+/** If `rights` is undefined, the permissions of the name do not change; a new name gets those of its roles. */
 function addToken(
   path: string,
   name: string,
@@ -156,13 +159,23 @@ function addToken(
     throw new UsageError(
       `${name} has two tokens in ${path}: remove the older one first, with "cordwood token retire ${name} --auth ${path}"`,
     );
+  // Both tokens of a name share its entry, so the app that runs with the old one would change its rights, too.
+  if (old !== undefined && confined.only !== undefined && !isDeepStrictEqual(old.only, confined.only))
+    throw new UsageError(
+      `--role would also replace what the present token of ${name} may do: choose another name, or change "only" in ${path}`,
+    );
   users[name] = {
     ...old,
     tokens: [...tokens, digest],
-    rights: rights ?? old?.rights ?? ['read'],
+    rights: rights ?? old?.rights ?? rightsOfRoles(confined.only),
     ...confined,
   };
   write(path, file, isNew);
+  const before = old?.namespace ?? DEFAULT_NAMESPACE;
+  if (tokens.length > 0 && (confined.namespace ?? before) !== before)
+    process.stderr.write(
+      `warning: the present token of ${name} also moves to ${confined.namespace}, and no longer reaches its data in ${before}\n`,
+    );
 }
 
 /** `cordwood token rights` */
@@ -184,6 +197,10 @@ function changeNamespace(
   if (any === true && namespace !== undefined) throw new UsageError('give a namespace or --any, not both');
   const file = read(path);
   const entry = name === ANONYMOUS ? (file.anonymous ??= {}) : userOf(file, name, path);
+  if (any === true && 'only' in entry)
+    throw new UsageError(
+      `${name} has "only", so it cannot choose a namespace, and would move to default: name one, or remove "only" from ${path}`,
+    );
   const before = entry.namespace;
   entry.namespace = namespace;
   write(path, file);
@@ -228,7 +245,8 @@ function userOf({ users = {} }: AuthFile, name: string, path: string): UserEntry
 
 function read(path: string): AuthFile {
   const text = textOf(readFileSync(path));
-  asUsage(() => readAuthFile(path, text));
+  // The file is written again with the last of two keys, which must not lift a limit.
+  asUsage(() => readAuthFile(path, text, []));
   return JSON.parse(text) as AuthFile;
 }
 

@@ -212,6 +212,7 @@ class ClientServer extends ServerState implements Server {
         ...(this.access?.findings ?? []),
         ...this.scopes.findings,
         ...this.sockets.findings,
+        ...[...this.forgottenSelects.values()].slice(0, 3),
         ...open,
         ...ofCertificates(),
       ]),

@@ -1,5 +1,6 @@
 // Whether a volume belongs to the cluster that a replica's settings describe. A replica runs whatever directory it finds, and
 // its list may change completely, so two programs with the same `dataDir` would otherwise serve each other's data.
+// A new name alone, a new list alone, and a copy of a volume under any name are changes that operators make on purpose.
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { clusterIdOf } from '../peers/cluster-list.ts';
 import type { Placement } from './placement.ts';
@@ -10,48 +11,67 @@ import type { VolumeFiles } from './volume-files.ts';
 type Own = Pick<Placement, 'clusterName' | 'hasNames' | 'list'>;
 type Files = Pick<VolumeFiles, 'directoryOf' | 'mark'>;
 
+/** Why a directory may be that of another cluster. */
+interface Sign {
+  readonly why: string;
+  readonly isCertain: boolean;
+}
+
 /** Returns the fields of a note by which later replicas recognize its cluster. */
 export function noteOfCluster({ clusterName, hasNames, list }: Own, { mark }: Files): Note {
   return { clusterName, list: hasNames ? undefined : list, volume: mark };
 }
 
 /**
- * Refuses a volume with the data of another cluster.
+ * Refuses a volume with the data of another cluster. Returns a warning if it only may be such a volume.
  *
  * @throws CordwoodError `WRONG_CLUSTER`
  */
-export function refuseOtherCluster(slots: readonly SlotState[], own: Own, files: Files): void {
+export function refuseOtherCluster(slots: readonly SlotState[], own: Own, files: Files): string | null {
+  let warning: string | null = null;
   for (const state of slots.filter(hasData)) {
-    const why = whyOther(state, own, files);
-    if (why === null) continue;
-    throw new CordwoodError(
-      'WRONG_CLUSTER',
-      `${files.directoryOf(state.slot)} belongs to another cluster: ${why}. Give each cluster a dataDir of its own`,
-    );
+    const sign = signOfOther(state, own, files);
+    if (sign === null) continue;
+    const directory = files.directoryOf(state.slot);
+    if (sign.isCertain)
+      throw new CordwoodError(
+        'WRONG_CLUSTER',
+        `${directory} belongs to another cluster: ${sign.why}. Give each cluster a dataDir of its own. To rename a ` +
+          'cluster, first restart its replicas with their old addresses and without a clusterName',
+      );
+    warning ??= `this replica uses the data in ${directory}, although ${sign.why}. If that is another cluster, stop this replica, and give each cluster a dataDir and a clusterName of its own`;
   }
+  return warning;
 }
 
-function whyOther({ identity, isCurrent, note }: SlotState, own: Own, { mark }: Files): string | null {
-  // A copy of a volume becomes a cluster of its own, whatever it is called.
-  if (note.volume !== undefined && mark !== undefined && note.volume !== mark && !isCurrent) return null;
+function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark }: Files): Sign | null {
   const isApart = (list: readonly string[] | undefined): boolean =>
     list !== undefined && !own.hasNames && !list.some((address) => own.list.includes(address));
+  // The id of a cluster is made of its name and its first list.
+  const first = identity === null || identity.joined === true || identity.origin !== undefined ? null : identity;
+  const isOfName =
+    first !== null && first.clusterId === clusterIdOf({ clusterName: own.clusterName, members: first.members });
   const { clusterName: name, list } = note;
   if (name === undefined) {
-    // Notes of earlier versions have no name, but the id of a cluster is made of its name and its first list.
-    if (identity === null || identity.joined === true || identity.origin !== undefined) return null;
-    const { clusterId, members } = identity;
-    const isOfName = clusterId === clusterIdOf({ clusterName: own.clusterName, members });
-    const known = [...members.map(({ peerAddress }) => peerAddress), note.peerAddress ?? ''];
-    return !isOfName && isApart(known) ? 'it was created with another clusterName and other addresses' : null;
+    // Notes of earlier versions have no name, and nothing that tells the volume from a copy.
+    if (first === null || isOfName) return null;
+    const known = [...first.members.map(({ peerAddress }) => peerAddress), note.peerAddress ?? ''];
+    const why = 'it was created with another clusterName and other addresses';
+    return isApart(known) ? { why, isCertain: isCurrent } : null;
   }
-  if (name === own.clusterName)
-    return name === '' && isCurrent && isApart(list)
-      ? `its replica runs with the list ${list!.join(',')}. To change all addresses at once, stop all replicas first`
-      : null;
-  // A cluster may get a name later, or lose it.
-  if ((name === '' || own.clusterName === '') && !isApart(list)) return null;
-  return `it has ${nameText(name)}, and this replica ${nameText(own.clusterName)}`;
+  if (name === own.clusterName) {
+    const isDoubtful = name === '' && isCurrent && isApart(list);
+    return isDoubtful ? { why: `its replica runs with the list ${list!.join(',')}`, isCertain: false } : null;
+  }
+  const hasOneName = name === '' || own.clusterName === '';
+  if (hasOneName && !isApart(list)) return null;
+  // A copy becomes a cluster of its own. And a stranger that was let in must not lock out the cluster that made the data.
+  const mayBeOwn = !isCurrent && (note.volume !== mark || (isOfName && own.clusterName !== ''));
+  const sharesAddress = list !== undefined && !own.hasNames && !isApart(list);
+  return {
+    why: `it has ${nameText(name)}, and this replica ${nameText(own.clusterName)}`,
+    isCertain: !mayBeOwn && !sharesAddress,
+  };
 }
 
 function nameText(name: string): string {

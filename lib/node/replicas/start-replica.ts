@@ -43,7 +43,8 @@ export async function startReplica<Node extends Closable>(
     const logger = loggerOf(options.logger, 0);
     const signal = options.joinSignal ?? new AbortController().signal;
     const placement = await findPlacement(options, { host, volume, logger, signal });
-    refuseOtherCluster(await volume.survey(), placement, volume.files);
+    const warning = refuseOtherCluster(await volume.survey(), placement, volume.files);
+    if (warning !== null) logger.warn({ dataDir: volume.files.path }, warning);
     return await new ReplicaStart({ options, host, volume, placement, logger, signal }, common, start).run();
   } catch (error) {
     throw unusable(error, path.resolve(options.dataDir));

@@ -58,8 +58,10 @@ export class SystemVolumeFiles implements VolumeFiles {
   constructor(dataDir: string) {
     this.path = path.resolve(dataDir);
     makeDirectory(this.path);
-    // Without the device, whose number changes when a volume is mounted again.
-    this.mark = String(statSync(this.path, { bigint: true }).ino);
+    // The root of every ext4 volume has the same inode, and a clone of a disk keeps all of them. The device may change when
+    // a volume is mounted again, and it then passes for a copy.
+    const { dev, ino } = statSync(this.path, { bigint: true });
+    this.mark = `${dev}:${ino}`;
     const single = identityIn(this.path);
     if (single === null) return;
     const advice = `move its files to ${this.directoryOf(single.nodeId)}`;

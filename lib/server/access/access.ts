@@ -55,6 +55,8 @@ export class Access implements AuthContextDeps {
   readonly #connections = new Map<string, number>();
   #file!: PolledFiles<'auth', Identities>;
   #isPublic = false;
+  /** Those of the file that is in force; undefined at the start, when there is no earlier file to keep. */
+  #conflicts: readonly string[] | undefined;
 
   private constructor(path: string | undefined, options: AccessOptions) {
     this.#path = path;
@@ -152,7 +154,8 @@ export class Access implements AuthContextDeps {
   }
 
   #parse({ path, text, isPublic }: FileReading): Identities {
-    const identities = readAuthFile(path, text);
+    const identities = readAuthFile(path, text, this.#conflicts);
+    this.#conflicts = identities.conflicts;
     this.#isPublic = isPublic;
     if (isPublic) this.#options.logger?.warn({ file: path }, IS_PUBLIC);
     return identities;

@@ -6,7 +6,7 @@ import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protoco
 import type { Grant } from '../../operations/grants.ts';
 import { givenOf } from '../../util/check-options.ts';
 import { ANONYMOUS, type Caller, maskOfRights, mayDo, type Rate, rateOf } from './caller.ts';
-import { repeatedKey } from './repeated-key.ts';
+import { type RepeatedKey, settleRepeatedKeys } from './repeated-keys.ts';
 
 /** With two tokens, a user can replace one while both are valid. */
 export const MAX_TOKENS = 2;
@@ -32,6 +32,8 @@ export interface Identities {
   readonly quotas: ReadonlyMap<string, number>;
   /** What in the file has no effect, or another one than it seems to. */
   readonly doubts: readonly string[];
+  /** The keys that occur twice so that the last one would allow more, as messages name them. */
+  readonly conflicts: readonly string[];
   /** The names under `namespaces` that no caller is confined to. */
   readonly unclaimed: readonly string[];
   /** The callers that are confined to a namespace, one for each name. */
@@ -56,7 +58,9 @@ interface User {
  * @throws CordwoodError `BAD_OPTION`, which describes the mistake without showing any part of a token
  */
 export function readIdentities(text: string): Identities {
-  const file = objectOf(parseAuthFile(text), 'the file', ['users', 'anonymous', 'namespaces']);
+  checkJson(text);
+  const { value, repeated } = settleRepeatedKeys(text);
+  const file = objectOf(value, 'the file', ['users', 'anonymous', 'namespaces']);
   const users = Object.entries(objectOf(file['users'] ?? {}, '"users"')).map(([name, entry]) =>
     readUser(name, entry),
   );
@@ -72,14 +76,11 @@ export function readIdentities(text: string): Identities {
     rate: readRate(nobody, ANONYMOUS),
     ...readConfinement(nobody, ANONYMOUS),
   };
-  const written = readQuotas(file['namespaces'] ?? {});
-  const repeated = repeatedKey(text);
-  if (repeated !== null) {
-    const path = repeated.map((key) => JSON.stringify(isToken(key) ? '…' : key.slice(0, 64))).reverse();
-    throw bad(`${path.join(' in ')} occurs twice: remove one, because only the last would count`);
-  }
+  const quotas = readQuotas(file['namespaces'] ?? {});
   const byName = new Map(users.map(({ caller }) => [caller.name, caller]));
   const confined = [...byName.values(), anonymous].filter(({ namespace }) => namespace !== undefined);
+  const claimed = new Set([DEFAULT_NAMESPACE, ...confined.map(({ namespace }) => namespace!)]);
+  const unclaimed = [...quotas.keys()].filter((name) => !claimed.has(name));
   const byDigest = new Map<string, Caller>();
   for (const { caller, tokens } of users) {
     for (const digest of tokens) {
@@ -92,8 +93,16 @@ export function readIdentities(text: string): Identities {
   return {
     anonymous,
     isOpen: false,
-    digest: contentDigest(users, anonymous, written),
-    ...placeQuotas(written, confined, limitsWithoutValue(file)),
+    digest: contentDigest(users, anonymous, quotas),
+    quotas,
+    doubts: [
+      ...repeated.map(aboutRepeated),
+      ...quotasInOtherCase(unclaimed, claimed, quotas),
+      ...limitsWithoutValue(file),
+      ...confined.flatMap(namesWithStar),
+    ],
+    conflicts: repeated.filter(({ isConflict }) => isConflict).map(placeOf),
+    unclaimed,
     confined,
     ofToken: (token) => (isToken(token) ? (byDigest.get(digestOf(token)) ?? null) : null),
     ofCertificate: (name) => byName.get(name) ?? null,
@@ -102,27 +111,41 @@ export function readIdentities(text: string): Identities {
   };
 }
 
-/** A quota whose name differs only in case from a namespace of the file is meant for that one, and must not be lost. */
-function placeQuotas(
-  written: ReadonlyMap<string, number>,
-  confined: readonly Caller[],
-  otherDoubts: readonly string[],
-): Pick<Identities, 'quotas' | 'doubts' | 'unclaimed'> {
-  const claimed = new Set([DEFAULT_NAMESPACE, ...confined.map(({ namespace }) => namespace!)]);
+function placeOf({ path }: RepeatedKey): string {
+  return path
+    .map((key) => JSON.stringify(isToken(key) ? '…' : key.slice(0, 64)))
+    .reverse()
+    .join(' in ');
+}
+
+function aboutRepeated(key: RepeatedKey): string {
+  const effect = key.isConflict ? 'only what both allow is allowed' : 'the last one counts';
+  return `${placeOf(key)} occurs twice, and ${effect}: remove one`;
+}
+
+/** Such a quota is not applied to the namespace that may be meant: an app that has outgrown it would stop at an upgrade. */
+function quotasInOtherCase(
+  unclaimed: readonly string[],
+  claimed: ReadonlySet<string>,
+  quotas: Identities['quotas'],
+): string[] {
   const byLowerCase = new Map([...claimed].map((name) => [name.toLowerCase(), name]));
-  const [quotas, doubts, unclaimed] = [new Map(written), [...otherDoubts], [] as string[]];
-  for (const [name, maxBytes] of written) {
-    if (claimed.has(name)) continue;
+  return unclaimed.flatMap((name) => {
     const meant = byLowerCase.get(name.toLowerCase());
-    if (meant === undefined || written.has(meant)) unclaimed.push(name);
-    else {
-      quotas.set(meant, maxBytes);
-      doubts.push(
-        `no user has the namespace ${name}, so its quota also applies to ${meant}: correct the name`,
-      );
-    }
-  }
-  return { quotas, doubts, unclaimed };
+    return meant === undefined || quotas.has(meant)
+      ? []
+      : [`the namespace ${meant} has no quota, because the one for ${name} differs in case: correct the name`];
+  });
+}
+
+/** `--role worker:mail/*` means a prefix, and so people write it into the file, too. */
+function namesWithStar({ name: user, only = [] }: Caller): string[] {
+  return only.flatMap(({ name, prefix }) => {
+    const text = name ?? prefix ?? '';
+    if (!text.endsWith('*')) return [];
+    const advice = text === '*' ? 'leave it out' : `write "prefix": ${JSON.stringify(text.slice(0, -1))}`;
+    return [`the * of ${JSON.stringify(text)} in "only" of ${user} is no wildcard: ${advice}`];
+  });
 }
 
 /** A template writes null for a variable that is not set. */
@@ -146,10 +169,19 @@ export function isConfinedInVain({ anonymous, confined }: Identities): boolean {
   );
 }
 
-/** Like `readIdentities`, with the name of the file in the error. */
-export function readAuthFile(path: string, text: string): Identities {
+/**
+ * Like `readIdentities`, with the name of the file in the error.
+ *
+ * @param tolerated if given, all other `conflicts` are refused
+ */
+export function readAuthFile(path: string, text: string, tolerated?: readonly string[]): Identities {
   try {
-    return readIdentities(text);
+    const identities = readIdentities(text);
+    const known = new Set(tolerated ?? identities.conflicts);
+    const conflict = identities.conflicts.find((place) => !known.has(place));
+    if (conflict !== undefined)
+      throw bad(`${conflict} occurs twice, and the last one would allow more: remove one`);
+    return identities;
   } catch (error) {
     if (!CordwoodError.is(error)) throw error;
     throw new CordwoodError('BAD_OPTION', `${path} cannot be used: ${error.message}`, { cause: error });
@@ -172,6 +204,7 @@ export const everybody: Identities = {
   digest: '',
   quotas: new Map(),
   doubts: [],
+  conflicts: [],
   unclaimed: [],
   confined: [],
   ofToken: () => null,
@@ -312,10 +345,9 @@ function readRights(value: unknown, name: string): Right[] {
   return value as Right[];
 }
 
-/** Parses the text of an `--auth` file without checking its content. */
-function parseAuthFile(text: string): unknown {
+function checkJson(text: string): void {
   try {
-    return JSON.parse(text);
+    JSON.parse(text);
   } catch {
     // V8's message contains parts of the text, and these may be a token.
     throw bad(`it is not JSON${jsonFault(text)}`);

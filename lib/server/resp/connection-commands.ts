@@ -1,5 +1,5 @@
 import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
-import { isNamespace } from '../../../protocol/namespaces.ts';
+import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import { VERSION } from '../../version.ts';
 import { textValue } from '../../operations/encoded-value.ts';
 import { malformed } from '../../operations/operation-request.ts';
@@ -15,6 +15,8 @@ export interface Commanded {
   readonly namespace: string;
   /** Resolves to the reason if the token or the namespace is refused. */
   logIn(token: string | undefined, namespace?: string): Promise<ErrorBody | null>;
+  /** Tells the operator that a client will be in another namespace when it has connected again. */
+  warnOfSelect(library: string): void;
   /** Ends the connection after this command. */
   quit(): void;
 }
@@ -55,8 +57,6 @@ export class ConnectionCommands {
    * `MULTI`, and they must not run one by one while it is told that the transaction has failed.
    */
   isInMulti = false;
-  /** Set after a `SELECT` that was refused. A client that has not waited for the answer must not reach the wrong data. */
-  astray: ErrorBody | null = null;
   #library = '';
   readonly #connection: Commanded;
   #name: string | null = null;
@@ -145,13 +145,14 @@ export class ConnectionCommands {
   /** `SELECT NAMESPACE` */
   #select(namespace: string): Command {
     const run = async (): Promise<RespReply> => {
+      const before = this.#connection.namespace;
+      const refusal = await this.#connection.logIn(undefined, namespace);
+      if (refusal !== null) return errorLine(refusal);
+      // It is not refused: a script never connects again, and a program may select again when it does.
       const [library] = FORGETS_SELECT.exec(this.#library) ?? [];
-      const isForgotten =
-        library !== undefined && isNamespace(namespace) && namespace !== this.#connection.namespace;
-      const message = `${library} would forget SELECT ${namespace} when it connects again: give it the option username: '+${namespace}'`;
-      this.astray = isForgotten ? { code: 'UNSUPPORTED', message } : null;
-      const refusal = this.astray ?? (await this.#connection.logIn(undefined, namespace));
-      return refusal === null ? OK : errorLine(refusal);
+      if (library !== undefined && namespace !== before && namespace !== DEFAULT_NAMESPACE)
+        this.#connection.warnOfSelect(library);
+      return OK;
     };
     return { right: null, way: 'alone', run };
   }

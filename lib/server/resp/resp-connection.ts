@@ -8,7 +8,7 @@ import {
   type ErrorBody,
   frameFlags,
 } from '../../../protocol/client/client-codec.ts';
-import { type Right, Status } from '../../../protocol/constants.ts';
+import { Status } from '../../../protocol/constants.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { refusalOf, REVOKED, SHRUNK } from '../access/auth-context.ts';
@@ -117,6 +117,17 @@ export class RespConnection extends Connection implements Commanded {
 
   get namespace(): string {
     return this.intake.scope?.namespace ?? DEFAULT_NAMESPACE;
+  }
+
+  warnOfSelect(library: string): void {
+    const { namespace, server } = this;
+    const message =
+      `${library} at ${this.address} has chosen the namespace ${namespace} with SELECT, which it does not repeat when it ` +
+      `connects again, so it would go on in default: give it the option username: '+${namespace}'`;
+    server.log.warn('a client may forget its SELECT', { code: 'SETUP' }, message);
+    if (!server.forgottenSelects.has(this))
+      this.socket.once('close', () => server.forgottenSelects.delete(this));
+    server.forgottenSelects.set(this, { topic: 'clients', code: 'SETUP', severity: 'warning', message });
   }
 
   logIn(token: string | undefined, namespace?: string): Promise<ErrorBody | null> {
@@ -247,15 +258,11 @@ export class RespConnection extends Connection implements Commanded {
     this.#due.push({ replies: [reply], version: this.#own.version });
   }
 
-  #admit(right: Right, requests: number): ErrorBody | null {
-    return this.#own.astray ?? this.intake.admit(right, requests);
-  }
-
   #sendFastWrites(): void {
     const writes = this.#fastPath;
     if (writes === null || writes.length === 0) return;
     const count = writes.length;
-    const refusal = this.#admit('write', count);
+    const refusal = this.intake.admit('write', count);
     if (refusal === null)
       void writes
         .send(this.#clients.of(this.intake.scope), this.server.limits.commandTimeoutMs)
@@ -272,7 +279,7 @@ export class RespConnection extends Connection implements Commanded {
   #start(command: Command): void {
     const { right, way, waits } = command;
     const refusal =
-      (right === null ? null : this.#admit(right, 1)) ?? (waits === true ? this.#noWaits : null);
+      (right === null ? null : this.intake.admit(right, 1)) ?? (waits === true ? this.#noWaits : null);
     if (refusal !== null) {
       this.#answer(errorLine(refusal));
       return;

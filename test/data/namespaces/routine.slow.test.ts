@@ -62,7 +62,7 @@ t.test('a drop is audited with its outcome, and can be withheld, in every API', 
 });
 
 t.test(
-  'ioredis stays in its namespace when it connects again, and cannot choose one that it would forget',
+  'ioredis stays in its namespace when it connects again, and a choice that it would forget is reported',
   async (t) => {
     const open = (username?: string): Redis => {
       const redis = new Redis({
@@ -84,11 +84,13 @@ t.test(
       t.equal(await redis.lpop('orders'), 'of staging');
     }
     const forgetful = open();
-    const refusal = { message: /username: '\+staging'/ };
-    await Promise.all([
-      t.rejects(forgetful.select('staging'), refusal),
-      t.rejects(forgetful.lpop('orders'), refusal),
-    ]);
+    await forgetful.select('staging');
+    t.equal(await forgetful.lpop('orders'), null);
+    const reported = async (): Promise<string[]> =>
+      (await findings(/^SETUP/)).filter((finding) => finding.includes("username: '+staging'"));
+    t.equal((await reported()).length, 1);
+    forgetful.disconnect();
+    await until('the finding ends', async () => (await reported()).length === 0);
     t.equal(await client.size('orders'), 1);
     t.match(await (await shop.resp()).say(`auth +blog ${shop.token}`), /^-NOPERM/);
   },
@@ -99,9 +101,12 @@ t.test('a quota is reported before it is reached, and so is one that nobody has'
   file.namespaces = { Shop: { maxBytes: 10_000 }, shoop: { maxBytes: 1 }, default: { maxBytes: 1e9 } };
   await shared.reload();
   t.match(await findings(/^AUTH_FILE|^QUOTA/), [
-    /Shop, so its quota also applies to shop/,
+    /shop has no quota, because the one for Shop differs in case/,
+    /Shop has a quota, but no user/,
     /shoop has a quota, but no user/,
   ]);
+  file.namespaces = { shop: { maxBytes: 10_000 } };
+  await shared.reload();
   await client.push('large', 'x'.repeat(8500));
   t.match(await findings(/^QUOTA/), [/^QUOTA_LOW the namespace shop has used 8\d %/]);
   await client.push('large', 'x'.repeat(2000));

@@ -341,14 +341,12 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   const refused = (settings: Settings, message: RegExp): Promise<unknown> =>
     t.rejects(replicas.start(settings), { code: 'WRONG_CLUSTER', message });
   await Client.local(await replicas.start(), { timeoutMs: 30_000 }).push('orders', 'real');
-  await refused(two!, /its replica runs with the list/);
   await replicas.stopAll();
   await replicas.start({ clusterName: 'production' });
   const staging = { ...two, clusterName: 'staging' };
   await refused(staging, /"production", and this replica the clusterName "staging"/);
   await replicas.stopAll();
   await refused(staging, /"production"/);
-  await refused({ clusterName: 'staging' }, /"production"/);
   await refused({ cluster: undefined, voters: 1, clusterName: 'staging' }, /"production"/);
   await refused(two!, /this replica no clusterName/);
 
@@ -357,8 +355,12 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   t.equal(await Client.local(await copy.start(), { timeoutMs: 30_000 }).top('orders'), 'real');
   await copy.stopAll();
 
-  // As an earlier version has left it.
-  rmSync(path.join(replicas.dataDir, 'places'), { recursive: true });
+  await replicas.start({ clusterName: 'renamed' });
+  await replicas.stopAll();
+
+  // A copy, as an earlier version has left it.
+  rmSync(path.join(copy.dataDir, 'places'), { recursive: true });
+  t.equal(await Client.local(await copy.start(), { timeoutMs: 30_000 }).top('orders'), 'real');
   await refused(staging, /created with another clusterName and other addresses/);
   await replicas.start({ clusterName: 'renamed' });
 });

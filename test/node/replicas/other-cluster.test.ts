@@ -1,0 +1,41 @@
+// Which changes of a replica's settings are taken for another cluster.
+import t from 'tap';
+import type { Identity } from '../../../lib/log/directory/identity.ts';
+import { clusterIdOf } from '../../../lib/node/peers/cluster-list.ts';
+import { refuseOtherCluster } from '../../../lib/node/replicas/other-cluster.ts';
+import type { Note } from '../../../lib/node/replicas/volume.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+
+const [OLD, NEW] = [['old:1'], ['new:1']];
+const members = [{ id: 1, peerAddress: 'old:1' }];
+const identity = { clusterId: clusterIdOf({ clusterName: 'first', members }), members } as unknown as Identity;
+
+/** @param list null for `voters` */
+function outcome(note: Note, isCurrent: boolean, clusterName: string, list: string[] | null): string {
+  const slot = { slot: 1, identity, unreadable: null, note, isHeld: isCurrent, isCurrent, votes: 1 };
+  const own = { clusterName, hasNames: list === null, list: list ?? [] };
+  try {
+    return refuseOtherCluster([slot], own, { mark: 'here', directoryOf: String }) === null ? 'starts' : 'warns';
+  } catch (error) {
+    return CordwoodError.is(error) ? error.code : String(error);
+  }
+}
+
+t.test('only what cannot be a change of the same cluster is refused', async (t) => {
+  const named = { clusterName: 'production', list: OLD, volume: 'here' };
+  const unnamed = { ...named, clusterName: '' };
+  for (const [what, expected, ...start] of [
+    ['a new list', 'starts', named, true, 'production', NEW],
+    ['a first name', 'starts', unnamed, true, 'production', OLD],
+    ['a new list without names', 'warns', unnamed, true, '', NEW],
+    ['a new name', 'warns', named, true, 'staging', OLD],
+    ['a copy', 'warns', { ...named, volume: 'there' }, false, 'staging', NEW],
+    ['a copy from an earlier version', 'warns', {}, false, 'staging', NEW],
+    ['the cluster that made the data', 'warns', named, false, 'first', NEW],
+    ['another name and list', 'WRONG_CLUSTER', named, false, 'staging', NEW],
+    ['another name with voters', 'WRONG_CLUSTER', { ...named, list: undefined }, false, 'staging', null],
+    ['a volume in use on another host', 'WRONG_CLUSTER', { ...named, volume: 'there' }, true, 'staging', NEW],
+    ['a volume in use by an earlier version', 'WRONG_CLUSTER', {}, true, 'staging', NEW],
+  ] satisfies [string, string, ...Parameters<typeof outcome>][])
+    t.equal(outcome(...start), expected, what);
+});
