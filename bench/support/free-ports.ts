@@ -7,13 +7,19 @@ import { createServer, type Server } from 'node:net';
 const LOWEST = 10_000;
 const HIGHEST = 12_300;
 
+/** A port is free again until its node has started, and another cluster may be choosing its ports meanwhile. */
+const handedOut = new Set<number>();
+
 /** Returns `count` free ports of 127.0.0.1. */
 export async function freePorts(count: number): Promise<number[]> {
   const held: Server[] = [];
   try {
     for (let tries = 0; held.length < count; tries++) {
       if (tries > 50 * count) throw new Error('no free ports found');
-      const server = await listen(LOWEST + Math.floor(Math.random() * (HIGHEST - LOWEST)));
+      const port = LOWEST + Math.floor(Math.random() * (HIGHEST - LOWEST));
+      if (handedOut.has(port)) continue;
+      handedOut.add(port);
+      const server = await listen(port);
       if (server !== null) held.push(server);
     }
     return held.map((server) => (server.address() as { port: number }).port);

@@ -29,7 +29,7 @@ function optionsFrom(
 }
 
 /** One of them fits each option that takes only certain texts. */
-const SAMPLES = ['117', '11700', '10.0.0.0/8', 'some.host:117'];
+const SAMPLES = ['117', '11700', '10.0.0.0/8', 'some.host:117', '117d'];
 
 /** A value that the option takes, and not its default. */
 function sampleOf({ argChoices, defaultValue, flags, parseArg }: Option): string {

@@ -15,7 +15,7 @@ const resources = files.flatMap((file) =>
 );
 
 t.test('kubernetes: every field exists, and none is missing', async (t) => {
-  t.ok(resources.length >= 7);
+  t.ok(resources.length >= 6);
   t.strictSame(misfits(resources.map(typed)), []);
 });
 

@@ -48,9 +48,11 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   const isApart = (list: readonly string[] | undefined): boolean =>
     list !== undefined && !own.hasNames && !list.some((address) => own.list.includes(address));
   // The id of a cluster is made of its name and its first list.
-  const first = identity === null || identity.joined === true || identity.origin !== undefined ? null : identity;
+  const first =
+    identity === null || identity.joined === true || identity.origin !== undefined ? null : identity;
   const isOfName =
-    first !== null && first.clusterId === clusterIdOf({ clusterName: own.clusterName, members: first.members });
+    first !== null &&
+    first.clusterId === clusterIdOf({ clusterName: own.clusterName, members: first.members });
   const { clusterName: name, list } = note;
   if (name === undefined) {
     // Notes of earlier versions have no name, and nothing that tells the volume from a copy.

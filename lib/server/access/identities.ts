@@ -134,7 +134,9 @@ function quotasInOtherCase(
     const meant = byLowerCase.get(name.toLowerCase());
     return meant === undefined || quotas.has(meant)
       ? []
-      : [`the namespace ${meant} has no quota, because the one for ${name} differs in case: correct the name`];
+      : [
+          `the namespace ${meant} has no quota, because the one for ${name} differs in case: correct the name`,
+        ];
   });
 }
 

@@ -86,7 +86,7 @@ for (const budgetBytes of [0, 400 << 10, 2 << 20])
         if (below(3) === 0) disk.endJobs();
         if (step % 40 === 0) {
           const views = [plain.snapshot(), paged.snapshot()];
-          const [expected, chunks] = views.map((view) => view.chunks()[Symbol.iterator]());
+          const [expected, chunks] = views.map((view) => withoutPauses(view.chunks()));
           const next = (): void => {
             const [want, got] = [expected!.next(), chunks!.next()];
             assert.deepEqual(got, want);
@@ -194,3 +194,8 @@ t.test('a snapshot that fits neither into memory nor onto the disk is refused', 
   );
   await t.rejects(disk.during(restored), { code: 'DISK_FULL', message: /Free up space on the disk/ });
 });
+
+/** A view yields an empty chunk after a read from the disk, so that its node can do other work. */
+function* withoutPauses(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
+  for (const chunk of chunks) if (chunk.length > 0) yield chunk;
+}

@@ -8,14 +8,19 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 
 const [OLD, NEW] = [['old:1'], ['new:1']];
 const members = [{ id: 1, peerAddress: 'old:1' }];
-const identity = { clusterId: clusterIdOf({ clusterName: 'first', members }), members } as unknown as Identity;
+const identity = {
+  clusterId: clusterIdOf({ clusterName: 'first', members }),
+  members,
+} as unknown as Identity;
 
 /** @param list null for `voters` */
 function outcome(note: Note, isCurrent: boolean, clusterName: string, list: string[] | null): string {
   const slot = { slot: 1, identity, unreadable: null, note, isHeld: isCurrent, isCurrent, votes: 1 };
   const own = { clusterName, hasNames: list === null, list: list ?? [] };
   try {
-    return refuseOtherCluster([slot], own, { mark: 'here', directoryOf: String }) === null ? 'starts' : 'warns';
+    return refuseOtherCluster([slot], own, { mark: 'here', directoryOf: String }) === null
+      ? 'starts'
+      : 'warns';
   } catch (error) {
     return CordwoodError.is(error) ? error.code : String(error);
   }

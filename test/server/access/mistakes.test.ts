@@ -43,10 +43,15 @@ t.test('of two entries the last one counts, as far as the first allows', async (
     [[only('a'), only('b', 'a')], { may: 'read', only: [{ name: 'a' }] }],
     [['{"rights":["read"],"rights":["read","admin"]}'], { may: 'read' }],
     [['{"rights":["read"],"namespace":"a","namespace":"b"}'], { may: 'nothing' }],
-    [['{"rights":["read"],"connections":2,"mayDropNamespaces":false}', free], { connections: 2, mayDropNamespaces: false }],
+    [
+      ['{"rights":["read"],"connections":2,"mayDropNamespaces":false}', free],
+      { connections: 2, mayDropNamespaces: false },
+    ],
   ] as const)
     t.has(shopOf(...entries), { ...expected, conflicts: 1 }, entries.join(' '));
-  const renamed = readIdentities('{"users":{"a":{"rights":[],"only":[{"role":"worker","name":"a","name":"b"}]}}}');
+  const renamed = readIdentities(
+    '{"users":{"a":{"rights":[],"only":[{"role":"worker","name":"a","name":"b"}]}}}',
+  );
   t.strictSame(renamed.ofCertificate('a')!.only![0]!.operations, []);
   const quotas = '{"namespaces":{"a":{"maxBytes":5},"b":{"maxBytes":6}},"namespaces":{"a":{"maxBytes":9}}}';
   t.strictSame(Object.fromEntries(readIdentities(quotas).quotas), { a: 5, b: 6 });
@@ -71,7 +76,9 @@ t.test('a node starts with a key twice, and keeps its file rather than take a ne
 
 t.test('a star in a name is named', async (t) => {
   const only = [{ role: 'worker', name: 'mail/*' }];
-  t.match(readIdentities(JSON.stringify({ users: { a: { rights: [], only } } })).doubts, [/"prefix": "mail\/"/]);
+  t.match(readIdentities(JSON.stringify({ users: { a: { rights: [], only } } })).doubts, [
+    /"prefix": "mail\/"/,
+  ]);
 });
 
 t.test('a key that occurs twice is named, wherever it is and however it is written', async (t) => {

@@ -11,6 +11,9 @@ import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { timeFaults, timeScenario } from '../support/time-scenario.ts';
 
+/** A node announces only the newest level of the queues, which stands for those below it. */
+const NEWEST = featureOfLevel(new QueuePart().level.newest);
+
 t.test('clocks jump, drift and sleep: durations, cron and findings stay right', async (t) => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 8; seed++)
@@ -93,7 +96,7 @@ t.test('a schedule from before the upgrade runs once, and then follows the wall 
   const cluster = new Cluster(() => {
     const machine = newMachine();
     const features = machine.features!.filter(
-      (feature) => isUpgraded || ![RELEASE_2, featureOfLevel(3)].some((name) => feature.endsWith(name)),
+      (feature) => isUpgraded || ![RELEASE_2, NEWEST].some((name) => feature.endsWith(name)),
     );
     return Object.assign(machine, { features });
   });
@@ -115,9 +118,7 @@ t.test('cron() does not finalize an upgrade by itself', async (t) => {
   let isUpgraded = false;
   const cluster = new Cluster(() => {
     const machine = newMachine();
-    const features = machine.features!.filter(
-      (feature) => isUpgraded || !feature.endsWith(featureOfLevel(3)),
-    );
+    const features = machine.features!.filter((feature) => isUpgraded || !feature.endsWith(NEWEST));
     return Object.assign(machine, { features });
   });
   const { client, simulation } = cluster;
@@ -131,8 +132,7 @@ t.test('cron() does not finalize an upgrade by itself', async (t) => {
   for (const node of simulation.nodes) node.start();
   await simulation.run(5000);
   await declare();
-  const isActive = (): boolean =>
-    simulation.leader!.core.config.features!.includes(`queue.${featureOfLevel(3)}`);
+  const isActive = (): boolean => simulation.leader!.core.config.features!.includes(`queue.${NEWEST}`);
   t.equal(isActive(), false);
   await cluster.done(client.queue('q').pause());
   t.equal(isActive(), true, 'as the first use of a new operation does');

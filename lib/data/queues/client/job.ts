@@ -276,7 +276,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
     const fields = isFinal ? [reasonOf(reason), isFinal] : [reasonOf(reason)];
     this.failure = { error: reason };
     const others = withoutFields(options, OF_FAIL);
-    const mayWait = this.#workerStopped !== undefined && this.#origin.calls.level('queue') >= QueueLevel.attempts;
+    const mayWait =
+      this.#workerStopped !== undefined && this.#origin.calls.level('queue') >= QueueLevel.attempts;
     if (isFinal || !mayWait || !isOutage(reason)) return this.#report(QueueOp.fail, fields, others);
     return this.#report(QueueOp.giveBack, [POSTPONE_MS, ...fields], others).then(() => POSTPONE_MS);
   }
@@ -400,7 +401,9 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** Sends a report that the program has made itself. */
   #report(op: QueueOp, fields: readonly unknown[], options?: CommandOptions): Promise<number | null> {
-    return this.settle(op, fields, options).catch((error: unknown) => this.#repeat(error, op, fields, options));
+    return this.settle(op, fields, options).catch((error: unknown) =>
+      this.#repeat(error, op, fields, options),
+    );
   }
 
   /** `work` and `consume` outlast an outage, and so do the reports on their jobs, unless the program has set a limit. */

@@ -13,7 +13,10 @@ const QUIET = { onError: (): void => undefined, closeGraceMs: 0 };
 const FREE = { done: 1, failedTries: 0, failed: 0 };
 
 /** Returns a client whose next `outage.commands` time out. If `outage.areApplied`, only their answers are lost. */
-function flakyClient(t: Test): { own: { queue<Value>(name: string): JobQueue<Value> }; outage: { commands: number; areApplied: boolean } } {
+function flakyClient(t: Test): {
+  own: { queue<Value>(name: string): JobQueue<Value> };
+  outage: { commands: number; areApplied: boolean };
+} {
   const local = Client.local(node);
   t.teardown(() => local.close());
   const outage = { commands: 0, areApplied: false };
@@ -22,7 +25,9 @@ function flakyClient(t: Test): { own: { queue<Value>(name: string): JobQueue<Val
     if (outage.commands === 0) return write(...inputs);
     outage.commands--;
     if (outage.areApplied) await write(...inputs);
-    throw new CordwoodError('TIMEOUT', 'no answer', { outcome: outage.areApplied ? 'unknown' : 'not_applied' });
+    throw new CordwoodError('TIMEOUT', 'no answer', {
+      outcome: outage.areApplied ? 'unknown' : 'not_applied',
+    });
   };
   const calls = { ...local.partCalls, write: flakyWrite };
   return { own: { queue: (name) => new JobQueue(calls, name) }, outage };

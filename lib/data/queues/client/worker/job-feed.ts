@@ -136,7 +136,11 @@ export class JobFeed<Value> {
       this.onOver?.();
       this.#checkIdle();
     };
-    const keeper: JobKeeper = { alwaysSettles: this.#listener.worker !== undefined, stopped: this.stopped, onOver };
+    const keeper: JobKeeper = {
+      alwaysSettles: this.#listener.worker !== undefined,
+      stopped: this.stopped,
+      onOver,
+    };
     const nowMs = performance.now();
     let delayMs = Infinity;
     for (const job of answer.jobs) {

@@ -73,8 +73,13 @@ export class Reporter<Value> {
   fail(job: Job<Value>, error: unknown, together: number): Promise<void> {
     const reason = reasonOf(error ?? String(error));
     const isFinal = isUnrecoverable(error) && this.#has(QueueLevel.debounce);
-    const fields = this.sharesBlame(together) ? [reason, null, together] : isFinal ? [reason, true] : [reason];
-    if (job.end === 'timedOut' && this.#has(QueueLevel.attempts)) return this.#failUnlessDown(job, error, fields);
+    const fields = this.sharesBlame(together)
+      ? [reason, null, together]
+      : isFinal
+        ? [reason, true]
+        : [reason];
+    if (job.end === 'timedOut' && this.#has(QueueLevel.attempts))
+      return this.#failUnlessDown(job, error, fields);
     return this.#end(job, QueueOp.fail, fields);
   }
 

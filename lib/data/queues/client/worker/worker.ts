@@ -289,7 +289,8 @@ class TimeLimit extends MovableTimer {
  */
 function standingsOf(jobs: readonly Job[]): Standing[] {
   const told = jobs.find((job) => job.isWatched && job.stopReason !== null && job.end !== 'settled');
-  const mayBeBrokenOff = (job: Job): boolean => job.hasPassedStopOn || (!job.isWatched && job.standing === 'held');
+  const mayBeBrokenOff = (job: Job): boolean =>
+    job.hasPassedStopOn || (!job.isWatched && job.standing === 'held');
   if (told === undefined || !jobs.some(mayBeBrokenOff)) return jobs.map(({ standing }) => standing);
   const unfinished = told.standing === 'toldOfLease' ? 'toldOfLease' : 'toldOfClose';
   return jobs.map(({ standing }) => (standing === 'held' ? unfinished : standing));
