@@ -120,6 +120,8 @@ export class WorkMonitor implements NodeService {
 
   #beginChecks(): void {
     const { core, state, runtime, waiters } = this.#node;
+    // The state is being replaced. A bad page that is read meanwhile would count as a failure of that, and stop the node.
+    if (core.installing) return;
     const [timeMs, nowMs, before] = [this.#timeMs, runtime.now(), this.#namespaces];
     const large = [...before.values()].filter(({ latest }) => (latest?.count ?? 0) > MIN_KEPT).length;
     const maxKept = Math.max(MIN_KEPT, Math.min(MAX_KEPT, Math.floor(ALL_KEPT / large)));
@@ -144,12 +146,12 @@ export class WorkMonitor implements NodeService {
   }
 
   async #checkInTurns(): Promise<void> {
-    const { loop, runtime } = this.#node;
+    const { core, loop, runtime } = this.#node;
     const ended: Watched[] = [];
     this.#isChecking = true;
     for (let inSlice = 0; ;) {
       const due = [...this.#namespaces.values()].filter(({ check }) => check !== null);
-      if (due.length === 0 || loop.stopped) break;
+      if (due.length === 0 || loop.stopped || core.installing) break;
       for (const watched of due) {
         const found = this.#step(watched);
         if (watched.check === null) ended.push(watched);
@@ -159,9 +161,10 @@ export class WorkMonitor implements NodeService {
         this.#pace(ended.splice(0));
         this.#release(this.#checkedQueues);
         await yieldToIo(runtime);
-        if (this.#node.loop.stopped) break;
+        if (this.#node.loop.stopped || this.#node.core.installing) break;
       }
     }
+    if (core.installing) for (const watched of this.#namespaces.values()) watched.check = null;
     this.#pace(ended);
     this.#isChecking = false;
     this.#release(Infinity);

@@ -10,6 +10,8 @@ const DELETED = [
   ...['lib/data/bullmq', 'test/data/bullmq', 'lib/built-in/bullmq.ts'],
   ...['bench/bullmq.ts', 'bench/bullmq-apply.ts'],
   ...['lib/data/crdts', 'test/data/crdts'],
+  // They check that a backup has every data type.
+  ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
 ];
 const LISTS = [
   ...['data-types', 'protocol-imports', 'command-imports', 'copy-imports', 'client'].map(

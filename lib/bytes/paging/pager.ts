@@ -461,9 +461,10 @@ export class Pager {
     if (this.failure !== null) throw this.failure;
     this.#misses++;
     const address = pool.addressOf(slab);
+    const known = this.bad.at(address);
     let page: BadPage;
     try {
-      const insists = this.isChanging && (this.bad.at(address)?.missing ?? null) === null;
+      const insists = this.isChanging && (known?.missing ?? null) === null;
       const bytes = this.#files!.read(address, pool.bytes(slab), insists);
       if (bytes !== null) {
         this.bad.forget(address, pool);
@@ -473,7 +474,8 @@ export class Pager {
     } catch (error) {
       throw this.#fail(error);
     }
-    this.onWork();
+    // Each turn asks the machine for its next timer. If that needs this page, each would cause another.
+    if (page !== known) this.onWork();
     if (!this.isChanging) throw new UnreadablePage(page);
     this.lost = page;
     throw this.#fail(new UnreadablePage(page));

@@ -41,6 +41,8 @@ export class SalvagedLog {
   readonly lastTimeMs: number;
   /** The newest configuration up to `lastIndex`; null: the one in the identity. */
   readonly config: Config | null;
+  /** How many of the page files that a new directory would get have records that do not verify. */
+  readonly damagedPageFiles: number;
   readonly #disk: Disk;
   readonly #snapshot: Beginning['snapshot'];
   readonly #image: LogImage;
@@ -60,6 +62,7 @@ export class SalvagedLog {
     const { snapshot, recovered } = usableFiles(disk, path, ownerOf(identity), snapshots);
     const meta = snapshot?.meta ?? null;
     this.#snapshot = snapshot;
+    this.damagedPageFiles = snapshot?.incoming?.damagedSlots?.length ?? 0;
     this.committedIndex = meta?.index ?? 0;
     const { image } = recovered;
     const follows = followsOn(image, meta);
@@ -77,11 +80,6 @@ export class SalvagedLog {
       inLog !== undefined && inLog.index > this.committedIndex
         ? inLog.config
         : (meta?.config ?? inLog?.config ?? null);
-  }
-
-  /** How many of the page files that a new directory would get have records that do not verify. */
-  get damagedPageFiles(): number {
-    return this.#snapshot?.incoming?.damagedSlots?.length ?? 0;
   }
 
   /** Returns the state for a new directory that begins with all usable entries, followed by `extra`. */

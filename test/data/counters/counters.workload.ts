@@ -63,7 +63,8 @@ const manyKeys: Workload = {
     let sent = 0;
     return {
       async main(program) {
-        const counter = (await program.connect()).counter('c');
+        const client = await program.connect();
+        const counter = client.counter('c');
         const addOnce = async (): Promise<void> => {
           const idempotencyKey = program.unique();
           sent++;
@@ -76,11 +77,16 @@ const manyKeys: Workload = {
           // One addition goes first, so that an outage does not make thousands repeat themselves.
           await addOnce();
           if (sent < keys) await Promise.all(Array.from({ length: burst }, addOnce));
+          // Adding to a counter that exists passes also while the memory is full, so it would not show that.
+          await program.insist(() => client.counter('new').add());
+          await program.insist(() => client.counter('new').delete());
           program.progress();
         });
       },
       async verify(program) {
-        const counter = (await program.connect()).counter('c');
+        const client = await program.connect();
+        await client.counter('new').delete();
+        const counter = client.counter('c');
         const value = await counter.get();
         assert(
           value >= acknowledged && value <= sent,

@@ -29,7 +29,7 @@ function outcome(note: Note, isCurrent: boolean, clusterName: string, list: stri
 t.test('only what cannot be a change of the same cluster is refused', async (t) => {
   const named = { clusterName: 'production', list: OLD, volume: 'here' };
   const unnamed = { ...named, clusterName: '' };
-  for (const [what, expected, ...start] of [
+  const cases: [string, string, ...Parameters<typeof outcome>][] = [
     ['a new list', 'starts', named, true, 'production', NEW],
     ['a first name', 'starts', unnamed, true, 'production', OLD],
     ['a new list without names', 'warns', unnamed, true, '', NEW],
@@ -41,6 +41,6 @@ t.test('only what cannot be a change of the same cluster is refused', async (t) 
     ['another name with voters', 'WRONG_CLUSTER', { ...named, list: undefined }, false, 'staging', null],
     ['a volume in use on another host', 'WRONG_CLUSTER', { ...named, volume: 'there' }, true, 'staging', NEW],
     ['a volume in use by an earlier version', 'WRONG_CLUSTER', {}, true, 'staging', NEW],
-  ] satisfies [string, string, ...Parameters<typeof outcome>][])
-    t.equal(outcome(...start), expected, what);
+  ];
+  for (const [what, expected, ...start] of cases) t.equal(outcome(...start), expected, what);
 });

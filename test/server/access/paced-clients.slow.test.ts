@@ -1,12 +1,6 @@
 // The client library under a rate: its calls take longer, none fails, and leases are renewed in time.
 import t from 'tap';
-import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
-import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
-import { Renewals } from '../../../lib/server/access/renewals.ts';
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeCommand } from '../../../protocol/client/client-codec.ts';
 import { shareOneNode } from '../../data/namespaces/support/tenants.ts';
 import { until } from '../../support/until.ts';
 
@@ -86,13 +80,4 @@ t.test('a client learns of a rate that it gets while it is connected', async (t)
   stop.abort();
   await Promise.allSettled(pushed);
   await t.rejects(pushed.at(-1)!, { code: 'ABORTED', outcome: 'not_applied' });
-});
-
-t.test("BullMQ's renewals are recognized, and its other commands are not", async (t) => {
-  const isRenewal = (name: string): boolean => {
-    const out = new ByteWriter();
-    encodeCommand(out, 1, 0, 0, 0, encodeValue([BULL_OP, name, ['bull:mail', ['1'], ['token'], 1000]]));
-    return new Renewals(BUILT_IN).has(out.buffer, 0, out.position);
-  };
-  t.strictSame(['extendLocks', 'add'].map(isRenewal), [true, false]);
 });

@@ -111,19 +111,18 @@ async function withoutCaches(
   for (const node of nodes) node.run(() => node.raft!.snapshot());
   await deployment.sleep(300);
   await harm();
-  for (let waitedMs = 0; !nodes.every(isWhole); waitedMs += 250) {
+  for (let waitedMs = 0; !nodes.map(isWhole).every(Boolean); waitedMs += 250) {
     assert.ok(waitedMs < 60_000, 'the pages have not been repaired');
-    // The programs may need none of the pages, and the scrubber is slow.
-    for (const { core, raft } of nodes) if (!core.installing) attempt(() => raft!.state.hash());
     await deployment.sleep(250);
   }
   for (const [i, { memory }] of nodes.entries()) memory.imposedCacheBytes = before[i]!;
 }
 
-function isWhole({ core, raft, storage }: SimNode): boolean {
-  const { pager } = raft!.state;
-  const isServing = raft!.explain().findings.every(({ code }) => code !== 'QUARANTINED');
-  return (
-    !core.installing && pager.lost === null && pager.bad.isEmpty && isServing && !storage.hasDamagedPages()
-  );
+function isWhole({ id, raft, storage }: SimNode): boolean {
+  assert.ok(raft !== null, `node ${id} has stopped`);
+  // The programs may need none of the pages, and the scrubber is slow.
+  if (raft.core.installing || attempt(() => raft.state.hash()) === null) return false;
+  const { pager } = raft.state;
+  const isServing = raft.explain().findings.every(({ code }) => code !== 'QUARANTINED');
+  return pager.lost === null && pager.bad.isEmpty && isServing && !storage.hasDamagedPages();
 }
