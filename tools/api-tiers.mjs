@@ -6,7 +6,8 @@ export const RECOMMENDED = `
   TransferOptions LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
   Client ClientOptions LocalClientOptions ClientEvents ClientTlsOptions TokenOption ClusterAdmin
   CallOptions CommandOptions QueryOptions TakeOptions ReadLevelName CordwoodError ErrorCode Outcome WithSchema
-  Transaction TransactionOptions MapInTransaction CounterInTransaction StackInTransaction QueueInTransaction
+  Transaction TransactionOptions ChangeConditions TransactionListOptions TransactionPutOptions
+  MapInTransaction CounterInTransaction StackInTransaction QueueInTransaction
   JobQueue Job JobInfo JobOptions JobState PushOptions TakeJobOptions JobsOptions WorkOptions BatchWorkOptions OnFailed
   FailOptions ResultOptions FailedJob UnrecoverableError QueueInfo QueueSettings QueueStats QueueStatus GroupInfo
   JobDetails JobAttempt JobFilter JobQuery DelayedJobFilter FailureReason FailureSummary

@@ -54,7 +54,12 @@ export type { CronJob, CronOptions, CronWork } from '../data/queues/client/cron-
 export type { Transaction } from '../built-in/transaction.ts';
 export type { TransactionOptions } from '../data/transactions/client/transaction-runner.ts';
 export type { Attempt } from '../data/transactions/client/attempt.ts';
-export type { MapInTransaction } from '../data/maps/client/map-in-transaction.ts';
+export type {
+  ChangeConditions,
+  MapInTransaction,
+  TransactionListOptions,
+  TransactionPutOptions,
+} from '../data/maps/client/map-in-transaction.ts';
 export type { CounterInTransaction } from '../data/counters/client/counter-in-transaction.ts';
 export type { StackInTransaction } from '../data/stacks/client/stack-in-transaction.ts';
 export type { QueueInTransaction } from '../data/queues/client/queue-in-transaction.ts';

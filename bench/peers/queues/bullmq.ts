@@ -18,8 +18,10 @@ export async function startBullMq(directory: string): Promise<JobBroker | Absent
     push: (value, onError) =>
       void queue.add('job', value.toString('base64'), { removeOnComplete: true }).catch(onError),
     work: async (concurrency, handler) => {
-      const handle = ({ data }: Job<string>): Promise<void> =>
-        Promise.resolve(handler(Buffer.from(data, 'base64')));
+      const handle = ({ data }: Job<string>): Promise<void> => {
+        handler(Buffer.from(data, 'base64'));
+        return Promise.resolve();
+      };
       const worker = new Worker<string>('bench', handle, { connection, concurrency });
       await worker.waitUntilReady();
       return () => worker.close();

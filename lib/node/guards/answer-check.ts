@@ -260,7 +260,8 @@ export class AnswerCheck {
     const answeredBy = difference !== null ? difference.answeredBy : runsSameVersion ? null : byRole;
     const isContradicted = answeredBy === 'other' || answeredBy === 'both';
     if (runsSameVersion && isContradicted && dispute.others === undefined) this.#askOthers(peer, dispute);
-    if (dispute.others === null || this.isWrong) return;
+    // Asking may have decided it at once.
+    if (dispute.others === null || (this.isWrong as boolean)) return;
 
     const others = (dispute.others ?? []).filter(({ index }) => index > 0 && index === difference?.index);
     const alike = others.filter(

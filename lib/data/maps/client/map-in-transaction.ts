@@ -24,21 +24,21 @@ import { OwnChanges } from './own-changes.ts';
 import { RangeInTransaction } from './range-in-transaction.ts';
 
 /** The conditions of a change in a transaction. If one does not hold, the transaction fails with `CONFLICT`. */
-interface Conditions {
+export interface ChangeConditions {
   /** The revision that the entry must have; 0: there must be no such key. */
   readonly ifRevision?: number | undefined;
   /** Like `tx.requireLock`. */
   readonly ifLock?: LockCondition | undefined;
 }
 
-interface PutOptions extends Conditions {
+export interface TransactionPutOptions extends ChangeConditions {
   /** The entry expires this long after the commit. */
   readonly ttlMs?: number | undefined;
   /** An entry that expires keeps its time. `ttlMs` then applies only to others. */
   readonly keepTtl?: boolean | undefined;
 }
 
-interface ListOptions {
+export interface TransactionListOptions {
   /** Only keys that follow this one in ascending order. */
   readonly after?: string | undefined;
   /** Only keys that precede this one in ascending order. */
@@ -57,7 +57,12 @@ interface Stored {
 
 const CONDITIONS = ['ifRevision', 'ifLock'];
 const OF_PUT = [...CONDITIONS, 'ttlMs', 'keepTtl'];
-const LIST_RULES: Rules<ListOptions> = { after: text, before: text, reverse: flag, limit: wholeNumber(0) };
+const LIST_RULES: Rules<TransactionListOptions> = {
+  after: text,
+  before: text,
+  reverse: flag,
+  limit: wholeNumber(0),
+};
 const NO_OPTIONS = {};
 /** An allowance for a key that was read, and its objects. */
 const CACHED_KEY_BYTES = 256;
@@ -104,7 +109,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
   }
 
   /** Sets the value of a key. Without `ttlMs` or `keepTtl`, the entry does not expire. */
-  put(key: string, value: Input, options: PutOptions = NO_OPTIONS): void {
+  put(key: string, value: Input, options: TransactionPutOptions = NO_OPTIONS): void {
     if (options !== NO_OPTIONS) assertKnown(options, OF_PUT);
     const { name, schema } = this;
     const bytes = this.#attempt.encode(
@@ -120,7 +125,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
   }
 
   /** Deletes a key, if it is there. */
-  delete(key: string, options?: Conditions): void {
+  delete(key: string, options?: ChangeConditions): void {
     checkChangeOptions(this.#attempt, options, CONDITIONS);
     this.#write(Maps.delete, { name: this.name, key }, options ?? NO_OPTIONS);
     this.#own.set(key, undefined);
@@ -130,7 +135,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
    * Deletes all keys, or those that begin with `prefix`, which must not be empty. It reads nothing, so it causes no
    * conflict. One transaction clears at most 10,000 keys.
    */
-  clear(prefix?: string, options?: Pick<Conditions, 'ifLock'>): void {
+  clear(prefix?: string, options?: Pick<ChangeConditions, 'ifLock'>): void {
     checkChangeOptions(this.#attempt, options, ['ifLock']);
     if (prefix !== undefined && (typeof prefix !== 'string' || prefix === ''))
       throw badArgument(
@@ -148,7 +153,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
    */
   async *list(
     prefix = '',
-    options: ListOptions = NO_OPTIONS,
+    options: TransactionListOptions = NO_OPTIONS,
   ): AsyncGenerator<{ key: string; value: Value }, void, undefined> {
     checkOptions(options, LIST_RULES);
     const { limit = Infinity } = options;
@@ -188,7 +193,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
 
   #open(
     prefix: string,
-    { after, before, reverse = false, limit = Infinity }: ListOptions,
+    { after, before, reverse = false, limit = Infinity }: TransactionListOptions,
   ): RangeInTransaction {
     if (typeof prefix !== 'string') throw badArgument(new TypeError('the prefix must be a string'));
     return new RangeInTransaction(
@@ -224,7 +229,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
   #write(
     operation: Operation,
     fields: Fields & { readonly key: string },
-    { ifRevision, ifLock }: Conditions,
+    { ifRevision, ifLock }: ChangeConditions,
   ): void {
     assertKey(fields.key);
     if (ifRevision !== undefined) this.#requireRevision(fields.key, ifRevision);

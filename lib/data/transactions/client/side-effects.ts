@@ -102,7 +102,7 @@ export class SideEffects {
     if (this.#heads.some((head) => head.includes(subject))) this.#ownConflicts++;
   }
 
-  static #onCommand(this: void, bytes: Uint8Array, start: number, end: number): void {
+  static readonly #onCommand = (bytes: Uint8Array, start: number, end: number): void => {
     const effects = current.getStore();
     if (effects === undefined || !effects.#isWatched || effects.#heads.length === MAX_HEADS) return;
     if (effects.#heads.push(Buffer.from(bytes.subarray(start, Math.min(end, start + HEAD_BYTES)))) > 1)
@@ -112,5 +112,5 @@ export class SideEffects {
       'CORDWOOD_WRITE_IN_TRANSACTION',
       `the function of a transaction is running again, and writes through a client: that is repeated in each attempt. ${USE_TX}`,
     );
-  }
+  };
 }

@@ -182,7 +182,7 @@ export class TransactionRunner<Handle> {
             attempt.end(hasFailed);
             resolve(ending);
           } catch (error) {
-            reject(error);
+            reject(error as Error);
           }
         };
         attempt.beginEnd();
