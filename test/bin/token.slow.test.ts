@@ -133,5 +133,7 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
     err: /no namespace was given, so mailer is no longer confined to shop/,
   });
   await token('namespace', 'mailer', 'shop');
-  t.match(await token('namespace', 'mailer', '--any'), { code: 0, err: /^(?!warning)/ });
+  t.match(await token('namespace', 'mailer', '--any'), { code: 2, err: /has "only"/ });
+  await token('namespace', 'careful', 'shop');
+  t.match(await token('namespace', 'careful', '--any'), { code: 0, err: /^(?!warning)/ });
 });

@@ -361,6 +361,8 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   // A copy, as an earlier version has left it.
   rmSync(path.join(copy.dataDir, 'places'), { recursive: true });
   t.equal(await Client.local(await copy.start(), { timeoutMs: 30_000 }).top('orders'), 'real');
-  await refused(staging, /created with another clusterName and other addresses/);
+  await copy.stopAll();
+
   await replicas.start({ clusterName: 'renamed' });
+  await refused(staging, /"renamed"/);
 });

@@ -108,13 +108,16 @@ t.test('a job whose worker has lost its right is not kept', async (t) => {
 
 t.test('a job that cannot be failed at the end of its block is not renewed either', async (t) => {
   const timers = fakeTimers(t);
-  const write = (): Promise<never> => Promise.reject(new CordwoodError('TIMEOUT', 'no answer'));
+  // The report is repeated after the first of these.
+  const refusals = [new CordwoodError('TIMEOUT', 'no answer'), new CordwoodError('UNAUTHORIZED', 'no right')];
+  const write = (): Promise<never> => Promise.reject(refusals.shift()!);
   const job = jobOf({ write } as unknown as PartCalls, [1, 2, 1, 30_000, 'a'], performance.now());
   await consume(
     sourceOf(() => job),
     {},
   ).next();
   await job[Symbol.asyncDispose]();
+  t.strictSame(refusals, []);
   t.strictSame([job.isOver, timers.size], [true, 0]);
 });
 
