@@ -1,11 +1,8 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeErrorResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
-import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
-import { messageOf } from '../../../protocol/errors.ts';
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { FRAME_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { mix } from '../../bytes/unordered-checksum.ts';
-import { writeNil } from '../../bytes/msgpack-in-place.ts';
-import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { PageDevice } from '../../bytes/paging/page-device.ts';
 import type { PageFileSizes } from '../../bytes/paging/page-files.ts';
@@ -21,26 +18,17 @@ import type { Effects } from '../effects.ts';
 import { hashSnapshot } from '../shared/snapshot-stream.ts';
 import {
   type ApplyMeta,
-  type QueryMeta,
   type SnapshotView,
   type StateMachine,
   type Stock,
   unpagedBytesOf,
 } from '../state-machine.ts';
 import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
+import { BatchRunner } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
-import { Lookahead } from './lookahead.ts';
 import { PlainBytes } from './plain-bytes.ts';
-import {
-  answerQuery,
-  answerRest,
-  finishResponse,
-  fold,
-  refuseUnread,
-  type ReplyRun,
-  unorderedChecksumOf,
-  writeTooLarge,
-} from './response-frame.ts';
+import { answerRest, type ReplyRun } from './response-frame.ts';
+import { runQuery } from './run-query.ts';
 import { ReadViews } from '../read-views.ts';
 import type { Topics } from '../topics.ts';
 import type { WriteHolds } from '../write-holds.ts';
@@ -56,13 +44,6 @@ const HEAP_BYTES_PER_SESSION = 768;
 const BUFFER_BYTES_PER_SESSION = 512;
 /** The entry of an idempotency key in its index. */
 const HEAP_BYTES_PER_KEY = 48;
-
-/**
- * Maximum total size of the answers that one reader gets from one batch. A small command can have a large answer, and a
- * batch may contain a thousand copies of it. Beyond this limit, answers are recorded in the session and in the state,
- * but not sent.
- */
-const MAX_RUN_ANSWER_BYTES = 64 << 20;
 
 /**
  * The replicated state of a node: the machine, and the session layer in front of it. It applies committed entries in
@@ -83,20 +64,14 @@ export class ReplicatedState {
   readonly views: ReadViews = new ReadViews();
   /** @internal Commands that are answered with `DATA_LOST` and not run. All replicas must have the same. */
   refused: readonly LoggedCommand[] = [];
-  /** @internal Where in its batch the frame begins at which applying has failed; −1 if it has not failed at a frame. */
-  failedOffset = -1;
   readonly #runner: CommandRunner;
   #appliedIndex = 0;
-  #answersHash = 0;
-  #frames = 0;
   readonly #failure = new StateFailure();
   readonly #changes: MachineChanges;
-  /** Receives the answers for which no client is waiting. The sessions record them too. */
-  readonly #unread = new ByteWriter(64 * 1024);
   /** Entries are in a few large buffers, so it is enough to remember the last one. */
   readonly #plain = new PlainBytes();
   readonly #views = new LastView();
-  readonly #lookahead: Lookahead;
+  readonly #batches: BatchRunner;
 
   constructor(machine: StateMachine, limits: Partial<SessionLimits> = {}) {
     this.machine = adapt(machine);
@@ -104,7 +79,7 @@ export class ReplicatedState {
     this.#changes = new MachineChanges(this.machine, this.#failure);
     this.#runner = new CommandRunner(this.#changes, this.limits, this.#failure);
     this.pager.isChanging = false;
-    this.#lookahead = new Lookahead(this.machine);
+    this.#batches = new BatchRunner(this.machine, this.#runner, this.#changes, this.pager, this.#failure);
   }
 
   /** @internal Lets `observer` see each change of the machine from now on. */
@@ -133,12 +108,17 @@ export class ReplicatedState {
    * `EFFECTS_LEVEL` on, it also covers what defined machines write. `hash` covers the whole state.
    */
   get answersHash(): number {
-    return this.#answersHash;
+    return this.#batches.answersHash;
   }
 
   /** Number of write frames carried out by this process. */
   get frames(): number {
-    return this.#frames;
+    return this.#batches.frames;
+  }
+
+  /** @internal Where in its batch the frame begins at which applying has failed; −1 if it has not failed at a frame. */
+  get failedOffset(): number {
+    return this.#batches.failedOffset;
   }
 
   /** Number of the last change of the machine; 0 until the cluster numbers them. */
@@ -237,73 +217,8 @@ export class ReplicatedState {
       answerRest(view, start, start, runs);
       throw error;
     }
-    const { pager } = this;
-    const runner = this.#runner;
-    let nextRun = 0;
-    let runEnd = start;
-    let reader: ByteWriter | null = null;
-    let at = start;
-    let hash = this.#answersHash | 0;
-    const ignoresOrder = this.effects?.ignoresOrder === true;
-    let lookedUpTo = start;
-    let fetchedUpTo = start;
-    let { reads } = pager;
-    let out: ByteWriter = this.#unread;
-    let header = 0;
-    let answering = -1;
-    let frames = 0;
     const refused = this.refused[0]?.index === meta.index ? this.refused : null;
-    try {
-      while (at < end) {
-        if (at >= lookedUpTo) lookedUpTo = this.#lookahead.look(bytes, view, at, end);
-        if (pager.reads !== reads && at >= fetchedUpTo) {
-          reads = pager.reads;
-          fetchedUpTo = prefetchFrames(this.machine, pager, bytes, view, at, end);
-        }
-        const frameEnd = at + 4 + (end - at < WRITE_HEADER_BYTES ? 0 : view.getUint32(at, true));
-        if (frameEnd - at < WRITE_HEADER_BYTES || frameEnd > end) {
-          throw this.#failure.record(`entry ${meta.index} is not a sequence of frames`);
-        }
-        while (at >= runEnd) {
-          const run = nextRun < runs.length ? runs[nextRun++]! : undefined;
-          runEnd = run === undefined ? end : start + run.end;
-          reader = run === undefined ? null : run.out;
-        }
-        if (reader === null) {
-          out = this.#unread;
-          out.position = 0;
-        } else out = reader;
-        header = out.position;
-        answering = at;
-        out.ensure(FRAME_HEADER_BYTES);
-        out.position = header + FRAME_HEADER_BYTES;
-
-        if (refused !== null) this.#changes.refuses = isListed(refused, at - start);
-        let status = runner.run(bytes, view, at, frameEnd, out, meta);
-        if (pager.needsMaintenance) pager.maintain();
-        const body = header + FRAME_HEADER_BYTES;
-        hash = ignoresOrder
-          ? mix(hash, unorderedChecksumOf(status, out.buffer, body, out.position))
-          : fold(hash, status, out.buffer, body, out.position);
-        if (reader !== null) {
-          if (out.position > MAX_RUN_ANSWER_BYTES) status = withhold(out, header);
-          finishResponse(out, header, status, view.getUint32(at + 8, true));
-        }
-        at = frameEnd;
-        frames++;
-      }
-    } catch (error) {
-      // An incomplete answer must not be sent: the remains of earlier answers in the buffer might turn it into one with
-      // the opposite meaning.
-      if (answering === at) {
-        out.position = header;
-        answerRest(view, start, at, runs);
-        this.failedOffset = at - start;
-      }
-      throw pager.failure ?? error;
-    }
-    this.#answersHash = hash >>> 0;
-    this.#frames += frames;
+    this.#batches.run(bytes, view, start, end, meta, runs, refused);
     this.#leave(runs.length > 0);
   }
 
@@ -341,30 +256,7 @@ export class ReplicatedState {
    */
   query(frames: Uint8Array, start: number, end: number, out: ByteWriter, checked = 0): void {
     this.#failure.check();
-    const header = out.position;
-    const bytes = this.#plain.of(frames);
-    const { bad } = this.pager;
-    bad.lastMissed = null;
-    answerQuery(this.machine, bytes, start, end, out, new Asked(this, checked, bytes, start));
-    // The machine may have caught the error.
-    if ((bad.lastMissed as BadPage | null) !== null) {
-      out.position = header;
-      refuseUnread(out, frameRequestId(frames, start), bad.lastMissed!);
-    }
-    if (!this.pager.needsMaintenance) return;
-    try {
-      this.pager.maintain();
-    } catch (error) {
-      // The answer may rest on a page that could not be read. The client asks another node.
-      out.position = header;
-      encodeErrorResponse(
-        out,
-        frameRequestId(frames, start),
-        Status.shuttingDown,
-        'SHUTTING_DOWN',
-        messageOf(error),
-      );
-    }
+    runQuery(this, this.#plain.of(frames), start, end, out, checked);
   }
 
   /** @internal Loads what the next query frames in `frames[start, end)` will need. Returns where these frames end. */
@@ -507,7 +399,7 @@ export class ReplicatedState {
         version: machine.version ?? version,
         appliedIndex: this.#appliedIndex,
         timeMs: this.#runner.timeMs,
-        answersHash: this.#answersHash,
+        answersHash: this.#batches.answersHash,
         revision: this.revision,
         features: this.features,
         restored: { idFloor, restoredRevision, pending },
@@ -545,7 +437,7 @@ export class ReplicatedState {
     );
     this.#runner.restore(sessions, keyed, head.timeMs);
     this.#appliedIndex = head.appliedIndex;
-    this.#answersHash = head.answersHash;
+    this.#batches.answersHash = head.answersHash;
     this.#changes.restore(head.revision, head.features, head.restored);
     this.#failure.clear();
     pager.isChanging = false;
@@ -592,7 +484,7 @@ export class ReplicatedState {
     this.#appliedIndex = meta.index;
     this.pager.isChanging = true;
     this.#changes.refuses = false;
-    this.failedOffset = -1;
+    this.#batches.failedOffset = -1;
     this.#runner.enter(meta.timeMs, renewsSessions);
     this.effects?.beginEntry(meta.index);
   }
@@ -605,61 +497,6 @@ export class ReplicatedState {
     if (effects === null) return;
     effects.endEntry(isAnswered);
     if (effects.definedDigest !== 0 && this.engineLevel >= EFFECTS_LEVEL)
-      this.#answersHash = mix(this.#answersHash, effects.definedDigest) >>> 0;
-  }
-}
-
-/**
- * Takes back the answer that begins at `header`, and returns the status to send in its place. If the client asks again,
- * the batch will probably contain fewer other answers, and the answer fits. One that is too large by itself never does.
- */
-function withhold(out: ByteWriter, header: number): number {
-  const answerBytes = out.position - header;
-  out.position = header + FRAME_HEADER_BYTES;
-  if (answerBytes > MAX_RUN_ANSWER_BYTES) writeTooLarge(out, answerBytes, MAX_RUN_ANSWER_BYTES);
-  else writeNil(out);
-  return Status.unknown;
-}
-
-const NO_SCOPE = new Uint8Array(0);
-
-function isListed(commands: readonly LoggedCommand[], offset: number): boolean {
-  return commands.some((command) => command.offset === offset);
-}
-
-/** Facts about the state that a query reads. Most queries don't ask for the time, and looking at a clock takes some. */
-class Asked implements QueryMeta {
-  readonly index: number;
-  readonly revision: number;
-  readonly #checked: number;
-  readonly #state: ReplicatedState;
-  readonly #frames: Uint8Array;
-  readonly #frameAt: number;
-
-  constructor(state: ReplicatedState, checked: number, frames: Uint8Array, frameAt: number) {
-    this.#frames = frames;
-    this.#frameAt = frameAt;
-    this.#checked = checked;
-    this.index = state.appliedIndex;
-    this.revision = state.revision;
-    this.#state = state;
-  }
-
-  get checked(): number {
-    return this.#checked;
-  }
-
-  get views(): ReadViews {
-    return this.#state.views;
-  }
-
-  scopeOf(bytes: Uint8Array, start: number): Uint8Array {
-    const bodyAt = this.#frameAt + FRAME_HEADER_BYTES;
-    return bytes === this.#frames && start > bodyAt ? bytes.subarray(bodyAt, start) : NO_SCOPE;
-  }
-
-  get timeMs(): number {
-    const { clock, timeMs } = this.#state;
-    return clock === null ? timeMs : Math.max(clock.read(), timeMs);
+      this.#batches.answersHash = mix(this.#batches.answersHash, effects.definedDigest) >>> 0;
   }
 }
