@@ -1,5 +1,6 @@
 // Which test files run, in which order, and which of them share a process. A test that takes more than a few seconds
-// says so by its name, `x.slow.test.ts`, and is not among the quick ones.
+// says so by its name, `x.slow.test.ts`, and is not among the quick ones. `x.soak.test.ts` keeps nodes or
+// the simulator under load for minutes, and CI leaves it out.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
@@ -32,11 +33,12 @@ function allTests(root) {
   );
 }
 
-const isIn = (file, name) => file === name || file === `${name}.slow` || file.startsWith(`${name}/`);
-const isQuick = (file) => !file.endsWith('.slow');
+const KIND = /\.(slow|soak)$/;
+const isIn = (file, name) => file === name || file.replace(KIND, '') === name || file.startsWith(`${name}/`);
+const isQuick = (file) => !KIND.test(file);
 
 /**
- * Returns the files of each process: the quick tests (of some folders), all, the rest, or those that are named.
+ * Returns the files of each process: the quick tests (of some folders), all, the slow ones, the soaks, or those that are named.
  *
  * @throws an error that says what is wrong with the arguments
  */
@@ -45,7 +47,7 @@ export function chooseTests(root, [mode, ...names]) {
   if (files.length === 0) throw new Error('the tests are not compiled yet: use npm test, which does that');
   const chosen = chosenOf(files, mode, names);
   const place = (file) => FIRST.findIndex((first) => isIn(file, first)) >>> 0;
-  const isNamed = ![undefined, '--quick', '--all', '--rest'].includes(mode);
+  const isNamed = ![undefined, '--quick', '--all', '--rest', '--soaks'].includes(mode);
   const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen);
   return groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
 }
@@ -77,7 +79,8 @@ function chosenOf(files, mode, names) {
   if (mode === undefined) return files.filter(isQuick);
   if (mode === '--quick') return (names.length === 0 ? files : named(files, names)).filter(isQuick);
   if (mode === '--all') return files;
-  if (mode === '--rest') return files.filter((file) => !isQuick(file));
+  if (mode === '--rest') return files.filter((file) => file.endsWith('.slow'));
+  if (mode === '--soaks') return files.filter((file) => file.endsWith('.soak'));
   return named(files, mode === '--one' ? names : [mode, ...names]);
 }
 

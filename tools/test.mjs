@@ -1,5 +1,5 @@
 // Runs compiled tests, several files at a time. Without arguments the quick ones, which show within minutes whether a change
-// broke something; with `--all` every test; with `--rest` those that the first leaves out; with names only these:
+// broke something; with `--all` every test; with `--rest` the slow ones; with `--soaks` the soaks; with names only these:
 // `node tools/test.mjs core/quorum sim/lab`, or after `--quick` the quick ones among them.
 //
 // Each file is a program that prints TAP, and is started as such: tap's own runner needs a second more for each file.
@@ -18,7 +18,7 @@ import { countTap } from './count-tap.mjs';
  */
 const MIN_JOBS = Math.max(2, availableParallelism());
 const MAX_JOBS = 3 * MIN_JOBS;
-const LOOK_MS = 200;
+const LOOK_MS = 400;
 /** Only what hangs is ended: on a busy computer, five nodes take several times as long. */
 const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 480);
 /** Time for a file to say what it was waiting for, after its timeout. */
@@ -35,11 +35,14 @@ delete env.TAP_FILE;
 // No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
 delete env.NODE_EXTRA_CA_CERTS;
 
+/** The simulator makes much short-lived garbage: with more room for it, it needs a sixth less time. */
+const YOUNG = '--min-semi-space-size=32';
+
 const running = new Set();
 
 function argumentsFor(files) {
   if (files.length > 1) return ['tools/together.mjs', ...files];
-  const preload = files[0].startsWith('sim/') ? ['--import', './tools/without-async-hooks.mjs'] : [];
+  const preload = files[0].startsWith('sim/') ? [YOUNG, '--import', './tools/without-async-hooks.mjs'] : [];
   return [...preload, `build/test/${files[0]}.test.js`];
 }
 
@@ -129,11 +132,13 @@ const idleMs = () =>
 function runAll(groups) {
   return new Promise((resolve) => {
     let jobs = 0;
-    let lastIdleMs = idleMs();
+    let last = { atMs: performance.now(), idleMs: idleMs() };
     const looking = setInterval(() => {
-      const before = lastIdleMs;
-      lastIdleMs = idleMs();
-      if (lastIdleMs - before > LOOK_MS / 3) fillUpTo(Math.min(jobs + 1, MAX_JOBS));
+      const before = last;
+      last = { atMs: performance.now(), idleMs: idleMs() };
+      // Time that the host takes from a virtual machine looks idle. Measured against LOOK_MS, each late look would add a job.
+      const idleCores = (last.idleMs - before.idleMs) / (last.atMs - before.atMs);
+      if (idleCores > 0.6) fillUpTo(Math.min(jobs + 1, MAX_JOBS));
     }, LOOK_MS);
     function fillUpTo(wanted) {
       for (; jobs < wanted && groups.length > 0; jobs++)

@@ -55,7 +55,7 @@ t.test('files that are named', async (t) => {
   for (const file of documents()) {
     for (const [, name] of readDocument(file).matchAll(named)) {
       // Tests may be named without the end of their file's name.
-      const there = ['', '.test.ts', '.slow.test.ts', '.ts'].some((end) =>
+      const there = ['', '.test.ts', '.slow.test.ts', '.soak.test.ts', '.ts'].some((end) =>
         existsSync(path.join(root, name! + end)),
       );
       t.ok(there, `${file}: ${name} is there`);

@@ -54,7 +54,9 @@ t.test('every test that the README names exists', async (t) => {
   t.ok(names.length > 10);
   for (const name of names)
     t.ok(
-      ['', '.test.ts', '.slow.test.ts'].some((end) => existsSync(path.join(root, name + end))),
+      ['', '.test.ts', '.slow.test.ts', '.soak.test.ts'].some((end) =>
+        existsSync(path.join(root, name + end)),
+      ),
       name,
     );
 });
