@@ -61,10 +61,14 @@ export interface SlabViews {
 export class SlabPool implements PagedPool, TabledPool {
   /** Size of all chunks, including places that are not in use, and of the slabs that are only on disk. */
   allocatedBytes = 0;
+  /** Size of the slabs that are in use. */
+  slabBytes = 0;
   /** Whether any slab has ever been written to disk. */
   hasSpilled = false;
   /** Set by an owner whose bad pages other nodes can supply. */
   content: PoolContent | null = null;
+  /** Set by an owner that can move its data into fewer slabs. A step returns false if there is nothing to gain. */
+  packer: { step(): boolean } | null = null;
   /** The address of a number that is not in use is the next such number plus one. */
   readonly #places = new SlabPlaces();
   /** How many numbers have been given out, how many are in use, and the last one that came back, or −1. */
@@ -123,14 +127,14 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#pager = pager;
     this.#number = pager.addPool(this);
     pager.tableBytes += PLACE_BYTES * this.#places.length;
-    pager.slabBytes += this.#slabBytes();
+    pager.slabBytes += this.slabBytes;
     for (const chunk of this.#chunks) if (chunk !== undefined) pager.addChunk(chunk, this);
   }
 
   leavePager(): void {
     if (this.#pager === null) return;
     this.#pager.removePool(this);
-    this.#pager.slabBytes -= this.#slabBytes();
+    this.#pager.slabBytes -= this.slabBytes;
     this.#pager.tableBytes -= PLACE_BYTES * this.#places.length;
     this.#pager = null;
   }
@@ -152,6 +156,11 @@ export class SlabPool implements PagedPool, TabledPool {
 
   isInMemory(slab: Slab): boolean {
     return this.#places.frame(slab) !== 0;
+  }
+
+  /** Whether a slab is known to be unreadable. */
+  isBad(slab: Slab): boolean {
+    return !this.isInMemory(slab) && this.#pager!.bad.at(this.#places.address(slab))?.pool === this;
   }
 
   /** Like `isInMemory`. During `Pager.prefetch`, a slab that is not there is asked for. */
@@ -205,7 +214,7 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#places.setAddress(slab, 0);
     this.#places.setSizeClass(slab, sizeClassOf(bytes));
     this.#places.setFrame(slab, this.#place(slab, this.#views.lastId) | USED);
-    if (this.#pager !== null) this.#pager.slabBytes += this.bytes(slab);
+    this.#count(this.bytes(slab));
     return slab;
   }
 
@@ -215,7 +224,7 @@ export class SlabPool implements PagedPool, TabledPool {
     if (frame === 0) this.allocatedBytes -= this.bytes(slab);
     else this.#vacate(this.#chunks[frame >>> CHUNK_SHIFT]!, placeOf(frame));
     if (this.#places.address(slab) !== 0) this.#freeCopy(slab);
-    if (this.#pager !== null) this.#pager.slabBytes -= this.bytes(slab);
+    this.#count(-this.bytes(slab));
     this.#places.setFrame(slab, 0);
     this.#releaseNumber(slab);
     this.#slabCount--;
@@ -434,6 +443,7 @@ export class SlabPool implements PagedPool, TabledPool {
     const bytes = SLAB_BYTES[sizeClass]!;
     const units = recordBytes(bytes) / UNIT_BYTES;
     this.#pager!.claim(address, bytes, count);
+    this.#count(count * bytes);
     this.allocatedBytes += count * bytes;
     this.#slabCount += count;
     for (; count > 0; count--, address += units) {
@@ -529,11 +539,9 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#freeNumber = slab;
   }
 
-  #slabBytes(): number {
-    let bytes = 0;
-    for (let slab = 0; slab < this.#numbers; slab++)
-      if (this.#places.sizeClass(slab) !== UNUSED_NUMBER) bytes += this.bytes(slab);
-    return bytes;
+  #count(bytes: number): void {
+    this.slabBytes += bytes;
+    if (this.#pager !== null) this.#pager.slabBytes += bytes;
   }
 
   #growTable(): void {

@@ -42,6 +42,9 @@ export interface LogStore {
   /** Entries up to `through` are covered by a durable snapshot: segments that hold nothing else may be removed. */
   compact(through: Index): void;
 
+  /** Reports to `onSpace` soon. From now on, the log prepares no files in `neededBytes` beyond its low mark. */
+  checkSpace(neededBytes: number): void;
+
   /**
    * Records why the node is in quarantine, or (null) that it is whole again. The record is durable when the promise
    * resolves, and the next start finds it as `recovery.doubt`.

@@ -6,12 +6,14 @@ import { readSlabTable, type SlabTable } from '../paging/slab-table.ts';
 import { TreeContent } from './tree-content.ts';
 import { SlabPool } from '../slab-pool.ts';
 import { MAX_STAMP } from './page.ts';
+import type { PageTree } from './page-tree.ts';
+import { TreePacker } from './tree-packer.ts';
 
-interface Tree {
-  readonly root: number;
-  readonly height: number;
-  uproot(): void;
-  replant(): void;
+interface MapOfStore {
+  readonly headBytes: number;
+  readonly tree: PageTree;
+  readonly bytes: number;
+  readonly count: number;
 }
 
 /** The memory of a store's maps, and the views that may refer to it. */
@@ -19,12 +21,13 @@ export class KeyedMemory {
   readonly views: OpenViews = new OpenViews();
   readonly pool: SlabPool = new SlabPool(this.views);
   readonly longValues: LongValues = new LongValues(this.pool);
-  readonly maps: { readonly headBytes: number; readonly tree: Tree }[] = [];
+  readonly maps: MapOfStore[] = [];
   /** What the maps are called, if a program has chosen them. Otherwise their order must be the same in all releases. */
   names: readonly string[] = [];
 
   constructor() {
     this.pool.content = new TreeContent(this);
+    this.pool.packer = new TreePacker(this);
   }
 
   /**

@@ -5,6 +5,7 @@ import {
   appendCells,
   CELL_HEADER_BYTES,
   cellAt,
+  cellBytesAt,
   childAt,
   clearPage,
   compact,
@@ -229,6 +230,43 @@ export class PageTree implements TreeRoot {
     if (removeCell(this.page, this.base, index) < this.#sparseBytes) this.#shrink(this.height);
   }
 
+  /**
+   * Moves as many entries as fit into the leaf for `key`, from the next one under the same parent. Returns the key at which
+   * that one begins now; null if it is gone, or if there is none.
+   */
+  fillLeaf(key: DataView): DataView | null {
+    this.open(key, 0, key.byteLength);
+    const pool = this.#pool;
+    const { page, base } = this;
+    const level = this.height - 1;
+    const parent = pool.view(this.#path[level]!);
+    const parentBase = baseOf(pool, this.#path[level]!);
+    const between = this.#at[level]! + 1;
+    if (between === countOf(parent, parentBase)) return null;
+    const right = this.#own(childAt(parent, parentBase, between));
+    const [rightPage, rightBase] = [pool.view(right), baseOf(pool, right)];
+    const count = countOf(rightPage, rightBase);
+    let moved = 0;
+    for (let room = ROOM_BYTES - usedBytes(page, base); moved < count; moved++)
+      if ((room -= cellBytesAt(rightPage, cellAt(rightPage, rightBase, moved)) + SLOT_BYTES) < 0) break;
+    this.#pathAt = -1;
+    compact(page, base);
+    appendCells(page, base, rightPage, rightBase, 0, moved);
+    removeCell(parent, parentBase, between);
+    if (moved === count) {
+      pool.deferFree(right);
+      this.#shrink(level);
+      return null;
+    }
+    for (; moved > 0; moved--) removeCell(rightPage, rightBase, 0);
+    const first = cellAt(rightPage, rightBase, 0);
+    const from = first + CELL_HEADER_BYTES;
+    const last = cellAt(page, base, countOf(page, base) - 1);
+    const separator = shortestAbove(page, last, rightPage, from, from + keyBytesAt(rightPage, first));
+    this.#addChild(level, separator, right);
+    return separator;
+  }
+
   /** Returns a page that may be changed: `slab` itself, or a copy that replaces it because a view may refer to it. */
   #own(slab: Slab): Slab {
     const pool = this.#pool;
@@ -351,6 +389,8 @@ export class PageTree implements TreeRoot {
     const between = Math.max(this.#at[level - 1]!, 0);
     const leftBefore = childAt(parent, parentBase, between - 1);
     const right = childAt(parent, parentBase, between);
+    // Merging is optional, and a removal beside a lost page must not fail for it.
+    if (pool.isBad(leftBefore) || pool.isBad(right)) return;
     const rightPage = pool.view(right);
     const rightBase = baseOf(pool, right);
     const cell = cellAt(parent, parentBase, between);

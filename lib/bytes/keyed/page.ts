@@ -91,7 +91,7 @@ export function markCell(page: DataView, cell: number): void {
   page.setUint16(cell + 2, page.getUint16(cell + 2, true) | MARK, true);
 }
 
-function cellBytesAt(page: DataView, cell: number): number {
+export function cellBytesAt(page: DataView, cell: number): number {
   const header = page.getInt32(cell, true);
   return CELL_HEADER_BYTES + (header & 0xffff) + ((header >>> 16) & ~MARK);
 }

@@ -1,7 +1,8 @@
 import { type ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.ts';
 import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
 import { KeyedEntry } from './keyed-entry.ts';
-import { CELL_HEADER_BYTES, cellAt, childAt, countOf, keyBytesAt, PAGE_BYTES, search } from './page.ts';
+import { type Branch, childrenOf, copyOfPage, keyAt, type Root, rootOf } from './branch.ts';
+import { cellAt, childAt, countOf, search } from './page.ts';
 import { baseOf, childIndex } from './page-tree.ts';
 import type { LongValues } from '../long-values.ts';
 import { type BadPage, UnreadablePage } from '../paging/bad-pages.ts';
@@ -10,15 +11,9 @@ import { MAX_SLAB_BYTES, type Slab, type SlabPool } from '../slab-pool.ts';
 import { type Copied, type Place, type PoolContent, quoted } from '../paging/pool-content.ts';
 import { rebuildSubtree } from './subtree.ts';
 
-const NO_KEY = new Uint8Array(0);
 /** A step of a search ends after so many pages, or after so many that were not in memory. */
 const STEP_PAGES = 256;
 const STEP_READS = 8;
-
-interface Root {
-  readonly root: Slab;
-  readonly height: number;
-}
 
 /** What is needed of a `KeyedMemory`. */
 export interface TreeMemory {
@@ -27,14 +22,6 @@ export interface TreeMemory {
   readonly longValues: LongValues;
   readonly maps: readonly { readonly tree: Root; readonly headBytes: number }[];
   readonly names: readonly string[];
-}
-
-/** A page, and the keys that belong below it. */
-interface Branch {
-  readonly slab: Slab;
-  readonly height: number;
-  readonly from: Uint8Array;
-  readonly before: Uint8Array | null;
 }
 
 /**
@@ -216,7 +203,7 @@ export class TreeContent implements PoolContent {
   /** Returns a copy of a page, without loading it into the cache. */
   #read(slab: Slab): DataView | UnreadablePage {
     try {
-      return viewOf(copyOf(this.#memory.pool.bytesOf(slab, 0, PAGE_BYTES, true)));
+      return copyOfPage(this.#memory.pool, slab);
     } catch (error) {
       if (error instanceof UnreadablePage) return error;
       throw error;
@@ -253,25 +240,6 @@ export class TreeContent implements PoolContent {
     const piece = this.#memory.longValues.slabsOf(entry.valueSlab, entry.valueBytes).indexOf(slab);
     return piece < 0 ? null : pieceAt(owner, key, entry.valueBytes, piece);
   }
-}
-
-function rootOf({ root, height }: Root): Branch {
-  return { slab: root, height, from: NO_KEY, before: null };
-}
-
-function keyAt(page: DataView, index: number): Uint8Array {
-  const cell = cellAt(page, 0, index);
-  return new Uint8Array(page.buffer, page.byteOffset + cell + CELL_HEADER_BYTES, keyBytesAt(page, cell));
-}
-
-function childrenOf(page: DataView, { height, from, before }: Branch): Branch[] {
-  const keys = Array.from({ length: countOf(page, 0) }, (_, index) => keyAt(page, index));
-  return [from, ...keys].map((first, i) => ({
-    slab: childAt(page, 0, i - 1),
-    height: height - 1,
-    from: first,
-    before: keys[i] ?? before,
-  }));
 }
 
 function pieceAt(owner: number, key: Uint8Array, valueBytes: number, piece: number): Place {

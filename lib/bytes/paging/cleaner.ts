@@ -1,3 +1,4 @@
+import type { DiskRoom } from './disk-room.ts';
 import { FileScan, type RecordVisitor } from './file-scan.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
 import type { Slab } from './slab-sizes.ts';
@@ -5,6 +6,8 @@ import type { Slab } from './slab-sizes.ts';
 /** The share of the data from which garbage is cleaned, and the same on a disk that is nearly full. */
 const GARBAGE_SHARE = 1 / 2;
 const GARBAGE_SHARE_WHEN_LOW = 1 / 10;
+/** Less than this share of a file is never worth copying the rest. */
+const LEAST_SHARE = 1 / 128;
 /** Files grow with the data, so this many are small. Each start adds one, and without merging they would use up the slots. */
 const SMALL_FILES = 64;
 
@@ -15,8 +18,7 @@ export interface RecordOwner {
 
 /** What the cleaner knows about the disk and the cache. */
 export interface CleanerDeps {
-  readonly space: 'ample' | 'low' | 'full';
-  readonly freeBytes: number;
+  readonly room: DiskRoom;
   readonly unsavedBytes: number;
 }
 
@@ -34,6 +36,11 @@ export class Cleaner {
     };
   }
 
+  /** Whether `step` has something to do. */
+  hasWork(deps: CleanerDeps): boolean {
+    return this.#scan?.isOver === false || this.#choose(deps) !== null;
+  }
+
   /** Cleans one block, if there is reason to. Returns how many bytes it has looked at. */
   step(deps: CleanerDeps): number {
     if (this.#scan?.isOver !== false) {
@@ -48,21 +55,24 @@ export class Cleaner {
     return bytes;
   }
 
-  #choose({ space, freeBytes, unsavedBytes }: CleanerDeps): PageFile | null {
+  #choose({ room, unsavedBytes }: CleanerDeps): PageFile | null {
     const files = this.#files;
-    const { bytes, retainedBytes, liveBytes, maxFileBytes } = files;
-    const share = space === 'ample' ? GARBAGE_SHARE : GARBAGE_SHARE_WHEN_LOW;
-    const garbageBytes = bytes - retainedBytes - liveBytes;
-    const hasGarbage = garbageBytes > share * (liveBytes + unsavedBytes) + 2 * files.sizes.minFileBytes;
+    const { bytes, garbageBytes, liveBytes, maxFileBytes } = files;
+    const isAmple = room.level === 'ample';
+    const share = room.isUrgent ? LEAST_SHARE : isAmple ? GARBAGE_SHARE : GARBAGE_SHARE_WHEN_LOW;
+    const hasGarbage =
+      room.isUrgent || garbageBytes > share * (liveBytes + unsavedBytes) + 2 * files.sizes.minFileBytes;
     const isScattered = files.byNumber.size > SMALL_FILES + (4 * bytes) / maxFileBytes;
     if (!hasGarbage && !isScattered) return null;
     // A file that a snapshot names is freed only by the next one, which needs space, too.
-    const roomBytes = (freeBytes - unsavedBytes) / 2;
+    const roomBytes = room.freeBytes - unsavedBytes - room.keptBytes;
     let best: PageFile | null = null;
     let lowest = hasGarbage ? 1 / (1 + share) : 1 / 4;
     for (const file of files.byNumber.values()) {
       if (file.use !== 'live' || file.isDamaged || !files.isComplete(file) || file.liveBytes > roomBytes)
         continue;
+      // A transfer keeps it, so its copy would only take more space.
+      if (!isAmple && files.pinsOf(file.number) > 1) continue;
       const fill = file.liveBytes / (hasGarbage ? file.bytes : maxFileBytes);
       if (fill < lowest) [best, lowest] = [file, fill];
     }

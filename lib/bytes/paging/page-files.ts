@@ -76,6 +76,7 @@ export class PageFiles {
   queuedBytes = 0;
   /** Total since the start. */
   writtenBytes = 0;
+  removedFiles = 0;
   /** Whether the last job found no space. Nothing is written until `retry` is called or a file was removed. */
   isFull = false;
   /** Whether a snapshot may name more files than earlier releases can read. */
@@ -119,6 +120,20 @@ export class PageFiles {
     return this.bytes === 0 && this.#running === null && this.#removals.length === 0 && !this.isFull;
   }
 
+  get isRemoving(): boolean {
+    return this.#running === 'removal' || this.#removals.length > 0;
+  }
+
+  /** Size of what has been appended, and takes no space on the disk yet. */
+  get unwrittenBytes(): number {
+    return this.queuedBytes + (this.#open?.bytes ?? 0);
+  }
+
+  /** Size of the records that are not in use, in files that still are. */
+  get garbageBytes(): number {
+    return this.bytes - this.retainedBytes - this.liveBytes;
+  }
+
   /** The size at which a new file is begun. */
   get maxFileBytes(): number {
     return Math.min(
@@ -132,8 +147,8 @@ export class PageFiles {
     return file !== this.#current && file.writtenBytes === file.bytes;
   }
 
-  isPinned(number: number): boolean {
-    return this.#pins.has(number);
+  pinsOf(number: number): number {
+    return this.#pins.get(number) ?? 0;
   }
 
   fileOf(address: Address): PageFile {
@@ -258,7 +273,8 @@ export class PageFiles {
     if (state !== 'running') {
       this.#running = null;
       this.isFull = state === 'full';
-      if (state === 'done' && running !== 'removal') this.#written(running!);
+      if (running === 'removal') this.removedFiles++;
+      else if (state === 'done') this.#written(running!);
     }
     this.#startNext();
     return state === 'done';

@@ -3,6 +3,7 @@ import { type BadPage, BadPages, UnreadablePage } from './bad-pages.ts';
 import type { Chunk } from './chunk.ts';
 import { Checkpoint, type SyncPages } from './checkpoint.ts';
 import { Cleaner } from './cleaner.ts';
+import { DiskRoom } from './disk-room.ts';
 import { FileScan } from './file-scan.ts';
 import type { PageDevice } from './page-device.ts';
 import { DEFAULT_SIZES, type PageFile, PageFiles, type PageFileSizes } from './page-files.ts';
@@ -65,9 +66,7 @@ export class Pager {
   lost: BadPage | null = null;
   /** Whether the state may be in the middle of a change. Otherwise a bad page fails only whoever has asked for it. */
   isChanging = true;
-  /** How full the disk is: when `low`, garbage is cleaned early; when `full`, the rest is left to the log. */
-  space: 'ample' | 'low' | 'full' = 'ample';
-  freeBytes: number = Infinity;
+  readonly room: DiskRoom = new DiskRoom();
   /** Called with the number of a damaged file. The next snapshot by reference moves its good slabs to another. */
   onDamage: (file: number) => void = () => undefined;
   /** Called when `work` may have something to do, and after a failure. */
@@ -122,6 +121,7 @@ export class Pager {
         this.onDamage(file.number);
       },
     });
+    this.room.files = this.#files;
     this.#cleaner = new Cleaner(this.#files, this.#ownersOf);
   }
 
@@ -189,6 +189,13 @@ export class Pager {
   /** Whether the data cannot grow, because the files have found no space. */
   get isFull(): boolean {
     return this.#files !== null && (this.#files.isFull || this.#files.isExhausted);
+  }
+
+  /** Whether space is on its way back without a snapshot. */
+  get isCleaning(): boolean {
+    const files = this.#files;
+    if (files === null || files.isFull || this.loading !== null || this.failure !== null) return false;
+    return files.isRemoving || this.#cleaner!.hasWork(this);
   }
 
   /** Whether no entry should be applied until the disk has caught up. `onWork` is called then. */
@@ -302,7 +309,7 @@ export class Pager {
     // `work` comes first: a job may have ended since its last call, and then nothing would end the wait.
     for (this.work(); this.isBehind; this.work()) {
       if (this.failure !== null) throw this.failure;
-      if (this.#files!.isFull || this.space === 'full') throw this.#fail(noRoomToLoad());
+      if (this.#files!.isFull || this.room.level === 'full') throw this.#fail(noRoomToLoad());
       if (this.#files!.queuedBytes > 0) await new Promise<void>((resume) => this.#jobWaiters.push(resume));
     }
   }
@@ -361,7 +368,7 @@ export class Pager {
   }
 
   isPinned(number: number): boolean {
-    return this.#files?.isPinned(number) ?? false;
+    return (this.#files?.pinsOf(number) ?? 0) > 0;
   }
 
   /** Returns a new number for a file of another node's snapshot. */
@@ -484,7 +491,6 @@ export class Pager {
   /** @internal Counts `count` records from `address` on as the slabs, of `bytes` each, of a restored pool. */
   claim(address: Address, bytes: number, count: number): void {
     this.#files!.claim(this.#files!.fileOf(address), bytes, count);
-    this.slabBytes += count * bytes;
   }
 
   /** @internal */
@@ -519,7 +525,7 @@ export class Pager {
     // The iterator also visits the chunks that are added, or put back at the end.
     for (const [chunk, pool] of this.#chunks) {
       if (this.#cacheBytes <= target || stuckSteps === STEPS_WHILE_STUCK) break;
-      const mayWrite = this.space !== 'full' && this.#hasQueueRoom(files);
+      const mayWrite = this.room.level !== 'full' && this.#hasQueueRoom(files);
       if (!mayWrite) stuckSteps++;
       pool.evict(chunk, mayWrite);
       if (this.#chunks.delete(chunk)) this.#chunks.set(chunk, pool);

@@ -150,9 +150,9 @@ export class DirectLogStore implements LogStore {
   }
 
   /** Checks the free space on the disk and reports it to `onSpace`, or a failure to `onFailure`. */
-  checkSpace(): void {
+  checkSpace(neededBytes?: number): void {
     if (this.#closed) return;
-    const space = this.#scheduler.checkSpace();
+    const space = this.#scheduler.checkSpace(neededBytes);
     if (space !== null) this.#reportSpace(space);
   }
 

@@ -202,7 +202,8 @@ export class LogEngine {
   }
 
   /** Free space on the disk; null: not known. If there is too little, releases what was prepared ahead. */
-  checkSpace(): DiskSpace | null {
+  checkSpace(neededBytes: number = this.#preallocation.neededBytes): DiskSpace | null {
+    this.#preallocation.neededBytes = neededBytes;
     return this.#run(() => this.#preallocation.check());
   }
 

@@ -141,10 +141,10 @@ export class LogScheduler {
   }
 
   /** Checks the free space on the disk at once; null if it is not known, and after a failure. */
-  checkSpace(): DiskSpace | null {
+  checkSpace(neededBytes?: number): DiskSpace | null {
     if (this.#failure !== null) return null;
     try {
-      return this.#engine.checkSpace();
+      return this.#engine.checkSpace(neededBytes);
     } catch (error) {
       this.#fail(error);
       return null;

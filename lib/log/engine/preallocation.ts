@@ -28,6 +28,8 @@ const CHECKS_PER_MARK = 16;
  */
 export class Preallocation {
   readonly spares: SpareSegments;
+  /** Space beyond the low mark that others need. Nothing is prepared in it. */
+  neededBytes = 0;
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #sizes: LogSizes;
@@ -70,7 +72,7 @@ export class Preallocation {
     this.#space = space;
     const mark = lowMark(space, this.#sizes.lowSpaceBytes);
     this.#bytesUntilCheck = mark / CHECKS_PER_MARK;
-    this.#isScarce = space.freeBytes < mark;
+    this.#isScarce = space.freeBytes < mark + this.neededBytes;
     if (this.#isScarce) {
       this.spares.giveUp();
       this.#reserve.recount();
@@ -148,7 +150,8 @@ export class Preallocation {
   /** Whether there is enough space to create a spare: the disk must not count as nearly full because of it. */
   #isEnoughFor(bytes: number): boolean {
     const space = this.#space;
-    return space === null || space.freeBytes >= bytes + 2 * lowMark(space, this.#sizes.lowSpaceBytes);
+    if (space === null) return true;
+    return space.freeBytes >= bytes + this.neededBytes + 2 * lowMark(space, this.#sizes.lowSpaceBytes);
   }
 }
 

@@ -93,6 +93,9 @@ class LogThread {
   #hurriedMs = 0;
   /** The free space that the node was last told of. */
   #reportedBytes = Infinity;
+  /** See `LogStore.checkSpace`. It is not done on arrival, which may be in the middle of a write. */
+  #neededBytes = 0;
+  #isSpaceWanted = false;
   #blocksBefore = 0;
   #bytesBefore = 0;
   readonly #never = new Int32Array(new SharedArrayBuffer(4));
@@ -162,7 +165,8 @@ class LogThread {
   };
 
   readonly #checkSpace = (nowMs: number): number => {
-    const space = this.#scheduler.checkSpace();
+    this.#isSpaceWanted = false;
+    const space = this.#scheduler.checkSpace(this.#neededBytes);
     if (space === null) return 0;
     const { lowSpaceBytes, spaceIntervalMs } = this.#sizes;
     this.#reportSpace(space);
@@ -191,6 +195,7 @@ class LogThread {
         // After an idle time, the next check may be ten seconds away, and writes can fill the disk sooner.
         this.#spaceChecks.hurry(now);
       }
+      if (this.#isSpaceWanted) this.#checkSpace(now);
       if (now >= this.#removal.dueMs) this.#removal.step();
       const isPreparing = this.#scheduler.next === 'prepare';
       if (isPreparing && this.#mayPrepare(now)) {
@@ -244,6 +249,11 @@ class LogThread {
       }
       case 'compact':
         this.#scheduler.compact(message.through);
+        break;
+      case 'checkSpace':
+        this.#reportedBytes = Infinity;
+        this.#neededBytes = message.neededBytes;
+        this.#isSpaceWanted = true;
         break;
       case 'quarantine':
         this.#scheduler.setQuarantine(message.reason, (result) => this.#answer(message.id, result));

@@ -204,6 +204,10 @@ class ThreadLogStore implements LogStore {
     if (this.#closing === null) this.#post({ kind: 'compact', through });
   }
 
+  checkSpace(neededBytes: number): void {
+    if (this.#closing === null) this.#post({ kind: 'checkSpace', neededBytes });
+  }
+
   async setQuarantine(reason: string | null): Promise<void> {
     await this.#request((id) => ({ kind: 'quarantine', id, reason }));
   }

@@ -27,6 +27,7 @@ import { MemoryGuard } from '../guards/memory-guard.ts';
 import { QuarantineGuard } from '../guards/quarantine-guard.ts';
 import { ReportSender } from '../guards/report-sender.ts';
 import { SpaceGuard } from '../guards/space-guard.ts';
+import { SpaceReclaimer } from '../guards/space-reclaimer.ts';
 import { PeerSender } from '../loop/append-outbox.ts';
 import { Applier } from '../loop/applier.ts';
 import { BatchSize } from '../loop/batcher.ts';
@@ -174,6 +175,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly snapshots: Snapshots = new Snapshots(this);
   readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
   readonly pageRepair: PageRepair = new PageRepair(this);
+  readonly reclaimer: SpaceReclaimer = new SpaceReclaimer(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
 
   // Requests of clients, and those that the machine makes by itself.
@@ -253,7 +255,12 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
 
   /** Called when the log has checked how much space the disk has. */
   onSpace(space: DiskSpace): void {
-    if (!this.space.record(space)) return;
+    this.reclaimer.measured();
+    if (this.space.record(space)) this.onLowChanged();
+  }
+
+  /** Called when the disk has become nearly full, or has space again. */
+  onLowChanged(): void {
     this.reportSender.send();
     const state = this.space.low ? 'is nearly full' : 'has space again';
     this.telemetry.events.add('node', `the disk of node ${this.id} ${state}`);

@@ -138,6 +138,8 @@ export class Turn implements TurnSteps {
     const { isBehind } = pager;
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
     pageRepair.turn(loop.now);
+    if (this.#driver.space.review()) this.#driver.onLowChanged();
+    this.#driver.reclaimer.turn(loop.now);
     health.paging(isBehind, pager.slowReadMs);
     health.applying(applier.applied, core.commitIndex, loop.now);
     health.wantsSuccessor = pageRepair.wantsSuccessor || this.#driver.answers.isWrong;
@@ -150,7 +152,7 @@ export class Turn implements TurnSteps {
     const { answers, pageRepair } = this.#driver;
     if (core.installing || answers.holdsState) return 'nothing';
     if (!giveWay.pauses(applier.applied, core.commitIndex, loop.now))
-      applier.advance(Math.min(core.commitIndex, pageRepair.limit));
+      applier.advance(Math.min(core.commitIndex, pageRepair.limit, this.#driver.reclaimer.limit));
     // The entries just applied may have shown a difference.
     if ((answers.holdsState as boolean) || pageRepair.isOutOfService) return 'nothing';
     waiting.turn(loop.now);

@@ -5,9 +5,18 @@ import type { CommonDeps } from '../common-deps.ts';
 import { GrowthDetector } from './growth-detector.ts';
 
 /** Free space must exceed a mark by this factor before the node accepts anything again. */
-const HYSTERESIS = 1.25;
+export const HYSTERESIS = 1.25;
 
-export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'options' | 'reports' | 'state'>;
+/**
+ * Page files give space back only by being copied. With less slack than this share of the data, each file has so little
+ * garbage that this takes forever; and there must be room for a few files.
+ */
+const SLACK_SHARE = 1 / 20;
+const SLACK_FILES = 3;
+/** The next snapshot may be this much larger than the last: pages that have moved make its tables longer. */
+const SNAPSHOT_GROWTH = 1.25;
+
+export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'reports' | 'state'>;
 
 /**
  * Protects a node whose disk fills up. Below the first mark, a leader accepts no more data and makes way for a node
@@ -16,6 +25,12 @@ export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'options' | 'reports' | '
  * there is space again, the node accepts everything again.
  */
 export class SpaceGuard {
+  /** The first mark, and the free space that would be left after a snapshot by reference, as of the last `review`. */
+  markBytes = 0;
+  spareBytes: number = Infinity;
+  /** Set by `SpaceReclaimer`: how much of the used space is about to be freed, and whether batches must wait for that. */
+  returningBytes = 0;
+  isBacklogged = false;
   readonly #deps: SpaceGuardDeps;
   #free: DiskSpace | null = null;
   #low = false;
@@ -46,22 +61,40 @@ export class SpaceGuard {
     return this.#free?.freeBytes ?? 0;
   }
 
-  /**
-   * Takes in news from the log. Returns whether the other nodes should be told now, because this node stops
-   * accepting writes or accepts them again.
-   */
+  /** Takes in news from the log. Returns what `review` does. */
   record(space: DiskSpace): boolean {
-    const { logger, minFreeBytes } = this.#deps.options;
+    const { options, state } = this.#deps;
     this.#free = space;
-    const mark = lowMark(space, minFreeBytes);
-    const { freeBytes } = space;
-    this.#full = freeBytes < fullMark(mark) * (this.#full ? HYSTERESIS : 1);
-    const { pager, savesByReference } = this.#deps.state;
-    // No space comes back without a snapshot, which must first write what is only in memory.
-    const reservedBytes = savesByReference ? pager.unsavedBytes : 0;
-    const low = freeBytes - reservedBytes < mark * (this.#low ? HYSTERESIS : 1);
-    pager.freeBytes = freeBytes;
-    pager.space = this.#full ? 'full' : low ? 'low' : 'ample';
+    const mark = fullMark(lowMark(space, options.minFreeBytes));
+    this.#full = space.freeBytes < mark * (this.#full ? HYSTERESIS : 1);
+    state.pager.room.freeBytes = space.freeBytes;
+    return this.review();
+  }
+
+  /**
+   * Looks at what has been changed since the last news: a deletion of 30 bytes makes a page of 4 KiB unsaved. Returns whether
+   * the other nodes should be told now, because this node stops accepting writes or accepts them again.
+   */
+  review(): boolean {
+    if (this.#free === null) return false;
+    const { log, options, state } = this.#deps;
+    const { logger, minFreeBytes } = options;
+    const { room } = state.pager;
+    const { freeBytes } = this.#free;
+    let mark = lowMark(this.#free, minFreeBytes);
+    this.spareBytes = freeBytes;
+    if (state.savesByReference) {
+      const { liveBytes, maxFileBytes } = room.files!;
+      const { latest } = log.snapshots;
+      const tableBytes = latest?.pages === undefined ? 0 : SNAPSHOT_GROWTH * latest.sizeBytes;
+      mark = Math.floor(Math.max(mark, SLACK_SHARE * liveBytes, SLACK_FILES * maxFileBytes));
+      // No space comes back without a snapshot, which must first write what is only in memory.
+      this.spareBytes = room.freeBytes - state.pager.unsavedBytes - tableBytes;
+    }
+    this.markBytes = mark;
+    const low = this.spareBytes < mark * (this.#low ? HYSTERESIS : 1);
+    // Cleaning begins before the mark, so that garbage alone refuses no write.
+    room.level = this.#full ? 'full' : this.spareBytes < 2 * mark ? 'low' : 'ample';
     if (low === this.#low) return false;
     this.#low = low;
     if (low)
@@ -88,9 +121,10 @@ export class SpaceGuard {
    * include one.
    */
   get hasReserve(): boolean {
-    if (this.#free === null || this.#full) return false;
+    if (this.#free === null) return false;
     const { core, options, reports } = this.#deps;
     const full = fullMark(lowMark(this.#free, options.minFreeBytes)) * HYSTERESIS;
+    if (this.#full && this.#free.freeBytes + this.returningBytes < full) return false;
     return canWrite({ ...core.config, outgoing: [] }, (id) => {
       const report = reports.of(id);
       return report?.low !== true || report.freeBytes > full;
@@ -101,7 +135,7 @@ export class SpaceGuard {
   get hasHalfReserve(): boolean {
     if (this.#free === null) return false;
     const low = lowMark(this.#free, this.#deps.options.minFreeBytes);
-    return this.#free.freeBytes >= (low + fullMark(low)) / 2;
+    return this.#free.freeBytes + this.returningBytes >= (low + fullMark(low)) / 2;
   }
 
   /** Whether the machine tells the size of all its data, so that commands can be judged by what they do. */
@@ -123,7 +157,8 @@ export class SpaceGuard {
 
   /** Whether a message from the leader is refused for lack of space. The leader sends it again. */
   refuses(message: Message): boolean {
-    return this.#full && message.kind === 'append' && message.entries.some((e) => e.kind === EntryKind.batch);
+    if (!this.#full && !this.isBacklogged) return false;
+    return message.kind === 'append' && message.entries.some((e) => e.kind === EntryKind.batch);
   }
 
   /** Whether enough voters for a write have space. A node that has reported nothing counts as having space. */

@@ -171,6 +171,8 @@ const COMPARED = 4;
  * milliseconds, and ten or more while their code is new. So the size follows from how long the last batches took.
  */
 export class BatchSize {
+  /** Set while a disk has no room for the pages that a larger batch may change. */
+  limitBytes: number = Infinity;
   readonly #leastBytes: number;
   readonly #mostBytes: number;
   #bytes: number;
@@ -185,7 +187,7 @@ export class BatchSize {
 
   /** A batch that has reached this size is full. */
   get bytes(): number {
-    return this.#bytes;
+    return Math.min(this.#bytes, this.limitBytes);
   }
 
   /** Called when a batch of `bytes` has been applied. */

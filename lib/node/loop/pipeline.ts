@@ -21,6 +21,7 @@ export interface PipelineDeps {
   readonly runtime: Runtime;
   readonly records: RecordBuffer;
   readonly batchSize: BatchSize;
+  readonly reclaimer?: { readonly isHolding: boolean };
 }
 
 /** Passes on a run of frames that no longer has a place in this pipeline. */
@@ -93,6 +94,7 @@ export class Pipeline {
   /** When a waiting batch is proposed if nothing happens before. */
   nextTurnMs(now: number): number {
     if (this.batcher.queuedBytes === 0 || this.#deps.core.transferring) return Infinity;
+    if (this.#deps.reclaimer?.isHolding === true) return Infinity;
     return now < this.holdUntilMs ? this.holdUntilMs : this.#returning.untilMs;
   }
 
@@ -138,6 +140,8 @@ export class Pipeline {
     // Propose nothing during a leadership transfer: waking up for it would keep the loop spinning until the transfer
     // ends.
     if (this.#deps.core.transferring || inFlight >= MAX_PIPELINE) return false;
+    // The log would take the space that is being reclaimed.
+    if (this.#deps.reclaimer?.isHolding === true) return false;
     if (now < this.holdUntilMs && !this.batcher.hasFull) return false;
     if (inFlight === 0) return !this.#returning.areAwaited(now);
     if (this.batcher.hasFull) return true;

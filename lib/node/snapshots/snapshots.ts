@@ -75,6 +75,15 @@ export class Snapshots {
     return { ...this.#counts, running: this.#running !== null };
   }
 
+  /** See `SnapshotSchedule.freedBytes`. */
+  get freedBytes(): number {
+    return this.#schedule.freedBytes;
+  }
+
+  get hasFailed(): boolean {
+    return this.#last.failure !== null;
+  }
+
   /** The reason why the log cannot be shortened; null if it can. */
   get trouble(): Finding | null {
     const { failure } = this.#last;
@@ -212,6 +221,7 @@ export class Snapshots {
       this.#running = null;
       this.#last = { ...this.#last, endedMs, tookMs: endedMs - startedMs };
       if (!this.#isClosed) report();
+      if (this.#deps.space.low) this.#deps.wake();
     };
     this.#running = this.#write(meta, startedMs, reason).then(
       (isWritten) => end(() => (isWritten ? this.#onWritten(meta, reason) : this.#onPutOff(reason))),

@@ -1,0 +1,184 @@
+import { MAX_PACKED_BYTES } from '../../bytes/keyed/tree-packer.ts';
+import { poolsOf, type SlabPool } from '../../bytes/slab-pool.ts';
+import type { Index } from '../../core/types.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import { HYSTERESIS, type SpaceGuard } from './space-guard.ts';
+
+/* Amounts of spare space, in multiples of the low mark. */
+/** Below this, a turn applies one entry: a few milliseconds of deletions can make tens of megabytes unsaved. */
+const CAREFUL = 4;
+/** Below this, entries wait while space can be had. The rest holds the copy of one file, and what one entry changes. */
+const FLOOR = 5 / 8;
+/** Any garbage is cleaned until there is this much more. */
+const URGENT = 1 / 8;
+/** The cleaner goes this far while it has emptied files that a snapshot would free, and else nearly all the way. */
+const CLEANER_FLOOR = 1 / 3;
+const LAST_FLOOR = 1 / 32;
+/** Freeing this much is worth a snapshot of its own. */
+const WORTH = 1 / 4;
+
+/** A follower whose entries wait stores no more than this many. */
+const MAX_BACKLOG = 16;
+/** Each frees at most one page, and reads a few. */
+const PACKING_STEPS = 8;
+/** How many bytes of pages a byte of log can make unsaved: a deletion of 32 bytes changes a page. */
+const AMPLIFICATION = 128;
+/** A batch may use up this share of the spare space. */
+const BATCH_SHARE = 1 / 4;
+
+export interface SpaceReclaimerDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'reports' | 'state' | 'wake'> {
+  readonly batchSize: { limitBytes: number };
+  readonly applier: { readonly applied: Index };
+  readonly space: SpaceGuard;
+  readonly pageRepair: { readonly isOutOfService: boolean };
+  readonly snapshots: {
+    readonly counts: { readonly taken: number; readonly running: boolean };
+    readonly freedBytes: number;
+    readonly hasFailed: boolean;
+    ask(reason: 'disk nearly full'): void;
+  };
+}
+
+/**
+ * Turns removed data into free space on a nearly full disk (docs/internals/paging.md). A removal first takes space: its page
+ * is written anew, and the old copy goes only when the cleaner has emptied its file and a snapshot has let go of that. So
+ * entries wait whenever they would use up the room that these two need.
+ */
+export class SpaceReclaimer {
+  /** Whether entries wait for space that is on its way. */
+  isHolding = false;
+  /** The last entry that may be applied. */
+  limit: Index = Infinity;
+  readonly #deps: SpaceReclaimerDeps;
+  /** What the log has been told to leave free. */
+  #neededBytes = 0;
+  /** The count of removed files and snapshots at the last measurement. */
+  #measuredAfter = 0;
+  /** Until when a measurement, and a snapshot that was asked for, are awaited. Neither may hold entries for good. */
+  #measuringUntilMs = 0;
+  #asked = { after: -1, untilMs: 0 };
+  /** The pools that may have something to pack, as of an entry. */
+  #packing: { index: Index; pools: SlabPool[] } = { index: -1, pools: [] };
+
+  constructor(deps: SpaceReclaimerDeps) {
+    this.#deps = deps;
+  }
+
+  nextTurnMs(now: number): number {
+    return this.isHolding ? now + this.#deps.options.heartbeatMs : Infinity;
+  }
+
+  /** Called when the log has reported the free space. */
+  measured(): void {
+    this.#measuringUntilMs = 0;
+    if (this.limit < Infinity) this.#deps.wake();
+  }
+
+  /** Called in each turn, after `SpaceGuard.review`. */
+  turn(now: number): void {
+    const { applier, core, space, state, wake } = this.#deps;
+    const { room } = state.pager;
+    const { isHolding, limit } = this;
+    const isPaged = space.known && state.savesByReference;
+    if (isPaged) {
+      this.#keepLogAway();
+      this.#limitBatches();
+    }
+    if (!isPaged || space.spareBytes >= CAREFUL * space.markBytes) {
+      if (limit === Infinity) return;
+      this.limit = Infinity;
+      this.isHolding = space.isBacklogged = room.isUrgent = false;
+      space.returningBytes = room.keptBytes = 0;
+    } else {
+      const floorBytes = this.#floorBytes;
+      this.isHolding = this.#reclaim(now, floorBytes + URGENT * space.markBytes) && space.spareBytes < floorBytes;
+      this.limit = applier.applied + (this.isHolding ? 0 : 1);
+      space.isBacklogged = this.isHolding && core.commitIndex > applier.applied + MAX_BACKLOG;
+      if (space.low && !this.isHolding) this.#pack();
+    }
+    if (!this.isHolding && (isHolding || (this.limit > limit && limit < core.commitIndex))) wake();
+  }
+
+  /** The spare space that the next entry should find. */
+  get #floorBytes(): number {
+    const { applier, core, space, state } = this.#deps;
+    const next = applier.applied + 1;
+    const entryBytes = next > core.prevIndex && next <= core.commitIndex ? core.sizeAt(next) : 0;
+    const worstBytes = state.pager.room.files!.maxFileBytes + AMPLIFICATION * entryBytes;
+    return Math.max(FLOOR * space.markBytes, Math.min(worstBytes, space.markBytes));
+  }
+
+  /** An entry is applied whole, also by a follower that has less space than this node. */
+  #limitBatches(): void {
+    const { batchSize, reports, space } = this.#deps;
+    let bytes = space.spareBytes;
+    if (reports.someLow) for (const [, { low, freeBytes }] of reports.all()) if (low) bytes = Math.min(bytes, freeBytes);
+    batchSize.limitBytes = (BATCH_SHARE * bytes) / AMPLIFICATION;
+  }
+
+  /** Spare segments would take the space that the next snapshot needs. */
+  #keepLogAway(): void {
+    const { log, space, state } = this.#deps;
+    const neededBytes = state.pager.room.freeBytes - space.spareBytes + space.markBytes / 2;
+    if (Math.abs(neededBytes - this.#neededBytes) < space.markBytes / 4) return;
+    log.checkSpace((this.#neededBytes = neededBytes));
+  }
+
+  /** Takes the next step of cleaning, snapshot, removal and measurement. Returns whether one of them is under way. */
+  #reclaim(now: number, urgentBytes: number): boolean {
+    const { log, options, snapshots, space, state, wake } = this.#deps;
+    const { pager } = state;
+    const { room } = pager;
+    const { garbageBytes, maxFileBytes, removedFiles } = room.files!;
+    const { low, markBytes, spareBytes } = space;
+    const { freedBytes } = snapshots;
+    const { running, taken } = snapshots.counts;
+    const soonBytes = spareBytes + freedBytes;
+    const wantedBytes = HYSTERESIS * markBytes - soonBytes;
+
+    const wasCleaning = pager.isCleaning;
+    room.isUrgent = low && (soonBytes < urgentBytes || (wantedBytes > 0 && garbageBytes >= wantedBytes));
+    const floor = !low ? 1 : freedBytes > 0 ? CLEANER_FLOOR : LAST_FLOOR;
+    room.keptBytes = room.freeBytes - pager.unsavedBytes - spareBytes + floor * markBytes;
+    const { isCleaning } = pager;
+    if (isCleaning && !wasCleaning) wake();
+
+    if (removedFiles + taken !== this.#measuredAfter && !isCleaning) {
+      this.#measuredAfter = removedFiles + taken;
+      this.#measuringUntilMs = now + options.electionTimeoutMs;
+      log.checkSpace(this.#neededBytes);
+    }
+    const isWorthIt = freedBytes >= WORTH * markBytes || (low && (wantedBytes <= 0 || spareBytes < urgentBytes));
+    const mayAsk = !isCleaning && !running && !snapshots.hasFailed && this.#asked.after !== taken;
+    if (freedBytes > 0 && isWorthIt && mayAsk && room.level !== 'ample') {
+      this.#asked = { after: taken, untilMs: now + options.electionTimeoutMs };
+      snapshots.ask('disk nearly full');
+    }
+    const isAsked = this.#asked.after === taken && now < this.#asked.untilMs;
+    const isBusy = isCleaning || running || isAsked || now < this.#measuringUntilMs;
+    space.returningBytes = isBusy ? freedBytes + maxFileBytes : 0;
+    return isBusy;
+  }
+
+  #pack(): void {
+    const { applier, core, pageRepair, space, state, wake } = this.#deps;
+    const { pager } = state;
+    const isUsable = !core.installing && !pageRepair.isOutOfService && pager.failure === null;
+    if (!isUsable || pager.isBehind) return;
+    const { room } = pager;
+    const tableBytes = room.freeBytes - pager.unsavedBytes - space.spareBytes;
+    const leastBytes = tableBytes + room.files!.maxFileBytes + MAX_PACKED_BYTES;
+    const hasRoom = (): boolean => room.freeBytes - pager.unsavedBytes >= leastBytes;
+    if (this.#packing.index !== applier.applied)
+      this.#packing = { index: applier.applied, pools: poolsOf(state.machine) };
+    const { pools } = this.#packing;
+    let steps = 0;
+    while (steps < PACKING_STEPS && pools.length > 0 && hasRoom()) {
+      const pool = pools.at(-1)!;
+      if (!pool.isRetired && pool.packer?.step() === true) steps++;
+      else pools.pop();
+    }
+    // The next turn begins to clean, or goes on.
+    if (steps > 0) wake();
+  }
+}
