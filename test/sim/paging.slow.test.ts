@@ -199,8 +199,11 @@ t.test(
     const node = cluster.leader;
     await cluster.simulation.run(2000);
     await cluster.put(1);
-    node.storage.fill(200_000);
-    await cluster.simulation.run(1000);
+    // The cleaner makes room first.
+    for (let i = 0; i < 3; i++) {
+      node.storage.fill(200_000);
+      await cluster.simulation.run(1000);
+    }
     node.run(() => node.raft!.snapshot());
     await cluster.simulation.run(100);
     const finding = node.raft!.explain().findings.find(({ code }) => code === 'SNAPSHOT_FAILED');

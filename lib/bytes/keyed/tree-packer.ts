@@ -84,7 +84,10 @@ export class TreePacker {
 }
 
 function sizesIn(page: DataView): number[] {
-  return Array.from({ length: countOf(page, 0) }, (_, i) => cellBytesAt(page, cellAt(page, 0, i)) + SLOT_BYTES);
+  return Array.from(
+    { length: countOf(page, 0) },
+    (_, i) => cellBytesAt(page, cellAt(page, 0, i)) + SLOT_BYTES,
+  );
 }
 
 /** Fills `count` leaves from the one for `key` on. Returns a key of the last; null if a split of the parent came between. */

@@ -15,7 +15,9 @@ export class DiskRoom {
   get freeBytes(): number {
     const { files } = this;
     const { freeBytes, writtenBytes } = this.#measured;
-    return files === null ? freeBytes : freeBytes - (files.writtenBytes - writtenBytes) - files.unwrittenBytes;
+    return files === null
+      ? freeBytes
+      : freeBytes - (files.writtenBytes - writtenBytes) - files.unwrittenBytes;
   }
 
   set freeBytes(freeBytes: number) {

@@ -26,7 +26,10 @@ const AMPLIFICATION = 128;
 /** A batch may use up this share of the spare space. */
 const BATCH_SHARE = 1 / 4;
 
-export interface SpaceReclaimerDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'reports' | 'state' | 'wake'> {
+export interface SpaceReclaimerDeps extends Pick<
+  CommonDeps,
+  'core' | 'log' | 'options' | 'reports' | 'state' | 'wake'
+> {
   readonly batchSize: { limitBytes: number };
   readonly applier: { readonly applied: Index };
   readonly space: SpaceGuard;
@@ -91,7 +94,8 @@ export class SpaceReclaimer {
       space.returningBytes = room.keptBytes = 0;
     } else {
       const floorBytes = this.#floorBytes;
-      this.isHolding = this.#reclaim(now, floorBytes + URGENT * space.markBytes) && space.spareBytes < floorBytes;
+      this.isHolding =
+        this.#reclaim(now, floorBytes + URGENT * space.markBytes) && space.spareBytes < floorBytes;
       this.limit = applier.applied + (this.isHolding ? 0 : 1);
       space.isBacklogged = this.isHolding && core.commitIndex > applier.applied + MAX_BACKLOG;
       if (space.low && !this.isHolding) this.#pack();
@@ -112,7 +116,8 @@ export class SpaceReclaimer {
   #limitBatches(): void {
     const { batchSize, reports, space } = this.#deps;
     let bytes = space.spareBytes;
-    if (reports.someLow) for (const [, { low, freeBytes }] of reports.all()) if (low) bytes = Math.min(bytes, freeBytes);
+    if (reports.someLow)
+      for (const [, { low, freeBytes }] of reports.all()) if (low) bytes = Math.min(bytes, freeBytes);
     batchSize.limitBytes = (BATCH_SHARE * bytes) / AMPLIFICATION;
   }
 
@@ -148,7 +153,8 @@ export class SpaceReclaimer {
       this.#measuringUntilMs = now + options.electionTimeoutMs;
       log.checkSpace(this.#neededBytes);
     }
-    const isWorthIt = freedBytes >= WORTH * markBytes || (low && (wantedBytes <= 0 || spareBytes < urgentBytes));
+    const isWorthIt =
+      freedBytes >= WORTH * markBytes || (low && (wantedBytes <= 0 || spareBytes < urgentBytes));
     const mayAsk = !isCleaning && !running && !snapshots.hasFailed && this.#asked.after !== taken;
     if (freedBytes > 0 && isWorthIt && mayAsk && room.level !== 'ample') {
       this.#asked = { after: taken, untilMs: now + options.electionTimeoutMs };
