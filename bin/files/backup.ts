@@ -211,16 +211,17 @@ async function checkBackup(file: string): Promise<CheckedBackup> {
 
 function printFacts(file: string, { backup: source, state }: CheckedBackup, json: boolean): void {
   const { meta, origin, fileBytes: bytes, digest, journalBytes: mergedBytes } = source;
-  const { clusterId, nodeId, createdMs } = origin;
+  const { clusterId, nodeId, createdMs, namespace } = origin;
   const { index, term } = meta;
   const { machine, version: machineVersion, sessions, keys } = state;
   if (json) {
     const content = { index, term, machine, machineVersion, sessions, keys, bytes, digest, mergedBytes };
-    printLine(JSON.stringify({ file, whole: true, clusterId, nodeId, createdMs, ...content }));
+    printLine(JSON.stringify({ file, whole: true, clusterId, nodeId, createdMs, namespace, ...content }));
     return;
   }
   printLine(`backup      ${oneLine(file)}, ${bytes} bytes`);
   printLine(`cluster     ${oneLine(clusterId)}, made by node ${nodeId} at ${isoTime(createdMs)}`);
+  if (namespace !== undefined) printLine(`partial     it holds only the namespace ${oneLine(namespace)}`);
   printLine(
     `state       after entry ${index} of term ${term}, of the machine ${oneLine(machine)}, version ${machineVersion}`,
   );

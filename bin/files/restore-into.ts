@@ -1,6 +1,7 @@
 import path from 'node:path';
 import { Readable } from 'node:stream';
 import { severalHistories } from '../../lib/backup/choose-history.ts';
+import { clusterTagOf } from '../../lib/backup/object-names.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { COPY_IMPORTS } from '../../lib/built-in/copy-imports.ts';
 import type { Client } from '../../lib/client/client.ts';
@@ -10,11 +11,9 @@ import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { toStderr } from '../../lib/command-line/numbers.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 import { whileConnected } from '../../lib/command-line/with-client.ts';
-import type { CopyOptions, CopySource, CopyStep, DataCopy } from '../../lib/operations/data-copy.ts';
+import type { CopyOptions, CopySource } from '../../lib/operations/data-copy.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
-import { Status } from '../../protocol/constants.ts';
-import { CordwoodError, errorCodeOfStatus, messageOf } from '../../protocol/errors.ts';
-import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
 import { openBackup, removeOnSignal } from './backup.ts';
 import {
@@ -26,6 +25,8 @@ import {
   type SourceOptions,
   targetOf,
 } from './backup-source.ts';
+import { CopyProgress, type Origin } from './copy-progress.ts';
+import { CopySender, type Item, WINDOW } from './copy-sender.ts';
 import { type PastContent, PastState } from './past-state.ts';
 import { ProgressDisk, StepProgress } from './progress-disk.ts';
 
@@ -36,18 +37,9 @@ export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
   readonly paused?: boolean;
 }
 
-/** Commands in flight. Few enough to leave the cluster to its other clients. */
-const WINDOW = 512;
-const WINDOW_BYTES = 2 << 20;
-
-/** One map, queue, … that is to be copied. */
-interface Item {
-  readonly kind: string;
-  readonly copy: DataCopy;
-  readonly name: string;
-  readonly as: string;
-  written: number;
-  kept: number;
+/** The state that was read. */
+interface Read extends Origin {
+  readonly text: string;
 }
 
 /** `cordwood restore SOURCE --map NAME` and the like. Resolves to the exit status. */
@@ -64,15 +56,26 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
     const past = new PastState();
     const forget = removeOnSignal(past.remove);
     try {
-      const origin = await withContent(given, options, (content) => past.load(content));
+      const origin = await withContent(given, options, { from, client }, (content) => past.load(content));
       const source = past.source(from, Date.now());
       const items = await itemsOf(source, kind, options);
-      await makeRoom(client, source, items, options);
+      const target = [from, ...(kind === undefined ? [] : [kind, items[0]!.name, items[0]!.as])];
+      const progress = new CopyProgress(client, target, origin);
+      const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
+      if (options.replace === true) await progress.forget();
+      const done = await progress.find();
+      if (done === null) {
+        await makeRoom(client, source, items, options, failed);
+        await progress.begin().catch(failed);
+      } else toStderr('this continues a restore that was interrupted; --replace would begin anew');
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
-      await copyAll(client, source, items, { isPaused: options.paused === true, skipsIds }).catch(
-        (error: unknown) => partly(error, options),
-      );
-      report(origin, to, items, options.json === true);
+      const copying = { client, isPaused: options.paused === true, skipsIds };
+      await copyAll(source, items, copying, progress, done ?? 0).catch(failed);
+      // Not a failure: if the counter is gone after all, a repeat would add everything again.
+      await progress.forget().catch((error: unknown) => {
+        toStderr(`${messageOf(error)}. All was restored, but do this: cordwood counter delete ${progress.name}`);
+      });
+      report(origin.text, to, items, options.json === true);
     } finally {
       forget();
       await past.close();
@@ -81,15 +84,15 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
   return ExitCode.ok;
 }
 
-/** Resolves to a description of what was read. */
 async function withContent(
   given: string,
   options: RestoreIntoOptions,
+  { from, client }: { readonly from: string; readonly client: Client },
   use: (content: PastContent) => Promise<void>,
-): Promise<string> {
+): Promise<Read> {
   if (isContinuous(given)) {
     const repository = openRepository(given, options);
-    const target = targetOf(options);
+    const target = { ...targetOf(options), cluster: clusterTagOf(client.clusterId ?? '') };
     const point = await findRestorePoint(repository, target);
     // A warning would come too late: this changes the cluster.
     if (point.passedOver.length > 0)
@@ -108,19 +111,22 @@ async function withContent(
       content: () => base.content(),
       entries: () => point.entries(),
     });
-    return describePoint(point);
+    return { text: describePoint(point), clusterId: base.about.clusterId, index: point.end.index };
   }
   refuseContinuousOptions(given, options, ['to', 'history', 'backupKeyFile']);
   const { backup } = await openBackup(new ProgressDisk(), path.resolve(given));
   try {
     const { fileBytes: bytes, meta, origin } = backup;
+    if ((origin.namespace ?? from) !== from)
+      throw new CordwoodError('NOT_FOUND', `${given} holds only the namespace ${origin.namespace!}: name that with --namespace`);
+    const { clusterId } = origin;
     await use({
       machine: origin.machine,
       bytes,
       content: () => Readable.from(backup.content()),
       entries: () => [],
     });
-    return `a backup of cluster ${origin.clusterId} at entry ${meta.index}`;
+    return { text: `a backup of cluster ${clusterId} at entry ${meta.index}`, clusterId, index: meta.index };
   } finally {
     backup.close();
   }
@@ -156,9 +162,9 @@ async function makeRoom(
   client: Client,
   source: CopySource,
   items: readonly Item[],
-  options: RestoreIntoOptions,
+  { merge, replace }: RestoreIntoOptions,
+  failed: (error: unknown) => never,
 ): Promise<void> {
-  const { merge, replace } = options;
   if (merge === true) {
     for (const { copy, name, as } of items) {
       const obstacle = (await copy.obstacle?.(source, name, client, as)) ?? null;
@@ -171,7 +177,7 @@ async function makeRoom(
     return;
   }
   await forAll(items, async ({ copy, as }) => {
-    if (replace === true) await copy.remove(client, as).catch((error: unknown) => partly(error, options));
+    if (replace === true) await copy.remove(client, as).catch(failed);
     else if (await copy.exists(client, as)) {
       const choices = '--as restores beside it, --merge adds to it, and --replace deletes it first';
       throw new CordwoodError(
@@ -183,57 +189,29 @@ async function makeRoom(
 }
 
 async function copyAll(
-  client: Client,
   source: CopySource,
   items: readonly Item[],
   options: Omit<CopyOptions, 'as'>,
+  progress: CopyProgress,
+  done: number,
 ): Promise<void> {
-  const progress = new StepProgress('writing to the cluster', null);
-  const last: [Item, CopyStep][] = [];
-  let sent: Promise<void>[] = [];
-  let sentBytes = 0;
-  const send = async (item: Item, step: CopyStep): Promise<void> => {
-    const answer = await client.command(step.body);
-    const kept = step.kept?.(answer) ?? 0;
-    const code = answer.status === Status.ok || kept > 0 ? undefined : errorCodeOfStatus(answer.status);
-    if (code !== undefined)
-      throw new CordwoodError(
-        code,
-        `the ${item.copy.noun} ${item.as}: ${JSON.stringify(decodeValue(answer.body))}`,
-      );
-    item.kept += kept;
-    item.written += step.items - kept;
-  };
-  const settle = async (): Promise<void> => {
-    await Promise.all(sent);
-    progress.add(sentBytes);
-    [sent, sentBytes] = [[], 0];
-  };
+  const shown = new StepProgress('writing to the cluster', null);
+  const sender = new CopySender(options.client, progress, done, (bytes) => shown.add(bytes));
   try {
     for (const item of items)
-      for (const step of item.copy.steps(source, item.name, { ...options, as: item.as })) {
-        if (step.isLast === true) last.push([item, step]);
-        else sent.push(send(item, step));
-        if ((sentBytes += step.body.length) >= WINDOW_BYTES || sent.length >= WINDOW) await settle();
-      }
-    await settle();
-    await Promise.all(last.map(([item, step]) => send(item, step)));
-  } catch (error) {
-    await Promise.allSettled(sent);
-    throw error;
+      for await (const step of item.copy.steps(source, item.name, { ...options, as: item.as }))
+        await sender.add(item, step);
+    await sender.end();
   } finally {
-    progress.end();
+    shown.end();
   }
 }
 
-function partly(error: unknown, { replace }: RestoreIntoOptions): never {
-  // Whoever did not choose --replace may have data there that no backup has.
-  const advice =
-    replace === true
-      ? 'repeat the command'
-      : '--merge completes a map or a BullMQ queue, but would add other jobs, values and counts twice. --replace begins ' +
-        'anew, but deletes what clients have written there, too';
-  const message = `${messageOf(error)}. A part may have been restored: ${advice}`;
+/** `origin` is null for a file, which has only one state. */
+function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreIntoOptions): never {
+  const pinned = origin === null || to !== undefined ? '' : ` with --to ${origin.index}`;
+  const effect = replace === true ? 'begins anew' : 'continues, and adds nothing twice';
+  const message = `${messageOf(error)}. A part may have been restored: repeat the command${pinned}, which ${effect}`;
   throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
     outcome: 'unknown',
     cause: error,

@@ -52,12 +52,16 @@ async function restoreFile(given: string, options: RestoreOptions): Promise<void
   const { backup: source, state } = await openBackup(disk, path.resolve(given));
   try {
     const { index, config } = source.meta;
-    const { clusterId, machine } = source.origin;
+    const { clusterId, machine, namespace } = source.origin;
+    const only = namespace === undefined ? '' : `only the namespace ${namespace} in `;
+    if (namespace !== undefined)
+      toStderr(`this backup is partial: the new cluster gets the namespace ${namespace}, and no other data`);
     const cluster = planCluster(options, ['restore', clusterId, String(index), source.digest]);
     checkPausable(cluster, config);
     const beginning = beginningOf(source, cluster, state.timeMs);
     await writeCluster(cluster, options, {
-      origin: `a backup of cluster ${clusterId} at entry ${index}`,
+      origin: `${only}a backup of cluster ${clusterId} at entry ${index}`,
+      facts: { namespace },
       parent: clusterId,
       machine,
       features: firstConfig(cluster, config).features,

@@ -18,7 +18,12 @@ export interface CopySource {
   readonly nowMs: number;
 }
 
+/** What the names of the counters begin with in which restores note their progress. */
+export const PROGRESS_PREFIX = 'cordwood:restore:';
+
 export interface CopyOptions {
+  /** Of the running cluster. What that has under the name is newer than the backup, and stays. */
+  readonly client: Client;
   /** The name in the running cluster. */
   readonly as: string;
   readonly isPaused: boolean;
@@ -30,6 +35,11 @@ export interface CopyOptions {
 export interface CopyStep {
   readonly body: Uint8Array;
   readonly items: number;
+  /**
+   * It must not run twice, so it runs in a transaction that counts it. The same state must always give the same number of
+   * these; one with an empty body only counts. Any other step must be harmless to repeat.
+   */
+  readonly adds?: boolean;
   /** It is sent when everything else has been copied, as what lets workers begin must be. */
   readonly isLast?: boolean;
   /** Returns how many of them were not written, because the cluster has newer ones. Default: a refusal is an error. */
@@ -45,7 +55,7 @@ export interface DataCopy {
   readonly noun: string;
   readonly item: string;
   names(source: CopySource): Iterable<string>;
-  steps(source: CopySource, name: string, options: CopyOptions): Iterable<CopyStep>;
+  steps(source: CopySource, name: string, options: CopyOptions): Iterable<CopyStep> | AsyncIterable<CopyStep>;
   /** Whether the running cluster has data under this name. */
   exists(client: Client, name: string): Promise<boolean>;
   remove(client: Client, name: string): Promise<unknown>;

@@ -25,6 +25,8 @@ const LISTS = [
 /** Jobs, lines or links in one command, and about the most characters. */
 const PAGE = 100;
 const PAGE_SIZE = 256 << 10;
+/** A setting that tells the repeat of an interrupted restore that the pause is its own. */
+const PAUSED_BY_RESTORE = 'pausedByRestore';
 
 const call = (name: string, queue: string, ...inputs: unknown[]): Uint8Array =>
   encodeValue([BULL_OP, name, [queue, ...inputs]]);
@@ -35,7 +37,7 @@ export const copy: DataCopy = {
   noun: 'BullMQ queue',
   item: 'job',
   names: (source) => partOf(source).look('', ({ tables }) => [...tables.queues.keys()]),
-  *steps(source, name, { as, isPaused }) {
+  async *steps(source, name, { as, client, isPaused }) {
     const part = partOf(source);
     const [lastId, wasPaused, settings] = part.look(
       name,
@@ -43,7 +45,11 @@ export const copy: DataCopy = {
     );
     // A queue that was obliterated, if only by `--replace`, has forgotten the ids that it gave after the backup.
     yield setup('reserveIds', as, Math.max(lastId, skippedAhead(0, 0, source.nowMs).idFloor));
-    yield setup('configure', as, settings);
+    // Settings that the queue has are newer, and an operator's pause is one of them.
+    const live = new Map(answerOf(await client.query(call('settings', as))) as [string, string][]);
+    const resumes = !isPaused && !wasPaused && (!live.has('paused') || live.has(PAUSED_BY_RESTORE));
+    const unset = settings.filter(([key]) => !live.has(key) && key !== PAUSED_BY_RESTORE);
+    yield setup('configure', as, [...unset, [PAUSED_BY_RESTORE, resumes ? '1' : null]]);
     // A job must not end before its log and its links are there.
     yield setup('pause', as, true);
     const schedulers = part.look(name, (store, queue) =>
@@ -61,7 +67,9 @@ export const copy: DataCopy = {
           isDone = jobs.length < PAGE;
           return [...jobSteps(store, jobs, as, source.nowMs)];
         });
-    if (!isPaused && !wasPaused) yield { ...setup('pause', as, false), isLast: true };
+    if (!resumes) return;
+    yield { ...setup('pause', as, false), isLast: true };
+    yield { ...setup('configure', as, [[PAUSED_BY_RESTORE, null]]), isLast: true };
   },
   exists: async (client, name) =>
     (answerOf(await client.query(call('counts', name, null))) as number[]).some(Boolean),

@@ -1,4 +1,6 @@
+import { randomUUID } from 'node:crypto';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
+import type { Client } from '../../client/client.ts';
 import {
   type CopySource,
   type CopyStep,
@@ -9,6 +11,7 @@ import {
   runOn,
   tryOn,
 } from '../../operations/data-copy.ts';
+import { MAX_PAGE_LENGTH } from '../../operations/run-operation.ts';
 import { EARLIER_SETTINGS } from './job-fields.ts';
 import { QUEUE_SETTINGS, QueueOp, Queues } from './operations.ts';
 import { QueuePart } from './state/queue-part.ts';
@@ -16,35 +19,49 @@ import { QueuePart } from './state/queue-part.ts';
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
 const STATES = ['failed', 'taken', 'waiting', 'delayed'];
 
-/** Jobs get new ids. Those that workers had wait again, and only failed ones keep their count of attempts. */
+/**
+ * Jobs get new ids. Those that workers had wait again, and only failed ones keep their count of attempts. Settings,
+ * schedules and limits of groups that the running queue has are newer, and stay.
+ */
 export const copy: DataCopy = {
   noun: 'queue',
   item: 'job',
   names: (source) => namesIn(source, Queues.queues),
-  *steps(source, name, { as, isPaused, skipsIds }) {
+  async *steps(source, name, { as, client, isPaused, skipsIds }) {
     const part = source.parts.find((each) => each instanceof QueuePart)!;
     const [details] = runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })![
       'queues'
     ] as Result[];
-    if (isPaused || details!['paused'] === true) yield setup(Queues.pause, { name: as });
     const settings = runOn(source, Queues.info, { name })!['settings'] as Result;
-    // A queue may hold more jobs than its limit, if that was lowered.
+    const live = (await tryOn(client, Queues.info, { name: as }))?.['settings'] as Result | undefined;
+    // After a drop, the next push makes the queue again, with settings that nobody has chosen.
+    const defaults = live && defaultSettings(source);
+    const unset = Object.fromEntries(Object.entries(settings).filter(([key]) => live?.[key] === defaults?.[key]));
+    const scheduled = new Set(schedulesIn(live && (await tryOn(client, Queues.schedules, { name: as }))).map((each) => each['name']));
+    const limited = new Set<unknown>();
+    for await (const group of live === undefined ? [] : groupsOn(client, as))
+      if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
+
+    if (isPaused || details!['paused'] === true) yield setup(Queues.pause, { name: as });
+    // The limit comes last: a queue may hold more jobs than that, if it was lowered.
     yield setup(Queues.set, {
       name: as,
-      settings: listOf({ ...settings, maxJobs: 0 }),
+      settings: listOf({ ...unset, maxJobs: undefined }),
       ...(skipsIds && { skipsIds }),
     });
-    yield* groupSteps(source, name, as, settings);
+    for (const group of itemsIn(source, Queues.groups, { name })) {
+      const [which, own] = [{ name: as, group: group['name'] }, ownLimits(group, settings)];
+      if (Object.keys(own).length > 0 && !limited.has(which.group)) yield setup(Queues.setGroup, { ...which, ...own });
+      if (group['paused'] === true) yield setup(Queues.pause, which);
+    }
     for (const state of STATES)
       for (const { id } of itemsIn(source, Queues.jobs, { name, state })) {
         const push = part.pushOf(name, id as number);
-        if (push !== null) yield { body: encoded(Queues.push, { ...push, name: as }), items: 1 };
+        if (push !== null) yield { body: encoded(Queues.push, { ...push, name: as }), items: 1, adds: true };
       }
-    yield setup(Queues.set, { name: as, settings: listOf(settings) });
-    for (const { name: schedule, rule, value } of runOn(source, Queues.schedules, { name })![
-      'schedules'
-    ] as Result[])
-      yield setup(Queues.schedule, { name: as, schedule, rule, value });
+    if (unset['maxJobs']) yield { ...setup(Queues.set, { name: as, settings: listOf({ maxJobs: unset['maxJobs'] }) }), isLast: true };
+    for (const { name: schedule, rule, value } of schedulesIn(runOn(source, Queues.schedules, { name })))
+      if (!scheduled.has(schedule)) yield setup(Queues.schedule, { name: as, schedule, rule, value });
   },
   async exists(client, name) {
     const info = await tryOn(client, Queues.info, { name });
@@ -69,13 +86,28 @@ function listOf(settings: Result): (number | null)[] {
   return list.slice(EARLIER_SETTINGS).some(Boolean) ? list : list.slice(0, EARLIER_SETTINGS);
 }
 
-function* groupSteps(source: CopySource, name: string, as: string, settings: Result): Generator<CopyStep> {
-  for (const { name: group, maxTaken, perMinute, paused } of itemsIn(source, Queues.groups, { name })) {
-    const own = {
-      ...(maxTaken !== settings['groupMaxTaken'] && { maxTaken }),
-      ...(perMinute !== settings['groupPerMinute'] && { perMinute }),
-    };
-    if (Object.keys(own).length > 0) yield setup(Queues.setGroup, { name: as, group, ...own });
-    if (paused === true) yield setup(Queues.pause, { name: as, group });
+function defaultSettings(source: CopySource): Result {
+  const name = randomUUID();
+  runOn(source, Queues.set, { name, settings: listOf({}) });
+  return runOn(source, Queues.info, { name })!['settings'] as Result;
+}
+
+function schedulesIn(answer: Result | null | undefined): Result[] {
+  return (answer?.['schedules'] ?? []) as Result[];
+}
+
+function ownLimits({ maxTaken, perMinute }: Result, settings: Result): Fields {
+  return {
+    ...(maxTaken !== settings['groupMaxTaken'] && { maxTaken }),
+    ...(perMinute !== settings['groupPerMinute'] && { perMinute }),
+  };
+}
+
+async function* groupsOn(client: Client, name: string): AsyncGenerator<Result> {
+  for (let page: Fields = { name, limit: MAX_PAGE_LENGTH }; ; ) {
+    const groups = ((await tryOn(client, Queues.groups, page))?.['groups'] ?? []) as Result[];
+    if (groups.length === 0) return;
+    yield* groups;
+    page = { ...page, after: groups.at(-1)!['name'] };
   }
 }

@@ -27,6 +27,7 @@ export const copy: DataCopy = {
       yield {
         body: encoded(Stacks.pushMany, { name: as, values }),
         items: arrayLength(values, 0, values.length),
+        adds: true,
       };
   },
   exists: async (client, name) => ((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0) !== 0,

@@ -45,6 +45,8 @@ export interface SnapshotOrigin {
   /** Name of the state machine, and the version that defines the format of its state. */
   readonly machine: string;
   readonly machineVersion: number;
+  /** Set if the backup holds only this namespace. */
+  readonly namespace?: string;
 }
 
 export interface SnapshotHeader {

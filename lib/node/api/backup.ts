@@ -120,6 +120,7 @@ export class Backups {
       createdMs: Math.floor(loop.runtime.wallNow()),
       machine,
       machineVersion,
+      ...(namespace !== undefined && { namespace }),
     };
     const journal = hasJournal ? this.#deps.services.backup() : null;
     let view: SnapshotView;

@@ -117,13 +117,33 @@ await t.test('a time after the end of the backup replaces nothing', async (t) =>
   t.match(await withKey('restore', `${dir}/absent`, ...args), { code: 2, stderr: /absent does not exist/ });
 });
 
-await t.test('a merge that fails does not advise deleting what is newer', async (t) => {
-  const full = Client.local(node, { namespace: 'full' });
-  t.teardown(() => full.close());
-  await full.counter('visits').add(Number.MAX_SAFE_INTEGER);
-  t.match(await into('--to', before, '--namespace', 'shop', '--as', 'full', '--merge'), {
-    stderr: /A part may have been restored: --merge completes .* deletes what clients have written/,
+await t.test('a merge that was interrupted goes on, adds nothing twice, and keeps newer settings', async (t) => {
+  const busy = Client.local(node, { namespace: 'busy' });
+  t.teardown(() => busy.close());
+  const queue = busy.queue('mails');
+  await queue.set({ maxJobs: 3, leaseMs: 77_000 });
+  await queue.schedule('digest', { everyMs: 7_200_000 }, 'newer');
+  const args = ['--namespace', 'shop', '--as', 'busy', '--merge'];
+  t.match(await into('--to', before, ...args), {
+    stderr: /the queue mails: .*limit of 3 jobs.*repeat the command, which continues, and adds nothing twice/,
   });
+  t.equal(await busy.pop('undo'), 3, 'a client takes what has arrived');
+  t.match(await into('--to', String(Number(before) - 1), ...args), {
+    code: 1,
+    stderr: `from entry ${before} was interrupted, and nothing was changed`,
+  });
+  await queue.set({ maxJobs: 50 });
+  t.match(await into('--to', before, ...args), { code: 0, stdout: /queue mails: 4 jobs/ });
+  t.strictSame([await busy.popMany('undo', 9), await busy.counter('visits').get()], [[2, 1], 12]);
+  t.match(await queue.status(), {
+    waiting: 2,
+    delayed: 1,
+    failed: 1,
+    settings: { maxJobs: 50, leaseMs: 77_000, maxTries: 9 },
+  });
+  t.match(await queue.schedules(), [{ name: 'digest', value: 'newer' }]);
+  const counters = await fetch(`http://${server.address}/v1/counters?namespace=busy`);
+  t.notMatch(await counters.text(), /cordwood:restore/, 'its note of the progress is gone');
 });
 
 await t.test('a namespace comes back under another name', async (t) => {
@@ -154,7 +174,15 @@ await t.test('a namespace comes back under another name', async (t) => {
 
 await t.test('a backup of one namespace holds no other', async (t) => {
   const file = `${dir}/copy.backup`;
-  t.match(await cordwood(['backup', file, '--namespace', 'copy', '--addr', server.address]), { code: 0 });
+  t.match(await cordwood(['backup', file, '--namespace', 'copy', '--addr', server.address]), {
+    code: 0,
+    stdout: /^partial +it holds only the namespace copy/m,
+  });
+  t.match(await cordwood(['restore', file, '--cluster', cluster[0]!, '--data', `${dir}/partial`]), {
+    code: 0,
+    stderr: /this backup is partial/,
+    stdout: /of only the namespace copy in a backup/,
+  });
   t.match(readFileSync(file, 'latin1'), /carts/);
   t.notMatch(readFileSync(file, 'latin1'), /another app|orders|views|shop/);
   const args = ['restore', file, '--addr', server.address, '--namespace', 'copy', '--as', 'shop'];
