@@ -6,14 +6,19 @@ import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { readKeyFile } from '../lib/backup/backup-keys.ts';
+import { listExtents } from '../lib/backup/choose-history.ts';
 import { Repository } from '../lib/backup/repository.ts';
 import { findRestorePoint } from '../lib/backup/restore-point.ts';
 import type { BackupStore } from '../lib/backup/stores/backup-store.ts';
 import { openStore } from '../lib/backup/stores/open-store.ts';
-import { Client, RaftNode } from '../lib/index.ts';
+import { builtInMachine } from '../lib/built-in/machine.ts';
+import { Client } from '../lib/index.ts';
+import { checkRestorable, MIN_WEIGHT_FOR_BASE } from '../lib/node/backup/history-check.ts';
+import { Simulation } from '../lib/testing/cluster/simulation.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, ClusterNode, COMMAND } from './support/cluster.ts';
 import { freePorts } from './support/free-ports.ts';
+import { endedChildrenCpuMs, usageOf } from './support/probes/process-usage.ts';
 import { Histogram } from './support/report/histogram.ts';
 import { median } from './support/report/medians.ts';
 import { grouped, hardware, table } from './support/report/report.ts';
@@ -27,7 +32,7 @@ npm run bench -- backup [options]
   --to=URL             s3://bucket/path, below which it leaves its backups; default: a directory
   --nodes=3            nodes for the parts loss and cost
   --conc=256           jobs in flight
-  --secs=10            seconds of a turn, and of the idle time
+  --secs=10            seconds of a turn
   --rounds=5           turns; the table shows medians
   --size-mb=1024       data for the part size; 10240 needs 60 GiB of disk
   --memory-mb=512      memory of the nodes there
@@ -53,13 +58,14 @@ const directory = scratchDirectory(args.text('data'));
 const keyFile = path.join(directory, 'key');
 writeFileSync(keyFile, randomBytes(32).toString('hex'));
 const [seconds, rounds] = [args.number('secs', 0.01), args.number('rounds', 1)];
+/** What is measured, its figure, and the two marks for it: what it must reach, and the goal. */
 const rows: string[][] = [];
 const PARTS: Readonly<Record<string, () => Promise<void>>> = { loss, cost, idle, size };
 for (const name of args.list('parts')) {
   if (!(name in PARTS)) throw new RangeError(`--parts names ${name}, which is unknown`);
   await PARTS[name]!();
 }
-process.stdout.write(`${table(['', ''], rows, 2)}\n\n${hardware()}\n`);
+process.stdout.write(`${table(['', 'measured', 'must', 'goal'], rows, 4)}\n\n${hardware()}\n`);
 
 function urlOf(name: string): string {
   if (args.text('to') === '') return path.join(directory, `backup-${name}`);
@@ -131,6 +137,8 @@ async function loss(): Promise<void> {
   rows.push([
     'lost with all disks, under load',
     `${grouped(median(lostMs))} ms, at most ${grouped(Math.max(...lostMs))} ms`,
+    '2 s',
+    '1 s',
   ]);
 }
 
@@ -156,33 +164,47 @@ async function cost(): Promise<void> {
   const shown = (all: number[]): string =>
     `${median(all).toFixed(2)} (${Math.min(...all).toFixed(2)} to ${Math.max(...all).toFixed(2)})`;
   rows.push(
-    ['jobs a second, against not shipping', shown(ratios[0])],
-    ['their p99, against not shipping', shown(ratios[1])],
+    ['jobs a second, against not shipping', shown(ratios[0]), '0.9', '0.97'],
+    ['their p99, against not shipping', shown(ratios[1]), '1.2', '1.05'],
   );
 }
 
-/** The node is embedded, so that its requests can be counted. */
+/** In the simulator, where an hour takes seconds. It begins right after the last write. */
 async function idle(): Promise<void> {
+  const objects = new Map<string, Uint8Array>();
   let requests = 0;
-  const store = new Proxy<BackupStore>(openStore(urlOf('idle')).store, {
-    get:
-      (target, name) =>
-      (...given: unknown[]): unknown => {
-        requests++;
-        return Reflect.apply(Reflect.get(target, name) as () => unknown, target, given);
-      },
+  const answer = <T>(value: T): Promise<T> => (requests++, Promise.resolve(value));
+  const store: BackupStore = {
+    put: (name, bytes) => answer(void objects.set(name, bytes)),
+    get: (name) => answer(objects.get(name) ?? null),
+    delete: (name) => answer(void objects.delete(name)),
+    list(prefix, after) {
+      const names = [...objects.keys()].filter((name) => name.startsWith(prefix) && name > after);
+      return answer({ names: names.sort(), hasMore: false });
+    },
+  };
+  const options = { backupTo: { store }, heartbeatMs: 2000, electionTimeoutMs: 10_000 };
+  const simulation = new Simulation({
+    seed: 1,
+    nodes: args.number('nodes', 1),
+    machine: builtInMachine,
+    options,
   });
-  const dataDir = path.join(directory, 'idle');
-  await using node = await RaftNode.start({
-    id: 1,
-    cluster: ['127.0.0.1:0'],
-    dataDir,
-    backupTo: { store, intervalMs: 10 },
-  });
-  await until(() => node.metrics().backup!.shippedIndex > 0 || undefined, PATIENCE_MS, 'there is no base');
+  const client = simulation.client({ timeoutMs: 60_000 });
+  let isWritten = false;
+  void client
+    .map('bench')
+    .put('key', 1)
+    .then(() => client.close())
+    .then(() => (isWritten = true));
+  await simulation.until('a write', () => isWritten, 120_000);
+  await simulation.run(5000);
   const before = requests;
-  await delay(1000 * seconds);
-  rows.push([`requests of an idle cluster in ${seconds} s`, String(requests - before)]);
+  await simulation.run(3_600_000);
+  const hour = requests - before;
+  await simulation.run(3_600_000);
+  const figure = `${requests - before - hour} (${hour} in the first)`;
+  rows.push(['requests of an idle cluster, in a simulated hour', figure, '10', '0']);
 }
 
 async function size(): Promise<void> {
@@ -205,6 +227,8 @@ async function size(): Promise<void> {
       'hex digits': () => randomBytes(VALUE_BYTES / 2).toString('hex'),
     };
     for (let first = 0; first < keys; first += MIB / VALUE_BYTES) await write(first, kinds['random bytes']);
+    await untilShipped(cluster);
+    await until(isBetweenBases, PATIENCE_MS, 'the base that is due does not come');
     for (const [kind, valueOf] of Object.entries(kinds)) {
       await untilShipped(cluster);
       const before = new Set(await piecesOf('size'));
@@ -214,19 +238,41 @@ async function size(): Promise<void> {
       const { store } = openStore(urlOf('size'));
       for (const name of await piecesOf('size'))
         if (!before.has(name)) bytes += (await store.get(name, AbortSignal.timeout(PATIENCE_MS)))!.length;
-      rows.push([`shipped for 1 MiB of ${kind}`, `${(bytes / MIB).toFixed(2)} MiB`]);
+      rows.push([
+        `shipped for 1 MiB of ${kind}`,
+        `${(bytes / MIB).toFixed(2)} MiB`,
+        '1.5 MiB',
+        'less than 1',
+      ]);
     }
     await cordwood('backup', file, '--addr', cluster.addresses[0]!, '--timeout', String(PATIENCE_MS));
   }
   rmSync(path.join(directory, 'size'), { recursive: true });
-  const { base, bytes, end } = await findRestorePoint(repositoryOf('size'), {});
+  const { bytes, extent } = await findRestorePoint(repositoryOf('size'), {});
+  const baseBytes = extent.bases.at(-1)!.bytes;
   const fromFile = await restore([file], memory);
   const shipped = await restore([urlOf('size'), '--backup-key-file', keyFile], memory);
-  const read = `${grouped(bytes / MIB)} MiB, with ${grouped(end.index - base.about.meta.index)} entries to replay`;
+  const against = (of: 'ms' | 'cpuMs'): string =>
+    `${(shipped[of] / fromFile[of]).toFixed(2)} (${(shipped[of] / 1000).toFixed(1)} s, ${(fromFile[of] / 1000).toFixed(1)} s)`;
   rows.push(
-    [`first answer after a restore of ${args.text('size-mb')} MiB, from a file`, `${fromFile.toFixed(1)} s`],
-    ['from the continuous backup', `${shipped.toFixed(1)} s (${read})`],
+    [
+      `restore of ${args.text('size-mb')} MiB until the first answer, against a file`,
+      against('ms'),
+      '1',
+      '0.5',
+    ],
+    ['its CPU time', against('cpuMs'), '', ''],
+    ['its base and log', `${grouped(baseBytes / MIB)} and ${grouped((bytes - baseBytes) / MIB)} MiB`, '', ''],
   );
+}
+
+async function isBetweenBases(): Promise<true | undefined> {
+  await delay(250);
+  const repository = repositoryOf('size');
+  const { bases, history, lastIndex } = (await listExtents(repository)).at(-1)!;
+  const base = bases.at(-1)!;
+  const weight = await checkRestorable(repository, history, base, lastIndex);
+  return (typeof weight === 'number' && weight < Math.max(base.bytes, MIN_WEIGHT_FOR_BASE)) || undefined;
 }
 
 async function piecesOf(name: string): Promise<string[]> {
@@ -240,13 +286,17 @@ function cordwood(...words: string[]): Promise<unknown> {
   return promisify(execFile)(process.execPath, [COMMAND, ...words]);
 }
 
-/** Resolves to the seconds from the command until a restored node has answered a linearizable read. */
-async function restore(source: readonly string[], flags: readonly string[]): Promise<number> {
+/** Measures from the command until a restored node has answered a linearizable read. */
+async function restore(
+  source: readonly string[],
+  flags: readonly string[],
+): Promise<{ ms: number; cpuMs: number }> {
   const [peer, port] = await freePorts(2);
   const data = path.join(directory, 'restored');
   const place = ['--id', '1', '--cluster', `127.0.0.1:${peer}`, '--data', data];
-  const beganMs = performance.now();
+  const [beganMs, cpuBeforeMs] = [performance.now(), endedChildrenCpuMs()];
   await cordwood('restore', ...source, ...place);
+  const commandMs = endedChildrenCpuMs() - cpuBeforeMs;
   const node = new ClusterNode(1, `127.0.0.1:${port}`, data, `${data}.log`, [
     COMMAND,
     'start',
@@ -260,7 +310,7 @@ async function restore(source: readonly string[], flags: readonly string[]): Pro
     await using client = await Client.connect({ addresses: [node.address], timeoutMs: PATIENCE_MS });
     if ((await client.map('bench').get('key-000000000')) === undefined)
       throw new Error('the restored node lacks data');
-    return (performance.now() - beganMs) / 1000;
+    return { ms: performance.now() - beganMs, cpuMs: commandMs + usageOf([node.pid])[0]!.cpuMs };
   } finally {
     await node.kill();
     rmSync(data, { recursive: true });

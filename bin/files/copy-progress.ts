@@ -40,7 +40,8 @@ export class CopyProgress {
   async find(): Promise<number | null> {
     const [name] = await this.#names();
     if (name === undefined) return null;
-    if (name === this.name) return ((await tryOn(this.#client, Counters.get, { name }))!['value'] as number) - 1;
+    if (name === this.name)
+      return ((await tryOn(this.#client, Counters.get, { name }))!['value'] as number) - 1;
     throw new CordwoodError(
       'CONFLICT',
       `a restore of this data from entry ${name.split(':').at(-1)!} was interrupted, and nothing was changed now: ` +

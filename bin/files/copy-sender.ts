@@ -58,7 +58,8 @@ export class CopySender {
       item.written += step.items;
       return;
     } else {
-      if (this.#batch.length === TRANSACTION_STEPS || this.#batchBytes + length > TRANSACTION_BYTES) this.#sendBatch();
+      if (this.#batch.length === TRANSACTION_STEPS || this.#batchBytes + length > TRANSACTION_BYTES)
+        this.#sendBatch();
       this.#seen++;
       if (length > 0) this.#batch.push([item, step]);
       this.#batchBytes += length;
@@ -84,7 +85,8 @@ export class CopySender {
       }
       // The one condition comes first.
       const refusal = decodeValue(answer.body);
-      const [step, reason] = Array.isArray(refusal) && typeof refusal[0] === 'number' ? (refusal as unknown[]) : [1, refusal];
+      const [step, reason] =
+        Array.isArray(refusal) && typeof refusal[0] === 'number' ? (refusal as unknown[]) : [1, refusal];
       if (step === 0) throw new CordwoodError('CONFLICT', 'another command is restoring the same data');
       throw refused((batch[(step as number) - 1] ?? batch[0]!)[0], answer.status, reason);
     });
@@ -100,7 +102,8 @@ export class CopySender {
 
   /** Throws the failure of the first command, because later ones may only have followed from it. */
   async #settle(): Promise<void> {
-    for (const result of await Promise.allSettled(this.#sent)) if (result.status === 'rejected') throw result.reason;
+    for (const result of await Promise.allSettled(this.#sent))
+      if (result.status === 'rejected') throw result.reason;
     this.#onBytes(this.#windowBytes);
     [this.#sent, this.#windowSteps, this.#windowBytes] = [[], 0, 0];
   }
@@ -109,11 +112,15 @@ export class CopySender {
 function count([item, step]: ItemStep, answer: Answer): void {
   const kept = step.kept?.(answer) ?? 0;
   // Other statuses are results, as that a stack exists already.
-  if (errorCodeOfStatus(answer.status) !== undefined && kept === 0) throw refused(item, answer.status, decodeValue(answer.body));
+  if (errorCodeOfStatus(answer.status) !== undefined && kept === 0)
+    throw refused(item, answer.status, decodeValue(answer.body));
   item.kept += kept;
   item.written += step.items - kept;
 }
 
 function refused({ copy, as }: Item, status: number, reason: unknown): CordwoodError {
-  return new CordwoodError(errorCodeOfStatus(status) ?? 'BAD_COMMAND', `the ${copy.noun} ${as}: ${JSON.stringify(reason)}`);
+  return new CordwoodError(
+    errorCodeOfStatus(status) ?? 'BAD_COMMAND',
+    `the ${copy.noun} ${as}: ${JSON.stringify(reason)}`,
+  );
 }

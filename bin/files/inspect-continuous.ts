@@ -1,10 +1,10 @@
 import { type Extent, listExtents } from '../../lib/backup/choose-history.ts';
 import { readBase } from '../../lib/backup/images.ts';
 import { downloadsLike, hasCommands, PieceReader } from '../../lib/backup/log-pieces.ts';
-import type { Piece } from '../../lib/backup/object-names.ts';
+import { type Piece, Pieces } from '../../lib/backup/object-names.ts';
 import { pipelined, type Repository } from '../../lib/backup/repository.ts';
 import { checkEncryption } from '../../lib/backup/restore-point.ts';
-import { type Range, surveyHistory } from '../../lib/backup/survey.ts';
+import { Problems, type Range, surveyHistory } from '../../lib/backup/survey.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { SERVER_MACHINE } from '../../lib/machine/holdings.ts';
@@ -53,6 +53,8 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
     throw new CordwoodError('NOT_FOUND', `${repository.shown} holds no ${what}`);
   }
   const verified = options.verify === true;
+  // Whoever gives a key relies on it, and `restore` would refuse. Earlier histories may be from before there was one.
+  if (verified) checkEncryption(repository, extents.at(-1)!.history);
   const histories: HistoryReport[] = [];
   for (const extent of extents) histories.push(await reportOf(repository, extent, verified, sinceMs));
   const whole = histories.every(({ problems }) => problems.length === 0);
@@ -80,48 +82,49 @@ async function reportOf(
   const progress = new StepProgress(`reading ${history.name}`, null);
   const onBytes = (bytes: number): void => progress.add(bytes);
   try {
-    const {
-      pieces,
-      problems: found,
-      ranges,
-    } = await surveyHistory(repository, extent, verifies ? onBytes : null);
-    const problems = [...found];
-    const listed = {
+    const problems = new Problems(repository, history);
+    const search = new Search(sinceMs);
+    let logBytes = 0;
+    const ranges = await surveyHistory(repository, extent, problems, {
+      onVerified: verifies ? onBytes : null,
+      onPiece(piece) {
+        logBytes += piece.bytes;
+        if (hasCommands(piece)) search.add(piece);
+      },
+    });
+    const listed = (): HistoryReport => ({
       history: history.name,
       encrypted: history.isEncrypted,
       bases: bases.length,
       baseBytes: bases.at(-1)!.bytes,
-      logBytes: pieces.reduce((sum, { bytes }) => sum + bytes, 0),
+      logBytes,
       ranges,
-      problems,
-    };
-    if (history.isEncrypted && repository.keyId === null) return listed;
-    const noting = (error: unknown): null => {
-      if (!CordwoodError.is(error) || error.code !== 'BACKUP_DAMAGED') throw error;
-      if (!problems.includes(error.message)) problems.push(error.message);
-      return null;
-    };
-    const all = pieces.filter(hasCommands);
-    const searched = sinceMs === null ? newest(all) : all.filter(({ timeMs }) => timeMs >= sinceMs);
-    const base = bases.findLast(({ index }) => index < (searched[0]?.first ?? Infinity)) ?? bases[0]!;
-    const about = (await readBase(repository, history, base).catch(noting))?.about;
+      problems: problems.all,
+    });
+    if (history.isEncrypted && repository.keyId === null) return listed();
+    const { first, skipped } = search;
+    const base = bases.findLast(({ index }) => index < (first?.first ?? Infinity)) ?? bases[0]!;
+    const about = (await problems.of(base, readBase(repository, history, base)))?.about;
     const whose = about === undefined ? {} : { clusterId: about.clusterId, machine: about.machine };
     // The same bytes mean something else to another machine.
-    if ((about?.machine ?? SERVER_MACHINE) !== SERVER_MACHINE) return { ...listed, ...whose };
+    if ((about?.machine ?? SERVER_MACHINE) !== SERVER_MACHINE) return { ...listed(), ...whose };
     const commands = await DestructiveCommands.load();
     commands.beginAfter(about?.meta.config.decisions?.at(-1)?.number ?? 0);
     const reader = new PieceReader(repository, history);
-    for await (const records of pipelined(searched, downloadsLike, (piece) =>
-      reader.read(piece).catch(noting),
-    )) {
+    const searched = first === undefined ? [] : Pieces.list(repository, history, first.index);
+    const read = async (piece: Piece): Promise<Uint8Array | null> =>
+      hasCommands(piece) ? problems.of(piece, reader.read(piece)) : null;
+    for await (const records of pipelined(searched, downloadsLike, read)) {
       if (records === null) continue;
       onBytes(records.length);
       commands.read(records);
     }
-    const destructive = commands.found.filter(({ timeMs }) => timeMs >= (sinceMs ?? 0));
-    const skipped = all[all.length - searched.length - 1];
+    // The state before an earlier one has expired.
+    const destructive = commands.found.filter(
+      ({ index, timeMs }) => timeMs >= (sinceMs ?? 0) && index > (ranges[0]?.firstIndex ?? 0),
+    );
     return {
-      ...listed,
+      ...listed(),
       ...whose,
       ...(skipped && { searchedSinceMs: sinceMs ?? skipped.timeMs }),
       destructive,
@@ -131,10 +134,35 @@ async function reportOf(
   }
 }
 
-function newest(pieces: readonly Piece[]): readonly Piece[] {
-  let bytes = 0;
-  const tooOld = pieces.findLastIndex((piece) => (bytes += piece.bytes) > SEARCHED_BYTES);
-  return pieces.slice(Math.max(tooOld + 1, pieces.length - SEARCHED_PIECES));
+/** Finds where the search for destructive commands begins, from pieces that come in order. */
+class Search {
+  /** The last piece that is not searched. */
+  skipped: Piece | undefined;
+  readonly #sinceMs: number | null;
+  readonly #newest: Piece[] = [];
+  #bytes = 0;
+
+  constructor(sinceMs: number | null) {
+    this.#sinceMs = sinceMs;
+  }
+
+  get first(): Piece | undefined {
+    return this.#newest[0];
+  }
+
+  add(piece: Piece): void {
+    const newest = this.#newest;
+    if (this.#sinceMs !== null) {
+      if (newest.length > 0) return;
+      if (piece.timeMs < this.#sinceMs) this.skipped = piece;
+      else newest.push(piece);
+      return;
+    }
+    newest.push(piece);
+    this.#bytes += piece.bytes;
+    while (this.#bytes > SEARCHED_BYTES || newest.length > SEARCHED_PIECES)
+      this.#bytes -= (this.skipped = newest.shift()!).bytes;
+  }
 }
 
 /** `isOneOfSeveral`: the same index may mean another state in another history. */

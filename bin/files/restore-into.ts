@@ -73,7 +73,9 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
       await copyAll(source, items, copying, progress, done ?? 0).catch(failed);
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {
-        toStderr(`${messageOf(error)}. All was restored, but do this: cordwood counter delete ${progress.name}`);
+        toStderr(
+          `${messageOf(error)}. All was restored, but do this: cordwood counter delete ${progress.name}`,
+        );
       });
       report(origin.text, to, items, options.json === true);
     } finally {
@@ -118,7 +120,10 @@ async function withContent(
   try {
     const { fileBytes: bytes, meta, origin } = backup;
     if ((origin.namespace ?? from) !== from)
-      throw new CordwoodError('NOT_FOUND', `${given} holds only the namespace ${origin.namespace!}: name that with --namespace`);
+      throw new CordwoodError(
+        'NOT_FOUND',
+        `${given} holds only the namespace ${origin.namespace!}: name that with --namespace`,
+      );
     const { clusterId } = origin;
     await use({
       machine: origin.machine,

@@ -1,6 +1,7 @@
 import path from 'node:path';
 import { type BackupKey, parseKeys, readKeyFile } from './backup-keys.ts';
 import type { BackupStore } from './stores/backup-store.ts';
+import { DirectoryStore } from './stores/directory-store.ts';
 import { type OpenStore, openStore } from './stores/open-store.ts';
 import type { S3Credentials } from './stores/s3-store.ts';
 import {
@@ -35,7 +36,8 @@ export interface BackupSettings {
   readonly credentials?: (() => S3Credentials | Promise<S3Credentials>) | undefined;
   /**
    * For a single node without a lasting disk: if `dataDir` is empty, restore the latest state first, and stop the node that
-   * had it. A crash then loses the writes of the last `intervalMs`. Default false.
+   * had it. A crash then loses the writes of the last `intervalMs`. A directory must have a folder `histories`, which shows
+   * that it is mounted. Default false.
    */
   readonly restoreIfEmpty?: boolean | undefined;
 }
@@ -87,5 +89,8 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
     throw badOption('backupTo', 'must be outside the data directory, with which it would be lost');
   const keys =
     key !== undefined ? parseKeys(key, 'backupTo.key') : keyFile !== undefined ? readKeyFile(keyFile) : [];
-  return { ...opened, keys, keepMs, intervalMs, restoreIfEmpty };
+  // Such a node has no memory of its own that there ever was a backup.
+  const marked = restoreIfEmpty &&
+    opened.directory !== undefined && { store: new DirectoryStore(opened.directory, true) };
+  return { ...opened, ...marked, keys, keepMs, intervalMs, restoreIfEmpty };
 }

@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Index } from '../core/types.ts';
-import { type Base, Bases, type History, listHistories, Pieces } from './object-names.ts';
+import { type Base, Bases, type History, listHistories, Pieces, Signs } from './object-names.ts';
 import { pipelined, type Repository } from './repository.ts';
 
 /** What to restore. Without a time or an index: the latest state. */
@@ -10,6 +10,8 @@ export interface Target {
   readonly index?: Index | undefined;
   /** The name of a history, or `<name>/<writer>` for one branch of it. */
   readonly history?: string | undefined;
+  /** The `clusterTagOf` a cluster that is known to be running. For a time, its own histories go first. */
+  readonly cluster?: string | undefined;
 }
 
 /** A history with at least one base, and how far it reaches. */
@@ -20,6 +22,11 @@ export interface Extent {
   readonly fromMs: number;
   readonly toMs: number;
   readonly lastIndex: Index;
+  /** When its cluster was last known to run, and whether it has said that it goes on in silence. */
+  readonly seenMs: number;
+  readonly isResting: boolean;
+  /** The highest `Writer.claim` at its end. */
+  readonly claim: number;
 }
 
 /** A cluster ships something at least once a day, so one that has been silent for this long has ended. */
@@ -29,12 +36,17 @@ export const ENDED_AFTER_MS: number = 2 * 86_400_000;
 export async function extentOf(repository: Repository, history: History): Promise<Extent | null> {
   const bases = await Bases.all(repository, history);
   if (bases.length === 0) return null;
-  let { takenMs: toMs, index: lastIndex } = bases.at(-1)!;
-  for await (const { timeMs, index } of Pieces.list(repository, history, lastIndex)) {
-    toMs = Math.max(toMs, timeMs);
-    lastIndex = index;
+  const { takenMs } = bases.at(-1)!;
+  let { timeMs: entryMs, index: lastIndex, claim } = bases.at(-1)!;
+  for await (const piece of Pieces.list(repository, history, lastIndex)) {
+    entryMs = Math.max(entryMs, piece.timeMs);
+    claim = Math.max(claim, piece.claim);
+    lastIndex = piece.index;
   }
-  return { history, bases, fromMs: bases[0]!.takenMs, toMs, lastIndex };
+  const toMs = Math.max(takenMs, entryMs);
+  const sign = (await Signs.all(repository, history, entryMs + 1)).at(-1);
+  const life = { seenMs: Math.max(toMs, sign?.timeMs ?? 0), isResting: sign?.rests === 1, claim };
+  return { history, bases, fromMs: bases[0]!.takenMs, toMs, lastIndex, ...life };
 }
 
 /** Lists the histories from which something can be restored, in the order of `listHistories`. */
@@ -54,7 +66,7 @@ export async function listExtents(repository: Repository): Promise<Extent[]> {
  */
 export function chooseHistory(
   extents: readonly Extent[],
-  { timeMs = Infinity, index, history: wanted }: Target,
+  { timeMs = Infinity, index, history: wanted, cluster }: Target,
   shown: string,
 ): { chosen: Extent; passedOver: Extent[] } {
   if (extents.length === 0) throw new CordwoodError('NOT_FOUND', `${shown} holds no complete backup`);
@@ -72,14 +84,19 @@ export function chooseHistory(
     throw new CordwoodError('NOT_FOUND', `${shown} has no ${what}. It has ${listText(extents)}`);
   }
   // Indexes repeat after a restore, and nothing says which time is meant.
-  const left = having.filter(
-    (one) => index !== undefined || !having.some((other) => ends(other, one, timeMs)),
+  const own = having.filter(({ history }) => index === undefined && history.cluster === cluster);
+  const rivals = own.length > 0 ? own : having;
+  const left = rivals.filter(
+    (one) => index !== undefined || !rivals.some((other) => ends(other, one, timeMs)),
   );
   const [chosen, ...passedOver] = left as [Extent, ...Extent[]];
   const isLater = ({ history }: Extent): boolean =>
     history.line !== chosen.history.line ||
     (history.cluster === chosen.history.cluster && history.generation > chosen.history.generation);
-  if (!passedOver.every(isLater)) throw severalHistories(shown, left);
+  // An idle cluster that was killed and moved looks the same as one that runs beside its copy.
+  const mayHaveEnded = passedOver.some((other) => follows(other, chosen) && chosen.seenMs <= other.fromMs);
+  if (!passedOver.every(isLater) || (mayHaveEnded && index === undefined))
+    throw severalHistories(shown, left);
   const next = named.find((other) => follows(other, chosen));
   const isLost = next?.history.cluster === chosen.history.cluster && next.bases[0]!.index > chosen.lastIndex;
   if (isLost && index === undefined && timeMs > chosen.toMs && timeMs < next.fromMs) {
@@ -103,13 +120,19 @@ function follows({ history: later }: Extent, { history: earlier }: Extent): bool
 
 /** Whether `other` had taken the place of `one` at `timeMs`. */
 function ends(other: Extent, one: Extent, timeMs: number): boolean {
-  if (follows(other, one) && one.toMs <= other.fromMs) return true;
-  return Math.min(other.toMs, timeMs) > one.toMs + ENDED_AFTER_MS;
+  if (follows(other, one)) {
+    if (other.claim > one.claim) return true;
+    // Silence says nothing of a cluster that is idle: `other` may be a drill beside it.
+    const hasEnded = !one.isResting || other.seenMs > one.seenMs + ENDED_AFTER_MS;
+    if (hasEnded && one.seenMs <= other.fromMs) return true;
+  }
+  return Math.min(other.toMs, timeMs) > one.seenMs + ENDED_AFTER_MS;
 }
 
 export function listText(extents: readonly Extent[]): string {
-  const text = ({ history, fromMs, toMs, bases, lastIndex }: Extent): string =>
-    `${history.name} (${timeText(fromMs)} to ${timeText(toMs)}, entries ${bases[0]!.index} to ${lastIndex})`;
+  const text = ({ history, fromMs, toMs, bases, lastIndex, isResting }: Extent): string =>
+    `${history.name} (${timeText(fromMs)} to ${timeText(toMs)}, entries ${bases[0]!.index} to ${lastIndex}` +
+    `${isResting ? '; idle since, and may still be running' : ''})`;
   return extents.map(text).join(', ');
 }
 

@@ -19,8 +19,12 @@ const TAG_BYTES = 16;
 const HASH_BYTES = 32;
 const BROTLI = 1;
 const AES_GCM = 1;
-/** The fastest level that finds repeats. It passes over data that cannot be compressed at a gigabyte a second. */
+/** The fastest level that finds repeats. */
 const QUALITY = 1;
+/** Random values between short keys shrink by 4 %, and unpacking them would double the CPU time of a restore. */
+const WORTHWHILE_SHARE = 7 / 8;
+/** Large content is judged by samples first, because packing it in vain costs as much. */
+const [SAMPLES, SAMPLE_BYTES, SAMPLED_FROM_BYTES] = [8, 4 << 10, 512 << 10];
 
 /** An object that is missing, or not as it was written. */
 export function damaged(name: string, fault: string): CordwoodError {
@@ -42,17 +46,10 @@ export class Envelope {
   async seal(name: string, content: Uint8Array): Promise<Uint8Array> {
     const [key] = this.#keys;
     const isInline = content.length <= this.#inlineBytes;
-    const options = {
-      chunkSize: Math.max(content.length, 1024),
-      params: { [zlib.constants.BROTLI_PARAM_QUALITY]: QUALITY },
-    };
-    const packed = isInline
-      ? zlib.brotliCompressSync(content, options)
-      : await promisify(zlib.brotliCompress)(content, options);
-    const payload = packed.length < content.length ? packed : content;
+    const payload = await packed(content, isInline);
     const header = Buffer.alloc(HEADER_BYTES);
     header.write(MAGIC, 'latin1');
-    header.set([VERSION, payload === packed ? BROTLI : 0, key === undefined ? 0 : AES_GCM], 4);
+    header.set([VERSION, payload === content ? 0 : BROTLI, key === undefined ? 0 : AES_GCM], 4);
     header.writeUInt32LE(content.length, 8);
     header.write(key?.id ?? '', KEY_AT, 'hex');
     header.set(key === undefined ? hashOfName(name) : randomBytes(CRC_AT - SALT_AT), SALT_AT);
@@ -106,6 +103,26 @@ export class Envelope {
 }
 
 const ALTERED = 'is cut short or altered';
+
+/** Resolves to `content` itself if compressing it gains little. */
+async function packed(content: Uint8Array, isInline: boolean): Promise<Uint8Array> {
+  const optionsFor = ({ length }: Uint8Array): zlib.BrotliOptions => ({
+    chunkSize: Math.max(length, 1024),
+    params: { [zlib.constants.BROTLI_PARAM_QUALITY]: QUALITY },
+  });
+  if (content.length >= SAMPLED_FROM_BYTES) {
+    const step = Math.floor(content.length / SAMPLES);
+    const sample = Buffer.concat(
+      Array.from({ length: SAMPLES }, (_, i) => content.subarray(i * step, i * step + SAMPLE_BYTES)),
+    );
+    if (zlib.brotliCompressSync(sample, optionsFor(sample)).length > WORTHWHILE_SHARE * sample.length)
+      return content;
+  }
+  const result = isInline
+    ? zlib.brotliCompressSync(content, optionsFor(content))
+    : await promisify(zlib.brotliCompress)(content, optionsFor(content));
+  return result.length < WORTHWHILE_SHARE * content.length ? result : content;
+}
 
 interface Cipher {
   readonly key: Uint8Array;

@@ -202,6 +202,20 @@ export interface Source {
 }
 export const Sources: ObjectKind<Source> = new ObjectKind<Source>('sources', ['incarnation', 'place'], []);
 
+/**
+ * Says that the cluster was running at `timeMs`, when it had nothing to ship. `rests` is 1 if it goes on running in
+ * silence, and 0 if its leader has stopped or stepped down.
+ */
+export interface Sign {
+  readonly timeMs: number;
+  readonly rests: number;
+}
+export const Signs: ObjectKind<Sign> = new ObjectKind<Sign>('signs', ['timeMs', 'rests'], [9]);
+
+export function writeSign(repository: Repository, history: History, sign: Sign): Promise<void> {
+  return repository.put(Signs.nameOf(history, sign), new Uint8Array(0));
+}
+
 function hex(number: number): string {
   return (number >>> 0).toString(16).padStart(8, '0');
 }

@@ -14,6 +14,11 @@ export interface RepositoryOptions extends OpenStore {
   readonly onFailure?: ((error: CordwoodError) => void) | undefined;
 }
 
+export interface Sealed {
+  readonly name: string;
+  readonly object: Uint8Array;
+}
+
 const ATTEMPTS = 7;
 /** It doubles with each attempt: three seconds in all. */
 const FIRST_PAUSE_MS = 50;
@@ -53,7 +58,15 @@ export class Repository {
   }
 
   async put(name: string, content: Uint8Array): Promise<void> {
-    const object = await this.#envelope.seal(name, content);
+    await this.putSealed(await this.seal(name, content));
+  }
+
+  /** The first half of `put`, which can go ahead while another object is uploaded. */
+  async seal(name: string, content: Uint8Array): Promise<Sealed> {
+    return { name, object: await this.#envelope.seal(name, content) };
+  }
+
+  async putSealed({ name, object }: Sealed): Promise<void> {
     const limitMs = ANSWER_MS + object.length / MIN_BYTES_PER_MS;
     await this.#call('written to', limitMs, (signal) => this.#options.store.put(name, object, signal));
   }

@@ -3,7 +3,16 @@ import type { LogSlice } from '../log/log-store.ts';
 import { chooseHistory, type Extent, listExtents, type Target, timeText } from './choose-history.ts';
 import { type AboutBase, type Image, readBase, readJournal } from './images.ts';
 import { type Chain, chainsOf, PieceReader } from './log-pieces.ts';
-import { type Base, type History, type JournalCopy, Journals, type Mark, Pieces } from './object-names.ts';
+import {
+  type Base,
+  Bases,
+  type History,
+  type JournalCopy,
+  Journals,
+  type Mark,
+  type Piece,
+  Pieces,
+} from './object-names.ts';
 import type { Repository } from './repository.ts';
 
 /** One state in a backup: a base, and the entries after it up to `end`. Nothing large has been read yet. */
@@ -38,7 +47,11 @@ export async function findRestorePoint(repository: Repository, target: Target): 
   const { history } = chosen;
   checkEncryption(repository, history);
   const reader = new PieceReader(repository, history);
-  const route = await findRoute(repository, reader, chosen, target);
+  const route = await findRoute(repository, reader, chosen, target).catch((error: unknown) => {
+    // Branches are named by their last writers, which only the whole list shows.
+    if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
+    return findRoute(repository, reader, chosen, target, true);
+  });
   const { base, chain, end } = route;
   const image = await readBase(repository, history, base);
   // An entry's state lasts until the next entry, and CRDTs change meanwhile.
@@ -46,15 +59,26 @@ export async function findRestorePoint(repository: Repository, target: Target): 
   const untilMs = target.timeMs ?? (next?.timeMs ?? Infinity) - 1;
   const copy = await latestJournal(repository, history, route, image.about.hasJournal, untilMs);
   const used = chain.filter(({ first, index }) => index > base.index && first <= end.index);
+  /** Retention goes on while a restore reads, and what it has deleted is no damage. */
+  async function* unlessExpired<Item>(items: AsyncIterable<Item>): AsyncGenerator<Item, void, undefined> {
+    try {
+      yield* items;
+    } catch (error) {
+      if (!CordwoodError.is(error) || error.code !== 'BACKUP_DAMAGED') throw error;
+      const [oldest] = await Bases.all(repository, history);
+      throw oldest !== undefined && oldest.index > base.index ? expired(oldest) : error;
+    }
+  }
+  const journal = copy && { ...copy, ...(await readJournal(repository, history, copy)) };
   return {
     history,
     extent: chosen,
     passedOver,
-    base: image,
+    base: { ...image, content: () => unlessExpired(image.content()) },
     end,
     bytes: used.reduce((sum, { bytes }) => sum + bytes, base.bytes),
-    journal: copy && { ...copy, ...(await readJournal(repository, history, copy)) },
-    entries: () => reader.entries(used, base.index + 1, end.index),
+    journal: journal && { ...journal, content: () => unlessExpired(journal.content()) },
+    entries: () => unlessExpired(reader.entries(used, base.index + 1, end.index)),
   };
 }
 
@@ -71,13 +95,22 @@ async function findRoute(
   reader: PieceReader,
   { history, bases }: Extent,
   target: Target,
+  listsAll = target.history?.includes('/') === true,
 ): Promise<Route> {
   const { timeMs = Infinity, index = Infinity } = target;
   const branch = target.history?.split('/')[1];
+  const isLater = (mark: Mark): boolean => mark.timeMs > timeMs || mark.index > index;
+  // A busy week has 800,000 pieces. Those after the second base beyond the target say nothing about it.
+  const lastIndex = listsAll ? Infinity : (bases.filter(isLater)[1]?.index ?? Infinity);
   for (const [i, base] of [...bases.entries()].reverse()) {
     if (base.takenMs > timeMs || base.index > index) continue;
     // From the base before, to see whether a later claim has voided this one.
-    const all = chainsOf(await Pieces.all(repository, history, (bases[i - 1] ?? base).index));
+    const pieces: Piece[] = [];
+    for await (const piece of Pieces.list(repository, history, (bases[i - 1] ?? base).index)) {
+      pieces.push(piece);
+      if (piece.index > lastIndex && isLater(piece)) break;
+    }
+    const all = chainsOf(pieces);
     const reaching = all.filter((chain) => chain[0]!.first - 1 <= base.index);
     const claim = Math.max(base.claim, ...reaching.map((chain) => tipOf(chain).claim));
     const current = reaching.filter((chain) => tipOf(chain).claim === claim);
@@ -159,6 +192,13 @@ function severalBranches({ name }: History, branches: readonly Chain[]): Cordwoo
   const choices = branches.map(tipOf).map((tip) => `${name}/${tip.writer} (until ${timeText(tip.timeMs)})`);
   const message = `two copies of one cluster have written at the same time. Choose with --history: ${choices.join(', ')}`;
   return new CordwoodError('CONFLICT', message);
+}
+
+function expired({ takenMs }: Base): CordwoodError {
+  return new CordwoodError(
+    'NOT_FOUND',
+    `that state has expired while it was read: the backup now begins at ${timeText(takenMs)}. Choose a later time`,
+  );
 }
 
 function missing({ name }: History, last: Mark, until: number): CordwoodError {

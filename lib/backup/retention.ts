@@ -1,15 +1,31 @@
 import { ENDED_AFTER_MS, extentOf } from './choose-history.ts';
 import { partsOfBase, partsOfJournal, type PartsId } from './images.ts';
-import { Bases, type History, Journals, listHistories, Parts, Pieces } from './object-names.ts';
+import {
+  type Base,
+  Bases,
+  type History,
+  type JournalCopy,
+  Journals,
+  listHistories,
+  Parts,
+  Pieces,
+  Signs,
+} from './object-names.ts';
 import { drain, pipelined, type Repository } from './repository.ts';
 
 /** An upload that has no manifest this long before a newer base was taken has been given up. */
 const ABANDONED_MS = 3_600_000;
+/** Of the copies of the journal that have parts, and are older than this, one for each hour stays. */
+const THINNED_MS = 6 * 3_600_000;
+const HOUR_MS = 3_600_000;
 const DELETIONS = 8;
 
 /**
  * Deletes what no restore to a time in the last `keepMs` needs, in `history` and in the earlier ones of its line. However
  * wrong the clock is, the two newest bases stay, with all entries after them. Other lines belong to other clusters.
+ *
+ * A call deletes the manifests that have expired, and only the next call what they need. So a crash leaves no base that lacks
+ * its parts or the entries after it, and a restore that has begun has time to end.
  */
 export async function deleteExpired(
   repository: Repository,
@@ -28,11 +44,12 @@ export async function deleteExpired(
     );
   const bases = await Bases.all(repository, history);
   const needed = bases.findLastIndex(({ takenMs }) => takenMs <= sinceMs);
-  const expired = bases.splice(0, Math.max(0, Math.min(needed, bases.length - 2)));
+  const expired = bases.slice(0, Math.max(0, Math.min(needed, bases.length - 2)));
   const [oldest] = bases;
   if (oldest === undefined) return;
-  // Manifests go first: a crash must not leave a base that lacks its parts or the entries after it.
-  await remove(expired.map((base) => Bases.nameOf(history, base)));
+  const thinnedMs = nowMs - THINNED_MS;
+  /** The number of parts of each large copy of the journal from before then. */
+  const large = new Map<string, number>();
 
   async function* unneeded(): AsyncGenerator<string> {
     for await (const piece of Pieces.list(repository, history)) {
@@ -43,26 +60,66 @@ export async function deleteExpired(
       if (copy.takenMs >= oldest!.takenMs) break;
       yield Journals.nameOf(history, copy);
     }
+    for await (const sign of Signs.list(repository, history)) {
+      if (sign.timeMs >= oldest!.timeMs) break;
+      yield Signs.nameOf(history, sign);
+    }
     const kept = new Set(bases.map(partsOfBase).map(keyOf));
     const { kind: ofJournals } = partsOfJournal(oldest!);
     for await (const part of Parts.list(repository, history)) {
       const isAbandoned = part.kind !== ofJournals && part.takenMs < bases.at(-1)!.takenMs - ABANDONED_MS;
       if (!kept.has(keyOf(part)) && (isAbandoned || part.takenMs < oldest!.takenMs))
         yield Parts.nameOf(history, part);
+      else if (part.kind === ofJournals && part.takenMs < thinnedMs)
+        large.set(keyOf(part), (large.get(keyOf(part)) ?? 0) + 1);
     }
   }
   await remove(unneeded());
+  await remove(expired.map((base) => Bases.nameOf(history, base)));
+  if (large.size > 0) await remove(thinned(repository, history, bases, large, thinnedMs));
 
   if (needed < 0) return;
   for (const earlier of await listHistories(repository)) {
     if (earlier.line !== history.line || earlier.generation >= history.generation) continue;
     // One that is still written to belongs to the cluster of which this one is a copy. That may be idle for a day,
     // however short the copy's own `keepMs` is.
-    const toMs = (await extentOf(repository, earlier))?.toMs ?? 0;
-    if (toMs > Math.min(sinceMs, oldest.takenMs, nowMs - ENDED_AFTER_MS)) continue;
+    const seenMs = (await extentOf(repository, earlier))?.seenMs ?? 0;
+    if (seenMs > Math.min(sinceMs, oldest.takenMs, nowMs - ENDED_AFTER_MS)) continue;
     await remove((await Bases.all(repository, earlier)).map((base) => Bases.nameOf(earlier, base)));
     await remove(repository.names(earlier.folder));
   }
+}
+
+/**
+ * Yields the objects of the large copies of the journal that are not needed: each is whole, so 100 MB of CRDTs would take
+ * 29 GB a day. Those of bases stay, the last of each hour and of each writer, and the last before the data shrank, as it does
+ * with a drop.
+ */
+async function* thinned(
+  repository: Repository,
+  history: History,
+  bases: readonly Base[],
+  large: ReadonlyMap<string, number>,
+  untilMs: number,
+): AsyncGenerator<string> {
+  const keyOfCopy = (copy: JournalCopy): string => keyOf(partsOfJournal(copy));
+  const partsIn = (copy: JournalCopy): number => large.get(keyOfCopy(copy)) ?? 0;
+  const hourOf = ({ takenMs }: JournalCopy): number => Math.floor(takenMs / HOUR_MS);
+  const ofBases = new Set(bases.map(keyOfCopy));
+  const orphans = new Set(large.keys());
+  let before: JournalCopy | null = null;
+  for await (const copy of Journals.list(repository, history)) {
+    if (copy.takenMs >= untilMs) break;
+    orphans.delete(keyOfCopy(copy));
+    if (before !== null && partsIn(before) > 0 && !ofBases.has(keyOfCopy(before))) {
+      const isReplaced = copy.writer === before.writer && hourOf(copy) === hourOf(before);
+      if (isReplaced && partsIn(copy) >= partsIn(before)) yield Journals.nameOf(history, before);
+    }
+    before = copy;
+  }
+  if (orphans.size === 0) return;
+  for await (const part of Parts.list(repository, history))
+    if (orphans.has(keyOf(part))) yield Parts.nameOf(history, part);
 }
 
 function keyOf({ takenMs, writer, kind }: PartsId): string {

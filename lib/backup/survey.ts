@@ -1,10 +1,19 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Index } from '../core/types.ts';
 import { describeState } from '../machine/sessions/state-snapshot.ts';
+import { counted } from '../util/text.ts';
 import type { Extent } from './choose-history.ts';
 import { readBase, readJournal } from './images.ts';
 import { downloadsLike, PieceReader } from './log-pieces.ts';
-import { type Base, Journals, type Piece, Pieces } from './object-names.ts';
+import {
+  type Base,
+  Bases,
+  type History,
+  type JournalCopy,
+  Journals,
+  type Piece,
+  Pieces,
+} from './object-names.ts';
 import { drain, pipelined, type Repository } from './repository.ts';
 
 /** Every state from one moment to another can be restored. */
@@ -15,82 +24,122 @@ export interface Range {
   readonly lastIndex: Index;
 }
 
-export interface Survey {
-  readonly ranges: readonly Range[];
-  /** Those that are not known to be damaged. */
-  readonly pieces: readonly Piece[];
-  readonly problems: readonly string[];
+export interface SurveyEvents {
+  /** Null: only names are listed. Otherwise every object is read. */
+  readonly onVerified: ((bytes: number) => void) | null;
+  /** Is given each piece that is not known to be damaged, in order. There are too many to keep. */
+  readonly onPiece: (piece: Piece) => void;
 }
 
-/** Finds out what can be restored from a history: by the names of its objects, or with `onVerified` by reading all. */
+/** Entries without a gap. `timeMs` is that of the last one. */
+type Run = Pick<Piece, 'first' | 'index' | 'timeMs'>;
+
+const MOST_PROBLEMS = 100;
+
+/** The damage in one history. Retention goes on while that is read, and what it has deleted is no damage. */
+export class Problems {
+  readonly #repository: Repository;
+  readonly #history: History;
+  readonly #messages = new Set<string>();
+  #unlisted = 0;
+  #oldest: Base | undefined;
+
+  constructor(repository: Repository, history: History) {
+    this.#repository = repository;
+    this.#history = history;
+  }
+
+  get all(): string[] {
+    return [...this.#messages, ...(this.#unlisted > 0 ? [counted(this.#unlisted, 'further problem')] : [])];
+  }
+
+  add(message: string): void {
+    if (this.#messages.size < MOST_PROBLEMS) this.#messages.add(message);
+    else this.#unlisted++;
+  }
+
+  /** Resolves to what `reading` does; to null if the base or piece is damaged, or has expired. */
+  of<T>({ index }: { readonly index: Index }, reading: Promise<T>): Promise<T | null> {
+    const isExpired = (): boolean => index < (this.#oldest?.index ?? 0);
+    return this.unless(reading, async () => {
+      if (!isExpired()) [this.#oldest] = await Bases.all(this.#repository, this.#history);
+      return isExpired();
+    });
+  }
+
+  async unless<T>(reading: Promise<T>, hasExpired: () => Promise<boolean>): Promise<T | null> {
+    try {
+      return await reading;
+    } catch (error) {
+      if (!CordwoodError.is(error) || (error.code !== 'BACKUP_DAMAGED' && error.code !== 'SNAPSHOT_DAMAGED'))
+        throw error;
+      if (!(await hasExpired())) this.add(error.message);
+      return null;
+    }
+  }
+}
+
+/** Finds out what can be restored from a history. */
 export async function surveyHistory(
   repository: Repository,
-  { history, bases: allBases }: Extent,
-  onVerified: ((bytes: number) => void) | null,
-): Promise<Survey> {
-  const problems: string[] = [];
-  async function whole<Item>(
-    items: readonly Item[],
-    ahead: (item: Item) => number,
-    read: (item: Item) => Promise<unknown>,
-  ): Promise<Item[]> {
-    if (onVerified === null) return [...items];
-    const good: Item[] = [];
-    const check = (item: Item): Promise<Item | null> =>
-      read(item).then(
-        () => item,
-        (error: unknown) => {
-          if (
-            !CordwoodError.is(error) ||
-            (error.code !== 'BACKUP_DAMAGED' && error.code !== 'SNAPSHOT_DAMAGED')
-          )
-            throw error;
-          problems.push(error.message);
-          return null;
-        },
-      );
-    for await (const item of pipelined(items, ahead, check)) if (item !== null) good.push(item);
-    return good;
-  }
-  async function* counted(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  { history, bases: listed }: Extent,
+  problems: Problems,
+  { onVerified, onPiece }: SurveyEvents,
+): Promise<Range[]> {
+  async function* reported(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const chunk of chunks) {
       onVerified?.(chunk.length);
       yield chunk;
     }
   }
-  const bases = await whole(
-    allBases,
-    () => 1,
-    async (base) => {
-      const image = await readBase(repository, history, base);
-      await describeState(counted(image.content()));
-      if (image.about.hasJournal) await readJournal(repository, history, base);
-    },
-  );
-  const reader = new PieceReader(repository, history);
-  const listed = await Pieces.all(repository, history);
-  const pieces = await whole(listed, downloadsLike, async (piece) =>
-    onVerified?.((await reader.read(piece)).length),
-  );
-  const journals = onVerified === null ? [] : await Journals.all(repository, history);
-  await whole(
-    journals,
-    () => 4,
-    async (copy) => drain(counted((await readJournal(repository, history, copy)).content())),
-  );
+  const verifyBase = async (base: Base): Promise<void> => {
+    const image = await readBase(repository, history, base);
+    await describeState(reported(image.content()));
+    if (image.about.hasJournal) await readJournal(repository, history, base);
+  };
+  const whole: Base[] = [];
+  for (const base of listed)
+    if (onVerified === null || (await problems.of(base, verifyBase(base))) !== null) whole.push(base);
 
-  const ranges = rangesOf(bases, pieces);
-  const lastIndex = Math.max(listed.at(-1)?.index ?? 0, allBases.at(-1)!.index);
+  const reader = new PieceReader(repository, history);
+  const runs: Run[] = [];
+  let lastIndex = listed.at(-1)!.index;
+  const verifyPiece = async (piece: Piece): Promise<Piece | null> => {
+    lastIndex = Math.max(lastIndex, piece.index);
+    if (onVerified === null) return piece;
+    const records = await problems.of(piece, reader.read(piece));
+    onVerified(records?.length ?? 0);
+    return records && piece;
+  };
+  for await (const piece of pipelined(Pieces.list(repository, history), downloadsLike, verifyPiece)) {
+    if (piece === null) continue;
+    onPiece(piece);
+    let { first } = piece;
+    while (first <= (runs.at(-1)?.index ?? -Infinity) + 1) first = Math.min(first, runs.pop()!.first);
+    runs.push({ first, index: piece.index, timeMs: piece.timeMs });
+  }
+
+  const verifyJournal = (copy: JournalCopy): Promise<unknown> =>
+    problems.unless(
+      readJournal(repository, history, copy).then((image) => drain(reported(image.content()))),
+      // Its manifest goes first. That of a base is missed above.
+      async () =>
+        (await Journals.list(repository, history, copy.takenMs).next()).value?.takenMs !== copy.takenMs,
+    );
+  if (onVerified !== null) await drain(pipelined(Journals.list(repository, history), () => 4, verifyJournal));
+
+  const [oldest] = await Bases.all(repository, history);
+  const isLeft = ({ index }: Base): boolean => index >= (oldest?.index ?? 0);
+  const ranges = rangesOf(whole.filter(isLeft), runs);
   for (const [i, range] of ranges.entries()) {
     const until = (ranges[i + 1]?.firstIndex ?? lastIndex + 1) - 1;
     if (until > range.lastIndex)
-      problems.push(`the entries ${range.lastIndex + 1} to ${until} cannot be restored`);
+      problems.add(`the entries ${range.lastIndex + 1} to ${until} cannot be restored`);
   }
-  return { ranges, pieces, problems };
+  return ranges;
 }
 
-function rangesOf(bases: readonly Base[], pieces: readonly Piece[]): Range[] {
-  const byFirst = pieces.toSorted((a, b) => a.first - b.first);
+function rangesOf(bases: readonly Base[], runs: readonly Run[]): Range[] {
   const ranges: Range[] = [];
   let next = 0;
   for (const base of bases) {
@@ -100,9 +149,9 @@ function rangesOf(bases: readonly Base[], pieces: readonly Piece[]): Range[] {
       : { fromMs: base.takenMs, toMs: 0, firstIndex: base.index, lastIndex: base.index };
     let { lastIndex } = range;
     let toMs = Math.max(range.toMs, base.takenMs);
-    for (; next < byFirst.length && byFirst[next]!.first <= lastIndex + 1; next++) {
-      lastIndex = Math.max(lastIndex, byFirst[next]!.index);
-      toMs = Math.max(toMs, byFirst[next]!.timeMs);
+    for (; next < runs.length && runs[next]!.first <= lastIndex + 1; next++) {
+      lastIndex = Math.max(lastIndex, runs[next]!.index);
+      toMs = Math.max(toMs, runs[next]!.timeMs);
     }
     ranges.push({ ...range, toMs, lastIndex });
   }

@@ -5,21 +5,28 @@ import { Readable } from 'node:stream';
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';
 import { parseKeys } from '../../lib/backup/backup-keys.ts';
+import { listExtents } from '../../lib/backup/choose-history.ts';
 import { Envelope } from '../../lib/backup/envelope.ts';
-import { PART_BYTES, readBase, writeBase } from '../../lib/backup/images.ts';
+import { PART_BYTES, partsOfJournal, readBase, writeBase } from '../../lib/backup/images.ts';
 import {
   clusterTagOf,
   type History,
+  Journals,
   listHistories,
   markAt,
   newHistory,
+  Parts,
   Pieces,
+  writeSign,
 } from '../../lib/backup/object-names.ts';
-import { drain, type Repository } from '../../lib/backup/repository.ts';
+import { drain, Repository } from '../../lib/backup/repository.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { deleteExpired } from '../../lib/backup/retention.ts';
+import { Problems, surveyHistory } from '../../lib/backup/survey.ts';
+import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { EntryKind } from '../../lib/core/types.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
+import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { root } from '../support/root.ts';
 import { KEY, MemoryStore, OTHER_KEY } from './support/memory-store.ts';
@@ -115,6 +122,16 @@ for (const key of ['', KEY])
       if (key !== '') t.notOk(object.includes('order'));
     }
   });
+
+await t.test('only what shrinks by much is compressed', async (t) => {
+  const envelope = new Envelope([], Infinity);
+  const shareOf = async (zeros: number): Promise<number> => {
+    const records = Array.from({ length: 600 }, () => randomBytes(1024).fill(0, 0, zeros));
+    return (await envelope.seal('a', Buffer.concat(records))).length / (600 * 1024);
+  };
+  t.ok((await shareOf(60)) > 1);
+  t.ok((await shareOf(500)) < 0.7);
+});
 
 await t.test('keys', async (t) => {
   const store = new MemoryStore();
@@ -270,4 +287,92 @@ await t.test('a copy that keeps little leaves the history of an idle cluster alo
   };
   t.strictSame(await leftAfter(DAY_MS), [original.history.name, copy.history.name]);
   t.strictSame(await leftAfter(3 * DAY_MS), [copy.history.name], 'until that has ended');
+});
+
+await t.test('a drill does not take the place of a cluster that is idle', async (t) => {
+  const repository = new MemoryStore().repository();
+  const original = new Author(repository);
+  await original.base(10);
+  await writeSign(repository, original.history, { timeMs: START_MS + 25_000, rests: 1 });
+  const drill = new Author(repository, { startMs: START_MS + 60_000, after: original, cluster: 'drill' });
+  await drill.base(5);
+  await t.rejects(endOf(repository), { code: 'CONFLICT', message: /may still be running/ });
+  t.equal(await endOf(repository, { timeMs: START_MS + 50_000 }), 10, 'before the drill');
+  t.equal(await endOf(repository, { cluster: clusterTagOf('shop') }), 10, 'a running cluster gets its own');
+  t.equal(await endOf(repository, { cluster: clusterTagOf('drill') }), 5);
+
+  await writeSign(repository, drill.history, { timeMs: START_MS + 3 * DAY_MS, rests: 1 });
+  t.equal(
+    await endOf(repository, { timeMs: START_MS + 70_000 }),
+    5,
+    'the original has missed its daily sign',
+  );
+  await writeSign(repository, original.history, { timeMs: START_MS + 2 * DAY_MS, rests: 0 });
+  await t.rejects(endOf(repository), { code: 'CONFLICT' }, 'it has stopped, but ran beside the drill');
+  await drill.piece(6, 6, { claim: 1 });
+  t.equal(await endOf(repository), 6, 'a claim decides');
+});
+
+await t.test('what expires while it is read is no damage', async (t) => {
+  const store = new MemoryStore();
+  const repository = store.repository();
+  const author = new Author(repository);
+  const view = new ReplicatedState(builtInMachine()).snapshot();
+  const content = Buffer.concat(Array.from(view.chunks(), (chunk) => Buffer.from(chunk)));
+  for (const index of [2, 4, 6, 8]) {
+    await author.base(index, { content });
+    await author.piece(index + 1, index + 2);
+  }
+  const expire = (): Promise<void> => deleteExpired(repository, author.history, START_MS + DAY_MS, 1000);
+  const [extent] = await listExtents(repository);
+  const point = await findRestorePoint(repository, { index: 3 });
+  await expire();
+  await t.resolves(drain(point.entries()), 'a restore that has begun has until the next round');
+
+  store.before = (method, name) => (method === 'get' && name.includes('/log/') ? expire() : undefined);
+  const racing = new Repository({ store, shown: 'memory', keys: [] });
+  const survey = async (): Promise<unknown> => {
+    const problems = new Problems(racing, author.history);
+    const events = { onVerified: () => undefined, onPiece: () => undefined };
+    const ranges = await surveyHistory(racing, extent!, problems, events);
+    return [ranges.map(({ firstIndex, lastIndex }) => [firstIndex, lastIndex]), problems.all.length];
+  };
+  t.strictSame(await survey(), [[[6, 10]], 0]);
+  await t.rejects(drain(point.entries()), { code: 'NOT_FOUND', message: /expired while it was read/ });
+  store.objects.set(store.namesIn('log').at(-1)!, new Uint8Array(3));
+  t.strictSame(await survey(), [[[6, 8]], 2], 'damage still is');
+});
+
+await t.test('a restore of an early time does not list the log of all later days', async (t) => {
+  const store = new MemoryStore();
+  const author = new Author(store.repository());
+  for (let index = 1; index < 160; index++) {
+    if (index % 20 === 1) await author.base(index);
+    await author.piece(index + 1, index + 1);
+  }
+  let lists = 0;
+  store.before = (method, name) => void (lists += Number(method === 'list' && name.endsWith('/log/')));
+  t.equal(await endOf(new Repository({ store, shown: 'memory', keys: [] }), { index: 10 }), 10);
+  t.equal(lists, 2);
+});
+
+await t.test('of old copies of large CRDTs, one an hour stays, and the one before a drop', async (t) => {
+  const store = new MemoryStore();
+  const repository = store.repository();
+  const author = new Author(repository);
+  const { history } = author;
+  await author.base(1);
+  const partsByMinute = { 10: 2, 20: 2, 30: 3, 40: 0, 45: 0, 50: 1, 55: 1, 70: 1, 80: 1, 600: 1, 610: 1 };
+  for (const [minute, parts] of Object.entries(partsByMinute)) {
+    const copy = { takenMs: START_MS + 60_000 * Number(minute), claim: 0, writer: 1 };
+    for (let number = 0; number < parts; number++)
+      store.objects.set(Parts.nameOf(history, { ...partsOfJournal(copy), number }), new Uint8Array(0));
+    store.objects.set(Journals.nameOf(history, copy), new Uint8Array(0));
+  }
+  for (let round = 0; round < 2; round++)
+    await deleteExpired(repository, history, START_MS + 60_000 * 620, DAY_MS);
+  const minutesOf = (objects: { takenMs: number }[]): number[] =>
+    objects.map(({ takenMs }) => (takenMs - START_MS) / 60_000);
+  t.strictSame(minutesOf(await Journals.all(repository, history)), [30, 40, 45, 55, 80, 600, 610]);
+  t.strictSame(minutesOf(await Parts.all(repository, history)), [30, 30, 30, 55, 80, 600, 610]);
 });

@@ -23,6 +23,19 @@ export function usageOf(pids: readonly number[]): Usage[] {
   return fromPs(pids);
 }
 
+/** Returns the CPU time of this process's children that have ended; 0 without /proc. */
+export function endedChildrenCpuMs(): number {
+  if (process.platform !== 'linux') return 0;
+  const fields = fieldsOf('self');
+  return (Number(fields[13]) + Number(fields[14])) * TICK_MS;
+}
+
+function fieldsOf(pid: number | 'self'): string[] {
+  const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+  // The name of the program may contain spaces and brackets, so fields are counted from its end.
+  return stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+}
+
 export function sumCpuMs(usages: readonly Usage[]): number {
   return usages.reduce((sum, { cpuMs }) => sum + cpuMs, 0);
 }
@@ -41,9 +54,7 @@ export function resetPeak(pids: readonly number[]): void {
 
 function fromProc(pid: number): Usage {
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The name of the program may contain spaces and brackets, so fields are counted from its end.
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+    const fields = fieldsOf(pid);
     const status = readFileSync(`/proc/${pid}/status`, 'utf8');
     return {
       cpuMs: (Number(fields[11]) + Number(fields[12])) * TICK_MS,

@@ -6,6 +6,8 @@ import type { BackupPage, BackupStore } from './backup-store.ts';
 const PAGE_NAMES = 1000;
 /** Files are written here, and then renamed. */
 const UNFINISHED = 'unfinished';
+/** Every backup has this folder, and a mount point without its volume does not. */
+const MARK = 'histories';
 /** After this long, an unfinished file is what a crash has left. */
 const ABANDONED_MS = 3_600_000;
 /** Windows and some shared folders cannot sync a directory. */
@@ -14,10 +16,13 @@ const NO_DIRECTORY_SYNC = ['EISDIR', 'EPERM', 'EACCES', 'EINVAL', 'ENOTSUP', 'EN
 /** Keeps each object in a file below one directory, which several nodes may share. */
 export class DirectoryStore implements BackupStore {
   readonly #root: string;
+  readonly #needsMark: boolean;
   #isSwept = false;
 
-  constructor(directory: string) {
+  /** `needsMark`: a directory that was not prepared for a backup is unavailable, and not empty. */
+  constructor(directory: string, needsMark = false) {
     this.#root = path.resolve(directory);
+    this.#needsMark = needsMark;
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
@@ -28,14 +33,19 @@ export class DirectoryStore implements BackupStore {
     return this.#write(name, bytes, fs.link).then(() => true, ignoring(['EEXIST'], false));
   }
 
-  get(name: string): Promise<Uint8Array | null> {
-    return fs.readFile(path.join(this.#root, name)).catch(ignoring(['ENOENT'], null));
+  async get(name: string): Promise<Uint8Array | null> {
+    const bytes = await readWhole(path.join(this.#root, name)).catch(ignoring(['ENOENT'], null));
+    if (bytes === null) await this.#checkMark();
+    return bytes;
   }
 
   async list(prefix: string, after: string): Promise<BackupPage> {
     const names: string[] = [];
+    // Before, because the volume may be mounted just after an empty list; and after, because it may be gone just before.
+    await this.#checkMark();
     for await (const name of this.#walk(prefix.slice(0, prefix.lastIndexOf('/') + 1), prefix, after))
       if (names.push(name) === PAGE_NAMES) return { names, hasMore: true };
+    await this.#checkMark();
     return { names, hasMore: false };
   }
 
@@ -47,7 +57,16 @@ export class DirectoryStore implements BackupStore {
         () => false,
       );
     let folder = path.dirname(name);
-    while (folder !== '.' && (await isRemoved(folder))) folder = path.dirname(folder);
+    while (folder !== '.' && folder !== MARK && (await isRemoved(folder))) folder = path.dirname(folder);
+  }
+
+  async #checkMark(): Promise<void> {
+    if (!this.#needsMark) return;
+    const mark = path.join(this.#root, MARK);
+    if ((await fs.stat(mark).catch(ignoring(['ENOENT'], null))) !== null) return;
+    throw new Error(
+      `it has no folder "${MARK}", so its volume may not be mounted. To begin a new backup there, create ${mark}`,
+    );
   }
 
   async *#walk(folder: string, prefix: string, after: string): AsyncGenerator<string> {
@@ -65,12 +84,14 @@ export class DirectoryStore implements BackupStore {
   async #write(name: string, bytes: Uint8Array, publish: typeof fs.rename): Promise<void> {
     const file = path.join(this.#root, name);
     const unfinished = path.join(this.#root, UNFINISHED, randomBytes(12).toString('hex'));
+    await this.#checkMark();
     await makeFolder(path.dirname(unfinished));
     if (!this.#isSwept) await this.#sweep();
     try {
       const handle = await fs.open(unfinished, 'wx', 0o600);
       try {
-        await handle.writeFile(bytes);
+        // `writeFile` would wait for a turn of the busy event loop after each 512 KiB.
+        for (let at = 0; at < bytes.length;) at += (await handle.write(bytes, at)).bytesWritten;
         await handle.datasync();
       } finally {
         await handle.close();
@@ -91,6 +112,22 @@ export class DirectoryStore implements BackupStore {
       if (status !== null && Date.now() - status.mtimeMs > ABANDONED_MS)
         await fs.rm(path.join(folder, name), { force: true });
     }
+  }
+}
+
+/** Like `readFile`, but in one call instead of one for each 512 KiB. */
+async function readWhole(file: string): Promise<Uint8Array> {
+  const handle = await fs.open(file, 'r');
+  try {
+    const bytes = Buffer.allocUnsafeSlow((await handle.stat()).size);
+    for (let at = 0; at < bytes.length;) {
+      const { bytesRead } = await handle.read(bytes, at, bytes.length - at, at);
+      if (bytesRead === 0) return bytes.subarray(0, at);
+      at += bytesRead;
+    }
+    return bytes;
+  } finally {
+    await handle.close();
   }
 }
 

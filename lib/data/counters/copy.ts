@@ -1,4 +1,11 @@
-import { type DataCopy, encoded, namesIn, PROGRESS_PREFIX, runOn, tryOn } from '../../operations/data-copy.ts';
+import {
+  type DataCopy,
+  encoded,
+  namesIn,
+  PROGRESS_PREFIX,
+  runOn,
+  tryOn,
+} from '../../operations/data-copy.ts';
 import { CounterOp, Counters } from './operations.ts';
 
 /** No counter lives this long, so one that is given this time had none. */
@@ -19,12 +26,15 @@ export const copy: DataCopy = {
       ttlMs: FOREVER_MS,
     })!;
     const ttlMs = source.timeMs + (remainingMs as number) - source.nowMs;
-    if (remainingMs === FOREVER_MS) yield { body: encoded(Counters.add, { name: as, by }), items: 1, adds: true };
-    else if (ttlMs > 0) yield { body: encoded(Counters.addExpiring, { name: as, by, ttlMs }), items: 1, adds: true };
+    if (remainingMs === FOREVER_MS)
+      yield { body: encoded(Counters.add, { name: as, by }), items: 1, adds: true };
+    else if (ttlMs > 0)
+      yield { body: encoded(Counters.addExpiring, { name: as, by, ttlMs }), items: 1, adds: true };
     else yield { body: new Uint8Array(0), items: 0, adds: true };
   },
   exists: async (client, name) => ((await tryOn(client, Counters.get, { name }))?.['value'] ?? 0) !== 0,
   remove: (client, name) => tryOn(client, Counters.delete, { name }),
   destructive: [CounterOp.delete],
-  describe: ([, name]) => (String(name).startsWith(PROGRESS_PREFIX) ? null : `counter delete ${String(name)}`),
+  describe: ([, name]) =>
+    String(name).startsWith(PROGRESS_PREFIX) ? null : `counter delete ${String(name)}`,
 };

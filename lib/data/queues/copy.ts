@@ -36,8 +36,12 @@ export const copy: DataCopy = {
     const live = (await tryOn(client, Queues.info, { name: as }))?.['settings'] as Result | undefined;
     // After a drop, the next push makes the queue again, with settings that nobody has chosen.
     const defaults = live && defaultSettings(source);
-    const unset = Object.fromEntries(Object.entries(settings).filter(([key]) => live?.[key] === defaults?.[key]));
-    const scheduled = new Set(schedulesIn(live && (await tryOn(client, Queues.schedules, { name: as }))).map((each) => each['name']));
+    const unset = Object.fromEntries(
+      Object.entries(settings).filter(([key]) => live?.[key] === defaults?.[key]),
+    );
+    const scheduled = new Set(
+      schedulesIn(live && (await tryOn(client, Queues.schedules, { name: as }))).map((each) => each['name']),
+    );
     const limited = new Set<unknown>();
     for await (const group of live === undefined ? [] : groupsOn(client, as))
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
@@ -51,7 +55,8 @@ export const copy: DataCopy = {
     });
     for (const group of itemsIn(source, Queues.groups, { name })) {
       const [which, own] = [{ name: as, group: group['name'] }, ownLimits(group, settings)];
-      if (Object.keys(own).length > 0 && !limited.has(which.group)) yield setup(Queues.setGroup, { ...which, ...own });
+      if (Object.keys(own).length > 0 && !limited.has(which.group))
+        yield setup(Queues.setGroup, { ...which, ...own });
       if (group['paused'] === true) yield setup(Queues.pause, which);
     }
     for (const state of STATES)
@@ -59,7 +64,11 @@ export const copy: DataCopy = {
         const push = part.pushOf(name, id as number);
         if (push !== null) yield { body: encoded(Queues.push, { ...push, name: as }), items: 1, adds: true };
       }
-    if (unset['maxJobs']) yield { ...setup(Queues.set, { name: as, settings: listOf({ maxJobs: unset['maxJobs'] }) }), isLast: true };
+    if (unset['maxJobs'])
+      yield {
+        ...setup(Queues.set, { name: as, settings: listOf({ maxJobs: unset['maxJobs'] }) }),
+        isLast: true,
+      };
     for (const { name: schedule, rule, value } of schedulesIn(runOn(source, Queues.schedules, { name })))
       if (!scheduled.has(schedule)) yield setup(Queues.schedule, { name: as, schedule, rule, value });
   },
@@ -104,7 +113,7 @@ function ownLimits({ maxTaken, perMinute }: Result, settings: Result): Fields {
 }
 
 async function* groupsOn(client: Client, name: string): AsyncGenerator<Result> {
-  for (let page: Fields = { name, limit: MAX_PAGE_LENGTH }; ; ) {
+  for (let page: Fields = { name, limit: MAX_PAGE_LENGTH }; ;) {
     const groups = ((await tryOn(client, Queues.groups, page))?.['groups'] ?? []) as Result[];
     if (groups.length === 0) return;
     yield* groups;

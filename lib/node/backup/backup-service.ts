@@ -6,8 +6,8 @@ import { pause } from '../../util/runtime.ts';
 import type { BackupStatus, NodeService, ServiceDefinition, ServiceDeps } from '../services/node-service.ts';
 import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { ClaimKeeper } from './claim-keeper.ts';
-import { beginHistory, type Destination, findHistory } from './find-history.ts';
-import { HistoryWriter } from './history-writer.ts';
+import { beginHistory, type Destination, endRest, findHistory } from './find-history.ts';
+import { HistoryWriter, SHARED } from './history-writer.ts';
 import { LeaderTerm } from './leader-term.ts';
 import { OwnLog } from './own-log.ts';
 import { Troubles } from './troubles.ts';
@@ -173,7 +173,10 @@ class BackupService implements NodeService {
       if (leader === this.#leader) this.#writeWith(null);
       // Two clusters that leave one history must not drive each other through ever new ones at full speed.
       await pause(runtime, leader.settings.intervalMs, leader.ended);
-      find = () => beginHistory(leader, history, writer.claim);
+      find = async () => {
+        if (why !== SHARED) await endRest(leader, history);
+        return beginHistory(leader, history, writer.claim);
+      };
     }
   }
 

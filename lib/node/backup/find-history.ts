@@ -1,4 +1,5 @@
 import { crc32 } from '../../../protocol/crc.ts';
+import { extentOf } from '../../backup/choose-history.ts';
 import {
   Bases,
   clusterTagOf,
@@ -7,6 +8,7 @@ import {
   type Mark,
   newHistory,
   Sources,
+  writeSign,
 } from '../../backup/object-names.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
@@ -51,6 +53,7 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
       earlier ??= history;
       continue;
     }
+    if (!isCopy) await endRest(leader, history);
     earlier = history;
     break;
   }
@@ -77,6 +80,13 @@ export async function beginHistory(
   // From here on, every later leader sees this history. Otherwise two lines could begin, as if of two clusters.
   await leader.confirm();
   return { history, head: null, claim };
+}
+
+/** Takes back the last sign of a history that this very cluster cannot continue, as after an outage of the store. */
+export async function endRest({ repository }: LeaderTerm, history: History): Promise<void> {
+  const extent = await extentOf(repository, history);
+  if (extent?.isResting === true)
+    await writeSign(repository, history, { timeMs: extent.seenMs + 1, rests: 0 });
 }
 
 function sourceOf({ node }: LeaderTerm): { incarnation: number; place: number } {

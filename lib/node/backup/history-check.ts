@@ -8,9 +8,17 @@ import type { Index } from '../../core/types.ts';
 /** Fetching a piece takes as long as fetching this much of a base, however small the piece is. */
 const MIN_PIECE_WEIGHT = 64 << 10;
 
+/**
+ * A base is due when its log weighs as much as it does. With a third of its bytes, a restore still takes no longer than from a
+ * file: that is read twice more, but log is written, checked and replayed at little more than half the speed of a base.
+ */
+export const LOG_BYTE_WEIGHT = 3;
+/** Log below this weight is replayed in seconds, however small the base is. */
+export const MIN_WEIGHT_FOR_BASE: number = 128 << 20;
+
 /** Returns what a piece adds to the time of a restore, in bytes of a base. An idle cluster's add nothing. */
 export function weightOf(piece: Piece): number {
-  return hasCommands(piece) ? Math.max(piece.bytes, MIN_PIECE_WEIGHT) : 0;
+  return hasCommands(piece) ? Math.max(LOG_BYTE_WEIGHT * piece.bytes, MIN_PIECE_WEIGHT) : 0;
 }
 
 /**

@@ -6,27 +6,38 @@ import {
   type History,
   listHistories,
   type Mark,
+  type Piece,
   Pieces,
   type Writer,
+  writeSign,
 } from '../../backup/object-names.ts';
-import type { Repository } from '../../backup/repository.ts';
+import type { Repository, Sealed } from '../../backup/repository.ts';
 import { deleteExpired } from '../../backup/retention.ts';
 import type { Index } from '../../core/types.ts';
 import { pause } from '../../util/runtime.ts';
 import { DAY_MS } from '../../backup/backup-settings.ts';
 import { Bell } from './bell.ts';
 import type { Destination } from './find-history.ts';
-import { checkRestorable, weightOf } from './history-check.ts';
+import { checkRestorable, MIN_WEIGHT_FOR_BASE, weightOf } from './history-check.ts';
 import { ImageShipper } from './image-shipper.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
 const MAX_PIECE_BYTES = 8 << 20;
-/** Pieces below this weight are replayed in seconds, however small the base is. */
-const MIN_WEIGHT_FOR_BASE = 64 << 20;
+/** A leader that has shipped nothing for this long says so, once. Otherwise its silence would pass for its end. */
+export const REST_MS = 15_000;
 const HOUR_MS = 3_600_000;
 /** Longest pauses between attempts. A base costs much more than a piece. */
 const PIECE_RETRY_MS = 1_000;
 const BASE_RETRY_MS = 60_000;
+
+/** A piece that is ready for its upload. It was cut at `cutMs`, when the log ended at `last`. */
+interface Cut {
+  readonly mark: Mark;
+  readonly piece: Piece;
+  readonly sealed: Sealed;
+  readonly last: Index;
+  readonly cutMs: number;
+}
 
 /** Writes to one history while this node leads: the log in pieces, a base when one is due, and the journal. */
 export class HistoryWriter {
@@ -54,6 +65,8 @@ export class HistoryWriter {
   #shipsPieces: boolean;
   /** Since when a committed entry has waited, on the cluster's clock; null if none does. */
   #waitingSinceMs: number | null;
+  /** The piece after the one that is being uploaded, if the log is far ahead. */
+  #next: Promise<Cut | null> | null = null;
   #weight = 0;
   #isUpkeepDue = false;
   #upkeepMs = -Infinity;
@@ -131,17 +144,31 @@ export class HistoryWriter {
 
   async #shipPieces(): Promise<void> {
     const leader = this.#leader;
-    const { runtime } = leader.node;
-    for (let lastMs = runtime.now(); !this.#left.signal.aborted;) {
+    const { clock, runtime } = leader.node;
+    const { signal } = this.#left;
+    let signMs = 0;
+    const sign = (rests: number): Promise<void> =>
+      writeSign(this.#repository, this.history, { timeMs: signMs, rests });
+    let isResting = false;
+    for (let lastMs = runtime.now(); !signal.aborted;) {
+      const dueMs =
+        lastMs + (isResting || !this.#hasBase ? this.#periodMs : Math.min(REST_MS, this.#periodMs));
       if (this.#shipsPieces && leader.lastIndex > this.head!.index) {
         lastMs = runtime.now();
         const isFull = await this.#shipPiece();
+        isResting = false;
         const restMs = lastMs + leader.settings.intervalMs - runtime.now();
         if (!isFull && restMs > 0) await pause(runtime, restMs, this.#ended.signal);
-      } else if (this.#shipsPieces && this.#ended.signal.aborted) return;
-      else if (runtime.now() < lastMs + this.#periodMs)
-        await this.#pieceBell.wait(lastMs + this.#periodMs - runtime.now());
-      else {
+      } else if (this.#shipsPieces && this.#ended.signal.aborted) {
+        signMs = Math.max(clock.read(), signMs + 1);
+        if (isResting) await sign(0);
+        return;
+      } else if (runtime.now() < dueMs) await this.#pieceBell.wait(dueMs - runtime.now());
+      else if (runtime.now() < lastMs + this.#periodMs) {
+        signMs = clock.read();
+        await leader.persist('shipping the log', PIECE_RETRY_MS, signal, () => sign(1));
+        isResting = true;
+      } else {
         // An idle cluster learns from this entry that the store still works, and a restore that the cluster still lives.
         leader.proposeEmpty();
         lastMs = runtime.now();
@@ -149,27 +176,39 @@ export class HistoryWriter {
     }
   }
 
+  /** Reads and seals the entries after `before`. Resolves to null if the log no longer has them. */
+  #cutAfter(before: Mark): Promise<Cut | null> {
+    const leader = this.#leader;
+    const [first, last, cutMs] = [before.index + 1, leader.lastIndex, leader.node.clock.read()];
+    return leader.persist('reading the log', PIECE_RETRY_MS, this.#left.signal, async () => {
+      const records = await leader.log.read(first, last, MAX_PIECE_BYTES);
+      if (records === null) return null;
+      const mark = lastMarkIn(records);
+      const piece = { ...mark, first, crcBefore: before.crc, bytes: records.length, ...this.#writer };
+      const sealed = await this.#repository.seal(Pieces.nameOf(this.history, piece), records);
+      return { mark, piece, sealed, last, cutMs };
+    });
+  }
+
   /** Resolves to whether more was committed than a piece holds. */
   async #shipPiece(): Promise<boolean> {
     const leader = this.#leader;
-    const { clock, runtime } = leader.node;
-    const { signal } = this.#left;
-    const before = this.head!;
-    const [first, last, cutMs] = [before.index + 1, leader.lastIndex, clock.read()];
-    const read = (): Promise<Uint8Array | null> => leader.log.read(first, last, MAX_PIECE_BYTES);
-    const records = await leader.persist('reading the log', PIECE_RETRY_MS, signal, read);
-    if (records === null) {
-      this.#leave(`the log no longer has entry ${first}`);
+    const { runtime } = leader.node;
+    const cut = await (this.#next ?? this.#cutAfter(this.head!));
+    if (cut === null) {
+      this.#leave(`the log no longer has entry ${this.head!.index + 1}`);
       return false;
     }
-    const mark = lastMarkIn(records);
-    const piece = { ...mark, first, crcBefore: before.crc, bytes: records.length, ...this.#writer };
-    const put = (): Promise<void> => this.#repository.put(Pieces.nameOf(this.history, piece), records);
-    await leader.persist('shipping the log', PIECE_RETRY_MS, signal, put);
+    const { mark, piece, sealed, last, cutMs } = cut;
+    const isFull = mark.index < last && piece.bytes >= MAX_PIECE_BYTES / 2;
+    // Uploads stay in order: a crash between two that overtake each other would leave a hole.
+    this.#next = isFull ? this.#cutAfter(mark) : null;
+    this.#next?.catch(() => undefined);
+    const put = (): Promise<void> => this.#repository.putSealed(sealed);
+    await leader.persist('shipping the log', PIECE_RETRY_MS, this.#left.signal, put);
     this.head = mark;
     this.shippedBytes += piece.bytes;
     this.#weight += weightOf(piece);
-    const isFull = mark.index < last && records.length >= MAX_PIECE_BYTES / 2;
     if (this.#hasBase)
       this.#waitingSinceMs = mark.index < last ? mark.timeMs : leader.lastIndex > last ? cutMs : null;
     if (this.#whyBase() !== null || runtime.now() - this.#upkeepMs >= Math.min(HOUR_MS, this.#periodMs)) {
@@ -179,11 +218,16 @@ export class HistoryWriter {
     return isFull;
   }
 
+  /** Such a base only saves time. While the log is far ahead, it would take from the uploads that prevent a gap. */
+  get #isOutgrown(): boolean {
+    return this.#next === null && this.#weight >= Math.max(this.base!.bytes, MIN_WEIGHT_FOR_BASE);
+  }
+
   #whyBase(): string | null {
     const { base } = this;
     // Copies of the journal count as changes, because only a newer base lets them expire.
     if (base === null || (this.#weight === 0 && this.#images.lastTakenMs <= base.takenMs)) return null;
-    if (this.#weight >= Math.max(base.bytes, MIN_WEIGHT_FOR_BASE)) return 'the log has outgrown the last one';
+    if (this.#isOutgrown) return 'the log has outgrown the last one';
     return this.#leader.node.clock.read() - base.takenMs >= this.#periodMs ? 'the last one is old' : null;
   }
 
@@ -205,7 +249,8 @@ export class HistoryWriter {
       );
       if (why !== null) await this.#shipBase(why, signal);
       this.#upkeepMs = runtime.now();
-      this.#isUpkeepDue = false;
+      // The log may have outgrown this base during its upload, and no further piece may come to notice that.
+      this.#isUpkeepDue = why !== null && this.#isOutgrown;
       const nowMs = Math.min(clock.read(), runtime.wallNow());
       // Not repeated until it works: a bucket may forbid deletions, and bases must go on.
       await deleteExpired(repository, this.history, nowMs, leader.settings.keepMs).then(
@@ -227,7 +272,7 @@ export class HistoryWriter {
     const pieces = await leader.log.lastPieces(repository, history);
     if ((await leader.log.compare(pieces, bases, this.claim)).is === 'foreign') {
       await leader.confirm();
-      this.#leave('a copy of this cluster writes to it');
+      this.#leave(SHARED);
       return null;
     }
     const base = bases.findLast(({ index }) => index <= leader.lastIndex);
@@ -265,4 +310,6 @@ export class HistoryWriter {
   }
 }
 
+/** The one reason for leaving a history after which that goes on. */
+export const SHARED = 'a copy of this cluster writes to it';
 const DELETING = 'deleting old objects';

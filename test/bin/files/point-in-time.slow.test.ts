@@ -117,34 +117,38 @@ await t.test('a time after the end of the backup replaces nothing', async (t) =>
   t.match(await withKey('restore', `${dir}/absent`, ...args), { code: 2, stderr: /absent does not exist/ });
 });
 
-await t.test('a merge that was interrupted goes on, adds nothing twice, and keeps newer settings', async (t) => {
-  const busy = Client.local(node, { namespace: 'busy' });
-  t.teardown(() => busy.close());
-  const queue = busy.queue('mails');
-  await queue.set({ maxJobs: 3, leaseMs: 77_000 });
-  await queue.schedule('digest', { everyMs: 7_200_000 }, 'newer');
-  const args = ['--namespace', 'shop', '--as', 'busy', '--merge'];
-  t.match(await into('--to', before, ...args), {
-    stderr: /the queue mails: .*limit of 3 jobs.*repeat the command, which continues, and adds nothing twice/,
-  });
-  t.equal(await busy.pop('undo'), 3, 'a client takes what has arrived');
-  t.match(await into('--to', String(Number(before) - 1), ...args), {
-    code: 1,
-    stderr: `from entry ${before} was interrupted, and nothing was changed`,
-  });
-  await queue.set({ maxJobs: 50 });
-  t.match(await into('--to', before, ...args), { code: 0, stdout: /queue mails: 4 jobs/ });
-  t.strictSame([await busy.popMany('undo', 9), await busy.counter('visits').get()], [[2, 1], 12]);
-  t.match(await queue.status(), {
-    waiting: 2,
-    delayed: 1,
-    failed: 1,
-    settings: { maxJobs: 50, leaseMs: 77_000, maxTries: 9 },
-  });
-  t.match(await queue.schedules(), [{ name: 'digest', value: 'newer' }]);
-  const counters = await fetch(`http://${server.address}/v1/counters?namespace=busy`);
-  t.notMatch(await counters.text(), /cordwood:restore/, 'its note of the progress is gone');
-});
+await t.test(
+  'a merge that was interrupted goes on, adds nothing twice, and keeps newer settings',
+  async (t) => {
+    const busy = Client.local(node, { namespace: 'busy' });
+    t.teardown(() => busy.close());
+    const queue = busy.queue('mails');
+    await queue.set({ maxJobs: 3, leaseMs: 77_000 });
+    await queue.schedule('digest', { everyMs: 7_200_000 }, 'newer');
+    const args = ['--namespace', 'shop', '--as', 'busy', '--merge'];
+    t.match(await into('--to', before, ...args), {
+      stderr:
+        /the queue mails: .*limit of 3 jobs.*repeat the command, which continues, and adds nothing twice/,
+    });
+    t.equal(await busy.pop('undo'), 3, 'a client takes what has arrived');
+    t.match(await into('--to', String(Number(before) - 1), ...args), {
+      code: 1,
+      stderr: `from entry ${before} was interrupted, and nothing was changed`,
+    });
+    await queue.set({ maxJobs: 50 });
+    t.match(await into('--to', before, ...args), { code: 0, stdout: /queue mails: 4 jobs/ });
+    t.strictSame([await busy.popMany('undo', 9), await busy.counter('visits').get()], [[2, 1], 12]);
+    t.match(await queue.status(), {
+      waiting: 2,
+      delayed: 1,
+      failed: 1,
+      settings: { maxJobs: 50, leaseMs: 77_000, maxTries: 9 },
+    });
+    t.match(await queue.schedules(), [{ name: 'digest', value: 'newer' }]);
+    const counters = await fetch(`http://${server.address}/v1/counters?namespace=busy`);
+    t.notMatch(await counters.text(), /cordwood:restore/, 'its note of the progress is gone');
+  },
+);
 
 await t.test('a namespace comes back under another name', async (t) => {
   t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), {

@@ -94,7 +94,11 @@ await t.test('into the running cluster, and as a new one', async (t) => {
   t.ok(Number((await queue.add('next', 6)).id) > Number(lost.id), 'no id is given again');
   await Promise.all([queue.pause(), queue.setGlobalConcurrency(3)]);
   t.match(await cordwood([...part, '--merge']), { code: 0 }, 'its own jobs are no obstacle');
-  t.strictSame([await queue.isPaused(), await queue.getGlobalConcurrency()], [true, 3], 'newer settings stay');
+  t.strictSame(
+    [await queue.isPaused(), await queue.getGlobalConcurrency()],
+    [true, 3],
+    'newer settings stay',
+  );
 
   const cluster = [`127.0.0.1:${(await freePorts(1))[0]}`];
   t.match(

@@ -1,4 +1,4 @@
-import { cpSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { inspect } from 'node:util';
 import t, { type Test } from 'tap';
 import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
@@ -94,9 +94,22 @@ await t.test(
     const dir = testDir(t);
     const down = new MemoryStore();
     down.before = () => Promise.reject(Object.assign(new Error('refused'), { request: 'secret' }));
-    const failure: unknown = await start(t, `${dir}/1`, { store: down, restoreIfEmpty: true }).catch(
-      (error: unknown) => error,
+    const mounted = { url: `${dir}/mount`, restoreIfEmpty: true };
+    mkdirSync(`${dir}/mount/histories`, { recursive: true });
+    const first = await start(t, `${dir}/first`, mounted);
+    await first.client.map('orders').put('a', 1);
+    await first.close();
+    renameSync(`${dir}/mount`, `${dir}/volume`);
+    mkdirSync(`${dir}/mount`);
+    const [failure, unmounted] = await Promise.all(
+      [{ store: down, restoreIfEmpty: true }, mounted].map((settings, i) =>
+        start(t, `${dir}/${i + 1}`, settings).catch((error: unknown) => error),
+      ),
     );
+    t.match(unmounted, { code: 'BACKUP_UNAVAILABLE', message: /may not be mounted.* create .*histories/ });
+    t.strictSame([readdirSync(`${dir}/mount`), existsSync(`${dir}/2/identity`)], [[], false]);
+    renameSync(`${dir}/volume/histories`, `${dir}/mount/histories`);
+    t.equal(await (await start(t, `${dir}/2`, mounted)).client.map('orders').get('a'), 1);
     t.match(failure, { code: 'BACKUP_UNAVAILABLE' });
     t.notMatch(inspect(failure), /secret/);
     const store = new MemoryStore();

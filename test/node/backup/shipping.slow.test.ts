@@ -1,6 +1,7 @@
 import t from 'tap';
-import { listExtents } from '../../../lib/backup/choose-history.ts';
+import { type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
+import { REST_MS } from '../../../lib/node/backup/history-writer.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { KEY, MemoryStore, stateAt } from '../../backup/support/memory-store.ts';
 import { ShippingCluster } from '../../backup/support/shipping-cluster.ts';
@@ -54,7 +55,9 @@ await t.test(
     const { simulation, store } = cluster;
     await cluster.write(3);
     await cluster.shipped();
-    await simulation.run(2000);
+    // Its sign that it is idle must not outlast the history.
+    await simulation.run(REST_MS + 1000);
+    t.equal(store.namesIn('signs').length, 1);
     t.strictSame(cluster.findings, ['BACKUP_CURRENT info']);
     t.equal(cluster.status!.lagMs, 0);
 
@@ -96,6 +99,23 @@ await t.test(
   },
 );
 
+await t.test('a log that is far ahead is shipped in order, one upload at a time', async (t) => {
+  const cluster = new ShippingCluster({ nodes: 1, options: { snapshotLogBytes: 64 << 20 } });
+  const { client, store } = cluster;
+  await cluster.shipped();
+  cluster.isStoreDown = true;
+  await cluster.write(1);
+  await cluster.simulation.run(500);
+  for (let i = 0; i < 10; i++) await cluster.finish(client.map('blobs').put('k', new Uint8Array(1 << 20)));
+  const uploaded: string[] = [];
+  store.before = (method, name) => void (method === 'put' && name.includes('/log/') && uploaded.push(name));
+  cluster.isStoreDown = false;
+  const last = await cluster.shipped();
+  t.ok(uploaded.length >= 3);
+  t.strictSame(uploaded, uploaded.toSorted());
+  t.equal((await stateAt(await findRestorePoint(store.repository(), { index: last }))).appliedIndex, last);
+});
+
 await t.test('an idle cluster makes no requests', async (t) => {
   const cluster = new ShippingCluster({
     nodes: 1,
@@ -104,10 +124,18 @@ await t.test('an idle cluster makes no requests', async (t) => {
   await cluster.finish(cluster.client.map('m').put('k', 1));
   await cluster.finish(cluster.client.close());
   await cluster.shipped();
-  await cluster.simulation.run(10_000);
+  await cluster.simulation.run(REST_MS + 1000);
   const { requests } = cluster.store;
   await cluster.simulation.run(120_000);
   t.equal(cluster.store.requests, requests);
+  const extent = async (): Promise<Extent> => (await listExtents(cluster.store.repository()))[0]!;
+  const resting = await extent();
+  t.ok(resting.isResting, 'but it has said that it goes on');
+  const node = cluster.simulation.leader!;
+  node.run(() => void node.raft!.close());
+  await cluster.simulation.run(1000);
+  t.match(await extent(), { isResting: false, toMs: resting.toMs });
+  t.ok((await extent()).seenMs >= resting.seenMs + 120_000, 'and says when it stops');
 });
 
 await t.test('what is older than keepMs goes, and every time since can be restored', async (t) => {
