@@ -33,6 +33,8 @@ export const ErrorCodes = [
   'CONFLICT',
   'COMPACTED',
   'JOB_FAILED',
+  'RUN_FAILED',
+  'RUN_CANCELLED',
   'NOT_FOUND',
   'DATA_LOST',
   // changing members

@@ -20,13 +20,16 @@ import { ReplicatedMap } from '../data/maps/client/replicated-map.ts';
 import { type CronJob, type CronOptions, type CronWork, startCron } from '../data/queues/client/cron-job.ts';
 import { JobQueue } from '../data/queues/client/job-queue.ts';
 import type { ClientOptions, QueryOptions } from '../client/options.ts';
-import { listItems, type PartCalls } from '../client/part-calls.ts';
+import { listItems, type PinningCalls } from '../client/part-calls.ts';
 import { StackClient } from '../data/stacks/client/stack-client.ts';
 import {
   type TransactionOptions,
   TransactionRunner,
 } from '../data/transactions/client/transaction-runner.ts';
 import { Transaction } from './transaction.ts';
+import type { WorkflowCode } from './workflow-run.ts';
+import { Workflow } from '../data/workflows/client/workflow.ts';
+import type { AnyEvents, WorkflowOptions } from '../data/workflows/types.ts';
 import { isNamespace } from '../../protocol/namespaces.ts';
 import { nodeWithin } from '../operations/namespace-view.ts';
 import { Scope } from '../operations/scope.ts';
@@ -48,7 +51,7 @@ import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
  * await client.queue('mail').push({ to: 'ann' });
  */
 export class Client extends StackClient {
-  readonly #calls: PartCalls = this.partCalls;
+  readonly #calls: PinningCalls = this.partCalls;
   readonly #transactions = new TransactionRunner(this.partCalls, (attempt) => new Transaction(attempt));
   /** Names of the cron jobs that this client runs. */
   readonly #cronNames = new Set<string>();
@@ -207,6 +210,37 @@ export class Client extends StackClient {
   cron(expression: string, ...rest: [CronWork] | [CronOptions, CronWork]): Promise<CronJob> {
     const [options, work] = rest.length === 1 ? [{}, rest[0]] : rest;
     return startCron(this.#calls, this.#cronNames, expression, options, work);
+  }
+
+  /**
+   * Returns a handle for a workflow, without sending a request. `work` of the handle then carries out its runs.
+   *
+   * `code` is called again from its beginning whenever a run continues, and gets the stored results of finished steps. So
+   * whatever has an effect, or may give another result next time, belongs in a step.
+   *
+   * @example
+   * const order = client.workflow('order', async (run, input: Order) => {
+   *   await run.step('charge', ({ key }) => pay(input, key));
+   *   await run.waitFor('packed');
+   * });
+   */
+  workflow<Input = unknown, Result = unknown, Events = AnyEvents>(
+    name: string,
+    code: WorkflowCode<Input, Result, Events>,
+  ): Workflow<Input, Result, Events>;
+  /** The same with options. */
+  workflow<Value = unknown, Result = unknown, Events = AnyEvents, Input = Value>(
+    name: string,
+    options: WorkflowOptions<Input, Value, Events>,
+    code: WorkflowCode<Value, Result, Events>,
+  ): Workflow<Input, Result, Events>;
+  /** Returns a handle for a workflow whose code is in another program. It can do everything but `work`. */
+  workflow<Input = unknown, Result = unknown, Events = AnyEvents>(
+    name: string,
+    options?: WorkflowOptions<Input, unknown, Events>,
+  ): Workflow<Input, Result, Events>;
+  workflow(name: string, ...rest: unknown[]): Workflow {
+    return new Workflow(this.#calls, name, rest, (work) => this.transaction(work));
   }
 
   /** Lists the queues, sorted by name, with the number of their jobs in each state. */

@@ -5,9 +5,13 @@ import { MapInTransaction } from '../data/maps/client/map-in-transaction.ts';
 import type { LockCondition } from '../data/maps/client/map-codec.ts';
 import { Job } from '../data/queues/client/job.ts';
 import { QueueInTransaction } from '../data/queues/client/queue-in-transaction.ts';
+import { Queues } from '../data/queues/operations.ts';
 import { StackInTransaction } from '../data/stacks/client/stack-in-transaction.ts';
 import type { Attempt } from '../data/transactions/client/attempt.ts';
 import { checkReadOptions } from '../data/transactions/client/step-options.ts';
+import type { Workflow } from '../data/workflows/client/workflow.ts';
+import { WorkflowInTransaction } from '../data/workflows/client/workflow-in-transaction.ts';
+import type { AnyEvents } from '../data/workflows/types.ts';
 import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
 
 /**
@@ -57,6 +61,13 @@ export class Transaction {
     return queue;
   }
 
+  /** Returns a handle that starts runs of a workflow, and sends events to them, as part of the transaction. */
+  workflow<Input = unknown, Events = AnyEvents>(
+    workflow: Workflow<Input, unknown, Events> | string,
+  ): WorkflowInTransaction<Input, Events> {
+    return new WorkflowInTransaction(this.attempt, workflow);
+  }
+
   /**
    * Acknowledges a job, with a `result` for those who wait for it. If another worker has the job by now, the transaction
    * fails with `CONFLICT` or `NOT_FOUND`. So its changes are made exactly once, however often the job runs.
@@ -65,6 +76,16 @@ export class Transaction {
     if (!(job instanceof Job))
       throw badArgument(new TypeError('ack takes a job that a queue has handed out'));
     this.queue(job.queueName).ack(job, result);
+  }
+
+  /**
+   * Lets the transaction fail with `CONFLICT` or `NOT_FOUND` if another worker has taken the job, or it is done or was
+   * cancelled. Unlike `ack`, it leaves the job running.
+   */
+  requireJob(job: Job): void {
+    if (!(job instanceof Job))
+      throw badArgument(new TypeError('requireJob takes a job that a queue has handed out'));
+    this.attempt.require(Queues.expectJob, { name: job.queueName, id: job.id, token: job.token });
   }
 
   /** Lets the transaction fail with `CONFLICT` unless the lock is still held with this fencing token. */

@@ -20,7 +20,7 @@ const NOTHING = Buffer.alloc(0);
 const [NIL, FALSE, TRUE] = [0xc0, 0xc2, 0xc3];
 /** The highest bits of four bytes. Those of ASCII characters are 0. */
 const NOT_ASCII = 0x80808080;
-const TOO_MANY_FIELDS = 'The command has too many fields.';
+export const TOO_MANY_FIELDS = 'The command has too many fields.';
 const NO_CASE = 'The operation is declared in its table, but the machine has no case for it.';
 
 /** Holds one field of the command that was read last. Fields with the same name share a slot. */

@@ -97,6 +97,8 @@ const EXIT_CODES: ReadonlyMap<ErrorCode, ExitCode> = new Map<ErrorCode, ExitCode
   ['NOT_FOUND', ExitCode.negative],
   ['CONFLICT', ExitCode.negative],
   ['JOB_FAILED', ExitCode.negative],
+  ['RUN_FAILED', ExitCode.negative],
+  ['RUN_CANCELLED', ExitCode.negative],
   // Retrying these never helps.
   ['BAD_OPTION', ExitCode.usage],
   ['BAD_COMMAND', ExitCode.usage],

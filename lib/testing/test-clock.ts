@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { ServiceDefinition, ServiceDeps } from '../node/services/node-service.ts';
 import { checkOptions, required, type Rules } from '../util/check-options.ts';
-import { type MovableTimer, movableTimers } from '../util/movable-timer.ts';
+import { movableClocks, type MovableTimer, movableTimers } from '../util/movable-timer.ts';
 import { pause, type Runtime, systemRuntime } from '../util/runtime.ts';
 import { workOf } from '../machine/questions.ts';
 
@@ -48,7 +48,13 @@ export class MovableClock implements TestClock {
     create: (node) => {
       this.#node = node;
       movableTimers.set(node.clusterId, this.#timers);
-      return { stop: () => void movableTimers.delete(node.clusterId) };
+      movableClocks.set(node.clusterId, () => this.now());
+      return {
+        stop: () => {
+          movableTimers.delete(node.clusterId);
+          movableClocks.delete(node.clusterId);
+        },
+      };
     },
   };
   /** The queues that have had a worker during this move. One that has to renew its session is not seen for a moment. */
@@ -131,6 +137,7 @@ export class MovableClock implements TestClock {
       running += jobs.taken + Number(isDue && type === 'queues');
       ended += totals.done + totals.failedTries;
     }
-    return { running, ended };
+    for (const { isIdle } of this.#timers) running -= Number(isIdle);
+    return { running: Math.max(0, running), ended };
   }
 }

@@ -5,10 +5,15 @@ import { MAX_TIMER_MS } from './check-options.ts';
 /** The running timers of each cluster in this process whose clock a test can move, by its id. */
 export const movableTimers: Map<string, Set<MovableTimer>> = new Map();
 
+/** The time of each such cluster. */
+export const movableClocks: Map<string, () => number> = new Map();
+
 /** A timer in a client that also follows the clock of a test node. It does not keep the process alive. */
 export class MovableTimer {
   /** Called once, before the clock is first moved. */
   beforeMove: (() => Promise<unknown>) | undefined;
+  /** Whether a job does nothing but wait for it, so that the clock need not wait for that job. */
+  isIdle = false;
   readonly #all: Set<MovableTimer> | undefined;
   readonly #callback: () => void;
   #dueMs: number;

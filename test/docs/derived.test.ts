@@ -40,11 +40,12 @@ const HANDLES = {
   'docs/locks.md': 'lib/data/locks/client/lock.ts',
   'docs/map.md': 'lib/data/maps/client/replicated-map.ts',
   'docs/queue.md': 'lib/data/queues/client/job-queue.ts',
+  'docs/workflows.md': 'lib/data/workflows/client/workflow.ts',
 };
 /** The first list of a page whose items begin with a call. */
 const METHOD_LIST = /^(?:- `\w+\(.*\)`: .*\n(?: {2}.*\n)*)+/m;
 const METHOD =
-  /^ {2}\/\*\*((?:(?!\*\/)[^])*)\*\/\n {2}(?!constructor)(?:async )?\*?(\w+)(?:<\w+>)?\(([^]*?)\): /gm;
+  /^ {2}\/\*\*((?:(?!\*\/)[^])*)\*\/\n {2}(?!constructor)(?:async )?\*?(\w+)(?:<[^>(]+>)?\(([^]*?)\): /gm;
 
 /** Returns an item for each public method that is not deprecated: its parameters, and the first sentence of its docstring. */
 function methodItems(source: string): string[] {

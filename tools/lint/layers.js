@@ -46,6 +46,7 @@ const TYPE_NEEDS = new Map([
   ['counters', ['transactions']],
   ['queues', ['transactions']],
   ['stacks', ['transactions']],
+  ['workflows', ['maps', 'queues', 'transactions']],
   ['web', ['counters', 'maps']],
 ]);
 

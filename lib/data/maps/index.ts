@@ -10,11 +10,12 @@ export const maps: DataType<MapPart> = defineDataType({
   table: tableOf(Maps),
   part: (partOf) => new MapPart({ locks: partOf(locks) }),
   runs: { transact },
-  // For the helpers in `lib/data/web`, which keep their data in maps.
+  // For the helpers in `lib/data/web` and for workflows, which keep their data in maps.
   roles: {
     cache: { needs: () => true, names: ['cache:{}', 'cache:{}/loading'] },
     topic: { needs: () => true, names: ['topic:{}'] },
     'rate-limiter': { needs: () => true, names: ['limit:{}'] },
+    workflow: { needs: () => true, names: ['workflow:{}'] },
   },
   examples: (url) => [
     `curl ${url}/v1/maps/users/ann -T -      put stdin into a map`,

@@ -91,7 +91,7 @@ const ofGroup = optional({ ...group, since, help: 'only this group' });
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
 
 export const Queues: Operations<
-  keyof typeof QueueOp | OnCallOperation | 'result' | 'log' | 'takeFailed' | 'ackFailed'
+  keyof typeof QueueOp | OnCallOperation | 'result' | 'log' | 'takeFailed' | 'ackFailed' | 'expectJob'
 > = operations(
   {
     name: 'queue',
@@ -413,8 +413,17 @@ export const Queues: Operations<
       http: 'GET /v1/queues',
       command: 'queue list [prefix]',
     }),
-    expect: read([name, integer('size')], {
+    expect: read([name, integer('size'), optional({ ...id, since }), optional({ ...token, since })], {
       summary: 'check that so many jobs are waiting, delayed or taken',
+      takes: [name, integer('size')],
+      inTransactions: true,
+    }),
+    expectJob: read([name, optional(integer('size'), 0), id, token], {
+      op: QueueOp.expect,
+      summary: "check that a worker still has a job, and return the cluster's time",
+      since,
+      takes: [name, id, token],
+      answers: integer('nowMs'),
       inTransactions: true,
     }),
     info: read([name], {

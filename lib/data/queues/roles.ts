@@ -10,4 +10,5 @@ export const QUEUE_ROLES: Readonly<Record<string, Role>> = {
   },
   // A cron job has a queue to itself.
   cron: { needs: () => true, names: ['cron:{}'] },
+  workflow: { needs: () => true, names: ['workflow:{}', 'workflow:{}/upkeep'] },
 };

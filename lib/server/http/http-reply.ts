@@ -115,6 +115,8 @@ const STATUS_OF_CODE: Partial<Record<ErrorCode, number>> = {
   TOO_LARGE: 413,
   KEY_REUSED: 422,
   JOB_FAILED: 424,
+  RUN_FAILED: 424,
+  RUN_CANCELLED: 424,
   BUSY: 429,
   SESSION_FULL: 429,
   DATA_LOST: 500,

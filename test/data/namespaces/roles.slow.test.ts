@@ -57,6 +57,21 @@ t.test('the helpers work with their roles, without any refusal', async (t) => {
     t.ok((await app.rateLimiter('logins', { limit: 1, perMs }).take('ann')).allowed);
   await until('a run and a message', () => runs > 0 && heard.length > 0);
 
+  const flows = await connect('flows', { role: 'workflow', name: 'order' });
+  const order = flows.workflow('order', { version: 1, keepMs: 0 }, async (run) => {
+    await run.step('a', () => 1);
+    await run.transaction('b', () => 2);
+    await run.waitFor('go');
+    await run.sleep('c', 1);
+  });
+  const ordering = new AbortController();
+  const ordered = order.work({ signal: ordering.signal });
+  for (const id of ['sent', 'cancelled']) await order.start(null, { id });
+  await Promise.all([order.result('sent'), order.send('sent', 'go'), order.cancel('cancelled')]);
+  await until('both runs are removed', async () => (await order.list().next()).done);
+  ordering.abort();
+  await ordered;
+
   const reader = await connect('reader', { role: 'read-only' });
   t.equal((await reader.queue('mail/new').status())?.failed, 1);
   t.equal(await reader.map('prices').get('tea'), undefined);
@@ -70,6 +85,7 @@ t.test('the helpers work with their roles, without any refusal', async (t) => {
   t.equal(refused.length, 1, refused.join('\n'));
 
   await t.rejects(producer.take(), denied);
+  await t.rejects(flows.workflow('other').start(null), denied);
   await t.rejects(worker.queue('mail/new').push('x'), denied);
   await t.rejects(worker.queue('mail/new').drop(), denied);
   await t.rejects(worker.queue('mail/old').take(), denied);

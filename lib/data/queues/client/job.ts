@@ -294,6 +294,11 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return this.#origin.queue;
   }
 
+  /** @internal Aborts when its worker takes no more jobs. Only the jobs of `work` and `consume` have it. */
+  get workerStopped(): AbortSignal | undefined {
+    return this.#workerStopped;
+  }
+
   /** @internal How the job has ended for this worker; null: it has not. */
   get end(): JobEnd | null {
     return this.#state;

@@ -1,6 +1,7 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { opOf } from '../../../bytes/msgpack-in-place.ts';
+import { TOO_MANY_FIELDS } from '../../../bytes/command-reader.ts';
+import { arrayLength, opOf } from '../../../bytes/msgpack-in-place.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import type { DryRun } from '../../../machine/state-machine.ts';
 import { QueueLevel } from '../levels.ts';
@@ -45,12 +46,26 @@ export class QueueDryRun implements DryRun {
   condition(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null {
     const command = this.#command;
     if (opOf(bytes, start, end) !== QueueOp.expect) return null;
+    // The reader leaves the levels of queries alone, but a condition is part of a command.
+    if (this.#jobs.level < QueueLevel.attempts && arrayLength(bytes, start, end) > 3)
+      return command.refuse(out, TOO_MANY_FIELDS);
     if (command.query(bytes, start, end) < 0) return command.refuse(out);
+    if (command.id.isGiven) return this.holdsJob(out);
     const { queue } = this.#job;
     const size = this.#jobs.findQueue(this.#job, command.name)
       ? queue.count(State.waiting) + queue.count(State.delayed) + queue.count(State.taken)
       : 0;
     return verdict(out, size === command.slot('size').number);
+  }
+
+  /** Checks the `expectJob` that was read. Like an `ack`, it holds after the lease, until another worker takes the job. */
+  holdsJob(out: ByteWriter): number {
+    const [command, job] = [this.#command, this.#job];
+    if (!this.#jobs.findQueue(job, command.name))
+      return refuse(out, Status.notFound, 'there is no such queue');
+    const refusal = refusalOfReport(this.#jobs, job, QueueOp.ack, command, out);
+    if (refusal !== null) return refusal;
+    return job.extras.isCancelled ? refuseWith(out, Status.notFound, 'jobCancelled', job.key.id) : Status.ok;
   }
 
   change(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null {

@@ -1,4 +1,5 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../protocol/constants.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { QueueLevel } from '../levels.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp, Queues } from '../operations.ts';
@@ -176,6 +177,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta?: ChangeMeta): number {
     const command = this.#command;
     const op = command.query(bytes, start, end);
+    if (op === QueueOp.expect && command.id.isGiven) {
+      const status = new QueueDryRun(this.#jobs, command, this.#changes.cursor).holdsJob(out);
+      if (status === Status.ok) writeUint(out, Math.floor(meta?.timeMs ?? 0));
+      return status;
+    }
     if (op === QueueOp.expect) return this.dryRun().condition(bytes, start, end, out)!;
     return op < 0 ? command.refuse(out) : this.#queries.answer(op, command, out, meta?.timeMs ?? 0);
   }

@@ -4,7 +4,7 @@ import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
 import type { Decode } from '../../../client/calls/call.ts';
-import { decoderOf, type PartCalls } from '../../../client/part-calls.ts';
+import { decoderOf, type PartCalls, type PinningCalls } from '../../../client/part-calls.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { yieldToIo } from '../../../util/runtime.ts';
 import { MAX_STEPS } from '../operations.ts';
@@ -63,7 +63,7 @@ export class Attempt {
   isOverflowing = false;
   /** @internal How many handles hold data for which they have not added a condition yet. */
   unchecked = 0;
-  readonly #calls: PartCalls;
+  readonly #calls: PinningCalls;
   readonly #limit: TimeLimit;
   readonly #strays = new StrayReads();
   /** The first handles, as type, name and handle in turn, and the others by type and name. */
@@ -180,6 +180,11 @@ export class Attempt {
     this.assertOpen();
     this.#strays.onChange(this.#phase === Phase.ending);
     if (isRead) this.#strays.excuse();
+  }
+
+  /** @internal For a handle that also reads outside the transaction. */
+  get calls(): PinningCalls {
+    return this.#calls;
   }
 
   /** @internal */

@@ -1,0 +1,80 @@
+import { badArgument } from '../../../../protocol/errors.ts';
+import { checkOptions, filledText, object, type Rules, wholeNumber } from '../../../util/check-options.ts';
+import { asSchema, type StandardSchema } from '../../../util/standard-schema.ts';
+import { MAX_DELAY_MS, MAX_PRIORITY } from '../../queues/limits.ts';
+import { checkName, checkWorkflowName, DEFAULT_KEEP_MS } from '../limits.ts';
+import type { RunStartOptions, WorkflowOptions } from '../types.ts';
+
+const RULES: Rules<WorkflowOptions> = {
+  schema: { form: 'a Standard Schema', fits: () => true },
+  events: object,
+  keepMs: wholeNumber(0, MAX_DELAY_MS),
+  version: wholeNumber(0),
+};
+
+export const START_RULES: Rules<RunStartOptions> = {
+  id: filledText,
+  group: filledText,
+  priority: wholeNumber(-MAX_PRIORITY, MAX_PRIORITY),
+};
+
+export function checkStart({ id, group }: RunStartOptions): void {
+  if (id !== undefined) checkName('the id of a run', id);
+  if (group !== undefined) checkName('the name of a group', group);
+}
+
+/** What a program has said about a workflow. */
+export class Definition {
+  readonly name: string;
+  readonly code: ((run: object, input: unknown) => unknown) | undefined;
+  readonly schema: StandardSchema | undefined;
+  readonly keepMs: number;
+  readonly version: number;
+  /** Names the workflow in the errors of its schemas. */
+  readonly label: string;
+  readonly #events: ReadonlyMap<string, StandardSchema> | undefined;
+
+  /** `rest`: the further arguments of `client.workflow`. */
+  constructor(name: string, rest: readonly unknown[] = []) {
+    checkWorkflowName(name);
+    const [options = {}, code, ...others] = typeof rest[0] === 'function' ? [{}, ...rest] : rest;
+    if ((code !== undefined && typeof code !== 'function') || others.length > 0)
+      throw badArgument(
+        new TypeError('workflow takes a name, options if there are any, and then a function'),
+      );
+    checkOptions(options as WorkflowOptions, RULES);
+    const { schema, events, keepMs = DEFAULT_KEEP_MS, version = 0 } = options as WorkflowOptions;
+    this.name = name;
+    this.code = code as Definition['code'];
+    this.schema = schema === undefined ? undefined : asSchema(schema, 'schema');
+    this.keepMs = keepMs;
+    this.version = version;
+    this.label = `the workflow ${JSON.stringify(name)}`;
+    this.#events =
+      events &&
+      new Map(Object.entries(events).map(([event, one]) => [event, asSchema(one, `events.${event}`)]));
+  }
+
+  /** Returns that of a handle, or one without schemas for a name. */
+  static of(workflow: unknown): Definition {
+    if (typeof workflow === 'string') return new Definition(workflow);
+    const { definition } = Object(workflow) as { definition?: unknown };
+    if (definition instanceof Definition) return definition;
+    throw badArgument(
+      new TypeError('a workflow is given by its name, or by what client.workflow has returned'),
+    );
+  }
+
+  /** Checks the name of an event, and returns the schema of its value. */
+  eventSchema(event: unknown): StandardSchema | undefined {
+    checkName('the name of an event', event);
+    if (this.#events === undefined || this.#events.has(event)) return this.#events?.get(event);
+    const known = [...this.#events.keys()].join(', ');
+    throw badArgument(new TypeError(`${this.label} has no event ${JSON.stringify(event)}: it has ${known}`));
+  }
+
+  /** For an event that was received by code which may have declared others. */
+  schemaOfReceived(event: string): StandardSchema | undefined {
+    return this.#events?.get(event);
+  }
+}

@@ -1,0 +1,152 @@
+import { randomUUID } from 'node:crypto';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { hasCode } from '../../queues/client/insist.ts';
+import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
+import { type Head, listKey, RunKeys, type StepRecord, upkeepKey } from '../layout.ts';
+import type { RunStartOptions } from '../types.ts';
+import { type NewRun, RunEdit } from './run-edit.ts';
+import type { RunStore } from './run-store.ts';
+
+/* Changes of runs that the handle, HTTP and the workers share, and that are more than one call of `RunEdit`. */
+
+const AT_ONCE = 100;
+const DELETED_AT_ONCE = 1000;
+
+export async function startRun(
+  store: RunStore,
+  input: unknown,
+  options: RunStartOptions & NewRun,
+  call: TransactionOptions,
+): Promise<{ id: string; started: boolean }> {
+  const { id = randomUUID() } = options;
+  try {
+    // Most ids are free, so the first try saves the read.
+    return await store.edit(
+      id,
+      (edit) => {
+        edit.requireHead(0);
+        edit.create(input, store.wallNow(), options);
+        return { id, started: true };
+      },
+      call,
+    );
+  } catch (error) {
+    // A repeat needs no room.
+    if (!hasCode(error, 'CONFLICT', 'MEMORY_FULL', 'DISK_FULL', 'LIMIT')) throw error;
+    return store.edit(
+      id,
+      async (edit) => ({ id, started: await edit.start(input, store.wallNow(), options) }),
+      call,
+    );
+  }
+}
+
+/** Resolves to false for a repeat. */
+export function sendEvent(
+  store: RunStore,
+  id: string,
+  event: string,
+  value: unknown,
+  { idempotencyKey, ...call }: TransactionOptions,
+): Promise<boolean> {
+  const message = { event, value: value ?? null, sentMs: store.wallNow() };
+  return store.edit(
+    id,
+    (edit) => edit.send(message, idempotencyKey, () => store.count(edit.keys.inbox)),
+    call,
+  );
+}
+
+/** Cancels the children that a run has not heard from. */
+export async function cancelChildren(store: RunStore, id: string, head: Head): Promise<void> {
+  const { steps } = new RunKeys(id);
+  const prefix = `${steps}${head.round ?? 0}/child/`;
+  for (let after: string | undefined, more = true; more;) {
+    const page = await store.page<StepRecord>(prefix, after, AT_ONCE);
+    const open = page.entries.filter(({ value }) => value.order === undefined && value.child !== undefined);
+    await Promise.all(
+      open.map(({ key, value: { child } }) => {
+        const parent = {
+          workflow: store.workflow,
+          id,
+          startedMs: head.startedMs,
+          place: key.slice(steps.length),
+        };
+        return store.commit((attempt) =>
+          new RunEdit(attempt, child!.workflow, child!.id).cancel(store.wallNow(), parent),
+        );
+      }),
+    );
+    [after, more] = [page.entries.at(-1)?.key, page.more];
+  }
+}
+
+/** Deletes more keys than a transaction can clear. `guard` adds the conditions under which they may be deleted. */
+export async function clearInPieces(
+  store: RunStore,
+  id: string,
+  prefix: string,
+  guard: (edit: RunEdit) => unknown,
+): Promise<void> {
+  for (let more = true; more;) {
+    const page = await store.page(prefix, undefined, DELETED_AT_ONCE);
+    more = page.more;
+    if (page.entries.length > 0)
+      await store.edit(id, async (edit) => {
+        await guard(edit);
+        for (const { key } of page.entries) edit.map.delete(key);
+      });
+  }
+}
+
+/**
+ * Removes a run in any state, with commands that free space. Resolves to false if there is none. First its head is marked,
+ * because a retry of a run with half a journal would repeat finished steps.
+ *
+ * @param require adds further conditions to that command
+ */
+export async function removeRun(
+  store: RunStore,
+  id: string,
+  call?: TransactionOptions,
+  require?: (edit: RunEdit) => void,
+): Promise<boolean> {
+  const marked = await store.edit(
+    id,
+    async (edit): Promise<Head | undefined> => {
+      const head = await edit.readAnyHead();
+      if (head === undefined || head.isRemoved === true) return head;
+      require?.(edit);
+      const { format, startedMs, round } = head;
+      const rest: Head = { format, state: 'cancelled', startedMs, round, isRemoved: true };
+      await edit.tellParent(head);
+      edit.cancelJobs(head);
+      edit.map.put(edit.keys.head, rest);
+      edit.map.delete(edit.keys.input);
+      edit.map.delete(listKey(id, head));
+      return rest;
+    },
+    call,
+  );
+  if (marked === undefined) return false;
+  const isGone = new Error();
+  const guard = async (edit: RunEdit): Promise<void> => {
+    if ((await edit.readAnyHead())?.isRemoved !== true) throw isGone;
+  };
+  try {
+    await cancelChildren(store, id, marked);
+    const keys = new RunKeys(id);
+    for (const prefix of [keys.steps, keys.inbox, keys.seen]) await clearInPieces(store, id, prefix, guard);
+    await store.edit(id, async (edit) => {
+      await guard(edit);
+      edit.map.delete(keys.head);
+      edit.upkeep.cancel(upkeepKey(id));
+    });
+  } catch (error) {
+    if (error === isGone) return true;
+    if (!CordwoodError.is(error)) throw error;
+    const message = `only a part of the run was deleted; repeat the call for the rest (${error.message})`;
+    throw new CordwoodError(error.code, message, { outcome: 'unknown', cause: error });
+  }
+  return true;
+}

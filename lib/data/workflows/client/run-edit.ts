@@ -1,0 +1,269 @@
+import { randomUUID } from 'node:crypto';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { activeTraceparent } from '../../../util/open-telemetry.ts';
+import { MapInTransaction } from '../../maps/client/map-in-transaction.ts';
+import { Maps } from '../../maps/operations.ts';
+import type { Job } from '../../queues/client/job.ts';
+import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
+import { Queues } from '../../queues/operations.ts';
+import type { Attempt } from '../../transactions/client/attempt.ts';
+import { cut, describeFailure, describeRun, failureOf, noResult, noRun } from '../errors.ts';
+import {
+  checkFormat,
+  FORMAT,
+  type Head,
+  type Listed,
+  listKey,
+  type Message,
+  type Parent,
+  type Routing,
+  type RunJob,
+  RunKeys,
+  type StepRecord,
+  storeName,
+  type UpkeepJob,
+  upkeepKey,
+  upkeepName,
+} from '../layout.ts';
+import { checkSize, EVENT_KEY_MS, MAX_EVENT_BYTES, MAX_PENDING_EVENTS, MAX_VALUE_BYTES } from '../limits.ts';
+
+const MAX_REASON_LENGTH = 200;
+
+/** `version`: that of the code which starts the run, since older code may not understand its input. */
+export type NewRun = Pick<Head, 'group' | 'priority' | 'version'>;
+
+/** The events of one transaction have the same revision, so their keys must sort in the order of their `send`. */
+let sent = 0;
+
+/** The changes that one transaction makes to one run. Each keeps the head, the list and the jobs in step. */
+export class RunEdit {
+  readonly keys: RunKeys;
+  readonly map: MapInTransaction;
+  readonly #attempt: Attempt;
+  readonly #workflow: string;
+  readonly #id: string;
+
+  constructor(attempt: Attempt, workflow: string, id: string, keys: RunKeys = new RunKeys(id)) {
+    const name = storeName(workflow);
+    this.keys = keys;
+    this.map = attempt.handle('map', name, () => new MapInTransaction(attempt, name));
+    this.#attempt = attempt;
+    this.#workflow = workflow;
+    this.#id = id;
+  }
+
+  get runs(): QueueInTransaction<RunJob> {
+    return this.#queue(storeName(this.#workflow));
+  }
+
+  get upkeep(): QueueInTransaction<UpkeepJob> {
+    return this.#queue(upkeepName(this.#workflow));
+  }
+
+  /** Also finds the head of a run that is being removed. */
+  async readAnyHead(): Promise<Head | undefined> {
+    const head = (await this.map.get(this.keys.head)) as Head | undefined;
+    if (head !== undefined) checkFormat(this.#id, head);
+    return head;
+  }
+
+  async readHead(): Promise<Head | undefined> {
+    const head = await this.readAnyHead();
+    return head?.isRemoved === true ? undefined : head;
+  }
+
+  requireJob({ queueName: name, id, token }: Job): void {
+    this.#attempt.require(Queues.expectJob, { name, id, token });
+  }
+
+  requireHead(revision: number): void {
+    this.#attempt.require(Maps.expect, { name: this.map.name, key: this.keys.head, revision });
+  }
+
+  /** Puts a value that is encoded already. The transaction's own reads do not see it. */
+  putEncoded(key: string, value: Uint8Array): void {
+    this.#attempt.change(Maps.put, { name: this.map.name, key, value });
+  }
+
+  /** Adds a run whose id is free. */
+  create(input: unknown, startedMs: number, { group, priority, version }: NewRun, parent?: Parent): void {
+    const traceparent = activeTraceparent();
+    const head: Head = {
+      format: FORMAT,
+      state: 'running',
+      startedMs,
+      group,
+      priority,
+      traceparent,
+      parent,
+      version: version || undefined,
+    };
+    this.putInput(input);
+    // `keepTtl` changes nothing here, but is as new as what workers need. So a cluster that has not been upgraded refuses
+    // the start, instead of taking a run that could not go on.
+    this.map.put(this.keys.head, head, { keepTtl: true });
+    this.map.put(listKey(this.#id, head), listedOf(head));
+    this.wake(head);
+  }
+
+  /** Resolves to false if the id is taken. */
+  async start(input: unknown, startedMs: number, options: NewRun): Promise<boolean> {
+    const head = await this.readAnyHead();
+    if (head?.isRemoved === true)
+      throw new CordwoodError('CONFLICT', `${this.#run} is being deleted: call delete, then start it again`);
+    if (head === undefined) this.create(input, startedMs, options);
+    return head === undefined;
+  }
+
+  putInput(input: unknown): void {
+    const bytes = encodeValue(input);
+    checkSize('the input of a run', bytes, MAX_VALUE_BYTES);
+    if (input === undefined) this.map.delete(this.keys.input);
+    else this.putEncoded(this.keys.input, bytes);
+  }
+
+  /** Replaces the head, and moves the run to the list of its new state. */
+  replaceHead(old: Head, head: Head): void {
+    this.map.put(this.keys.head, head);
+    if (head.state === old.state) return;
+    this.map.delete(listKey(this.#id, old));
+    this.map.put(listKey(this.#id, head), listedOf(head));
+  }
+
+  /** Makes the run's job due now. If a worker has it, another job follows that one. */
+  wake({ group, priority, traceparent }: Routing): void {
+    this.runs.push({ run: this.#id }, { key: this.#id, debounce: true, group, priority, traceparent });
+  }
+
+  /**
+   * Ends the run's job, and adds one for `runAt`. Without `debounce`, this push leaves alone a job that a `wake` has added
+   * meanwhile, so a wake-up only ever moves earlier.
+   */
+  park(job: Job, { group, priority, traceparent }: Routing, runAt: number): void {
+    this.runs.ack(job, undefined);
+    if (runAt < Infinity)
+      this.runs.push({ run: this.#id }, { key: this.#id, runAt, group, priority, traceparent });
+  }
+
+  /** Plans what follows the end of a run. */
+  plan(task: 'close' | 'expire', delayMs = 0): void {
+    this.upkeep.push({ task, run: this.#id }, { key: upkeepKey(this.#id), debounce: true, delayMs });
+  }
+
+  /** Resolves to false for a repeat. `pending` counts the inbox outside the transaction, so that senders do not conflict. */
+  async send(message: Message, key: string | undefined, pending: () => Promise<number>): Promise<boolean> {
+    const { keys, map } = this;
+    checkSize('the value of an event', encodeValue(message.value), MAX_EVENT_BYTES);
+    const [head, seen, count] = await Promise.all([
+      this.readHead(),
+      key === undefined ? undefined : map.get(keys.seen + key),
+      pending(),
+    ]);
+    if (head === undefined) throw noRun(this.#workflow, this.#id);
+    // Two sends of one transaction may have read side by side.
+    const earlier = seen ?? (key === undefined ? undefined : this.#sentKeys.get(key));
+    if (earlier === message.event) return false;
+    if (earlier !== undefined)
+      throw new CordwoodError('KEY_REUSED', `${this.#run} has got another event with this idempotency key`);
+    if (head.state === 'done' || head.state === 'cancelled')
+      throw new CordwoodError('CONFLICT', `${this.#run} takes no more events: it is ${head.state}`);
+    if (count >= MAX_PENDING_EVENTS)
+      throw new CordwoodError(
+        'LIMIT',
+        `${this.#run} has ${MAX_PENDING_EVENTS} events that it has not received yet: send more when it has`,
+      );
+    if (key !== undefined) {
+      map.put(keys.seen + key, message.event, { ttlMs: EVENT_KEY_MS });
+      this.#sentKeys.set(key, message.event);
+    }
+    this.#deliver(head, `${(sent++).toString(36).padStart(10, '0')}-${randomUUID()}`, message);
+    return true;
+  }
+
+  /** Resolves to false if the run is done or cancelled already. With `parent`, only a child of that one is cancelled. */
+  async cancel(nowMs: number, parent?: Parent): Promise<boolean> {
+    const head = await this.readHead();
+    if (parent !== undefined && !isChildOf(head, parent)) return false;
+    if (head === undefined) throw noRun(this.#workflow, this.#id);
+    if (head.state === 'done' || head.state === 'cancelled') return false;
+    this.cancelJobs(head);
+    const endedMs = Math.max(nowMs, head.startedMs);
+    this.replaceHead(head, { ...head, state: 'cancelled', endedMs, failedJob: undefined });
+    this.plan('close');
+    return true;
+  }
+
+  /** Lets a failed run go on. It needs a job: the caller has one, or calls `wake`. */
+  reopen(head: Head): void {
+    const cleared = { endedMs: undefined, error: undefined, failedJob: undefined };
+    this.replaceHead(head, { ...head, ...cleared, state: 'running' });
+    this.upkeep.cancel(upkeepKey(this.#id));
+  }
+
+  /** Resolves to false if the run is running already. */
+  async retry(): Promise<boolean> {
+    const head = await this.readHead();
+    if (head === undefined) throw noRun(this.#workflow, this.#id);
+    if (head.state === 'running') return false;
+    if (head.state !== 'failed')
+      throw new CordwoodError('CONFLICT', `${this.#run} cannot be retried: it is ${head.state}`);
+    this.cancelJobs(head);
+    this.reopen(head);
+    this.wake(head);
+    return true;
+  }
+
+  cancelJobs({ failedJob }: Head): void {
+    if (failedJob !== undefined) this.runs.cancel(failedJob);
+    this.runs.cancel(this.#id);
+  }
+
+  /** Sends the end of this run to its parent, if that waits for it. One that is still running counts as cancelled. */
+  async tellParent({ parent, state, result, error, endedMs, startedMs }: Head): Promise<void> {
+    if (parent === undefined) return;
+    const edit = new RunEdit(this.#attempt, parent.workflow, parent.id);
+    const { place } = parent;
+    const [head, record] = await Promise.all([edit.readHead(), edit.map.get(edit.keys.steps + place)]);
+    if (head?.startedMs !== parent.startedMs || head.state === 'done' || head.state === 'cancelled') return;
+    const step = record as StepRecord | undefined;
+    if (step?.order !== undefined || step?.child?.id !== this.#id) return;
+    const failure = noResult(this.#workflow, this.#id, state === 'failed' ? error : undefined);
+    const outcome =
+      state === 'done' ? { value: result } : { error: { ...failureOf(failure), stack: error?.stack } };
+    edit.#deliver(head, `child/${place}`, { place, sentMs: endedMs ?? startedMs, ...outcome });
+  }
+
+  /** A failed run keeps its messages for a retry. */
+  #deliver(head: Head, key: string, message: Message): void {
+    this.map.put(this.keys.inbox + key, message);
+    if (head.state === 'running') this.wake(head);
+  }
+
+  get #sentKeys(): Map<string, unknown> {
+    return this.#attempt.handle('events', `${this.#workflow}/${this.#id}`, () => new Map<string, unknown>());
+  }
+
+  get #run(): string {
+    return describeRun(this.#workflow, this.#id);
+  }
+
+  #queue<Value>(name: string): QueueInTransaction<Value> {
+    return this.#attempt.handle('queue', name, () => new QueueInTransaction<Value>(this.#attempt, name));
+  }
+}
+
+export function isChildOf(head: Head | undefined, { workflow, id, startedMs, place }: Parent): boolean {
+  const own = head?.parent;
+  return own?.workflow === workflow && own.id === id && own.startedMs === startedMs && own.place === place;
+}
+
+function listedOf({ startedMs, endedMs, group, priority, error }: Head): Listed {
+  return {
+    startedMs,
+    endedMs,
+    group,
+    priority,
+    reason: error && cut(describeFailure(error), MAX_REASON_LENGTH),
+  };
+}

@@ -1,0 +1,166 @@
+import type { QueryOptions } from '../../../client/options.ts';
+import { isRetryable } from '../../../client/retry.ts';
+import { givenOf } from '../../../util/check-options.ts';
+import { pause } from '../../../util/runtime.ts';
+import { noResult, noRun } from '../errors.ts';
+import {
+  checkFormat,
+  type Head,
+  idInList,
+  type Listed,
+  listPrefix,
+  type Message,
+  parsePlace,
+  RunKeys,
+  type StepRecord,
+} from '../layout.ts';
+import type { RunDetails, RunInfo, RunState, RunSummary, StepInfo } from '../types.ts';
+import type { Entry, RunStore } from './run-store.ts';
+
+/* What the handle, HTTP and the commands show of runs. */
+
+export const RUN_STATES: readonly RunState[] = ['running', 'done', 'failed', 'cancelled'];
+
+/** A node keeps a query that was aborted until its wait is over. */
+const WAIT_MS = 20_000;
+const PAUSE_MS = 100;
+
+export async function getRun(
+  store: RunStore,
+  id: string,
+  options?: QueryOptions,
+): Promise<RunInfo | undefined> {
+  const keys = new RunKeys(id);
+  const [{ head }, { entries }] = await Promise.all([
+    store.head(id, keys, options),
+    store.page(keys.input, undefined, 1, options),
+  ]);
+  return head && infoOf(id, head, entries[0]?.value);
+}
+
+export async function inspectRun(
+  store: RunStore,
+  id: string,
+  options?: QueryOptions,
+): Promise<RunDetails | undefined> {
+  const keys = new RunKeys(id);
+  const { entries } = await store.range(keys.range, options);
+  const head = entries.find(({ key }) => key === keys.head)?.value as Head | undefined;
+  if (head === undefined || head.isRemoved === true) return undefined;
+  checkFormat(id, head);
+  const under = <Value>(prefix: string): Entry<Value>[] =>
+    entries.filter(({ key }) => key.startsWith(prefix)) as Entry<Value>[];
+  const orderOf = ({ value }: Entry<StepRecord>): number => value.order ?? Number.MAX_SAFE_INTEGER;
+  return {
+    ...infoOf(id, head, under(keys.input)[0]?.value),
+    steps: under<StepRecord>(`${keys.steps}${head.round ?? 0}/`)
+      .sort((a, b) => a.value.startedMs - b.value.startedMs || orderOf(a) - orderOf(b))
+      .map(({ key, value }) => stepOf(head, key.slice(keys.steps.length), value)),
+    events: under<Message>(keys.inbox)
+      .sort((a, b) => a.revision - b.revision)
+      .flatMap(({ value: { event: name, sentMs, value } }) =>
+        name === undefined ? [] : { name, sentMs, value },
+      ),
+  };
+}
+
+function infoOf(id: string, head: Head, input: unknown): RunInfo {
+  const { state, startedMs, endedMs, group, result, error, version } = head;
+  const parent = head.parent && { workflow: head.parent.workflow, id: head.parent.id };
+  return { id, state, startedMs, input, ...givenOf({ endedMs, group, result, error, parent, version }) };
+}
+
+export function stepOf(head: Head, place: string, record: StepRecord): StepInfo {
+  const { kind, count, name } = parsePlace(place);
+  const { startedMs, endedMs, untilMs, value, error, events, event, child } = record;
+  const isLeft = record.state === 'waiting' && (head.state === 'done' || head.state === 'cancelled');
+  const tries = kind === 'step' ? (record.tries ?? 1) : undefined;
+  return {
+    name,
+    count,
+    kind: record.isTransaction === true ? 'transaction' : kind,
+    state: isLeft ? 'abandoned' : record.state,
+    startedMs,
+    ...givenOf({ endedMs, untilMs, tries, value, error, events, event, child }),
+  };
+}
+
+/** Reads a page of runs, the newest first. `next` is the `after` of the following page. */
+export async function listRuns(
+  store: RunStore,
+  { state, after, limit }: { state?: RunState | undefined; after?: string | undefined; limit: number },
+  options?: QueryOptions,
+): Promise<{ runs: RunSummary[]; next: string | null }> {
+  const pages = await Promise.all(
+    (state === undefined ? RUN_STATES : [state]).map(async (one) => {
+      const prefix = listPrefix(one);
+      const page = await store.page<Listed>(
+        prefix,
+        after === undefined ? after : prefix + after,
+        limit,
+        options,
+      );
+      return page.entries.map(({ key, value: { startedMs, endedMs, group, reason } }, i) => ({
+        cursor: Buffer.from(key.slice(prefix.length)),
+        // What follows it in its own list is not known, so nothing of the other lists may follow it.
+        isLast: page.more && i === page.entries.length - 1,
+        run: { id: idInList(key), state: one, startedMs, ...givenOf({ endedMs, group, reason }) },
+      }));
+    }),
+  );
+  const all = pages.flat().sort((a, b) => Buffer.compare(a.cursor, b.cursor));
+  const last = all.findIndex(({ isLast }, i) => isLast || (i === limit - 1 && all.length > limit));
+  const shown = last < 0 ? all : all.slice(0, last + 1);
+  return {
+    // A run that has just ended may be in two of the lists.
+    runs: shown.filter(({ cursor }, i) => shown[i + 1]?.cursor.equals(cursor) !== true).map(({ run }) => run),
+    next: last < 0 ? null : all[last]!.cursor.toString(),
+  };
+}
+
+/**
+ * Waits for up to `waitMs` until a run has ended, also while nodes fail. Resolves to its head.
+ *
+ * @param options of the first read. If they have a time limit, an outage ends that read with an error.
+ */
+export async function awaitEnd(
+  store: RunStore,
+  id: string,
+  waitMs: number,
+  options: QueryOptions,
+): Promise<Head> {
+  const { runtime } = store.calls;
+  const { signal } = options;
+  const keys = new RunKeys(id);
+  const untilMs = runtime.now() + waitMs;
+  let [head, position]: [Head | undefined, number | null] = [undefined, null];
+  for (;;) {
+    try {
+      if (position === null) ({ head, revision: position } = await store.head(id, keys, options));
+      if (head === undefined || head.isRemoved === true) throw noRun(store.workflow, id);
+      const leftMs = untilMs - runtime.now();
+      if (head.state !== 'running' || leftMs <= 0) return head;
+      const news: Awaited<ReturnType<typeof store.changes<Head>>> = await store.changes<Head>(
+        keys.head,
+        position,
+        Math.min(leftMs, WAIT_MS),
+        signal,
+      );
+      position = news?.position ?? null;
+      // With no time to keep it, the run's end may be followed by its removal.
+      for (const { value } of news?.changes ?? []) if (head?.state === 'running') head = value;
+      // A node that is cut off has no news either, and the run may have been restored from a backup.
+      if (news?.changes.length === 0 && waitMs === Infinity) position = null;
+    } catch (error) {
+      if (!isRetryable(error) || (options.timeoutMs !== undefined && runtime.now() >= untilMs)) throw error;
+      position = null;
+      await pause(runtime, PAUSE_MS);
+    }
+  }
+}
+
+/** @throws CordwoodError `RUN_FAILED`, `RUN_CANCELLED` */
+export function resultOf(workflow: string, id: string, { state, result, error }: Head): unknown {
+  if (state === 'done') return result;
+  throw noResult(workflow, id, state === 'failed' ? error : undefined);
+}

@@ -1,0 +1,59 @@
+import { randomUUID } from 'node:crypto';
+import { checkOptions, filledText } from '../../../util/check-options.ts';
+import { checkNow } from '../../../util/standard-schema.ts';
+import type { Attempt } from '../../transactions/client/attempt.ts';
+import { checkName } from '../limits.ts';
+import type { AnyEvents, RunStartOptions } from '../types.ts';
+import { checkStart, Definition, START_RULES } from './definition.ts';
+import { RunEdit } from './run-edit.ts';
+import { RunStore } from './run-store.ts';
+
+/** A workflow inside `client.transaction`. Its methods read the run, so they must be awaited. */
+export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
+  readonly #attempt: Attempt;
+  readonly #definition: Definition;
+  readonly #store: RunStore;
+
+  /** @internal Use `transaction.workflow`. */
+  constructor(attempt: Attempt, workflow: unknown) {
+    this.#attempt = attempt;
+    this.#definition = Definition.of(workflow);
+    this.#store = new RunStore(attempt.calls, this.#definition.name);
+  }
+
+  /** Like `workflow.start`. Workers see the run once the transaction has committed. */
+  async start(input: Input, options: RunStartOptions = {}): Promise<string> {
+    checkOptions(options, START_RULES);
+    checkStart(options);
+    const { schema, label, name, version } = this.#definition;
+    const checked = checkNow(schema, input, label);
+    const { id = randomUUID() } = options;
+    const edit = new RunEdit(this.#attempt, name, id);
+    const nowMs = this.#store.wallNow();
+    if (options.id === undefined) edit.create(checked, nowMs, { ...options, version });
+    // Two starts with one id that read side by side would both find it free.
+    else
+      await this.#attempt.handle('run', `${name}/${id}`, () =>
+        edit.start(checked, nowMs, { ...options, version }),
+      );
+    return id;
+  }
+
+  /** Like `workflow.send`. */
+  async send<Name extends keyof Events & string>(
+    id: string,
+    event: Name,
+    value?: Events[Name],
+    options: { readonly idempotencyKey?: string | undefined } = {},
+  ): Promise<void> {
+    checkName('the id of a run', id);
+    checkOptions(options, { idempotencyKey: filledText });
+    const { idempotencyKey } = options;
+    if (idempotencyKey !== undefined) checkName('the idempotency key of an event', idempotencyKey);
+    const definition = this.#definition;
+    const checked = checkNow(definition.eventSchema(event), value, definition.label);
+    const message = { event, value: checked ?? null, sentMs: this.#store.wallNow() };
+    const edit = new RunEdit(this.#attempt, definition.name, id);
+    await edit.send(message, idempotencyKey, () => this.#store.count(edit.keys.inbox));
+  }
+}

@@ -1,0 +1,259 @@
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { runningTimer } from '../../../client/calls/running-clock.ts';
+import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
+import type { PinningCalls } from '../../../client/part-calls.ts';
+import {
+  checkOptions,
+  filledText,
+  MAX_TIMER_MS,
+  type Rules,
+  signal as abortSignal,
+  timeMs,
+} from '../../../util/check-options.ts';
+import { typed } from '../../../util/schema-types.ts';
+import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
+import { jobTimeout } from '../../queues/client/failure.ts';
+import { JobQueue } from '../../queues/client/job-queue.ts';
+import type { Recurrence } from '../../queues/recurrence/recurrence.ts';
+import { describeRun } from '../errors.ts';
+import { SCHEDULES, type UpkeepJob, upkeepName } from '../layout.ts';
+import { checkName, checkScheduleName, checkSize, MAX_VALUE_BYTES } from '../limits.ts';
+import type {
+  AnyEvents,
+  RunCallOptions,
+  RunCommandOptions,
+  RunDetails,
+  RunInfo,
+  RunListOptions,
+  RunStartOptions,
+  RunState,
+  RunSummary,
+  WorkflowWorkOptions,
+} from '../types.ts';
+import type { Transact } from '../worker/context.ts';
+import { workOnRuns } from '../worker/work.ts';
+import { checkStart, Definition, START_RULES } from './definition.ts';
+import { removeRun, sendEvent, startRun } from './run-changes.ts';
+import { awaitEnd, getRun, inspectRun, listRuns, resultOf, RUN_STATES } from './run-reads.ts';
+import { RunStore } from './run-store.ts';
+
+const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };
+const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText };
+const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES };
+const RESULT_RULES: Rules<RunCallOptions> = {
+  signal: abortSignal,
+  timeoutMs: { form: 'a number of at least 0', fits: (value) => typeof value === 'number' && value >= 0 },
+};
+const LIST_RULES: Rules<RunListOptions> = {
+  ...CALL_RULES,
+  state: { form: `one of ${RUN_STATES.join(', ')}`, fits: (value) => RUN_STATES.includes(value as RunState) },
+};
+const PAGE_LENGTH = 200;
+
+/**
+ * A handle for one workflow, made by `client.workflow`. That sends no request.
+ *
+ * `Input`, `Result` and `Events` are the types of what its runs take, return and receive. They are not checked at run time,
+ * unless the handle has schemas.
+ *
+ * @example
+ * void order.work();
+ * const id = await order.start({ item: 'apple' }, { id: 'order-17' });
+ * await order.send(id, 'packed');
+ * console.log(await order.result(id));
+ */
+export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
+  readonly name: string;
+  /** @internal */
+  readonly definition: Definition;
+  readonly #store: RunStore;
+  readonly #transact: Transact;
+
+  /** @internal Use `client.workflow`. */
+  constructor(calls: PinningCalls, name: string, rest: readonly unknown[], transact: Transact) {
+    this.definition = new Definition(name, rest);
+    this.name = name;
+    this.#store = new RunStore(calls, name);
+    this.#transact = transact;
+  }
+
+  /** The queue of its runs. Use it to pause them, to limit them, and to see how many wait for a worker. */
+  get queue(): JobQueue {
+    return new JobQueue(this.#store.calls, this.#store.name);
+  }
+
+  /**
+   * Starts a run, unless there is one with the `id`, and resolves to its id.
+   *
+   * @throws CordwoodError `TOO_LARGE`
+   */
+  async start(input: Input, options: RunStartOptions & RunCommandOptions = {}): Promise<string> {
+    checkOptions(options, START_CALL_RULES);
+    checkStart(options);
+    const { signal, timeoutMs, idempotencyKey } = options;
+    const { id } = await this.#checked(this.definition.schema, input, (checked) => {
+      const fingerprint = idempotencyKey === undefined ? undefined : [this.name, options.id, checked];
+      return startRun(
+        this.#store,
+        checked,
+        {
+          id: options.id,
+          group: options.group,
+          priority: options.priority,
+          version: this.definition.version,
+        },
+        { signal, timeoutMs, idempotencyKey, fingerprint },
+      );
+    });
+    return id;
+  }
+
+  /**
+   * Waits until a run has ended, and resolves to its result. Any program can do that, also while nodes fail.
+   *
+   * @throws CordwoodError `RUN_FAILED`, `RUN_CANCELLED`, `NOT_FOUND`, and `TIMEOUT` after `timeoutMs` if that is given
+   */
+  async result(id: string, options: RunCallOptions = {}): Promise<Result> {
+    checkId(id, options, RESULT_RULES);
+    const { timeoutMs = Infinity } = options;
+    const timeUp = timeoutMs > MAX_TIMER_MS ? null : new AbortController();
+    const cancelTimer = timeUp && runningTimer(this.#store.calls.runtime, timeoutMs, () => timeUp.abort());
+    const signal = timeUp ? AbortSignal.any([options.signal ?? [], timeUp.signal].flat()) : options.signal;
+    try {
+      return resultOf(this.name, id, await awaitEnd(this.#store, id, Infinity, { signal })) as Result;
+    } catch (error) {
+      if (timeUp?.signal.aborted !== true || !CordwoodError.is(error) || error.code !== 'ABORTED')
+        throw error;
+      throw jobTimeout(`${describeRun(this.name, id)} has not ended within ${timeoutMs} ms; it goes on`);
+    } finally {
+      cancelTimer?.();
+    }
+  }
+
+  /**
+   * Sends an event to a run, which keeps it until it waits for it. A repeat with the same `idempotencyKey` adds none.
+   *
+   * @throws CordwoodError `NOT_FOUND` if there is no such run, `CONFLICT` if it is done or cancelled, `LIMIT`, `TOO_LARGE`
+   */
+  async send<Name extends keyof Events & string>(
+    id: string,
+    event: Name,
+    value?: Events[Name],
+    options: RunCommandOptions = {},
+  ): Promise<void> {
+    checkId(id, options, COMMAND_RULES);
+    if (options.idempotencyKey !== undefined)
+      checkName('the idempotency key of an event', options.idempotencyKey);
+    await this.#checked(this.definition.eventSchema(event), value, (checked) =>
+      sendEvent(this.#store, id, event, checked, options),
+    );
+  }
+
+  /**
+   * Cancels a run, with its running steps and its children. Resolves to false if it is done or cancelled already.
+   *
+   * @throws CordwoodError `NOT_FOUND`
+   */
+  async cancel(id: string, options: RunCallOptions = {}): Promise<boolean> {
+    checkId(id, options, CALL_RULES);
+    return this.#store.edit(id, (edit) => edit.cancel(this.#store.wallNow()), options);
+  }
+
+  /**
+   * Continues a failed run from the step that failed. Resolves to false if it is running already.
+   *
+   * @throws CordwoodError `NOT_FOUND`, and `CONFLICT` if it is done or cancelled
+   */
+  async retry(id: string, options: RunCallOptions = {}): Promise<boolean> {
+    checkId(id, options, CALL_RULES);
+    return this.#store.edit(id, (edit) => edit.retry(), options);
+  }
+
+  /** Removes a run now, which frees its id. One that has not ended is cancelled. Resolves to false if there is none. */
+  async delete(id: string, options: RunCallOptions = {}): Promise<boolean> {
+    checkId(id, options, CALL_RULES);
+    return removeRun(this.#store, id, options);
+  }
+
+  /** Resolves to the state, input, and result or error of a run; to undefined if there is none. */
+  async get(id: string, options?: QueryOptions): Promise<RunInfo<unknown, Result> | undefined> {
+    checkName('the id of a run', id);
+    return this.#typed(await getRun(this.#store, id, options)) as RunInfo<unknown, Result> | undefined;
+  }
+
+  /** Like `get`, with its steps, what it waits for, and the events that it has not received yet. */
+  async inspect(id: string, options?: QueryOptions): Promise<RunDetails<unknown, Result> | undefined> {
+    checkName('the id of a run', id);
+    return this.#typed(await inspectRun(this.#store, id, options)) as RunDetails<unknown, Result> | undefined;
+  }
+
+  /** Lists the runs, or those in one `state`, the newest first. */
+  async *list(options: RunListOptions = {}): AsyncGenerator<RunSummary, void, undefined> {
+    checkOptions(options, LIST_RULES);
+    const { state, ...call } = options;
+    for (let after: string | null | undefined; after !== null;) {
+      const page = await listRuns(this.#store, { state, after, limit: PAGE_LENGTH }, call);
+      yield* page.runs;
+      after = page.next;
+    }
+  }
+
+  /**
+   * Starts a run every `everyMs` or by a cron expression, from now on. Resolves to the time of the first. The id of each is
+   * the name of the schedule and the time for which it was started: `nightly:2030-01-31T03:00:00.000Z`.
+   */
+  async schedule(
+    name: string,
+    recurrence: Recurrence,
+    input: Input,
+    options?: CommandOptions,
+  ): Promise<number> {
+    checkScheduleName(name);
+    return this.#checked(this.definition.schema, input, (checked) => {
+      checkSize('the input of a run', encodeValue(checked), MAX_VALUE_BYTES);
+      const job = { task: 'start', schedule: name, input: checked } as const;
+      return this.#upkeep.schedule(SCHEDULES + name, recurrence, job, options);
+    });
+  }
+
+  /** Ends a schedule. Resolves to false if there is none. */
+  async unschedule(name: string, options?: CommandOptions): Promise<boolean> {
+    checkScheduleName(name);
+    return this.#upkeep.unschedule(SCHEDULES + name, options);
+  }
+
+  /**
+   * Carries out runs, up to `concurrency` at a time, until `signal` aborts or the client closes. Running steps then
+   * finish, and other workers continue their runs.
+   */
+  async work(options: WorkflowWorkOptions = {}): Promise<void> {
+    if (this.definition.code === undefined)
+      throw badArgument(
+        new TypeError('only a handle with the code of the workflow can work: give it a function'),
+      );
+    await workOnRuns(this.#store, this.definition, this.#transact, options);
+  }
+
+  get #upkeep(): JobQueue<UpkeepJob> {
+    return new JobQueue(this.#store.calls, upkeepName(this.name));
+  }
+
+  #checked<T>(
+    schema: StandardSchema | undefined,
+    value: unknown,
+    send: (checked: unknown) => Promise<T>,
+  ): Promise<T> {
+    if (schema === undefined) return send(value);
+    return sendChecked(schema, [value], this.definition.label, ([checked]) => send(checked));
+  }
+
+  #typed(run: RunInfo | undefined): RunInfo | undefined {
+    return run && { ...run, input: typed(this.definition.schema, run.input) };
+  }
+}
+
+function checkId<Options extends object>(id: string, options: Options, rules: Rules<Options>): void {
+  checkName('the id of a run', id);
+  checkOptions(options, rules);
+}

@@ -1,0 +1,81 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { reasonOf } from '../queues/client/failure.ts';
+import type { RunFailure } from './types.ts';
+
+/**
+ * What the code of a workflow catches if a step or a child has failed for good. It is made from the stored failure, also
+ * the first time, so the code sees the same in each replay. Its `message` and `code` are those of the error that was thrown.
+ */
+export class StepError extends Error {
+  override readonly name: string = 'StepError';
+  /** The name of the step. */
+  readonly step: string;
+  readonly code: string | number | undefined;
+  /** What was stored of the error, with its `name` and `stack`. */
+  readonly failure: RunFailure;
+
+  /** @internal */
+  constructor(step: string, failure: RunFailure) {
+    super(failure.message);
+    this.step = step;
+    this.code = failure.code;
+    this.failure = failure;
+  }
+}
+
+const MAX_LABEL_LENGTH = 100;
+
+/** Returns what is stored of anything that was thrown. */
+export function failureOf(thrown: unknown): RunFailure {
+  if (thrown instanceof StepError) return { ...thrown.failure, step: thrown.step };
+  const reason = reasonOf(thrown);
+  const at = reason.indexOf('\n    at ');
+  const code = propertyOf(thrown, 'code');
+  return {
+    name: labelOf(propertyOf(thrown, 'name')) ?? 'Error',
+    message: at < 0 ? reason : reason.slice(0, at),
+    code: typeof code === 'number' ? code : labelOf(code),
+    stack: at < 0 ? undefined : reason.slice(at + 1),
+  };
+}
+
+/** A getter may throw. */
+export function propertyOf(thrown: unknown, name: string): unknown {
+  try {
+    return (thrown as Record<string, unknown>)[name];
+  } catch {
+    return undefined;
+  }
+}
+
+function labelOf(given: unknown): string | undefined {
+  return typeof given === 'string' ? cut(given, MAX_LABEL_LENGTH) : undefined;
+}
+
+/** Shortens a text, and replaces half a surrogate pair, which cannot be stored. */
+export function cut(text: string, length: number): string {
+  return Buffer.from(text.slice(0, length)).toString();
+}
+
+export function describeRun(workflow: string, id: string): string {
+  return `the run ${JSON.stringify(id)} of the workflow ${JSON.stringify(workflow)}`;
+}
+
+export function describeFailure({ step, message }: RunFailure): string {
+  return step === undefined ? message : `step ${JSON.stringify(step)}: ${message}`;
+}
+
+export function noRun(workflow: string, id: string): CordwoodError {
+  return new CordwoodError(
+    'NOT_FOUND',
+    `the workflow ${JSON.stringify(workflow)} has no run ${JSON.stringify(id)}: it was never started, or is no longer kept`,
+  );
+}
+
+/** The error for those who wait for a run that has not ended with a result. Without a failure, it was cancelled. */
+export function noResult(workflow: string, id: string, failure: RunFailure | undefined): CordwoodError {
+  const run = describeRun(workflow, id);
+  return failure === undefined
+    ? new CordwoodError('RUN_CANCELLED', `${run} was cancelled`)
+    : new CordwoodError('RUN_FAILED', `${run} has failed: ${describeFailure(failure)}`, { cause: failure });
+}

@@ -1,0 +1,183 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { RunFailure, RunState, StepInfo } from './types.ts';
+
+/*
+ * What a workflow stores. Programs of several versions read and write it at the same time, so within a format, fields can
+ * only be added, and must be passed on by those who do not know them. docs/internals/workflows.md explains the design.
+ */
+
+export const FORMAT = 1;
+
+/** No id has this character, so the range of the run `a` does not include that of `a/b`. */
+const END = '\x1f';
+
+const PREFIX = 'workflow:';
+const UPKEEP = '/upkeep';
+
+/** The name of a workflow's map, and of the queue of its runs. */
+export function storeName(workflow: string): string {
+  return PREFIX + workflow;
+}
+
+/** The name of the queue for its other work, which must go on while the runs are paused or fill all slots. */
+export function upkeepName(workflow: string): string {
+  return PREFIX + workflow + UPKEEP;
+}
+
+/** The part of a step's key that says what it is. A `step` may become a transaction in the next deployment. */
+export type StepKind = 'step' | 'sleep' | 'event' | 'child';
+
+/** Where a step is within its run. The `count` tells apart steps with the same name. */
+export function placeOf(round: number, kind: StepKind, count: number, name: string): string {
+  return `${round}/${kind}/${count}/${name}`;
+}
+
+export function parsePlace(place: string): { round: number; kind: StepKind; count: number; name: string } {
+  const [round, kind, count, ...name] = place.split('/');
+  return { round: Number(round), kind: kind as StepKind, count: Number(count), name: name.join('/') };
+}
+
+/** The keys of one run in the map. All but `seen` begin with `range`, which a worker reads with one list. */
+export class RunKeys {
+  readonly range: string;
+  /** A `Head`. */
+  readonly head: string;
+  readonly input: string;
+  /** Followed by a place: a `StepRecord`. Only the worker that has the run's job writes these. */
+  readonly steps: string;
+  /** Followed by anything unique: a `Message`. They are received in the order of their revisions, then of their keys. */
+  readonly inbox: string;
+  /** Followed by the idempotency key of an event. */
+  readonly seen: string;
+
+  constructor(id: string) {
+    const range = (this.range = `run/${id}${END}`);
+    this.head = `${range}head`;
+    this.input = `${range}input`;
+    this.steps = `${range}step/`;
+    this.inbox = `${range}inbox/`;
+    this.seen = `seen/${id}${END}`;
+  }
+}
+
+export function listPrefix(state: RunState): string {
+  return `list/${state}/`;
+}
+
+const LAST_MS = 10 ** 13 - 1;
+
+/** The key of a `Listed`. The newest run sorts first. */
+export function listKey(id: string, { state, startedMs }: Head): string {
+  return `${listPrefix(state)}${String(LAST_MS - startedMs).padStart(13, '0')}/${id}`;
+}
+
+export function idInList(key: string): string {
+  return key.slice(key.indexOf('/', 'list/'.length) + 15);
+}
+
+/** The hash of the code that the last worker has started with. */
+export const CODE_KEY = 'code';
+/** Followed by a version: an entry that lasts while workers of that version live. */
+export const VERSIONS = 'version/';
+
+/** What all jobs of a run are pushed with. */
+export interface Routing {
+  readonly group?: string | undefined;
+  readonly priority?: number | undefined;
+  readonly traceparent?: string | undefined;
+}
+
+export interface Parent {
+  readonly workflow: string;
+  readonly id: string;
+  /** Tells the parent from a later run with its id. */
+  readonly startedMs: number;
+  readonly place: string;
+}
+
+/** Steps and events leave it alone, so it can be a condition of both without making them conflict. */
+export interface Head extends Routing {
+  readonly format: number;
+  readonly state: RunState;
+  readonly startedMs: number;
+  readonly endedMs?: number | undefined;
+  /** The highest version of the code that has worked on the run. */
+  readonly version?: number | undefined;
+  /** How often it has continued as new. */
+  readonly round?: number | undefined;
+  readonly parent?: Parent | undefined;
+  readonly result?: unknown;
+  readonly error?: RunFailure | undefined;
+  /** The failed job that stands for the failed run in the queue. */
+  readonly failedJob?: number | undefined;
+  /** A retry repeats the steps that have failed or timed out, from this `order` on. */
+  readonly retryFrom?: number | undefined;
+  /** Its keys are being deleted, in several commands. */
+  readonly isRemoved?: true | undefined;
+}
+
+export interface Listed extends Routing {
+  readonly startedMs: number;
+  readonly endedMs?: number | undefined;
+  /** The beginning of the error's message. */
+  readonly reason?: string | undefined;
+}
+
+export interface StepRecord {
+  readonly state: StepInfo['state'];
+  /** Once it has ended: results are handed to the code in this order, so a race has the same winner in each replay. */
+  readonly order?: number | undefined;
+  readonly startedMs: number;
+  readonly endedMs?: number | undefined;
+  /** The end of a sleep, a timeout, or the pause before the next attempt. */
+  readonly untilMs?: number | undefined;
+  /** The attempts that count. Absent: one. */
+  readonly tries?: number | undefined;
+  readonly value?: unknown;
+  readonly error?: RunFailure | undefined;
+  readonly isTransaction?: true | undefined;
+  /** The events that it waits for, and the one that it got. */
+  readonly events?: readonly string[] | undefined;
+  readonly event?: string | undefined;
+  readonly child?: StepInfo['child'] | undefined;
+}
+
+/** An event, or the end of the child at a place. */
+export interface Message {
+  readonly event?: string | undefined;
+  readonly place?: string | undefined;
+  readonly sentMs: number;
+  readonly value?: unknown;
+  readonly error?: RunFailure | undefined;
+}
+
+/** The value of a job in the queue of the runs. Its key is the run's id. */
+export interface RunJob {
+  readonly run: string;
+}
+
+/** The value of a job in the other queue. */
+export type UpkeepJob =
+  /** Tells the parent of a run that has ended, and cancels its children. */
+  | { readonly task: 'close'; readonly run: string }
+  | { readonly task: 'expire'; readonly run: string }
+  | { readonly task: 'start'; readonly schedule: string; readonly input?: unknown }
+  /** Wakes all runs, because new code may not wait for what they do. */
+  | { readonly task: 'wake'; readonly key: string; readonly after?: string | undefined };
+
+/** The key of a run's `close` or `expire`. */
+export function upkeepKey(id: string): string {
+  return `run/${id}`;
+}
+
+/** The name that a schedule has in the queue, and so the key of its jobs. */
+export const SCHEDULES = 'schedule/';
+
+/** @throws CordwoodError `UNSUPPORTED` */
+export function checkFormat(id: string, { format }: Head): void {
+  if (format === FORMAT) return;
+  throw new CordwoodError(
+    'UNSUPPORTED',
+    `the run ${JSON.stringify(id)} is stored in format ${format}, and this version of Cordwood knows ${FORMAT}: upgrade it`,
+  );
+}

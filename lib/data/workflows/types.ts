@@ -1,0 +1,239 @@
+import type { StandardSchema } from '../../util/standard-schema.ts';
+import type { JobsOptions } from '../queues/client/job-types.ts';
+
+/** The events of a workflow that does not declare them: any name, any value. */
+export type AnyEvents = Record<string, unknown>;
+
+/** Options of `client.workflow`. */
+export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEvents> {
+  /** Checks the input of each run that this handle starts. */
+  readonly schema?: StandardSchema<Input, Value> | undefined;
+  /** A schema for the value of each event. This handle then sends no other events. */
+  readonly events?: { readonly [Name in keyof Events]: StandardSchema<unknown, Events[Name]> } | undefined;
+  /** How long a run is kept after its end. Default: a week. */
+  readonly keepMs?: number | undefined;
+  /**
+   * Raise it if older code must not continue what this code has begun. Workers with a lower version leave such runs alone
+   * as long as one with the higher version lives. Default 0.
+   */
+  readonly version?: number | undefined;
+}
+
+/** Options of `workflow.work`. */
+export interface WorkflowWorkOptions extends JobsOptions {
+  /** How many runs this worker carries out at a time. Runs that wait do not count. Default 16. */
+  readonly concurrency?: number | undefined;
+  /** Called with each error that a step or the code throws, and with errors of the worker. Default: a warning. */
+  readonly onError?:
+    | ((error: unknown, where: { readonly id?: string | undefined; readonly step?: string }) => void)
+    | undefined;
+  /**
+   * Called in one of the workers for each run that fails, also if it has crashed its workers. Give it to all of them. If it
+   * throws or dies, one is called again after 30 s.
+   */
+  readonly onFailed?: ((run: RunInfo) => unknown) | undefined;
+}
+
+/** Options of the calls about a run. */
+export interface RunCallOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** How long the call may take. For `result`, the default is no limit. */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Options of `workflow.start` and `workflow.send`. */
+export interface RunCommandOptions extends RunCallOptions {
+  /** A repeat with this key has no further effect. */
+  readonly idempotencyKey?: string | undefined;
+}
+
+/** Options of `workflow.start`. */
+export interface RunStartOptions {
+  /** Nothing is started while a run with this id exists, whatever its state and input. Default: a random id. */
+  readonly id?: string | undefined;
+  /** Groups, such as customers, take turns and have limits of their own, as in a queue. */
+  readonly group?: string | undefined;
+  /** −1000 to 1000; higher ones get a worker first. Default 0. */
+  readonly priority?: number | undefined;
+}
+
+/** Options of `workflow.list`. */
+export interface RunListOptions extends RunCallOptions {
+  /** Default: all states. */
+  readonly state?: RunState | undefined;
+}
+
+/** What the function of a step gets. */
+export interface StepContext {
+  /** The same in each attempt of this step, and different for all other steps. Pass it on as an idempotency key. */
+  readonly key: string;
+  /** Aborts at the time limit, when the run ends or is cancelled, and when this worker must give up the run. */
+  readonly signal: AbortSignal;
+  /** The number of this attempt, from 1. An attempt that died with its worker is not counted. */
+  readonly tries: number;
+}
+
+/** Options of `run.step`. */
+export interface StepOptions<Result = unknown> {
+  /** How often it is tried. Default 5. */
+  readonly maxTries?: number | undefined;
+  /** The pause after the first failure. It doubles with each further one. Default 1 s. */
+  readonly backoffMs?: number | undefined;
+  /** The longest pause. Default: an hour, or `backoffMs` if that is longer. */
+  readonly maxBackoffMs?: number | undefined;
+  /** An attempt that takes longer has failed. Default: no limit. */
+  readonly timeLimitMs?: number | undefined;
+  /** Checks the result, and restores types that the stored form lacks, such as `URL` and `bigint`. */
+  readonly schema?: StandardSchema<unknown, Result> | undefined;
+}
+
+/** Options of `run.waitFor` and `run.waitForAny`. */
+export interface EventOptions {
+  /** The wait resolves to undefined after this time. Default: it lasts until the event comes. */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Options of `run.child`. If a run with its `id` exists, the step fails. The default id names the parent and the step. */
+export type ChildOptions = RunStartOptions;
+
+/** A workflow as the child of another. A `Workflow` is one. */
+export interface ChildWorkflow<Input = unknown, Result = unknown> {
+  readonly name: string;
+  readonly start: (input: Input) => Promise<string>;
+  readonly result: (id: string) => Promise<Result>;
+}
+
+/** The part of `WorkflowRun` that needs no other data type. A name may be used several times, as in a loop. */
+export interface RunSteps<Events = AnyEvents> {
+  /** The id of the run. */
+  readonly id: string;
+
+  /**
+   * Calls `work` until it succeeds, stores its result, and resolves to the stored form of that. If the step has a stored
+   * result already, `work` is not called.
+   *
+   * @throws StepError after its last attempt, or after an `UnrecoverableError`
+   */
+  step<Result>(
+    name: string,
+    work: (context: StepContext) => Result | Promise<Result>,
+    options?: StepOptions<Result>,
+  ): Promise<Result>;
+
+  /** Waits for `ms` by the cluster's clock, counted from the first time that the run got here. */
+  sleep(name: string, ms: number): Promise<void>;
+
+  /** Waits until a date, or a time in milliseconds since 1970. It may be in the past. */
+  sleepUntil(name: string, time: Date | number): Promise<void>;
+
+  /** Resolves to the value of the oldest event with this name that the run has not received yet. */
+  waitFor<Name extends keyof Events & string>(event: Name): Promise<Events[Name]>;
+  /** The same, or undefined after `timeoutMs`. An event without a value gives null. */
+  waitFor<Name extends keyof Events & string>(
+    event: Name,
+    options: EventOptions,
+  ): Promise<Events[Name] | undefined>;
+
+  /** Receives the first of several events, and leaves the others for later waits. `name` is that of this step. */
+  waitForAny<Name extends keyof Events & string>(
+    name: string,
+    events: readonly Name[],
+  ): Promise<ReceivedEvent<Events, Name>>;
+  /** The same, or undefined after `timeoutMs`. */
+  waitForAny<Name extends keyof Events & string>(
+    name: string,
+    events: readonly Name[],
+    options: EventOptions,
+  ): Promise<ReceivedEvent<Events, Name> | undefined>;
+
+  /**
+   * Starts a run of a workflow, and resolves to its result. It is cancelled if this run is, or ends before it.
+   *
+   * @throws StepError if the child fails, or is cancelled
+   */
+  child<Input, Result>(
+    name: string,
+    workflow: ChildWorkflow<Input, Result> | string,
+    input: NoInfer<Input>,
+    options?: ChildOptions,
+  ): Promise<Result>;
+
+  /**
+   * Begins the run afresh with a new input and an empty journal. It keeps its id, and the events that it has not received.
+   * Write `return run.continueAsNew(input)`.
+   */
+  continueAsNew(input: unknown): Promise<never>;
+}
+
+/** What `run.waitForAny` resolves to. */
+export type ReceivedEvent<Events, Name extends keyof Events> = {
+  [One in Name]: { readonly name: One; readonly value: Events[One] };
+}[Name];
+
+/** A run is `running` from its start to its end, also while it waits. */
+export type RunState = 'running' | 'done' | 'failed' | 'cancelled';
+
+/** What is stored of an error. */
+export interface RunFailure {
+  readonly name: string;
+  /** With the messages of its causes. */
+  readonly message: string;
+  readonly code?: string | number | undefined;
+  /** Its first five frames. */
+  readonly stack?: string | undefined;
+  /** For a run: the step whose failure the code has not caught. */
+  readonly step?: string | undefined;
+}
+
+/** A run in a list. Times are in milliseconds since 1970. */
+export interface RunSummary {
+  readonly id: string;
+  readonly state: RunState;
+  readonly startedMs: number;
+  readonly endedMs?: number | undefined;
+  readonly group?: string | undefined;
+  /** Why it has failed, in up to 200 characters. */
+  readonly reason?: string | undefined;
+}
+
+/** What is known about a run. */
+export interface RunInfo<Input = unknown, Result = unknown> extends Omit<RunSummary, 'reason'> {
+  readonly input: Input;
+  readonly result?: Result | undefined;
+  readonly error?: RunFailure | undefined;
+  readonly parent?: { readonly workflow: string; readonly id: string } | undefined;
+  /** The highest version of the code that has worked on it, unless that is 0. */
+  readonly version?: number | undefined;
+}
+
+/** A run with its journal. */
+export interface RunDetails<Input = unknown, Result = unknown> extends RunInfo<Input, Result> {
+  /** In the order in which they began. A step appears once its first attempt has ended, or once it waits. */
+  readonly steps: readonly StepInfo[];
+  /** The events that it has not received yet, the oldest first. */
+  readonly events: readonly { readonly name: string; readonly sentMs: number; readonly value: unknown }[];
+}
+
+/** A step in the journal of a run. */
+export interface StepInfo {
+  readonly name: string;
+  /** How many steps of its kind have had this name before it. */
+  readonly count: number;
+  readonly kind: 'step' | 'transaction' | 'sleep' | 'event' | 'child';
+  /** `waiting`: for its time, its event, its child or its next attempt. `abandoned`: the run no longer waits for it. */
+  readonly state: 'waiting' | 'done' | 'failed' | 'timedOut' | 'abandoned';
+  readonly startedMs: number;
+  readonly endedMs?: number | undefined;
+  /** When its sleep, its timeout or the pause before its next attempt ends. */
+  readonly untilMs?: number | undefined;
+  /** For a step or a transaction: the attempts that have counted. */
+  readonly tries?: number | undefined;
+  /** Its result, or the value of its event. */
+  readonly value?: unknown;
+  /** That of its last attempt which has failed. */
+  readonly error?: RunFailure | undefined;
+  /** The events that it waits for, and the one that it has received. */
+  readonly events?: readonly string[] | undefined;
+  readonly event?: string | undefined;
+  readonly child?: { readonly workflow: string; readonly id: string } | undefined;
+}

@@ -1,0 +1,301 @@
+import { createHash } from 'node:crypto';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
+import { isTracing, Trace } from '../../../util/open-telemetry.ts';
+import { sendChecked } from '../../../util/standard-schema.ts';
+import { isOutage, isUnrecoverable, jobTimeout } from '../../queues/client/failure.ts';
+import { failureOf } from '../errors.ts';
+import { parsePlace, type StepRecord } from '../layout.ts';
+import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
+import type { StepContext, StepOptions } from '../types.ts';
+import type { WorkerContext } from './context.ts';
+import type { Execution } from './execution.ts';
+import type { Step, Turn } from './step.ts';
+
+const DEFAULTS = { maxTries: 5, backoffMs: 1000, maxBackoffMs: 3_600_000 };
+/** The pause after an error of Cordwood that passes. */
+const OUTAGE_PAUSE_MS = 1000;
+/** The longest idempotency key that payment services take. */
+const MAX_KEY_LENGTH = 255;
+const INTERNAL_SPAN = 0;
+
+/** The error of a result that cannot be stored. Another attempt would only repeat the step's effect. */
+class Unfit {
+  readonly error: unknown;
+
+  constructor(error: unknown) {
+    this.error = error;
+  }
+}
+
+/** The attempts at one step or transaction. They are counted in its record, and not by the run's job. */
+export class Attempts {
+  readonly #context: WorkerContext;
+  readonly #execution: Execution;
+  readonly #step: Step;
+  readonly #work: (given: never) => unknown;
+  readonly #options: StepOptions;
+  readonly #isTransaction: boolean;
+  #startedMs = 0;
+
+  constructor(
+    context: WorkerContext,
+    execution: Execution,
+    step: Step,
+    work: (given: never) => unknown,
+    options: StepOptions,
+    isTransaction: boolean,
+  ) {
+    this.#context = context;
+    this.#execution = execution;
+    this.#step = step;
+    this.#work = work;
+    this.#options = options;
+    this.#isTransaction = isTransaction;
+  }
+
+  resume(): void {
+    if (this.#step.record === undefined) this.#attempt();
+    else this.#execution.wait(this.#step, { onDue: () => this.#attempt() });
+  }
+
+  /** The number of the attempt that runs. */
+  get #tries(): number {
+    const { record } = this.#step;
+    return record === undefined ? 1 : (record.tries ?? 1) + 1;
+  }
+
+  #attempt(): void {
+    const execution = this.#execution;
+    if (!execution.mayAttempt()) return;
+    this.#startedMs = this.#step.record?.startedMs ?? execution.journal.nowMs;
+    const trace = isTracing() ? this.#trace() : undefined;
+    if (this.#isTransaction) execution.request(this.#transact(trace), () => undefined);
+    else this.#call(trace);
+  }
+
+  #call(trace: Trace | undefined): void {
+    const execution = this.#execution;
+    const { timeLimitMs } = this.#options;
+    const context = new Context(
+      this.#context.definition.name,
+      execution.journal.id,
+      this.#step.place,
+      this.#tries,
+    );
+    const untrack = execution.track((reason) => context.abort(reason));
+    let isOver = false;
+    const end = (hasFailed: boolean, outcome: unknown): void => {
+      if (isOver) return;
+      isOver = true;
+      limit?.cancel();
+      trace?.end(hasFailed ? { error: outcome instanceof Unfit ? outcome.error : outcome } : undefined);
+      // A step that knows of the stop may have returned before its work was done. One that throws while its worker stops
+      // may only lack what the program has closed.
+      if (!hasFailed) {
+        if (execution.takesResults && !context.wasTold) this.#succeed(outcome);
+      } else if (execution.isUndisturbed) {
+        const isStopping = execution.journal.job.workerStopped!.aborted && !isUnrecoverable(outcome);
+        if (!isStopping || execution.mayAttempt()) this.#fail(outcome);
+      }
+      untrack();
+    };
+    const limit =
+      timeLimitMs === undefined
+        ? undefined
+        : execution.timer(timeLimitMs, () => {
+            const error = jobTimeout(`the step took longer than its time limit of ${timeLimitMs} ms`);
+            context.abort(error);
+            end(true, error);
+          });
+    this.#invoke(context.given, trace).then(
+      (value) => end(false, value),
+      (error: unknown) => end(true, error),
+    );
+  }
+
+  /** Calls the step's function, and checks its result. */
+  async #invoke(given: unknown, trace: Trace | undefined): Promise<unknown> {
+    const execution = this.#execution;
+    const work = this.#work as (given: unknown) => unknown;
+    let returned: unknown;
+    execution.isInStep = true;
+    try {
+      returned = trace === undefined ? work(given) : trace.run(() => work(given));
+    } finally {
+      execution.isInStep = false;
+    }
+    const value = await returned;
+    const { schema } = this.#options;
+    if (schema === undefined) return value;
+    const what = `the step ${JSON.stringify(this.#step.name)}`;
+    return sendChecked(schema, [value], what, async ([checked]) => checked).catch((error: unknown) => {
+      // oxlint-disable-next-line typescript/only-throw-error -- it never leaves this class
+      throw new Unfit(error);
+    });
+  }
+
+  #succeed(value: unknown): void {
+    const execution = this.#execution;
+    const turn = execution.reserve(this.#step);
+    const bytes = this.#encode(value, turn);
+    if (bytes instanceof Unfit) {
+      execution.settle(turn, null);
+      this.#fail(bytes);
+    } else execution.save(this.#step, decode(bytes), turn, undefined, bytes);
+  }
+
+  /**
+   * A commit with an unknown outcome may take effect later. So each further commit, also that of a failure, reads the
+   * record first: it either finds the result, or makes that late commit conflict.
+   */
+  async #transact(trace: Trace | undefined): Promise<void> {
+    const execution = this.#execution;
+    const { journal } = execution;
+    const step = this.#step;
+    const key = journal.keys.steps + step.place;
+    let turn: Turn | undefined;
+    let size = 0;
+    let record: StepRecord;
+    try {
+      record = await this.#context.transact(async (transaction) => {
+        const edit = journal.editIn(transaction.attempt);
+        const stored = (await edit.map.get(key)) as StepRecord | undefined;
+        if (stored?.state === 'done') return stored;
+        const value = await this.#invoke(transaction, trace);
+        transaction.attempt.assertOpen();
+        const bytes = this.#encode(value, (turn ??= execution.reserve(step)));
+        // oxlint-disable-next-line typescript/only-throw-error -- it never leaves this class
+        if (bytes instanceof Unfit) throw bytes;
+        edit.putEncoded(key, bytes);
+        size = bytes.length;
+        return decode(bytes);
+      });
+      trace?.end();
+    } catch (thrown) {
+      const error = thrown instanceof Unfit ? thrown.error : thrown;
+      trace?.end({ error });
+      const failed = this.#failed(thrown, () => (turn ??= execution.reserve(step)));
+      record = await journal.commit(async (edit) => {
+        const stored = (await edit.map.get(key)) as StepRecord | undefined;
+        if (stored?.state === 'done') return stored;
+        edit.map.put(key, failed);
+        return failed;
+      });
+      if (record.state !== 'done' && !isOutage(error))
+        this.#context.onError(error, { id: journal.id, step: step.name });
+    }
+    step.record = record;
+    if (record.state !== 'waiting') {
+      execution.settle(turn ?? execution.reserve(step), record, size);
+      return;
+    }
+    if (turn !== undefined) execution.settle(turn, null);
+    this.resume();
+  }
+
+  #encode(value: unknown, { order }: Turn): Uint8Array | Unfit {
+    try {
+      const bytes = encodeValue({ ...this.#record('done', this.#tries), order, value });
+      if (bytes.length > MAX_VALUE_BYTES)
+        checkSize('the result of a step', encodeValue(value), MAX_VALUE_BYTES);
+      return bytes;
+    } catch (error) {
+      return new Unfit(error);
+    }
+  }
+
+  #fail(thrown: unknown): void {
+    const execution = this.#execution;
+    const step = this.#step;
+    let turn: Turn | undefined;
+    const record = this.#failed(thrown, () => (turn = execution.reserve(step)));
+    if (turn !== undefined) execution.save(step, record, turn);
+    else execution.wait(step, { onDue: () => this.#attempt() }, record);
+    const error = thrown instanceof Unfit ? thrown.error : thrown;
+    this.#context.onError(error, { id: execution.journal.id, step: step.name });
+  }
+
+  /** Returns the record after a failed attempt. */
+  #failed(thrown: unknown, reserve: () => Turn): StepRecord {
+    const { maxTries = DEFAULTS.maxTries, backoffMs = DEFAULTS.backoffMs } = this.#options;
+    const { maxBackoffMs = Math.max(DEFAULTS.maxBackoffMs, backoffMs) } = this.#options;
+    const error = failureOf(thrown instanceof Unfit ? thrown.error : thrown);
+    const counts = !isOutage(thrown);
+    const tries = this.#tries - Number(!counts);
+    if (counts && (tries >= maxTries || thrown instanceof Unfit || isUnrecoverable(thrown)))
+      return { ...this.#record('failed', tries), order: reserve().order, error };
+    const pauseMs = counts
+      ? Math.min(backoffMs * 2 ** Math.min(tries - 1, 40), maxBackoffMs)
+      : OUTAGE_PAUSE_MS;
+    const untilMs = Math.ceil(this.#execution.journal.nowMs + pauseMs);
+    return { ...this.#record('waiting', tries), endedMs: undefined, untilMs, error };
+  }
+
+  #record(state: StepRecord['state'], tries: number): StepRecord {
+    return {
+      state,
+      startedMs: this.#startedMs,
+      endedMs: this.#execution.journal.nowMs,
+      tries: tries === 1 ? undefined : tries,
+      error: this.#step.record?.error,
+      isTransaction: this.#isTransaction || undefined,
+    };
+  }
+
+  #trace(): Trace {
+    const { name } = this.#step;
+    const attributes = {
+      'cordwood.workflow.name': this.#context.definition.name,
+      'cordwood.workflow.run.id': this.#execution.journal.id,
+      'cordwood.workflow.step.attempt': this.#tries,
+    };
+    return new Trace(`step ${name}`, { kind: INTERNAL_SPAN, attributes }, []);
+  }
+}
+
+/** The code gets the stored form the first time too, or a `URL` would turn into a string only in a replay. */
+function decode(bytes: Uint8Array): StepRecord {
+  return decodeOrKeep(bytes, 0, bytes.length) as StepRecord;
+}
+
+/** Makes the key and the signal of an attempt only if its function reads them. */
+class Context {
+  readonly given: StepContext;
+  #controller: AbortController | undefined;
+  #stop: { readonly reason: unknown } | undefined;
+
+  constructor(workflow: string, id: string, place: string, tries: number) {
+    const signalOf = (): AbortSignal => {
+      this.#controller ??= new AbortController();
+      if (this.#stop !== undefined) this.#controller.abort(this.#stop.reason);
+      return this.#controller.signal;
+    };
+    this.given = {
+      get key() {
+        return keyOf(workflow, id, place);
+      },
+      get signal() {
+        return signalOf();
+      },
+      tries,
+    };
+  }
+
+  get wasTold(): boolean {
+    return this.#controller?.signal.aborted === true;
+  }
+
+  abort(reason: unknown): void {
+    this.#stop ??= { reason };
+    this.#controller?.abort(reason);
+  }
+}
+
+/** Other systems store these keys, so they must never change. Unlike the id of a job, they are the same after a restore. */
+export function keyOf(workflow: string, id: string, place: string): string {
+  const { round, count, name } = parsePlace(place);
+  const numbers = round > 0 ? [count, round] : count > 0 ? [count] : [];
+  const key = [workflow, id, name, ...numbers].map(encodeURIComponent).join('/');
+  return key.length <= MAX_KEY_LENGTH ? key : createHash('sha256').update(key).digest('hex');
+}

@@ -1,0 +1,112 @@
+import { createHash } from 'node:crypto';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { sendChecked } from '../../../util/standard-schema.ts';
+import type { Definition } from '../client/definition.ts';
+import { isChildOf, RunEdit } from '../client/run-edit.ts';
+import { describeRun, failureOf } from '../errors.ts';
+import { type Parent, parsePlace, type StepRecord } from '../layout.ts';
+import { checkSize, MAX_NAME_BYTES, MAX_VALUE_BYTES } from '../limits.ts';
+import type { ChildOptions, RunFailure } from '../types.ts';
+import type { Execution } from './execution.ts';
+import type { Journal } from './journal.ts';
+import type { Step } from './step.ts';
+
+/** Starts the child of a step, unless it has one, and lets the step wait for it. */
+export function awaitChild(
+  execution: Execution,
+  step: Step,
+  child: Definition,
+  input: unknown,
+  options: ChildOptions,
+): void {
+  const wait = (): void =>
+    execution.wait(step, {
+      onMessage: ({ key, value: { value, error } }) => {
+        execution.journal.openChildren--;
+        execution.finish(
+          step,
+          error === undefined ? { state: 'done', value } : { state: 'failed', error },
+          key,
+        );
+      },
+    });
+  if (step.record !== undefined) {
+    wait();
+    return;
+  }
+  const { journal } = execution;
+  const startedMs = journal.nowMs;
+  execution.request(startChild(journal, step.place, child, input, options), (started) => {
+    step.record = 'state' in started ? started : { state: 'waiting', startedMs };
+    if (!('state' in started)) {
+      execution.finish(step, { state: 'failed', error: started });
+      return;
+    }
+    journal.openChildren++;
+    wait();
+  });
+}
+
+/** Commits the child together with the record of its step. Resolves to that, or to why the child cannot be started. */
+async function startChild(
+  journal: Journal,
+  place: string,
+  { name: workflow, schema, label, version }: Definition,
+  given: unknown,
+  options: ChildOptions,
+): Promise<StepRecord | RunFailure> {
+  let input = given;
+  try {
+    if (schema !== undefined) input = await sendChecked(schema, [given], label, async ([checked]) => checked);
+    checkSize('the input of a run', encodeValue(input), MAX_VALUE_BYTES);
+  } catch (error) {
+    return failureOf(error);
+  }
+  const key = journal.keys.steps + place;
+  return journal.commit(async (edit, attempt) => {
+    for (let taken = 0; ; taken++) {
+      const id = options.id ?? defaultId(journal, place, taken);
+      const child = new RunEdit(attempt, workflow, id);
+      const [stored, head] = await Promise.all([edit.map.get(key), child.readAnyHead()]);
+      if (stored !== undefined) return stored as StepRecord;
+      if (head !== undefined && options.id === undefined) continue;
+      if (head !== undefined)
+        return failureOf(new CordwoodError('CONFLICT', `${describeRun(workflow, id)} exists already`));
+      const record: StepRecord = { state: 'waiting', startedMs: journal.nowMs, child: { workflow, id } };
+      child.create(input, record.startedMs, { ...options, version }, parentAt(journal, place));
+      edit.map.put(key, record);
+      return record;
+    }
+  });
+}
+
+/** It is not random, so that the keys of the child's steps are the same if a restore makes the parent start it again. */
+function defaultId({ store, id }: Journal, place: string, taken: number): string {
+  const { round, count, name } = parsePlace(place);
+  const numbers = round > 0 ? [count, round] : count > 0 ? [count] : [];
+  const whole = [store.workflow, id, name, ...numbers].join(':') + (taken === 0 ? '' : `~${taken}`);
+  return Buffer.byteLength(whole) <= MAX_NAME_BYTES
+    ? whole
+    : createHash('sha256').update(whole).digest('hex');
+}
+
+function parentAt({ store, id, head }: Journal, place: string): Parent {
+  return { workflow: store.workflow, id, startedMs: head!.startedMs, place };
+}
+
+/** For the retry of a parent: its child goes on from its own failed step. One that cannot is replaced by a new child. */
+export function retryChild(journal: Journal, place: string, { startedMs, child }: StepRecord): Promise<void> {
+  const key = journal.keys.steps + place;
+  return journal.commit(async (edit, attempt) => {
+    const own = new RunEdit(attempt, child!.workflow, child!.id);
+    const head = await own.readHead();
+    if (head === undefined || head.state === 'cancelled' || !isChildOf(head, parentAt(journal, place))) {
+      edit.map.delete(key);
+      return;
+    }
+    edit.map.put(key, { state: 'waiting', startedMs, child } satisfies StepRecord);
+    if (head.state === 'done') await own.tellParent(head);
+    else await own.retry();
+  });
+}

@@ -1,0 +1,412 @@
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { MovableTimer } from '../../../util/movable-timer.ts';
+import { MAX_LEASE_MS } from '../../queues/limits.ts';
+import { propertyOf } from '../errors.ts';
+import { placeOf, type StepKind, type StepRecord } from '../layout.ts';
+import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
+import { Inbox } from './inbox.ts';
+import { type Journal, RunLost } from './journal.ts';
+import { ResultOrder, type Step, type Turn } from './step.ts';
+import { type Waiter, Waits } from './waits.ts';
+
+/** Why an execution is over. */
+export type Ending =
+  | { readonly kind: 'done'; readonly result: unknown }
+  | { readonly kind: 'failed'; readonly error: unknown; readonly retryFrom: number }
+  | { readonly kind: 'continued'; readonly input: unknown }
+  /** All its branches wait. The records of `unsaved` must be stored with that. */
+  | { readonly kind: 'parked'; readonly runAt: number; readonly unsaved: readonly Step[] }
+  /** The worker cannot go on, for a reason that is not the run's. */
+  | { readonly kind: 'broken'; readonly error: unknown };
+
+/**
+ * A run keeps its job through waits until these add up to so much for each step in its journal. A replay takes far less
+ * than that, so its cost is bounded by the time that the run waits anyway, however long the journal is.
+ */
+const HOLD_MS_PER_STEP = 1;
+const MAX_HOLD_MS = 10_000;
+/** With less left than this, it is not worth asking a node for messages. */
+const MIN_LINGER_MS = 20;
+/** So long may the other steps of a failed run take to finish. A retry then need not repeat them. */
+const FAILURE_GRACE_MS = 5000;
+const MAX_PARKED_RECORDS = 100;
+const MAX_CAUSES = 10;
+
+/**
+ * One call of a workflow's code, from a worker's take of the run until the run ends or only waits. The code is never
+ * stopped by an exception, which it could catch: its promises just stay pending.
+ *
+ * It gets one result in each turn of the event loop. So all that follows from a result, up to the next steps that the code
+ * asks for, has happened before the next one is chosen.
+ */
+export class Execution {
+  readonly journal: Journal;
+  readonly ended: Promise<Ending>;
+  /** Whether the function of a step is being called. */
+  isInStep = false;
+  /** By the errors that the code has got: the orders of their steps. */
+  readonly failures: Map<unknown, number> = new Map();
+  readonly #results: ResultOrder;
+  readonly #inbox: Inbox;
+  readonly #waits: Waits;
+  readonly #counts = new Map<string, number>();
+  /** For each attempt that is running, what aborts its signal. */
+  readonly #running = new Set<(reason: unknown) => void>();
+  /** Requests that are under way. */
+  #requests = 0;
+  /** Set once no more results are handed over, and no more steps begin. */
+  #ending: Ending | undefined;
+  #onEnd!: (ending: Ending) => void;
+  #isOver = false;
+  #isTurnDue = false;
+  /** Whether a step has been left for the next job. */
+  #isLeaving = false;
+  #hasProgressed = false;
+  /** The order of the last result that the code has got, and of the last one before it asked for another step. */
+  #lastOrder = 0;
+  #survivedOrder = 0;
+  #timer: { readonly at: MovableTimer; readonly dueMs: number } | undefined;
+  /** Since when the run does nothing but hold its job, and for how long it has done so before. */
+  #heldSince: number | undefined;
+  #heldMs = 0;
+  #cancelGrace: (() => void) | undefined;
+  #isGraceOver = false;
+  readonly #leaseMs: number;
+
+  constructor(journal: Journal) {
+    this.journal = journal;
+    this.ended = new Promise((resolve) => (this.#onEnd = resolve));
+    this.#results = new ResultOrder(journal.records.values());
+    this.#inbox = new Inbox(journal);
+    this.#waits = new Waits(this.#inbox);
+    this.#leaseMs = journal.job.leaseMs;
+  }
+
+  /** Whether the outcome of an attempt is still the step's own, and may not just be an effect of the stop. */
+  get isUndisturbed(): boolean {
+    return this.#ending === undefined;
+  }
+
+  /** Whether a step that succeeds now is still worth storing. */
+  get takesResults(): boolean {
+    return !this.#isOver && (this.#ending === undefined || ['failed', 'broken'].includes(this.#ending.kind));
+  }
+
+  run(code: () => unknown): void {
+    const { signal, workerStopped } = this.journal.job;
+    if (signal.aborted) {
+      this.#onAbort();
+      return;
+    }
+    signal.addEventListener('abort', this.#onAbort);
+    workerStopped!.addEventListener('abort', this.#wake);
+    this.#planTurn();
+    new Promise((resolve) => resolve(code())).then(
+      (result) => this.end({ kind: 'done', result }),
+      (error: unknown) => this.fail(error),
+    );
+  }
+
+  /**
+   * Answers a call of the code. `resume` is called unless the step has ended already.
+   *
+   * @param outcomeOf returns what the code gets for the record of an ended step, or throws it
+   */
+  begin<Result>(
+    kind: StepKind,
+    name: string,
+    outcomeOf: (record: StepRecord) => Result,
+    resume: (step: Step) => void,
+  ): Promise<Result> {
+    const { journal } = this;
+    const counted = `${kind}/${name}`;
+    const count = this.#counts.get(counted) ?? 0;
+    this.#counts.set(counted, count + 1);
+    const place = placeOf(journal.head!.round ?? 0, kind, count, name);
+    const record = journal.records.get(place);
+    if (record === undefined) this.#checkLimits();
+    const promise = new Promise<Result>((resolve, reject) => {
+      if (this.#ending !== undefined) return;
+      const handOver = (ended: StepRecord): void => {
+        try {
+          resolve(outcomeOf(ended));
+        } catch (error) {
+          this.failures.set(error, ended.order!);
+          // The code may be awaiting another step first, and an unhandled rejection would end each worker in turn.
+          promise.catch(() => undefined);
+          reject(error);
+        }
+      };
+      const step = { place, name, record, saving: undefined, handOver };
+      journal.records.delete(place);
+      this.#survivedOrder = this.#lastOrder;
+      this.#planTurn();
+      if (record?.order === undefined) resume(step);
+      else this.#results.add(step, record);
+    });
+    return promise;
+  }
+
+  /** Lets a step wait. `record` replaces the one that it has. */
+  wait(step: Step, waiter: Waiter, record?: StepRecord): void {
+    if (record !== undefined || step.record!.state !== 'waiting') {
+      step.record = record ?? { ...step.record!, state: 'waiting' };
+      this.#waits.unsaved.add(step);
+    }
+    this.#waits.add(step, waiter);
+    this.#wake();
+  }
+
+  /** Reserves the next place in the order of results. The caller must `settle` it. */
+  reserve(step: Step): Turn {
+    return this.#results.add(step);
+  }
+
+  /** Says what has become of a reserved place. */
+  settle(turn: Turn, record: StepRecord | null, bytes = 0): void {
+    turn.record = record;
+    this.journal.bytes += bytes;
+    this.#hasProgressed ||= record !== null;
+  }
+
+  /** Stores the end of a step, and deletes the message that has brought it. Its value must be in its stored form. */
+  finish(step: Step, fields: Omit<StepRecord, 'order' | 'startedMs'>, messageKey?: string): void {
+    const turn = this.reserve(step);
+    const record = { ...step.record!, ...fields, endedMs: this.journal.nowMs, order: turn.order };
+    this.save(step, record, turn, messageKey);
+  }
+
+  save(step: Step, record: StepRecord, turn?: Turn, messageKey?: string, bytes: Uint8Array = encodeValue(record)): void {
+    const { journal } = this;
+    const write = (): Promise<void> =>
+      journal.commit((edit) => {
+        edit.putEncoded(journal.keys.steps + step.place, bytes);
+        if (messageKey !== undefined) edit.map.delete(messageKey);
+      });
+    step.saving = step.saving === undefined ? write() : step.saving.then(write);
+    this.request(step.saving, () => {
+      if (turn !== undefined) this.settle(turn, record, bytes.length);
+    });
+  }
+
+  /** Keeps the execution from ending until a request is answered. If that fails, the worker gives up the run. */
+  request<Answer>(answer: Promise<Answer>, then: (answer: Answer) => void): void {
+    this.#requests++;
+    const done = (): void => {
+      this.#requests--;
+      this.#wake();
+    };
+    answer.then(then).then(done, (error: unknown) => {
+      this.#break(error);
+      done();
+    });
+  }
+
+  /**
+   * Whether an attempt may begin. A worker that stops hands the run over between steps. So does one whose job has lost
+   * attempts, once the run has moved on: a long run must not fail because five workers have died at five different steps.
+   */
+  mayAttempt(): boolean {
+    const { job } = this.journal;
+    this.#isLeaving ||=
+      job.workerStopped!.aborted || (job.tries > 1 && this.#hasProgressed && this.#running.size === 0);
+    return !this.#isLeaving && this.#ending === undefined;
+  }
+
+  /** Notes an attempt that is running, until the returned function is called. */
+  track(abort: (reason: unknown) => void): () => void {
+    this.#running.add(abort);
+    return () => {
+      this.#running.delete(abort);
+      this.#wake();
+    };
+  }
+
+  /** Returns a timer that a test's clock moves too. Renewals go by real time, so the lease must outlast the move. */
+  timer(ms: number, callback: () => void): MovableTimer {
+    const { job, store } = this.journal;
+    const timer = new MovableTimer(store.calls.clusterId?.(), ms, callback);
+    timer.beforeMove = () =>
+      job.extend(Math.min(Math.ceil(ms) + this.#leaseMs, MAX_LEASE_MS)).catch(() => undefined);
+    return timer;
+  }
+
+  /** Fails the run. A retry repeats the failed steps that the code has not got over by going on to other steps. */
+  fail(error: unknown): void {
+    let retryFrom = this.#survivedOrder + 1;
+    for (
+      let cause = error, i = 0;
+      cause !== undefined && i < MAX_CAUSES;
+      i++, cause = propertyOf(cause, 'cause')
+    )
+      retryFrom = Math.min(retryFrom, this.failures.get(cause) ?? Infinity);
+    this.end({ kind: 'failed', error, retryFrom });
+  }
+
+  end(ending: Ending): void {
+    if (this.#ending !== undefined) return;
+    this.#ending = ending;
+    if (this.#running.size > 0) {
+      const { stopReason } = this.journal.job;
+      const reason = stopReason ?? new CordwoodError('ABORTED', 'the run no longer needs this step');
+      for (const abort of this.#running) abort(reason);
+    }
+    this.#wake();
+  }
+
+  readonly #onAbort = (): void =>
+    this.end({ kind: 'broken', error: new RunLost(this.journal.job.stopReason) });
+
+  /** A result that could not be stored must not be followed by the end of the run. */
+  #break(error: unknown): void {
+    if (this.#ending === undefined) this.end({ kind: 'broken', error });
+    else this.#ending = { kind: 'broken', error };
+  }
+
+  #checkLimits(): void {
+    const { journal } = this;
+    if (++journal.steps <= MAX_RUN_STEPS && journal.bytes <= MAX_JOURNAL_BYTES) return;
+    const limit = `${MAX_RUN_STEPS} steps, with results of ${MAX_JOURNAL_BYTES >> 20} MiB in all`;
+    this.fail(new CordwoodError('LIMIT', `a run has at most ${limit}: use run.continueAsNew, or children`));
+  }
+
+  #planTurn(): void {
+    if (this.#isTurnDue) return;
+    this.#isTurnDue = true;
+    this.journal.store.calls.runtime.defer(this.#onTurn);
+  }
+
+  readonly #onTurn = (): void => {
+    this.#isTurnDue = false;
+    this.#wake();
+  };
+
+  /** Does what can be done next. While a turn is due, the code may still be busy with its last result. */
+  readonly #wake = (): void => {
+    if (this.#isOver || (this.#isTurnDue && this.#ending === undefined)) return;
+    if (this.#ending !== undefined) {
+      this.#windDown(this.#ending);
+      return;
+    }
+    const turn = this.#results.next();
+    if (turn === undefined) {
+      this.#whenBlocked();
+      return;
+    }
+    this.#release();
+    this.#lastOrder = turn.order;
+    this.#planTurn();
+    turn.step.handOver(turn.record!);
+  };
+
+  #whenBlocked(): void {
+    const waits = this.#waits;
+    // What ends a wait calls `#wake` again, which must not overtake the rest of the poll.
+    this.#isTurnDue = true;
+    waits.poll(this.journal.reachedMs);
+    this.#isTurnDue = false;
+    if (this.#ending !== undefined) {
+      this.#windDown(this.#ending);
+      return;
+    }
+    const isBusy = this.#requests + this.#running.size > 0;
+    // The code may be awaiting something that is no step.
+    if (!isBusy && waits.isEmpty && !this.#isLeaving) return;
+    const holdMs = isBusy ? Infinity : this.#holdMs();
+    if (holdMs === null && waits.unsaved.size <= MAX_PARKED_RECORDS) {
+      const runAt = this.#isLeaving ? 0 : waits.dueMs;
+      this.end({ kind: 'parked', runAt, unsaved: [...waits.unsaved] });
+      return;
+    }
+    for (const step of waits.unsaved) this.save(step, step.record!);
+    waits.unsaved.clear();
+    if (holdMs === null) return;
+    if (isBusy) this.#release();
+    else this.#heldSince ??= this.journal.store.calls.runtime.now();
+    if (waits.wantsMessages) this.#inbox.follow(this.#onNews, (error) => this.#break(error));
+    this.#setTimer(holdMs, this.#requests + this.#running.size === 0);
+  }
+
+  /** Returns for how long a run that only waits may keep its job; null if it is to be parked. */
+  #holdMs(): number | null {
+    const { journal } = this;
+    if (this.#isLeaving || journal.job.workerStopped!.aborted) return null;
+    this.#release();
+    const leftMs = Math.min(journal.steps * HOLD_MS_PER_STEP, MAX_HOLD_MS) - this.#heldMs;
+    const { dueMs, wantsMessages } = this.#waits;
+    return dueMs - journal.nowMs <= leftMs || (wantsMessages && leftMs >= MIN_LINGER_MS) ? leftMs : null;
+  }
+
+  #release(): void {
+    if (this.#heldSince === undefined) return;
+    this.#heldMs += this.journal.store.calls.runtime.now() - this.#heldSince;
+    this.#heldSince = undefined;
+    if (this.#timer !== undefined) this.#timer.at.isIdle = false;
+  }
+
+  #setTimer(holdMs: number, isIdle: boolean): void {
+    const { nowMs } = this.journal;
+    const isForWait = this.#waits.dueMs <= nowMs + holdMs;
+    const dueMs = isForWait ? this.#waits.dueMs : nowMs + holdMs;
+    if (this.#timer?.dueMs !== dueMs) {
+      this.#timer?.at.cancel();
+      this.#timer = undefined;
+      if (dueMs === Infinity) return;
+      const at = this.timer(dueMs - nowMs, () => {
+        this.#timer = undefined;
+        if (isForWait) {
+          this.#lookAtClock();
+          return;
+        }
+        this.#heldMs = Infinity;
+        this.#wake();
+      });
+      this.#timer = { at, dueMs };
+    }
+    this.#timer.at.isIdle = isIdle;
+  }
+
+  /** Only the cluster's clock ends a wait, and a timeout only if no event has come before it. */
+  #lookAtClock(): void {
+    const { journal } = this;
+    this.#release();
+    const reads = async (): Promise<number> => {
+      const reachedMs = await journal.askTime();
+      if (this.#waits.wantsMessages) await this.#inbox.read();
+      return reachedMs;
+    };
+    this.request(journal.insist(reads), (reachedMs) => {
+      journal.reachedMs = Math.max(journal.reachedMs, reachedMs);
+      this.#waits.noteNews();
+    });
+  }
+
+  readonly #onNews = (): void => {
+    this.#waits.noteNews();
+    this.#wake();
+  };
+
+  /** Steps of a cancelled run keep its slot until they have stopped, so that those of one group never overlap. */
+  #windDown(ending: Ending): void {
+    this.#timer?.at.cancel();
+    this.#inbox.stop();
+    if (this.#requests > 0) return;
+    if (this.#running.size > 0 && ending.kind === 'broken') return;
+    if (this.#running.size > 0 && ending.kind === 'failed' && !this.#isGraceOver) {
+      if (this.#cancelGrace !== undefined) return;
+      const grace = this.timer(FAILURE_GRACE_MS, () => {
+        this.#isGraceOver = true;
+        this.#wake();
+      });
+      this.#cancelGrace = () => grace.cancel();
+      return;
+    }
+    const { signal, workerStopped } = this.journal.job;
+    this.#isOver = true;
+    this.#cancelGrace?.();
+    signal.removeEventListener('abort', this.#onAbort);
+    workerStopped!.removeEventListener('abort', this.#wake);
+    this.#onEnd(ending);
+  }
+}

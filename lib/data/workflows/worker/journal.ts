@@ -1,0 +1,129 @@
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { call } from '../../../client/part-calls.ts';
+import { isRetryable } from '../../../client/retry.ts';
+import { movableClocks } from '../../../util/movable-timer.ts';
+import { pause } from '../../../util/runtime.ts';
+import { isOutage } from '../../queues/client/failure.ts';
+import { hasCode, PAUSE_MS } from '../../queues/client/insist.ts';
+import type { Job } from '../../queues/client/job.ts';
+import { Queues } from '../../queues/operations.ts';
+import type { Attempt } from '../../transactions/client/attempt.ts';
+import { RunEdit } from '../client/run-edit.ts';
+import type { Entry, RunStore } from '../client/run-store.ts';
+import { type Head, type Message, type RunJob, RunKeys, type StepRecord } from '../layout.ts';
+
+/** The worker no longer has the job of a run. For the queue this is an outage, so it costs no attempt. */
+export class RunLost extends CordwoodError {
+  constructor(cause?: unknown) {
+    super('CLOSED', 'this worker has had to give up the run', { cause });
+  }
+}
+
+/** What is stored of one run, as the worker that has its job sees it. Every change is conditional on that job. */
+export class Journal {
+  readonly id: string;
+  readonly job: Job<RunJob>;
+  readonly keys: RunKeys;
+  readonly store: RunStore;
+  /** Undefined if the run is gone. */
+  head: Head | undefined;
+  headRevision = 0;
+  input: unknown;
+  /** By their places: the records that were loaded, and that the code has not asked for yet. */
+  readonly records: Map<string, StepRecord> = new Map();
+  /** The inbox when it was loaded, and the revision up to which that is complete. */
+  messages: Entry<Message>[] = [];
+  revision = 0;
+  /** The number and size of all records. */
+  steps = 0;
+  bytes = 0;
+  /** A time that the cluster's clock has certainly reached. */
+  reachedMs = 0;
+  /** The children that it has not heard from. */
+  openChildren = 0;
+  #offsetMs = 0;
+
+  constructor(store: RunStore, job: Job<RunJob>) {
+    this.id = job.value.run;
+    this.job = job;
+    this.keys = new RunKeys(this.id);
+    this.store = store;
+  }
+
+  /** The cluster's time. It may be a round trip ahead, so no wait that begins now is too short. */
+  get nowMs(): number {
+    const { clusterId, runtime } = this.store.calls;
+    const ofTest = movableClocks.size === 0 ? undefined : movableClocks.get(clusterId?.() ?? '');
+    return Math.ceil(ofTest?.() ?? runtime.now() + this.#offsetMs);
+  }
+
+  async load(): Promise<void> {
+    const { keys, records } = this;
+    // The time comes first, so that no event is missing which was sent before it.
+    const [reachedMs, { entries, revision, bytes }] = await this.insist(() =>
+      Promise.all([this.askTime(), this.store.range(keys.range)]),
+    );
+    this.reachedMs = reachedMs;
+    records.clear();
+    this.head = this.input = undefined;
+    this.messages = [];
+    this.openChildren = 0;
+    for (const entry of entries) {
+      const { key, value } = entry;
+      if (key.startsWith(keys.steps)) records.set(key.slice(keys.steps.length), value as StepRecord);
+      else if (key.startsWith(keys.inbox)) this.messages.push(entry as Entry<Message>);
+      else if (key === keys.input) this.input = value;
+      else if (key === keys.head) [this.head, this.headRevision] = [value as Head, entry.revision];
+    }
+    for (const { child, order } of records.values())
+      if (child !== undefined && order === undefined) this.openChildren++;
+    this.revision = revision;
+    this.steps = records.size;
+    this.bytes = this.messages.reduce((rest, { value }) => rest - encodeValue(value).length, bytes);
+  }
+
+  /** Resolves to the cluster's time. */
+  async askTime(): Promise<number> {
+    const { calls } = this.store;
+    const { queueName: name, id, token } = this.job;
+    const askedAt = calls.runtime.now();
+    const nowMs = await call<number>(calls, Queues.expectJob, { name, id, token }, undefined);
+    this.#offsetMs = nowMs - askedAt;
+    return nowMs;
+  }
+
+  /** Returns the changes of this run within a transaction, which then commits only if the worker still has the run. */
+  editIn(attempt: Attempt): RunEdit {
+    const edit = new RunEdit(attempt, this.store.workflow, this.id, this.keys);
+    edit.requireJob(this.job);
+    return edit;
+  }
+
+  /** Commits changes, for which a repeat after an unknown outcome must be harmless. */
+  commit<Result>(work: (edit: RunEdit, attempt: Attempt) => Result | Promise<Result>): Promise<Result> {
+    return this.insist(() => this.store.commit((attempt) => work(this.editIn(attempt), attempt)));
+  }
+
+  /**
+   * Repeats a call until the cluster has answered. A result that is in hand must outlast an outage or a full disk, or its
+   * step would run again.
+   *
+   * @throws RunLost
+   */
+  async insist<Result>(send: () => Promise<Result>): Promise<Result> {
+    const { job } = this;
+    for (;;) {
+      try {
+        return await send();
+      } catch (error) {
+        if (hasCode(error, 'CONFLICT', 'NOT_FOUND', 'CLOSED')) throw new RunLost(error);
+        if (!isRetryable(error) && !(hasCode(error, 'LIMIT') && isOutage(error))) throw error;
+        // After its lease, the job is still ours until another worker takes it. Only the cluster knows that.
+        const isOver = (job.end ?? 'lost') !== 'lost' || (job.workerStopped!.aborted && job.hasLapsed());
+        if (isOver) throw new RunLost(error);
+        await pause(this.store.calls.runtime, PAUSE_MS);
+      }
+    }
+  }
+}

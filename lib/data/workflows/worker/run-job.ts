@@ -1,0 +1,213 @@
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { call } from '../../../client/part-calls.ts';
+import { typed } from '../../../util/schema-types.ts';
+import { sendChecked } from '../../../util/standard-schema.ts';
+import { isOutage, UnrecoverableError } from '../../queues/client/failure.ts';
+import type { JobDetails } from '../../queues/client/job-types.ts';
+import type { Job } from '../../queues/client/job.ts';
+import { Queues } from '../../queues/operations.ts';
+import { cancelChildren, clearInPieces } from '../client/run-changes.ts';
+import type { RunEdit } from '../client/run-edit.ts';
+import { describeFailure, failureOf, StepError } from '../errors.ts';
+import { FORMAT, type Head, parsePlace, type RunJob, type StepRecord, VERSIONS } from '../layout.ts';
+import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
+import { retryChild } from './children.ts';
+import type { WorkerContext } from './context.ts';
+import { type Ending, Execution } from './execution.ts';
+import { Journal, RunLost } from './journal.ts';
+import { Run } from './run.ts';
+
+/** The delays with which a run is left to workers with newer code, and to those with a newer library. */
+const NEWER_CODE_MS = 250;
+const NEWER_FORMAT_MS = 5000;
+const MAX_ABANDONED = 100;
+const RESET_AT_ONCE = 500;
+/** Fewer than a transaction may clear. */
+const CLEARED_AT_ONCE = 5000;
+
+/**
+ * Handles one job of a run. It settles the job itself, mostly in a transaction, or throws. If it merely returned, the worker
+ * would acknowledge the job, and nothing would ever continue the run.
+ */
+export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Promise<void> {
+  if (typeof (job.value as Partial<RunJob> | null)?.run !== 'string')
+    throw new UnrecoverableError(
+      'this is not the job of a run: start runs with workflow.start, not with push',
+    );
+  const journal = new Journal(context.store, job);
+  for (;;) {
+    await journal.load();
+    const { head } = journal;
+    if (head !== undefined && head.format !== FORMAT) return job.giveBack(NEWER_FORMAT_MS);
+    if (head?.state === 'failed' && head.failedJob === job.id) {
+      if (!(await wasRetried(journal))) return bury(job, head);
+      await changeHead(journal, (edit) => edit.reopen(head));
+    } else if (head?.state !== 'running') return job.ack();
+    else if (await isForNewerCode(context, journal)) return job.giveBack(NEWER_CODE_MS);
+    else if (!(await prepare(context, journal, head))) break;
+  }
+  const execution = new Execution(journal);
+  const { code, schema } = context.definition;
+  execution.run(() => code!(new Run(context, execution), typed(schema, journal.input)));
+  await conclude(context, journal, await execution.ended);
+}
+
+/** Whether an operator has retried the failed job. Otherwise its worker has stopped just before it could fail the job. */
+async function wasRetried({ job, store }: Journal): Promise<boolean> {
+  const { attempts } = await call<JobDetails>(
+    store.calls,
+    Queues.inspect,
+    { name: store.name, id: job.id },
+    undefined,
+  );
+  const last = attempts.findLast(({ outcome }) => outcome !== 'running');
+  return job.tries === 1 && (last?.outcome === 'failed' || last?.outcome === 'lost');
+}
+
+/** A failed run is a failed job too, so that the alerts and tools of the queues see it. */
+async function bury(job: Job<RunJob>, { error }: Head): Promise<void> {
+  await job.fail(describeFailure(error!), { final: true }).catch((cause: unknown) => {
+    throw new RunLost(cause);
+  });
+}
+
+/** After a rollback, no worker with the newer code is left, and the run must not wait for one. */
+async function isForNewerCode({ definition, store }: WorkerContext, journal: Journal): Promise<boolean> {
+  if ((journal.head!.version ?? 0) <= definition.version) return false;
+  const { entries } = await journal.insist(() => store.range(VERSIONS));
+  return entries.some(({ key }) => Number(key.slice(VERSIONS.length)) > definition.version);
+}
+
+/** Makes the changes that must come before the code runs. Resolves to whether there were any. */
+async function prepare({ definition, store }: WorkerContext, journal: Journal, head: Head): Promise<boolean> {
+  const { id, job, keys, records } = journal;
+  const { retryFrom, round = 0 } = head;
+  const earlier =
+    round === 0 ? undefined : [...records.keys()].find((place) => !place.startsWith(`${round}/`));
+  if (earlier !== undefined) {
+    const prefix = `${keys.steps}${parsePlace(earlier).round}/`;
+    await journal.insist(() => clearInPieces(store, id, prefix, (edit) => edit.requireJob(job)));
+    return true;
+  }
+  if (retryFrom === undefined && (head.version ?? 0) >= definition.version) return false;
+  if (retryFrom !== undefined) await resetFailed(journal, retryFrom);
+  const version = Math.max(head.version ?? 0, definition.version) || undefined;
+  await changeHead(journal, (edit) => edit.replaceHead(head, { ...head, version, retryFrom: undefined }));
+  return true;
+}
+
+async function resetFailed(journal: Journal, retryFrom: number): Promise<void> {
+  const isReset = ([, { state, order = 0 }]: [string, StepRecord]): boolean =>
+    order >= retryFrom && (state === 'failed' || state === 'timedOut');
+  const all = [...journal.records].filter(isReset);
+  for (let at = 0; at < all.length; at += RESET_AT_ONCE)
+    await Promise.all(
+      all
+        .slice(at, at + RESET_AT_ONCE)
+        .map(([place, record]) =>
+          record.child === undefined
+            ? journal.commit((edit) => edit.map.delete(journal.keys.steps + place))
+            : retryChild(journal, place, record),
+        ),
+    );
+}
+
+function changeHead(journal: Journal, change: (edit: RunEdit) => void): Promise<void> {
+  return journal.commit((edit) => {
+    edit.requireHead(journal.headRevision);
+    change(edit);
+  });
+}
+
+/** Stores how an execution has ended, and settles the job. */
+async function conclude(context: WorkerContext, journal: Journal, ending: Ending): Promise<void> {
+  const { job, keys, store, id } = journal;
+  const head = journal.head!;
+  switch (ending.kind) {
+    case 'broken':
+      throw ending.error;
+    case 'parked': {
+      const abandoned = [...journal.records]
+        .filter(([, { state }]) => state === 'waiting')
+        .slice(0, MAX_ABANDONED);
+      return journal.commit((edit) => {
+        for (const { place, record } of ending.unsaved) edit.map.put(keys.steps + place, record);
+        for (const [place, record] of abandoned)
+          edit.map.put(keys.steps + place, { ...record, state: 'abandoned' });
+        edit.park(job, head, ending.runAt);
+      });
+    }
+    case 'failed': {
+      const { error, retryFrom } = ending;
+      if (isOutage(error)) throw error;
+      const failed = { error: failureOf(error), failedJob: job.id, retryFrom };
+      await changeHead(journal, (edit) =>
+        endRun(context, edit, head, { state: 'failed', endedMs: journal.nowMs, ...failed }),
+      );
+      if (!(error instanceof StepError)) context.onError(error, { id });
+      return bury(job, { ...head, ...failed });
+    }
+    case 'done': {
+      const { result } = ending;
+      const fault = faultOf('the result of a run', result);
+      if (fault !== null) return conclude(context, journal, fault);
+      return changeHead(journal, (edit) => {
+        edit.runs.ack(job, undefined);
+        endRun(
+          context,
+          edit,
+          head,
+          { state: 'done', endedMs: journal.nowMs, result },
+          journal.openChildren > 0,
+        );
+      });
+    }
+    case 'continued': {
+      const { schema, label } = context.definition;
+      let { input } = ending;
+      try {
+        if (schema !== undefined)
+          input = await sendChecked(schema, [input], label, async ([checked]) => checked);
+      } catch (error) {
+        return conclude(context, journal, { kind: 'failed', error, retryFrom: Number.MAX_SAFE_INTEGER });
+      }
+      const fault = faultOf('the input of a run', input);
+      if (fault !== null) return conclude(context, journal, fault);
+      if (journal.openChildren > 0) await journal.insist(() => cancelChildren(store, id, head));
+      const { round = 0 } = head;
+      return changeHead(journal, (edit) => {
+        edit.replaceHead(head, { ...head, round: round + 1 });
+        edit.putInput(input);
+        // The next execution removes a journal that is too long for this.
+        if (journal.steps <= CLEARED_AT_ONCE) edit.map.clear(`${keys.steps}${round}/`);
+        if (journal.openChildren > 0 && journal.steps <= CLEARED_AT_ONCE)
+          edit.map.clear(`${keys.inbox}child/`);
+        edit.park(job, head, 0);
+      });
+    }
+  }
+}
+
+/** Returns the failure of a run whose value cannot be stored; null if it can. */
+function faultOf(what: string, value: unknown): Ending | null {
+  try {
+    // Within a record, it lies one level deeper.
+    if (encodeValue([value]).length > MAX_VALUE_BYTES) checkSize(what, encodeValue(value), MAX_VALUE_BYTES);
+    return null;
+  } catch (error) {
+    return { kind: 'failed', error, retryFrom: Number.MAX_SAFE_INTEGER };
+  }
+}
+
+/** The children of a failed run go on, because a retry would wait for them again. */
+export function endRun(
+  { definition }: WorkerContext,
+  edit: RunEdit,
+  head: Head,
+  end: Partial<Head> & { readonly endedMs: number },
+  hasChildren = false,
+): void {
+  edit.replaceHead(head, { ...head, ...end, endedMs: Math.max(end.endedMs, head.startedMs) });
+  if (hasChildren || head.parent !== undefined) edit.plan('close');
+  else edit.plan('expire', definition.keepMs);
+}

@@ -1,0 +1,60 @@
+import type { StepRecord } from '../layout.ts';
+
+/** One call of `run.step`, `run.sleep` or the like, in one execution of the code. */
+export interface Step {
+  readonly place: string;
+  readonly name: string;
+  /** What is stored, or is about to be; undefined at first. */
+  record: StepRecord | undefined;
+  /** Its write that is under way. The next one follows it, so that a repeat of the first cannot undo the second. */
+  saving: Promise<unknown> | undefined;
+  /** Settles the promise that the code has got. */
+  readonly handOver: (record: StepRecord) => void;
+}
+
+/** A place in the order of results. */
+export interface Turn {
+  readonly order: number;
+  readonly step: Step;
+  /** Undefined until it is stored; null if the step has not ended after all. */
+  record: StepRecord | null | undefined;
+}
+
+/**
+ * The results that the code has asked for, and has not got yet. They are handed over strictly by their `order`, both the
+ * first time and in a replay. Otherwise a race that the fast step has won would later go to the one that is listed first.
+ */
+export class ResultOrder {
+  /** The lowest order is the last. */
+  readonly #turns: Turn[] = [];
+  #highest = 0;
+
+  constructor(stored: Iterable<StepRecord>) {
+    for (const { order = 0 } of stored) this.#highest = Math.max(this.#highest, order);
+  }
+
+  get isEmpty(): boolean {
+    return this.#turns.length === 0;
+  }
+
+  /** Adds a stored result, or reserves the next order for a new one. */
+  add(step: Step, record?: StepRecord): Turn {
+    const turns = this.#turns;
+    const turn = { order: record?.order ?? ++this.#highest, step, record };
+    let low = 0;
+    for (let high = turns.length; low < high;) {
+      const middle = (low + high) >> 1;
+      if (turns[middle]!.order > turn.order) low = middle + 1;
+      else high = middle;
+    }
+    turns.splice(low, 0, turn);
+    return turn;
+  }
+
+  /** Removes and returns the next result, unless that is not stored yet. */
+  next(): Turn | undefined {
+    const turns = this.#turns;
+    while (turns.at(-1)?.record === null) turns.pop();
+    return turns.at(-1)?.record === undefined ? undefined : turns.pop();
+  }
+}

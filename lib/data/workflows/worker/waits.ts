@@ -1,0 +1,76 @@
+import type { Entry } from '../client/run-store.ts';
+import type { Message } from '../layout.ts';
+import type { Inbox } from './inbox.ts';
+import type { Step } from './step.ts';
+
+/** What a step does when its wait is over. Its record says what it waits for. */
+export interface Waiter {
+  readonly onDue?: () => void;
+  readonly onMessage?: (message: Entry<Message>) => void;
+}
+
+/** The steps of one execution that wait for a time, an event or a child. */
+export class Waits {
+  /** Those whose records are not stored yet. Most are stored by the command that parks the run. */
+  readonly unsaved: Set<Step> = new Set();
+  /** After `poll`: the earliest of their times, and whether a message could end one of them. */
+  dueMs: number = Infinity;
+  wantsMessages = false;
+  readonly #inbox: Inbox;
+  /** In the order in which they began. */
+  readonly #all = new Map<Step, Waiter>();
+  #hasNews = false;
+
+  constructor(inbox: Inbox) {
+    this.#inbox = inbox;
+  }
+
+  get isEmpty(): boolean {
+    return this.#all.size === 0;
+  }
+
+  add(step: Step, waiter: Waiter): void {
+    this.#all.set(step, waiter);
+    this.#hasNews = true;
+  }
+
+  /** Called when messages have come, or time has passed. */
+  noteNews(): void {
+    this.#hasNews = true;
+  }
+
+  /**
+   * Ends the waits that can end. Messages come first: if the workers were away while an event came and then its timeout
+   * passed, the event must win. The inbox must have been read after the clock showed `reachedMs`.
+   */
+  poll(reachedMs: number): void {
+    if (!this.#hasNews) return;
+    this.#hasNews = this.wantsMessages = false;
+    this.dueMs = Infinity;
+    const due: [Step, Waiter][] = [];
+    const received: [Step, Waiter, Entry<Message>][] = [];
+    for (const [step, waiter] of this.#all) {
+      const { events, child, untilMs = Infinity } = step.record!;
+      const message = events ? this.#inbox.takeEvent(events) : child && this.#inbox.takeChild(step.place);
+      if (message !== undefined) received.push([step, waiter, message]);
+      else if (untilMs <= reachedMs) due.push([step, waiter]);
+      else {
+        this.dueMs = Math.min(this.dueMs, untilMs);
+        this.wantsMessages ||= waiter.onMessage !== undefined;
+      }
+    }
+    for (const [step, { onMessage }, message] of received.sort((a, b) => a[2].revision - b[2].revision)) {
+      this.#remove(step);
+      onMessage!(message);
+    }
+    for (const [step, { onDue }] of due.sort(([a], [b]) => a.record!.untilMs! - b.record!.untilMs!)) {
+      this.#remove(step);
+      onDue!();
+    }
+  }
+
+  #remove(step: Step): void {
+    this.#all.delete(step);
+    this.unsaved.delete(step);
+  }
+}

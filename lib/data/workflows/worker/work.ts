@@ -1,0 +1,100 @@
+import {
+  callback,
+  checkOptions,
+  MAX_TIMER_MS,
+  type Rules,
+  signal as abortSignal,
+  wholeNumber,
+} from '../../../util/check-options.ts';
+import { describeFailure } from '../../queues/client/failure.ts';
+import { JobQueue } from '../../queues/client/job-queue.ts';
+import type { Job } from '../../queues/client/job.ts';
+import { MAX_LEASE_MS } from '../../queues/limits.ts';
+import type { Definition } from '../client/definition.ts';
+import type { RunStore } from '../client/run-store.ts';
+import { describeRun } from '../errors.ts';
+import { type RunJob, type UpkeepJob, upkeepName } from '../layout.ts';
+import type { WorkflowWorkOptions } from '../types.ts';
+import type { Transact, WorkerContext } from './context.ts';
+import { RunLost } from './journal.ts';
+import { handleRunJob } from './run-job.ts';
+import { announceCode, handleUpkeep, onFailedJob } from './upkeep.ts';
+
+const CONCURRENCY = 16;
+const RULES: Rules<WorkflowWorkOptions> = {
+  concurrency: wholeNumber(1),
+  leaseMs: wholeNumber(1, MAX_LEASE_MS),
+  closeGraceMs: wholeNumber(0, MAX_TIMER_MS),
+  signal: abortSignal,
+  onError: callback,
+  onFailed: callback,
+};
+
+/** See `Workflow.work`. If one of its two queue workers ends with an error, so does the other. */
+export async function workOnRuns(
+  store: RunStore,
+  definition: Definition,
+  transact: Transact,
+  options: WorkflowWorkOptions,
+): Promise<void> {
+  checkOptions(options, RULES);
+  const {
+    concurrency = CONCURRENCY,
+    leaseMs,
+    closeGraceMs,
+    onError = warner(store.workflow),
+    onFailed,
+  } = options;
+  const stop = new AbortController();
+  const signal = AbortSignal.any([stop.signal, options.signal ?? []].flat());
+  let failure: { readonly error: unknown } | undefined;
+  const fail = (error: unknown): void => {
+    failure ??= { error };
+    stop.abort();
+  };
+  const context: WorkerContext = {
+    store,
+    definition,
+    transact,
+    onError: (error, where) => {
+      try {
+        onError(error, where);
+      } catch (thrown) {
+        fail(thrown);
+      }
+    },
+  };
+  const onJobError = (error: unknown, { value }: Job): void => {
+    if (!(error instanceof RunLost)) context.onError(error, { id: (value as Partial<RunJob> | null)?.run });
+  };
+  const common = { leaseMs, closeGraceMs, signal, onError: onJobError };
+  const endAnnouncing = announceCode(context);
+  await Promise.all([
+    new JobQueue<RunJob>(store.calls, store.name)
+      .work((job) => handleRunJob(context, job), {
+        ...common,
+        concurrency,
+        onFailed: onFailedJob(context, onFailed),
+      })
+      .catch(fail),
+    new JobQueue<UpkeepJob>(store.calls, upkeepName(store.workflow))
+      .work((job) => handleUpkeep(context, job), {
+        ...common,
+        concurrency: Math.max(concurrency, CONCURRENCY),
+      })
+      .catch(fail),
+  ]);
+  endAnnouncing();
+  if (failure !== undefined) throw failure.error;
+}
+
+function warner(workflow: string): WorkerContext['onError'] {
+  return (error, { id, step }) => {
+    const run = id === undefined ? `the workflow ${JSON.stringify(workflow)}` : describeRun(workflow, id);
+    const where = step === undefined ? run : `the step ${JSON.stringify(step)} of ${run}`;
+    process.emitWarning(`${where} has met an error: ${describeFailure(error)}`, {
+      code: 'CORDWOOD_WORKFLOW_ERROR',
+      detail: 'Give work() an onError to handle such errors yourself.',
+    });
+  };
+}
