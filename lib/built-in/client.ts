@@ -52,7 +52,7 @@ import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
  */
 export class Client extends StackClient {
   readonly #calls: PinningCalls = this.partCalls;
-  readonly #transactions = new TransactionRunner(this.partCalls, (attempt) => new Transaction(attempt));
+  readonly #transactions = new TransactionRunner(this.#calls, (attempt) => new Transaction(attempt));
   /** Names of the cron jobs that this client runs. */
   readonly #cronNames = new Set<string>();
 

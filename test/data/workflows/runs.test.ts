@@ -1,12 +1,12 @@
 // What can be done with runs from outside.
 import t from 'tap';
-import { UnrecoverableError } from '../../../lib/client/index.ts';
+import { Client, UnrecoverableError } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import type { StandardSchema } from '../../../lib/util/standard-schema.ts';
 import { until } from '../../support/until.ts';
 import { aborted, all, DAY_MS, gate, parked, working } from './support/rig.ts';
 
-const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
+const { client, clock, node } = await startTestNode({ after: (close) => t.teardown(close) });
 
 const keysOf = async (workflow: string): Promise<string[]> =>
   (await all(client.map(`workflow:${workflow}`).list())).map(({ key }) => key);
@@ -282,6 +282,21 @@ t.test('a start is part of its transaction, and schedules start runs', async (t)
     ids,
   );
   t.equal(await flow.result(ids[0]!), 'sales');
+});
+
+t.test("the reads of a workflow leave the snapshots of the program's own transactions alone", async (t) => {
+  const own = Client.local(node);
+  const flow = own.workflow('views');
+  await flow.start(null, { id: 'v' });
+  let attempts = 0;
+  const seen = await own.transaction(async (tx) => {
+    attempts++;
+    const first = await tx.map('views').get('a');
+    await client.map('views').transact({ changes: ['a', 'b'].map((key) => ({ key, value: attempts })) });
+    if (attempts === 1) await flow.send('v', 'event');
+    return [first, await tx.map('views').get('b')];
+  });
+  t.strictSame([attempts, seen], [1, [undefined, undefined]]);
 });
 
 t.test('schemas check inputs and events, and wrong arguments are refused', async (t) => {

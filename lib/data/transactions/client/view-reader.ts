@@ -37,17 +37,22 @@ class Miss {
   }
 }
 
+/** A node knows a view by its connection and its reader, so all runners of one client number their readers together. */
+const lastIds = new WeakMap<PinningCalls, { id: number }>();
+
 /** What the readers of one client share. */
 export class ViewReaders {
   readonly calls: PinningCalls;
   withoutViewsUntilMs: number = -Infinity;
-  #lastId = 0;
+  readonly #last: { id: number };
   readonly #unconfirmed: ViewReader[] = [];
   #term: Promise<number> | null = null;
   readonly #ended = new Map<PinnedConnection, number[]>();
 
   constructor(calls: PinningCalls) {
     this.calls = calls;
+    this.#last = lastIds.get(calls) ?? { id: 0 };
+    lastIds.set(calls, this.#last);
   }
 
   /** Has the reader confirm its view in the next turn, unless its function has ended by then. */
@@ -67,7 +72,7 @@ export class ViewReaders {
   }
 
   nextId(): number {
-    return ++this.#lastId;
+    return ++this.#last.id;
   }
 
   /** Tells a node that a reader has ended, in one query with all others that end now. */

@@ -177,7 +177,13 @@ export class Execution {
     this.save(step, record, turn, messageKey);
   }
 
-  save(step: Step, record: StepRecord, turn?: Turn, messageKey?: string, bytes: Uint8Array = encodeValue(record)): void {
+  save(
+    step: Step,
+    record: StepRecord,
+    turn?: Turn,
+    messageKey?: string,
+    bytes: Uint8Array = encodeValue(record),
+  ): void {
     const { journal } = this;
     const write = (): Promise<void> =>
       journal.commit((edit) => {
