@@ -114,7 +114,10 @@ export class MovableClock implements TestClock {
       if (loop.stopped) throw new CordwoodError('CLOSED', 'the test node has been closed');
       const { running, ended } = this.#countJobs();
       const nowMs = systemRuntime.now();
-      const isStill = seen.index === core.lastIndex && state.appliedIndex === core.lastIndex;
+      // Until the leader has planned a new or due schedule, a move would pass over all its times.
+      const { calendar } = state.machine;
+      const isPlanning = calendar?.isEmpty === false && calendar.nextMs <= this.runtime.wallNow();
+      const isStill = !isPlanning && seen.index === core.lastIndex && state.appliedIndex === core.lastIndex;
       seen = { index: core.lastIndex, ended, atMs: ended === seen.ended ? seen.atMs : nowMs };
       hanging = Math.min(hanging, running);
       quiet = isStill ? quiet + 1 : 0;

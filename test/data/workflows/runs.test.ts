@@ -226,8 +226,8 @@ t.test('older code leaves a run alone while newer code lives, and takes it after
     await until('the step is done', async () => (await older.inspect(id))!.steps.length > 2 * i);
   }
   await two.stop();
-  for (let i = 0; i < 3; i++) await older.send(id, 'go');
   await clock.advance(25_000);
+  for (let i = 0; i < 3; i++) await older.send(id, 'go');
   t.strictSame(await older.result(id), [2, 2, 2, 1, 1, 1]);
 });
 
