@@ -69,6 +69,10 @@ export class CoreView {
   get quiescent(): boolean {
     return this.state.quiescenceMs > 0;
   }
+  /** Index of the entry with which this leader has begun its term. */
+  get termStartIndex(): Index {
+    return this.state.termStartIndex;
+  }
   /** Whether this leader has committed an entry of its own term: from then on its commit index is the cluster's. */
   get termCommitted(): boolean {
     return this.state.role === 'leader' && this.state.commitIndex >= this.state.termStartIndex;

@@ -102,6 +102,17 @@ export class Effects {
     if (this.changedIndex === this.#index) this.answeredIndex = this.#index;
   }
 
+  /** Remembers an entry that the snapshot covers, of which an earlier process has recorded the `digests`. */
+  recall(index: number, digests: Uint8Array, isAnswered: boolean): void {
+    this.beginEntry(index);
+    for (let at = 0; at < digests.length; at += 4) {
+      const digest = readU32(digests, at);
+      this.#records.u32(digest).u32(NO_NAME).u32(0);
+      this.#entryDigest = mix(this.#entryDigest, digest);
+    }
+    this.endEntry(isAnswered);
+  }
+
   /** Returns the checksum of a value for `write`. */
   checksumOf(bytes: Uint8Array, start: number, end: number): number {
     return this.ignoresOrder ? unorderedChecksum(bytes, start, end) : crcOf(bytes, start, end);

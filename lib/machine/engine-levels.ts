@@ -33,6 +33,9 @@ export const KEY_OWNER_LEVEL = 4;
 /** What replicas compare of a user's machine does not depend on the order of an object's properties. */
 export const UNORDERED_DIGESTS_LEVEL = 4;
 
+/** A node with a user's machine reports its sum as soon as it has applied the first entry of a leader. */
+export const PROMPT_SUMS_LEVEL = 4;
+
 /** The configuration records that the version in force of a defined machine has no timers. */
 export const TIMERS_BY_VERSION_LEVEL = 4;
 

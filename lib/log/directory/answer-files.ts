@@ -3,8 +3,13 @@ import { crcOf } from '../../../protocol/crc.ts';
 import type { Index, NodeId, Term } from '../../core/types.ts';
 import { type Disk, readSmallFile, replaceSmallFile, writeFully } from '../disk/disk.ts';
 
-/** A file ends after the write that makes it this large. Whole files are removed once a snapshot covers them. */
+/** A file ends after the write that makes it this large. */
 const FILE_BYTES = 1 << 20;
+/**
+ * So many of the files that a snapshot covers are kept. Followers hear of a commit later than the client does. If all nodes
+ * stop in between and start with other code, only these records show which of them has answered.
+ */
+const KEPT_FILES = 2;
 const MAX_FILE_BYTES = 64 << 20;
 const HEADER_BYTES = 28;
 const FILE_NAME = /^\d{12}$/;
@@ -113,10 +118,10 @@ export class AnswerFiles {
     if (file.bytes >= FILE_BYTES) this.close();
   }
 
-  /** Removes the complete files that have no entry after `index`. */
-  removeThrough(index: Index): void {
-    for (const [name, last] of this.#files) {
-      if (last > index) continue;
+  /** Removes the complete files that have no entry after `index`, except for the newest `kept` of them. */
+  removeThrough(index: Index, kept: number = KEPT_FILES): void {
+    const covered = [...this.#files].filter(([, last]) => last <= index);
+    for (const [name] of covered.slice(0, Math.max(0, covered.length - kept))) {
       this.#files.delete(name);
       this.#disk.unlink(`${this.path}/${name}`);
     }
@@ -149,7 +154,7 @@ export class AnswerFiles {
     this.#pending.clear();
     this.close();
     const kept = [...this.read()].filter((record) => record.index < index);
-    this.removeThrough(Infinity);
+    this.removeThrough(Infinity, 0);
     for (const record of kept) this.add(record);
     this.flush();
     if (this.#disk.exists(this.divergencePath)) this.#disk.unlink(this.divergencePath);

@@ -13,6 +13,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { advice, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
+import { TakeOverCheck } from './take-over-check.ts';
 
 /**
  * The sum of the answers is stored after each entry whose index is a multiple of this, and after the first entry of
@@ -30,7 +31,7 @@ const FETCHING = "this node's state differs from what clients were told, so it f
 
 export interface AnswerCheckDeps extends Pick<
   CommonDeps,
-  'id' | 'core' | 'state' | 'registry' | 'reports' | 'connected' | 'logger' | 'failed' | 'wake'
+  'id' | 'core' | 'state' | 'registry' | 'reports' | 'connected' | 'options' | 'logger' | 'failed' | 'wake'
 > {
   readonly effectsExchange: Pick<EffectsExchange, 'ask' | 'testify' | 'handleQuestion' | 'agreed'>;
   readonly repair: {
@@ -77,9 +78,11 @@ export class AnswerCheck {
   /** Whether this process has neither agreed with a leader (or as one) yet, nor been repaired. */
   #isCatchingUp: boolean;
   #hasStopped = false;
+  readonly #takeOver: TakeOverCheck;
 
   constructor(deps: AnswerCheckDeps) {
     this.#deps = deps;
+    this.#takeOver = new TakeOverCheck(deps, (peer, index) => this.#hasCompared(peer, index));
     this.#startIndex = deps.state.appliedIndex;
     this.#isCatchingUp = Boolean(deps.state.effects);
     const divergence = deps.answerRecorder?.divergence;
@@ -134,13 +137,18 @@ export class AnswerCheck {
 
   /** Whether nothing may be applied or read, because the state is being replaced, or may have to be. */
   get holdsState(): boolean {
-    if (this.isWrong || this.#deps.state.pager.lost !== null) return true;
+    if (this.isWrong || this.#deps.state.pager.lost !== null || this.#takeOver.isWaiting) return true;
     if (this.#differing.size === 0) return false;
     // A peer that is slow to answer must not hold up the leader, which is nearly always right.
     const mayWait = this.#isCatchingUp || this.#deps.core.role !== 'leader';
     return this.#isAsking(
       ({ difference, others }) => (difference === undefined && mayWait) || others === null,
     );
+  }
+
+  /** The last entry that may be applied. */
+  get limit(): Index {
+    return this.#takeOver.limit;
   }
 
   /** Whether each voter that runs has checked the answers that this node has given, or knows that its own differ. */
@@ -155,8 +163,18 @@ export class AnswerCheck {
     return !core.config.voters.some((id) => id !== this.#deps.id && isPending(id));
   }
 
+  #hasCompared(peer: NodeId, index: Index): boolean {
+    const dispute = this.#differing.get(peer);
+    if (dispute !== undefined) return dispute.difference !== undefined && dispute.others !== null;
+    return (this.#deps.effectsExchange.agreed.get(peer) ?? -1) >= index;
+  }
+
   #isAsking(isOpen: (dispute: Dispute) => boolean): boolean {
     return this.#differing.size > 0 && [...this.#differing.values()].some(isOpen);
+  }
+
+  close(): void {
+    this.#takeOver.close();
   }
 
   /** Called when a snapshot has replaced the state. The node's own may be as wrong as that was. */
@@ -167,10 +185,16 @@ export class AnswerCheck {
     this.#sums.clear();
     this.#differing.clear();
     this.#lastIndex = 0;
+    this.#takeOver.review();
   }
 
   /** Called when the entry at `index` has been applied. */
   applied(index: Index): void {
+    this.#takeSum(index);
+    this.#takeOver.review();
+  }
+
+  #takeSum(index: Index): void {
     const { reports, state } = this.#deps;
     const second = Math.floor(state.timeMs / 1000);
     // Earlier releases have sums of only those two kinds, and must find the one that is reported to them.
@@ -207,6 +231,7 @@ export class AnswerCheck {
       if (from === leader || role === 'leader') this.#isCatchingUp = false;
       this.#agreedIndex = Math.max(this.#agreedIndex, report.checkIndex);
       this.#deps.effectsExchange.agreed.set(from, report.checkIndex);
+      this.#takeOver.review();
       return;
     }
     const known = this.#differing.get(from);
@@ -286,7 +311,7 @@ export class AnswerCheck {
       isOutvoted,
       allDiffer: !isOutvoted && others.length > alike.length,
       wasMissed: this.#isCatchingUp && (isFound ? difference.index > this.#startIndex : this.#isAhead),
-      isLeader,
+      isLeader: isLeader && !this.#takeOver.isPending,
     });
     if (verdict === 'stay') return;
 

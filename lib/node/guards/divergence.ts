@@ -15,6 +15,7 @@ export interface DisputeFacts {
   readonly allDiffer: boolean;
   /** The entry is one that this process has missed, and it has not agreed with a leader yet. */
   readonly wasMissed: boolean;
+  /** It leads, and has begun to answer. */
   readonly isLeader: boolean;
 }
 

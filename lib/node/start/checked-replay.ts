@@ -73,8 +73,15 @@ class Replay {
 
   /** Applies and checks the recorded entries before `endIndex`. */
   async check(files: AnswerFiles, endIndex: Index): Promise<void> {
+    const covered = this.#log.snapshots.latest?.meta;
+    let run: AnswerRecord[] = [];
     for (const record of files.read()) {
-      if (record.index >= endIndex || !this.#isAhead(record)) continue;
+      if (record.index >= endIndex) continue;
+      // After a gap, the state may have come from another node.
+      if (record.index !== (run.at(-1)?.index ?? 0) + 1 || !record.isWhole) run = [];
+      if (record.index <= this.#state.appliedIndex && record.isWhole) run.push(record);
+      if (record.index === covered?.index && record.term === covered.term) this.#recall(run);
+      if (!this.#isAhead(record)) continue;
       await this.#applyThrough(record.index, (apply) => compare(apply, this.#effects, record, files.path));
       if (record.isAnswered) this.#effects.noteAnswered();
     }
@@ -91,6 +98,12 @@ class Replay {
     }
     await this.#applyThrough(divergence.index, (apply) => apply());
     return this.#effects.history.at(-1)?.digest === divergence.digest;
+  }
+
+  /** Takes the records that lead up to the snapshot as the history, unless entries have been applied since. */
+  #recall(run: readonly AnswerRecord[]): void {
+    if (run.at(-1)?.index !== this.#state.appliedIndex || this.#effects.history.length > 0) return;
+    for (const { index, digests, isAnswered } of run) this.#effects.recall(index, digests, isAnswered);
   }
 
   /** The leader's log may have had an entry before this one did. If index and term agree, so do all entries up to it. */

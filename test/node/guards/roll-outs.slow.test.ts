@@ -261,6 +261,41 @@ t.test('a leader that dies right after its answer is still right when it returns
   t.strictSame(await cluster.balances(), [-50, -50, -50]);
 });
 
+t.test('nodes that all close right after an answer, and start with other code, keep it', async (t) => {
+  for (const [seed, code] of [WITHOUT_VERSION, WITHOUT_VERSION, TOO_EARLY].entries()) {
+    const cluster = new Cluster(OLD, seed);
+    const [leader, ...others] = await cluster.roles();
+    await cluster.send(['add', 0]);
+    const closeAll = (): Promise<unknown> =>
+      Promise.all(
+        [...others, leader].map((node) => new Promise((resolve) => node.run(() => resolve(node.raft!.close())))),
+      );
+    t.equal(await cluster.done(cluster.simulation.client().send(['add', -50]).finally(closeAll)), -50);
+    for (const node of [leader, ...others]) node.crash(false);
+    await cluster.start(code, ...others, leader);
+    await cluster.supervise(code);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
+  }
+});
+
+t.test('a leader that hands over right after its answer is not contradicted by its successor', async (t) => {
+  for (const seed of [1, 2, 3]) {
+    const cluster = new Cluster(OLD, seed);
+    const [leader, ...others] = await cluster.roles();
+    await cluster.replace(WITHOUT_VERSION, ...others);
+    const client = cluster.simulation.client({ timeoutMs: 9000 });
+    await cluster.done(client.send(['add', 0]));
+    const handOver = async (): Promise<unknown[]> => {
+      const first = await client.send(['add', -50]);
+      leader.run(() => void leader.raft!.transferLeadershipTo(others[0].id).catch(String));
+      return [first, await client.send(['add', 70])];
+    };
+    t.strictSame(await cluster.done(handOver()), [-50, 20]);
+    await cluster.simulation.run(2000);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[20, 20, 20], 0]);
+  }
+});
+
 t.test('if two leaders have answered differently, an operator chooses', async (t) => {
   for (const keepsFirst of [true, false]) {
     const cluster = new Cluster(OLD);

@@ -48,10 +48,13 @@ t.test('after an orderly stop, a corrected command does not run an order that wa
   const { start, close, answers } = await site(t);
   await t.rejects((await start(shop(1))).calls.send('order', WITHOUT_COUPON), REFUSED);
   await close();
-  t.strictSame(readdirSync(answers()), [], 'nothing is left to check');
   const { calls } = await start(shop(2, false));
   t.equal(await calls.send('refund', 'b'), false, 'the first command already meets the new version');
   t.equal(await calls.ask('cents', 'a'), null);
+  await close();
+  await (await start(shop(2, false))).calls.send('refund', 'b');
+  await close();
+  t.equal(readdirSync(answers()).length, 2, 'of the records that a snapshot covers, only the newest are kept');
 });
 
 t.test(
