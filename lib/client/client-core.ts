@@ -269,6 +269,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       answeredMs: () => this.#dispatcher.answeredMs,
       write: (options, decode, writeBody) =>
         refusal() ?? this.#requests.write(options, 64, decode, writeBody),
+      timeoutMs: this.#dispatcher.settings.timeoutMs,
       pin: () => this.#dispatcher.pin(),
       readAtLeader: (decode, writeBody) => refusal() ?? this.#dispatcher.readAtLeader(decode, writeBody),
       beforeNextCall: (makeCall) => this.#dispatcher.maker.defer(makeCall),

@@ -67,6 +67,8 @@ export interface PartCalls {
 
 /** What transactions need besides. */
 export interface PinningCalls extends PartCalls {
+  /** The client's limit for one call. */
+  readonly timeoutMs: number;
   /** Called while an answer is decoded: keeps the connection that has brought it open, also if the client moves on. */
   readonly pin: () => PinnedConnection;
   /** Sends a query of the level `lease`. Without options, such calls share their bookkeeping. */

@@ -12,6 +12,8 @@ export interface Footprint {
   readonly spans: readonly KeySpan[];
   /** Of a transaction that has one. */
   readonly ticket?: number;
+  /** Whether it has conditions. Its client may then have to send it anew, so later writes cannot count on coming after it. */
+  readonly isConditional?: boolean;
 }
 
 /** Returns the footprint of a request `[op, name, …]` that concerns all that has this name. */
@@ -97,15 +99,16 @@ export class WriteHolds {
   }
 
   /**
-   * Whether a write must wait for one of the holds up to `newest`. A transaction waits only for those before its own, so no
-   * two wait for each other.
+   * Returns until when a write must wait for the holds up to `newest`; 0 if it need not. A transaction waits only for those
+   * before its own, so no two wait for each other.
    */
-  blocks({ spans, ticket }: Footprint, newest: number): boolean {
+  blockedUntilMs({ spans, ticket }: Footprint, newest: number): number {
+    let untilMs = 0;
     for (const [holder, hold] of this.#holds) {
-      if (holder === ticket || hold.number > newest) return false;
-      if (spans.some((span) => overlaps(hold, span))) return true;
+      if (holder === ticket || hold.number > newest) break;
+      if (hold.untilMs > untilMs && spans.some((span) => overlaps(hold, span))) untilMs = hold.untilMs;
     }
-    return false;
+    return untilMs;
   }
 }
 

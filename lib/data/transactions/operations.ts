@@ -23,8 +23,8 @@ export const MAX_RESULT_BYTES: number = 64 << 10;
 export const HOLDS_LEVEL = 3;
 /** The level at which an idempotency key remembers the `origin` of its transaction. */
 export const ORIGIN_LEVEL = 3;
-/** For how long one attempt may hold back its rivals. Their calls must not time out meanwhile. */
-export const MAX_HOLD_MS = 2000;
+/** For how long one attempt may hold back its rivals, however patient their clients are. */
+export const MAX_HOLD_MS = 20_000;
 const MAX_ORIGIN_BYTES = 512;
 
 const conditions = data('conditions', {

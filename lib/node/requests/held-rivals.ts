@@ -8,8 +8,10 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 
-/** No write waits longer, whatever the holds say, so that its call does not time out. */
+/** A write waits this long at most, unless it meets a longer hold itself. It may be one that renews a lease. */
 const MAX_WAIT_MS = 2000;
+/** A hold may end this much later than it said when a write met it, because a slow transaction asks for it twice. */
+const SLACK_MS = 250;
 /** Beyond this, all writes go on, and the transaction has to try again. */
 const MAX_BYTES = 16 << 20;
 /** Memory of a held write, besides its bytes. */
@@ -41,6 +43,7 @@ export class HeldRivals {
   #senders = new Set<unknown>();
   #bytes = 0;
   #version = 0;
+  #dueMs = Infinity;
 
   constructor(
     deps: HeldRivalsDeps,
@@ -60,7 +63,7 @@ export class HeldRivals {
   nextTurnMs(nowMs: number): number {
     if (this.#writes.length === 0) return Infinity;
     return Math.min(
-      this.#writes[0]!.dueMs,
+      this.#dueMs,
       nowMs + Math.max(1, this.#deps.state.holds.nextEndMs - this.#clusterMs),
     );
   }
@@ -77,20 +80,14 @@ export class HeldRivals {
       const sender = frameSession(bytes, at) || (sink.forwarded === true ? 0 : sink);
       const footprint = this.#footprintOf(bytes, at, next);
       const newestHold = state.holds.newest;
-      if (!this.#mustWait({ sender, footprint, newestHold }, this.#senders)) continue;
+      const blockedMs = this.#blockedMs(footprint, newestHold);
+      if (blockedMs === 0 && !this.#mustFollow(sender, footprint)) continue;
       sink.answerTogether?.(bytes, start, end);
       if (at > from) this.#passOn(bytes, from, at, sink);
       from = next;
       const frame = copyOf(bytes, at, next);
-      this.#writes.push({
-        frame,
-        recipient: recipientOf(sink),
-        sender,
-        footprint,
-        newestHold,
-        dueMs: loop.now + MAX_WAIT_MS,
-      });
-      this.#senders.add(sender);
+      const dueMs = loop.now + Math.max(MAX_WAIT_MS, blockedMs + SLACK_MS);
+      this.#keep({ frame, recipient: recipientOf(sink), sender, footprint, newestHold, dueMs });
       this.#bytes += frame.length + OVERHEAD_BYTES;
     }
     if (end > from) this.#passOn(bytes, from, end, sink);
@@ -102,18 +99,21 @@ export class HeldRivals {
     if (!this.isActive) return;
     state.holds.expire(this.#clusterMs);
     const isOver = core.role !== 'leader' || loop.stopped || this.#bytes > MAX_BYTES;
-    const isDue = (this.#writes[0]?.dueMs ?? Infinity) <= loop.now;
+    const isDue = this.#dueMs <= loop.now;
     if (this.#writes.length === 0 || (!isOver && !isDue && state.holds.version === this.#version)) return;
     this.#version = state.holds.version;
     const writes = this.#writes;
     this.#writes = [];
     this.#senders = new Set();
-    for (const write of writes) {
-      const { frame, recipient, sender, dueMs } = write;
+    this.#dueMs = Infinity;
+    const blocked = writes.map(({ footprint, newestHold }) => this.#blockedMs(footprint, newestHold));
+    const due = this.#dueAmong(writes, blocked);
+    for (const [at, write] of writes.entries()) {
+      const { frame, recipient, sender, footprint } = write;
       const { sink } = recipient;
-      if (sink !== null && !isOver && dueMs > loop.now && this.#mustWait(write, this.#senders)) {
-        this.#writes.push(write);
-        this.#senders.add(sender);
+      const mayWait = sink !== null && !isOver && !due.has(write);
+      if (mayWait && (blocked[at]! > 0 || this.#mustFollow(sender, footprint))) {
+        this.#keep(write);
         continue;
       }
       this.#bytes -= frame.length + OVERHEAD_BYTES;
@@ -129,14 +129,38 @@ export class HeldRivals {
     return Math.max(clock?.read() ?? 0, timeMs);
   }
 
-  #mustWait(
-    write: Pick<HeldWrite, 'sender' | 'footprint' | 'newestHold'>,
-    waiting: ReadonlySet<unknown>,
-  ): boolean {
-    const { holds } = this.#deps.state;
-    const { sender, footprint, newestHold } = write;
-    // The commit for which the others wait overtakes those of its own client, too.
-    return (waiting.has(sender) && !holds.has(footprint.ticket ?? 0)) || holds.blocks(footprint, newestHold);
+  #keep(write: HeldWrite): void {
+    this.#writes.push(write);
+    this.#dueMs = Math.min(this.#dueMs, write.dueMs);
+    if (write.footprint.isConditional !== true) this.#senders.add(write.sender);
+  }
+
+  /**
+   * Returns the writes whose time is up, and those that must precede them. One that cannot outlast a hold that was renewed
+   * goes now: later, it would spoil the attempt that is about to begin, and its successor the next.
+   */
+  #dueAmong(writes: readonly HeldWrite[], blocked: readonly number[]): Set<HeldWrite> {
+    const due = new Set<HeldWrite>();
+    const senders = new Set<unknown>();
+    for (let at = writes.length - 1; at >= 0; at--) {
+      const write = writes[at]!;
+      const mustPrecede = write.footprint.isConditional !== true && senders.has(write.sender);
+      if (!mustPrecede && this.#deps.loop.now + blocked[at]! < write.dueMs) continue;
+      due.add(write);
+      senders.add(write.sender);
+    }
+    return due;
+  }
+
+  /** Returns for how long holds keep a write out; 0 if none does. */
+  #blockedMs(footprint: Footprint, newestHold: number): number {
+    const untilMs = this.#deps.state.holds.blockedUntilMs(footprint, newestHold);
+    return untilMs === 0 ? 0 : Math.max(1, untilMs - this.#clusterMs);
+  }
+
+  /** Whether an earlier write of the sender waits. The commit for which the others wait overtakes those, too. */
+  #mustFollow(sender: unknown, { ticket = 0 }: Footprint): boolean {
+    return this.#senders.has(sender) && !this.#deps.state.holds.has(ticket);
   }
 
   #footprintOf(bytes: Uint8Array, at: number, next: number): Footprint {

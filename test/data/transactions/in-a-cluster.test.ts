@@ -2,7 +2,7 @@
 import t from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { Client, Transaction } from '../../../lib/client/index.ts';
-import { MAX_HOLD_MS, MAX_STEPS } from '../../../lib/data/transactions/operations.ts';
+import { MAX_STEPS } from '../../../lib/data/transactions/operations.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
@@ -235,8 +235,73 @@ t.test('a hold delays only writes to what was read, and not for long if its clie
   const { writes } = bank;
   await bank.done(bystander.counter('cold').add());
   t.equal(bank.writes, writes);
-  await bank.simulation.until('the end of the hold', () => bank.writes > writes, MAX_HOLD_MS);
+  await bank.simulation.until('the end of the hold', () => bank.writes > writes, 1000);
   await bank.stop();
+});
+
+t.test('a slow function wins its second attempt, and no call of its rivals fails', async (t) => {
+  const bank = await new Bank().open();
+  for (const [tookMs, timeoutMs] of [
+    [3500, 5000],
+    [12_000, 30_000],
+  ] as const) {
+    const connect = (): Client => bank.simulation.client({ timeoutMs });
+    const [client, rival] = [connect(), connect()];
+    const local = bank.simulation.client({ timeoutMs, addresses: [clientAddressOf(bank.follower.id)], preferLeader: false });
+    const staggered = (n: number) => bank.sleep(5 * n).then(() => rival.map('accounts').put(`y${n}`, 0));
+    const rivals: Record<string, () => void> = {
+      'transfers through a follower': () => bank.transfer(local),
+      'plain puts, of which some are always under way': () => bank.write(() => Promise.all([0, 1, 2].map(staggered))),
+    };
+    for (const [name, begin] of Object.entries(rivals)) {
+      let runs = 0;
+      const report = async (tx: Transaction): Promise<void> => {
+        tx.map('reports').put('today', await tx.map('accounts').count());
+        await bank.sleep(tookMs - 100);
+        // No earlier, which keeps the simulation short.
+        if (++runs === 1) begin();
+        await bank.sleep(100);
+      };
+      await bank.done(client.transaction(report));
+      await bank.stop();
+      t.equal(runs, 2, `${tookMs} ms beside ${name}`);
+    }
+  }
+});
+
+t.test('a long hold spares other writes, ends with its transaction, and has a limit that is named', async (t) => {
+  const bank = await new Bank().open();
+  const [client, rival] = [bank.simulation.client({ timeoutMs: 30_000 }), bank.simulation.client({ timeoutMs: 30_000 })];
+  const slowly = (ms: number) => async (tx: Transaction) => {
+    bank.runs++;
+    tx.counter('copy').add(await tx.counter('hot').get());
+    await bank.sleep(ms);
+  };
+  const addSoon = (): Promise<unknown> => bank.sleep(100).then(() => rival.counter('hot').add());
+  const ending = new AbortController();
+  void addSoon();
+  client.transaction(slowly(8000), { signal: ending.signal }).catch(String);
+  await bank.simulation.until('a hold', () => bank.runs === 2, 9000);
+  const order: string[] = [];
+  const note = (name: string, call: Promise<unknown>): void => void call.then(() => order.push(name));
+  note('transaction', rival.transaction(async (tx) => tx.counter('hot').add(await tx.counter('cold').get())));
+  await bank.simulation.run(100);
+  note('first cold', rival.counter('cold').add());
+  note('hot', rival.counter('hot').add());
+  note('second cold', rival.counter('cold').add());
+  await bank.simulation.run(1000);
+  t.strictSame(order, ['first cold']);
+  await bank.simulation.run(1500);
+  t.strictSame(order, ['first cold', 'hot', 'second cold']);
+  ending.abort();
+  await bank.simulation.run(200);
+  t.equal(order.at(-1), 'transaction');
+
+  void addSoon();
+  await t.rejects(bank.done(bank.simulation.client({ timeoutMs: 5000 }).transaction(slowly(4500), { timeoutMs: 6000 })), {
+    code: 'TIMEOUT',
+    message: /others changed counters.expect "hot", and their writes can be delayed for only 4000 ms. Do slow/,
+  });
 });
 
 t.test('without the new levels, transactions have views and ask for nothing new by themselves', async (t) => {

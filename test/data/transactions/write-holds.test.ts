@@ -20,7 +20,7 @@ t.test('a hold blocks exactly the writes that overlap what was read', async (t) 
     holds.claim(1, read, 1000);
     const span = someSpan();
     const expected = read.some(({ from, to }) => from <= span.to && span.from <= to);
-    assert.equal(holds.blocks({ spans: [span] }, holds.newest), expected, `round ${round}`);
+    assert.equal(holds.blockedUntilMs({ spans: [span] }, holds.newest), expected ? 1000 : 0, `round ${round}`);
   }
   t.pass('2000 rounds');
 });
@@ -38,6 +38,6 @@ t.test('a write is not compared with each range of a hold', async (t) => {
   holds.claim(1, read, 1000);
   looks = 0;
   const spans = Array.from({ length: 1000 }, (_, n) => spanOf(4 * n + 2, 0));
-  t.equal(holds.blocks({ spans }, holds.newest), false);
+  t.equal(holds.blockedUntilMs({ spans }, holds.newest), 0);
   t.ok(looks <= 20 * spans.length, `${looks} comparisons`);
 });

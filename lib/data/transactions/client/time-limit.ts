@@ -21,6 +21,8 @@ export class TimeLimit {
   error: CordwoodError | null = null;
   /** Ends the present wait. */
   onOver: ((error: CordwoodError) => void) | null = null;
+  /** Ends the sentence of a timeout. */
+  advice = '';
   /** Where `TimeLimits` has it. */
   place = 0;
   readonly #timeoutMs: number;
@@ -70,7 +72,8 @@ export class TimeLimit {
   #fail(code: 'TIMEOUT' | 'ABORTED', what: string): void {
     if (this.error !== null) return;
     const details = { outcome: 'not_applied', cause: this.#signal?.reason as unknown } as const;
-    this.error = new CordwoodError(code, `the transaction ${what}, and has changed nothing`, details);
+    const advice = code === 'TIMEOUT' ? this.advice : '';
+    this.error = new CordwoodError(code, `the transaction ${what}, and has changed nothing${advice}`, details);
     this.onOver?.(this.error);
   }
 }

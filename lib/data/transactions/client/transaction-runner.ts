@@ -12,9 +12,10 @@ import {
   wholeNumber,
 } from '../../../util/check-options.ts';
 import { pause } from '../../../util/runtime.ts';
-import { HOLDS_LEVEL, MAX_HOLD_MS, ORIGIN_LEVEL } from '../operations.ts';
+import { HOLDS_LEVEL, ORIGIN_LEVEL } from '../operations.ts';
 import { Attempt } from './attempt.ts';
-import { type Ending, submit } from './commit.ts';
+import { type Ending, endHold, submit } from './commit.ts';
+import { holdMsFor, SLOW_MS, tooSlowAdvice } from './hold-time.ts';
 import { hashOf, nonceOf, type Origin, targetsOf } from './origin.ts';
 import { SideEffects } from './side-effects.ts';
 import { describe } from './steps.ts';
@@ -54,8 +55,6 @@ const NO_OPTIONS: TransactionOptions = {};
 const MAX_BACKOFF_MS = 250;
 /** From this attempt on, a transaction that loses reserves the next turn. Each turn costs a contended key two commits. */
 const FIRST_WITH_TICKET = 3;
-/** A turn lasts for three times the last attempt, and this much for its round trips. */
-const SPARE_HOLD_MS = 500;
 
 /**
  * Runs the transactions of one client, with optimistic concurrency control. Each attempt reads from one view. If it has
@@ -97,6 +96,7 @@ export class TransactionRunner<Handle> {
     let effects: SideEffects | undefined;
     let ticket = 0;
     let hasTurn = false;
+    let hasHold = false;
     try {
       const levels = idempotencyKey === undefined ? null : calls.whenLevelsKnown();
       if (levels !== null) await limit.race(levels);
@@ -120,17 +120,20 @@ export class TransactionRunner<Handle> {
           continue;
         }
         if (isWriter && idempotencyKey === undefined) outer?.admitNested();
-        if (attempts >= FIRST_WITH_TICKET) ticket ||= 1 + runtime.random();
-        const holdMs = ticket !== 0 && isWriter ? this.#holdMs(endedMs - beganMs, effects) : 0;
+        const tookMs = endedMs - beganMs;
+        const isSlow = tookMs >= SLOW_MS;
+        const wantsTurn = attempts >= FIRST_WITH_TICKET;
+        const holdMs = isWriter && (wantsTurn || isSlow) ? this.#holdMs(tookMs, limit, effects) : 0;
+        if (wantsTurn || holdMs > 0) ticket ||= 1 + runtime.random();
         const origin = idempotencyKey === undefined ? undefined : this.#originOf(work, attempt, options);
-        const verdict = await submit(calls, attempt, ending, {
-          idempotencyKey,
-          signal,
-          ticket,
-          holdMs,
-          origin,
-          hasTurn,
-        });
+        const terms = { idempotencyKey, signal, ticket, holdMs, origin, hasTurn };
+        let verdict = await submit(calls, attempt, ending, terms);
+        hasHold = holdMs > 0 && 'stale' in verdict && !verdict.isReserved;
+        // Writes that were in the log before the hold began would cost another attempt. They precede a second refusal.
+        if (hasHold && isSlow && limit.error === null) {
+          verdict = await submit(calls, attempt, ending, terms);
+          hasHold = 'stale' in verdict && !verdict.isReserved;
+        }
         if ('result' in verdict) return verdict.result as Result;
         if ('thrown' in verdict) throw verdict.thrown;
         hasTurn = ticket !== 0 && isWriter && !verdict.isReserved;
@@ -138,6 +141,7 @@ export class TransactionRunner<Handle> {
         effects.conflicted(verdict.stale);
         const key = describe(verdict.stale);
         if (attempts >= maxAttempts || effects.isHopeless) throw tooManyConflicts(attempts, key, effects);
+        if (isSlow) limit.advice = tooSlowAdvice(tookMs, calls.timeoutMs, key);
         if (hasTurn) continue;
         if (line?.key === key) {
           // It was this one's turn, so the rival is in another process.
@@ -152,6 +156,7 @@ export class TransactionRunner<Handle> {
         await limit.race(turn);
       }
     } finally {
+      if (hasHold) endHold(calls, ticket);
       line?.leave();
       this.#limits.end(limit);
     }
@@ -209,15 +214,11 @@ export class TransactionRunner<Handle> {
   }
 
   /** Returns for how long the leader is to hold back rivals if this commit fails; 0 if that would not help. */
-  #holdMs(tookMs: number, effects: SideEffects | undefined): number {
+  #holdMs(tookMs: number, limit: TimeLimit, effects: SideEffects | undefined): number {
+    const { level, runtime, timeoutMs } = this.#calls;
     // The function would wait for its own write.
-    if (
-      effects?.hasWritten === true ||
-      tookMs >= MAX_HOLD_MS ||
-      this.#calls.level('transaction') < HOLDS_LEVEL
-    )
-      return 0;
-    return Math.min(Math.ceil(3 * tookMs) + SPARE_HOLD_MS, MAX_HOLD_MS);
+    if (effects?.hasWritten === true || level('transaction') < HOLDS_LEVEL) return 0;
+    return holdMsFor(tookMs, timeoutMs, limit.untilMs - runtime.now());
   }
 
   #originOf(

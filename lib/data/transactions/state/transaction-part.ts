@@ -140,7 +140,11 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   /** @internal */
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
     if (this.#reader.command(bytes, start, end) < 0) return { spans: [] };
-    return { spans: this.#spansOf(bytes, boundsOf(bytes, this.#changes) ?? []), ticket: this.#ticket.number };
+    return {
+      spans: this.#spansOf(bytes, boundsOf(bytes, this.#changes) ?? []),
+      ticket: this.#ticket.number,
+      isConditional: arrayLength(bytes, this.#conditions.start, this.#conditions.end) > 0,
+    };
   }
 
   counts(): Readonly<Record<string, number>> {
