@@ -21,6 +21,8 @@ export interface EffectsQuestion {
   readonly answered?: readonly number[] | undefined;
   /** The sender has given up its own state, and only passes on what the node that answered has done. */
   readonly isWitness?: boolean | undefined;
+  /** The id of that node. */
+  readonly answerer?: number | undefined;
 }
 
 /** The first entry of a question that differs. */
@@ -36,6 +38,8 @@ export interface EffectsAnswer {
   readonly senderHasAnswered?: boolean | undefined;
   /** Whether an entry that differs is among the `answered` of the question. */
   readonly askerHasAnswered?: boolean | undefined;
+  /** The sender has given up its state, and has compared nothing. */
+  readonly abstains?: boolean | undefined;
 }
 
 export function encodeEffectsQuestion(question: EffectsQuestion): Uint8Array {
@@ -55,6 +59,7 @@ export function decodeEffectsQuestion(bytes: Uint8Array, start: number, end: num
     digests: digests as number[],
     answered: fields.has('answered') ? (answered as number[]) : undefined,
     isWitness: fields.get('isWitness') === true || undefined,
+    answerer: fields.has('answerer') ? fields.integer('answerer') : undefined,
   };
 }
 
@@ -75,6 +80,7 @@ export function decodeEffectsAnswer(bytes: Uint8Array, start: number, end: numbe
     digest: typeof digest === 'number' ? digest : undefined,
     senderHasAnswered: fields.get('senderHasAnswered') === true || undefined,
     askerHasAnswered: fields.get('askerHasAnswered') === true || undefined,
+    abstains: fields.get('abstains') === true || undefined,
   };
 }
 

@@ -48,7 +48,7 @@ interface Dispute {
   report: Pick<PeerReport, 'checkIndex' | 'answersHash'>;
   /** Undefined while the nodes are looking for it; null if they have not found it. */
   difference?: Difference | null;
-  /** The peer has not answered the question, so it is asked again after its next report. */
+  /** The peer has not answered the question, or has abstained, so it is asked again after its next report. */
   isUnanswered?: boolean;
   /** What the other voters have done differently from this node. Undefined until they are asked, null until they have said. */
   others?: readonly Difference[] | null;
@@ -82,7 +82,11 @@ export class AnswerCheck {
 
   constructor(deps: AnswerCheckDeps) {
     this.#deps = deps;
-    this.#takeOver = new TakeOverCheck(deps, (peer, index) => this.#hasCompared(peer, index));
+    this.#takeOver = new TakeOverCheck(deps, {
+      hasCompared: (peer, index) =>
+        this.#differing.has(peer) || (deps.effectsExchange.agreed.get(peer) ?? -1) >= index,
+      isDisputed: () => this.#someDispute(isOpen),
+    });
     this.#startIndex = deps.state.appliedIndex;
     this.#isCatchingUp = Boolean(deps.state.effects);
     const divergence = deps.answerRecorder?.divergence;
@@ -119,7 +123,7 @@ export class AnswerCheck {
   get mayDiffer(): boolean {
     return (
       this.holdsSnapshots ||
-      [...this.#differing.values()].some(
+      this.#someDispute(
         ({ report, difference }) =>
           // A node that agrees may run the same wrong code.
           (difference === null && this.isOfUser) ||
@@ -130,9 +134,7 @@ export class AnswerCheck {
 
   /** Whether the state is wrong, or the nodes are finding out whether it is. */
   get holdsSnapshots(): boolean {
-    return (
-      this.isWrong || this.#isAsking(({ difference, others }) => difference === undefined || others === null)
-    );
+    return this.isWrong || this.#someDispute(isOpen);
   }
 
   /** Whether nothing may be applied or read, because the state is being replaced, or may have to be. */
@@ -141,7 +143,7 @@ export class AnswerCheck {
     if (this.#differing.size === 0) return false;
     // A peer that is slow to answer must not hold up the leader, which is nearly always right.
     const mayWait = this.#isCatchingUp || this.#deps.core.role !== 'leader';
-    return this.#isAsking(
+    return this.#someDispute(
       ({ difference, others }) => (difference === undefined && mayWait) || others === null,
     );
   }
@@ -163,14 +165,10 @@ export class AnswerCheck {
     return !core.config.voters.some((id) => id !== this.#deps.id && isPending(id));
   }
 
-  #hasCompared(peer: NodeId, index: Index): boolean {
-    const dispute = this.#differing.get(peer);
-    if (dispute !== undefined) return dispute.difference !== undefined && dispute.others !== null;
-    return (this.#deps.effectsExchange.agreed.get(peer) ?? -1) >= index;
-  }
-
-  #isAsking(isOpen: (dispute: Dispute) => boolean): boolean {
-    return this.#differing.size > 0 && [...this.#differing.values()].some(isOpen);
+  /** A peer that this node has corrected casts no doubt on it. It abstains from then on, so asking it would show nothing. */
+  #someDispute(matters: (dispute: Dispute) => boolean): boolean {
+    if (this.#differing.size === 0) return false;
+    return [...this.#differing].some(([peer, dispute]) => !(this.#corrected.has(peer) && !dispute.difference) && matters(dispute));
   }
 
   close(): void {
@@ -248,13 +246,13 @@ export class AnswerCheck {
   #ask(peer: NodeId, dispute: Dispute, tries: number): void {
     const { connected, effectsExchange, logger, wake } = this.#deps;
     const index = dispute.report.checkIndex;
-    effectsExchange.ask(peer, index, (difference, isUnanswered = false) => {
-      if (isUnanswered && tries > 1 && connected.has(peer)) {
+    effectsExchange.ask(peer, index, (difference, gap) => {
+      if (gap === 'unanswered' && tries > 1 && connected.has(peer)) {
         this.#ask(peer, dispute, tries - 1);
         return;
       }
       dispute.difference ??= difference;
-      dispute.isUnanswered = isUnanswered;
+      dispute.isUnanswered = gap !== undefined;
       const text = 'the answers of this node and of another differ: one of the two is faulty';
       logger.error({ peer, index }, text + detailOf(difference));
       this.#judge(peer, dispute);
@@ -270,15 +268,20 @@ export class AnswerCheck {
     const isLastWord =
       difference?.answeredBy === 'both' || (difference !== null && question.isWitness === true);
     if (!isLastWord) return;
-    const dispute = this.#differing.get(from) ?? { report: { checkIndex: difference.index, answersHash: 0 } };
-    this.#differing.set(from, Object.assign(dispute, { difference }));
-    this.#judge(from, dispute);
+    // A witness is no second vote, and an operator must not be told to start it in place of the node that was right.
+    const { answerer = from } = question;
+    const peer = answerer === this.#deps.id ? from : answerer;
+    const dispute: Dispute = this.#differing.get(peer) ?? { report: { checkIndex: difference.index, answersHash: 0 } };
+    if (dispute.difference?.answeredBy !== difference.answeredBy) dispute.difference = difference;
+    this.#differing.set(peer, dispute);
+    this.#judge(peer, dispute);
   }
 
   #judge(peer: NodeId, dispute: Dispute): void {
     const { core } = this.#deps;
     const { difference } = dispute;
     if (difference === undefined || this.isWrong || this.#differing.get(peer) !== dispute) return;
+    if (difference === null && this.#mayHaveAnswered(peer, dispute)) return;
     const runsSameVersion = this.#runsSameVersion(peer);
     // Between versions, a difference that was not found is most likely one that the leader has answered.
     const byRole = peer === core.leader ? 'other' : core.role === 'leader' ? 'own' : null;
@@ -339,6 +342,13 @@ export class AnswerCheck {
     failed(new CordwoodError('STATE_DIVERGED', text + detailOf(difference)));
   }
 
+  /** Whether a difference that was not found may be one that this node has told a client. No majority outvotes that. */
+  #mayHaveAnswered(peer: NodeId, { isUnanswered = false }: Dispute): boolean {
+    const { effectsExchange, state } = this.#deps;
+    const isUnchecked = (state.effects?.answeredIndex ?? 0) > (effectsExchange.agreed.get(peer) ?? 0);
+    return this.#corrected.has(peer) || (isUnanswered && isUnchecked);
+  }
+
   /** Finds out whether this node is the odd one out, one of many, or whether no two nodes agree. */
   #askOthers(peer: NodeId, dispute: Dispute): void {
     const { connected, core, effectsExchange, id: own, wake } = this.#deps;
@@ -363,7 +373,7 @@ export class AnswerCheck {
     repair.begin(
       failure,
       index,
-      (leader) => digest === null || effectsExchange.testify(leader, index, digest),
+      (leader) => digest === null || effectsExchange.testify(leader, index, digest, peer),
     );
   }
 
@@ -391,7 +401,7 @@ export class AnswerCheck {
       return other?.checkIndex !== report.checkIndex || other.answersHash === report.answersHash;
     };
     return [...this.#differing.keys()].filter(
-      (id) => isVoter(core.config, id) && this.#runsSameVersion(id) && agrees(id),
+      (id) => isVoter(core.config, id) && !this.#corrected.has(id) && this.#runsSameVersion(id) && agrees(id),
     ).length;
   }
 
@@ -403,6 +413,11 @@ export class AnswerCheck {
     const { features } = registry.factsOf(id)!;
     return versions.every(({ prefix, version }) => versionIn(features, prefix) === Math.max(1, version));
   }
+}
+
+/** Whether the facts of a dispute are still being gathered. */
+function isOpen({ difference, others }: Dispute): boolean {
+  return difference === undefined || others === null;
 }
 
 function detailOf(difference: Difference | null | undefined): string {

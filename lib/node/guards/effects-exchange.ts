@@ -30,7 +30,8 @@ export interface Difference {
   readonly answeredBy: AnsweredBy;
 }
 
-type Done = (difference: Difference | null, isUnanswered?: boolean) => void;
+/** `gap` says why nothing was compared. */
+type Done = (difference: Difference | null, gap?: 'unanswered' | 'abstains') => void;
 
 export type EffectsExchangeDeps = Pick<
   CommonDeps,
@@ -44,13 +45,14 @@ export class EffectsExchange {
   readonly #asked = new Map<NodeId, Done[]>();
   /** The last index at which each peer has had the same sum as this node. */
   readonly agreed: Map<NodeId, Index> = new Map();
+  #isClosed = false;
 
   constructor(deps: EffectsExchangeDeps) {
     this.#deps = deps;
   }
 
   /**
-   * Compares the entries up to `through` with those of `peer`. Calls `done` once, within an election timeout, and at once
+   * Compares the entries up to `through` with those of `peer`. Unless the node closes, it calls `done` once, within an election timeout, and at once
    * if there is nothing to ask. It gets null if the difference was not found.
    */
   ask(peer: NodeId, through: Index, done: Done): void {
@@ -60,15 +62,16 @@ export class EffectsExchange {
       done(null);
       return;
     }
-    const end: Done = (difference, isUnanswered) => {
+    const end: Done = (difference, gap) => {
       cancel();
+      if (this.#isClosed) return;
       this.#asked.set(
         peer,
         this.#asked.get(peer)!.filter((other) => other !== end),
       );
-      done(difference, isUnanswered);
+      done(difference, gap);
     };
-    const cancel = runtime.timer(electionTimeoutMs, () => end(null, true));
+    const cancel = runtime.timer(electionTimeoutMs, () => end(null, 'unanswered'));
     this.#asked.set(peer, [...(this.#asked.get(peer) ?? []), end]);
     const answered = run.filter(({ isAnswered }) => isAnswered).map(({ index }) => index);
     this.#send(
@@ -77,11 +80,11 @@ export class EffectsExchange {
     );
   }
 
-  /** Tells `peer` what the node that answered entry `index` has done with it. That node may be down. */
-  testify(peer: NodeId, index: Index, digest: number): void {
+  /** Tells `peer` what `answerer` has done with entry `index`, and told its clients. That node may be down. */
+  testify(peer: NodeId, index: Index, digest: number, answerer: NodeId): void {
     this.#send(
       peer,
-      encodeEffectsQuestion({ first: index, digests: [digest], answered: [index], isWitness: true }),
+      encodeEffectsQuestion({ first: index, digests: [digest], answered: [index], isWitness: true, answerer }),
     );
   }
 
@@ -108,7 +111,7 @@ export class EffectsExchange {
     if (isWitness !== true)
       this.#send(
         peer,
-        encodeEffectsAnswer({ index, isAnswered, changes, digest, senderHasAnswered, askerHasAnswered }),
+        encodeEffectsAnswer({ index, isAnswered, changes, digest, senderHasAnswered, askerHasAnswered, abstains: abstains || undefined }),
       );
     if (entry === undefined) return null;
     const answeredBy = whoHasAnswered(senderHasAnswered, askerHasAnswered);
@@ -116,7 +119,7 @@ export class EffectsExchange {
   }
 
   handleAnswer(peer: NodeId, answer: EffectsAnswer): void {
-    this.#asked.get(peer)?.[0]?.(this.#differenceIn(peer, answer));
+    this.#asked.get(peer)?.[0]?.(this.#differenceIn(peer, answer), answer.abstains === true ? 'abstains' : undefined);
   }
 
   #differenceIn(peer: NodeId, answer: EffectsAnswer): Difference | null {
@@ -145,8 +148,9 @@ export class EffectsExchange {
     transport.flush();
   }
 
-  /** Ends all questions. */
+  /** Drops all questions. A verdict without their answers might outvote the one node that is right. */
   close(): void {
+    this.#isClosed = true;
     for (const end of [...this.#asked.values()].flat()) end(null);
   }
 

@@ -8,6 +8,14 @@ const REVIEW_MS = 2;
 
 export type TakeOverCheckDeps = Pick<CommonDeps, 'id' | 'core' | 'state' | 'registry' | 'connected' | 'options' | 'wake'>;
 
+/** What the comparison of answers has found so far. */
+interface Comparison {
+  /** Whether the sum of a peer was equal at `index` or later, or is known to differ. */
+  hasCompared(peer: NodeId, index: Index): boolean;
+  /** Whether a difference has yet to be judged. */
+  isDisputed(): boolean;
+}
+
 /**
  * Keeps a new leader of a user's machine from answering until it has compared its state with those of the other voters. Its
  * predecessor may have run other code, and have answered a moment ago. If this leader answered too, clients would have been
@@ -17,7 +25,7 @@ export type TakeOverCheckDeps = Pick<CommonDeps, 'id' | 'core' | 'state' | 'regi
  */
 export class TakeOverCheck {
   readonly #deps: TakeOverCheckDeps;
-  readonly #hasCompared: (peer: NodeId, index: Index) => boolean;
+  readonly #comparison: Comparison;
   /** The last term in which this node has ended the check, and the last in which it has begun it. */
   #endedTerm = 0;
   #begunTerm = 0;
@@ -26,10 +34,9 @@ export class TakeOverCheck {
   readonly #told = new Set<NodeId>();
   #cancel: (() => void) | null = null;
 
-  /** `hasCompared`: whether it is known how a peer's answers up to an index compare with this node's. */
-  constructor(deps: TakeOverCheckDeps, hasCompared: (peer: NodeId, index: Index) => boolean) {
+  constructor(deps: TakeOverCheckDeps, comparison: Comparison) {
     this.#deps = deps;
-    this.#hasCompared = hasCompared;
+    this.#comparison = comparison;
   }
 
   /** Whether this node leads, and may not answer yet. */
@@ -59,8 +66,9 @@ export class TakeOverCheck {
       this.#told.clear();
     }
     this.close();
-    const awaited = this.#awaited(nowMs - this.#sinceMs);
-    if (awaited.length === 0) {
+    const waitedMs = nowMs - this.#sinceMs;
+    const awaited = this.#awaited(waitedMs);
+    if (waitedMs >= options.electionTimeoutMs / 2 || (awaited.length === 0 && !this.#comparison.isDisputed())) {
       this.#endedTerm = core.term;
       wake();
       return;
@@ -81,14 +89,14 @@ export class TakeOverCheck {
 
   #awaited(waitedMs: number): NodeId[] {
     const { connected, core, id: own, options, registry, state } = this.#deps;
-    if (state.engineLevel < EFFECTS_LEVEL || waitedMs >= options.electionTimeoutMs / 2) return [];
+    if (state.engineLevel < EFFECTS_LEVEL) return [];
     return core.config.voters.filter(
       (id) =>
         id !== own &&
         connected.has(id) &&
         registry.supports(id, engineFeature(PROMPT_SUMS_LEVEL)) &&
         (waitedMs < options.heartbeatMs || this.#hasFirstEntry(id)) &&
-        !this.#hasCompared(id, core.termStartIndex - 1),
+        !this.#comparison.hasCompared(id, core.termStartIndex - 1),
     );
   }
 

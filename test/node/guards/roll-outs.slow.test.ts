@@ -155,9 +155,7 @@ t.test('also if that leader is replaced at once', async (t) => {
   for (const seed of [1, 2]) {
     const [cluster, leader] = await overdrawn(WITHOUT_VERSION, seed);
     await cluster.replace(WITHOUT_VERSION, leader);
-    // One of them may have led for a moment.
-    await cluster.supervise(WITHOUT_VERSION);
-    t.strictSame(await cluster.balances(), [-50, -50, -50]);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
   }
 });
 
@@ -244,6 +242,8 @@ t.test('a node that was down and does the same wrong thing is no source', async 
   await cluster.start(TOO_EARLY, witness, absent);
   await cluster.simulation.run(1000);
   t.notOk((await cluster.balances()).includes(0 as never));
+  await cluster.simulation.until('it gives up', () => cluster.errors.has(absent), 20_000);
+  t.match(cluster.errors.get(absent), { message: new RegExp(`(code of|Start) node ${leader.id}`) }, 'the advice names no witness');
   await cluster.start(OLD, leader);
   await cluster.supervise(TOO_EARLY);
   t.strictSame(await cluster.balances(), [-50, -50, -50]);
