@@ -11,7 +11,7 @@ import { type Finding, problem, warning } from '../../util/finding.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
-import { advice, verdictOf } from './divergence.ts';
+import { advice, type AnsweredBy, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
 import { TakeOverCheck } from './take-over-check.ts';
 
@@ -33,7 +33,10 @@ export interface AnswerCheckDeps extends Pick<
   CommonDeps,
   'id' | 'core' | 'state' | 'registry' | 'reports' | 'connected' | 'options' | 'logger' | 'failed' | 'wake'
 > {
-  readonly effectsExchange: Pick<EffectsExchange, 'ask' | 'testify' | 'handleQuestion' | 'agreed'>;
+  readonly effectsExchange: Pick<
+    EffectsExchange,
+    'ask' | 'askOnceApplied' | 'testify' | 'handleQuestion' | 'agreed'
+  >;
   readonly repair: {
     readonly wantedIndex: Index;
     readonly isForPage: boolean;
@@ -168,7 +171,9 @@ export class AnswerCheck {
   /** A peer that this node has corrected casts no doubt on it. It abstains from then on, so asking it would show nothing. */
   #someDispute(matters: (dispute: Dispute) => boolean): boolean {
     if (this.#differing.size === 0) return false;
-    return [...this.#differing].some(([peer, dispute]) => !(this.#corrected.has(peer) && !dispute.difference) && matters(dispute));
+    return [...this.#differing].some(
+      ([peer, dispute]) => !(this.#corrected.has(peer) && !dispute.difference) && matters(dispute),
+    );
   }
 
   close(): void {
@@ -218,7 +223,7 @@ export class AnswerCheck {
   /** Compares this node's sum with what node `from` has reported. */
   compare(from: NodeId, report: PeerReport): void {
     // It has given up its state, or has only just started.
-    if (report.checkIndex === 0 && this.#differing.get(from)?.difference?.answeredBy !== 'other')
+    if (report.checkIndex === 0 && !isContradiction(this.#differing.get(from)?.difference?.answeredBy))
       this.#differing.delete(from);
     const own = this.#sums.get(report.checkIndex);
     if (own === undefined || this.isWrong) return;
@@ -264,15 +269,25 @@ export class AnswerCheck {
     if (this.isWrong && question.isWitness === true) return;
     const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong);
     if (difference?.answeredBy === 'own') this.#corrected.add(from);
-    // Otherwise this node asks in turn, and learns the command and the key. But the asker is about to stop, or has no sums.
-    const isLastWord =
-      difference?.answeredBy === 'both' || (difference !== null && question.isWitness === true);
-    if (!isLastWord) return;
-    // A witness is no second vote, and an operator must not be told to start it in place of the node that was right.
-    const { answerer = from } = question;
-    const peer = answerer === this.#deps.id ? from : answerer;
+    if (difference === null) return;
+    if (question.isWitness === true) this.#heed(from, question.answerer ?? from, difference);
+    // Otherwise this node asks in turn, and learns the command and the key. But the asker is about to stop.
+    else if (difference.answeredBy === 'both') this.#learn(from, difference);
+  }
+
+  /** The dispute is with the answerer: a witness is no second vote, and no operator must be told to start it. */
+  #heed(witness: NodeId, answerer: NodeId, difference: Difference): void {
+    const { connected, id, state } = this.#deps;
+    const peer = answerer === id ? witness : answerer;
+    // The witness knows of one entry. Whether later answers of this node rest on it, only the answerer can tell.
+    if (state.effects!.answeredIndex < difference.index) this.#learn(peer, difference);
+    else if (peer === witness || !connected.has(peer)) this.#learn(peer, { ...difference, answeredBy: 'both' });
+  }
+
+  #learn(peer: NodeId, difference: Difference): void {
     const dispute: Dispute = this.#differing.get(peer) ?? { report: { checkIndex: difference.index, answersHash: 0 } };
-    if (dispute.difference?.answeredBy !== difference.answeredBy) dispute.difference = difference;
+    const known = dispute.difference?.answeredBy;
+    if (known !== 'both' && known !== difference.answeredBy) dispute.difference = difference;
     this.#differing.set(peer, dispute);
     this.#judge(peer, dispute);
   }
@@ -286,7 +301,7 @@ export class AnswerCheck {
     // Between versions, a difference that was not found is most likely one that the leader has answered.
     const byRole = peer === core.leader ? 'other' : core.role === 'leader' ? 'own' : null;
     const answeredBy = difference !== null ? difference.answeredBy : runsSameVersion ? null : byRole;
-    const isContradicted = answeredBy === 'other' || answeredBy === 'both';
+    const isContradicted = isContradiction(answeredBy);
     if (runsSameVersion && isContradicted && dispute.others === undefined) this.#askOthers(peer, dispute);
     // Asking may have decided it at once.
     if (dispute.others === null || (this.isWrong as boolean)) return;
@@ -356,7 +371,7 @@ export class AnswerCheck {
     const found: (Difference | null)[] = [];
     dispute.others = asked.length === 0 ? [] : null;
     for (const id of asked)
-      effectsExchange.ask(id, dispute.report.checkIndex, (difference) => {
+      effectsExchange.askOnceApplied(id, dispute.report.checkIndex, (difference) => {
         if (found.push(difference) < asked.length) return;
         dispute.others = found.filter((one) => one !== null);
         this.#judge(peer, dispute);
@@ -413,6 +428,11 @@ export class AnswerCheck {
     const { features } = registry.factsOf(id)!;
     return versions.every(({ prefix, version }) => versionIn(features, prefix) === Math.max(1, version));
   }
+}
+
+/** Whether the other node has told a client something else than this one has done. */
+function isContradiction(answeredBy: AnsweredBy | undefined): boolean {
+  return answeredBy === 'other' || answeredBy === 'both';
 }
 
 /** Whether the facts of a dispute are still being gathered. */

@@ -16,6 +16,8 @@ import type { CommonDeps } from '../common-deps.ts';
 const MAX_ENTRIES = 16_384;
 /** An answer names no keys of further changes once it has named this many, so that it fits into a frame. */
 const MAX_KEYS = 2048;
+/** For so many heartbeats, a peer is asked again because it may not have applied the entry. */
+const MAX_REPEATS = 3;
 
 /** Where this node and another first differ. */
 export interface Difference {
@@ -35,7 +37,7 @@ type Done = (difference: Difference | null, gap?: 'unanswered' | 'abstains') => 
 
 export type EffectsExchangeDeps = Pick<
   CommonDeps,
-  'state' | 'transport' | 'registry' | 'runtime' | 'electionTimeoutMs'
+  'state' | 'transport' | 'registry' | 'reports' | 'options' | 'runtime' | 'electionTimeoutMs'
 >;
 
 /** Finds the command and the key in which two nodes differ, from what both remember of their last entries. */
@@ -45,6 +47,7 @@ export class EffectsExchange {
   readonly #asked = new Map<NodeId, Done[]>();
   /** The last index at which each peer has had the same sum as this node. */
   readonly agreed: Map<NodeId, Index> = new Map();
+  readonly #repeats = new Set<() => void>();
   #isClosed = false;
 
   constructor(deps: EffectsExchangeDeps) {
@@ -80,11 +83,34 @@ export class EffectsExchange {
     );
   }
 
+  /** Like `ask`, for a peer that may be behind. Followers hear of a commit at different times, which must not decide a verdict. */
+  askOnceApplied(peer: NodeId, through: Index, done: Done, repeats: number = MAX_REPEATS): void {
+    const { options, reports, runtime } = this.#deps;
+    const isBehind = (reports.of(peer)?.checkIndex ?? 0) < through;
+    this.ask(peer, through, (difference, gap) => {
+      if (!isBehind || repeats === 0 || gap !== undefined || (difference?.index ?? 0) > 0) {
+        done(difference, gap);
+        return;
+      }
+      const cancel = runtime.timer(options.heartbeatMs, () => {
+        this.#repeats.delete(cancel);
+        this.askOnceApplied(peer, through, done, repeats - 1);
+      });
+      this.#repeats.add(cancel);
+    });
+  }
+
   /** Tells `peer` what `answerer` has done with entry `index`, and told its clients. That node may be down. */
   testify(peer: NodeId, index: Index, digest: number, answerer: NodeId): void {
     this.#send(
       peer,
-      encodeEffectsQuestion({ first: index, digests: [digest], answered: [index], isWitness: true, answerer }),
+      encodeEffectsQuestion({
+        first: index,
+        digests: [digest],
+        answered: [index],
+        isWitness: true,
+        answerer,
+      }),
     );
   }
 
@@ -111,7 +137,15 @@ export class EffectsExchange {
     if (isWitness !== true)
       this.#send(
         peer,
-        encodeEffectsAnswer({ index, isAnswered, changes, digest, senderHasAnswered, askerHasAnswered, abstains: abstains || undefined }),
+        encodeEffectsAnswer({
+          index,
+          isAnswered,
+          changes,
+          digest,
+          senderHasAnswered,
+          askerHasAnswered,
+          abstains: abstains || undefined,
+        }),
       );
     if (entry === undefined) return null;
     const answeredBy = whoHasAnswered(senderHasAnswered, askerHasAnswered);
@@ -119,7 +153,10 @@ export class EffectsExchange {
   }
 
   handleAnswer(peer: NodeId, answer: EffectsAnswer): void {
-    this.#asked.get(peer)?.[0]?.(this.#differenceIn(peer, answer), answer.abstains === true ? 'abstains' : undefined);
+    this.#asked.get(peer)?.[0]?.(
+      this.#differenceIn(peer, answer),
+      answer.abstains === true ? 'abstains' : undefined,
+    );
   }
 
   #differenceIn(peer: NodeId, answer: EffectsAnswer): Difference | null {
@@ -151,6 +188,7 @@ export class EffectsExchange {
   /** Drops all questions. A verdict without their answers might outvote the one node that is right. */
   close(): void {
     this.#isClosed = true;
+    for (const cancel of this.#repeats) cancel();
     for (const end of [...this.#asked.values()].flat()) end(null);
   }
 

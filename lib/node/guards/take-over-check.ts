@@ -6,7 +6,10 @@ import type { CommonDeps } from '../common-deps.ts';
 /** How often a leader that waits looks whether further peers have stored its first entry. */
 const REVIEW_MS = 2;
 
-export type TakeOverCheckDeps = Pick<CommonDeps, 'id' | 'core' | 'state' | 'registry' | 'connected' | 'options' | 'wake'>;
+export type TakeOverCheckDeps = Pick<
+  CommonDeps,
+  'id' | 'core' | 'state' | 'registry' | 'connected' | 'options' | 'wake'
+>;
 
 /** What the comparison of answers has found so far. */
 interface Comparison {
@@ -68,7 +71,10 @@ export class TakeOverCheck {
     this.close();
     const waitedMs = nowMs - this.#sinceMs;
     const awaited = this.#awaited(waitedMs);
-    if (waitedMs >= options.electionTimeoutMs / 2 || (awaited.length === 0 && !this.#comparison.isDisputed())) {
+    if (
+      waitedMs >= options.electionTimeoutMs / 2 ||
+      (awaited.length === 0 && !this.#comparison.isDisputed())
+    ) {
       this.#endedTerm = core.term;
       wake();
       return;

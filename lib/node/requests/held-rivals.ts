@@ -62,10 +62,7 @@ export class HeldRivals {
 
   nextTurnMs(nowMs: number): number {
     if (this.#writes.length === 0) return Infinity;
-    return Math.min(
-      this.#dueMs,
-      nowMs + Math.max(1, this.#deps.state.holds.nextEndMs - this.#clusterMs),
-    );
+    return Math.min(this.#dueMs, nowMs + Math.max(1, this.#deps.state.holds.nextEndMs - this.#clusterMs));
   }
 
   /** Holds those frames of a run that must wait, and passes on the others. */

@@ -247,11 +247,16 @@ t.test('a slow function wins its second attempt, and no call of its rivals fails
   ] as const) {
     const connect = (): Client => bank.simulation.client({ timeoutMs });
     const [client, rival] = [connect(), connect()];
-    const local = bank.simulation.client({ timeoutMs, addresses: [clientAddressOf(bank.follower.id)], preferLeader: false });
+    const local = bank.simulation.client({
+      timeoutMs,
+      addresses: [clientAddressOf(bank.follower.id)],
+      preferLeader: false,
+    });
     const staggered = (n: number) => bank.sleep(5 * n).then(() => rival.map('accounts').put(`y${n}`, 0));
     const rivals: Record<string, () => void> = {
       'transfers through a follower': () => bank.transfer(local),
-      'plain puts, of which some are always under way': () => bank.write(() => Promise.all([0, 1, 2].map(staggered))),
+      'plain puts, of which some are always under way': () =>
+        bank.write(() => Promise.all([0, 1, 2].map(staggered))),
     };
     for (const [name, begin] of Object.entries(rivals)) {
       let runs = 0;
@@ -269,40 +274,53 @@ t.test('a slow function wins its second attempt, and no call of its rivals fails
   }
 });
 
-t.test('a long hold spares other writes, ends with its transaction, and has a limit that is named', async (t) => {
-  const bank = await new Bank().open();
-  const [client, rival] = [bank.simulation.client({ timeoutMs: 30_000 }), bank.simulation.client({ timeoutMs: 30_000 })];
-  const slowly = (ms: number) => async (tx: Transaction) => {
-    bank.runs++;
-    tx.counter('copy').add(await tx.counter('hot').get());
-    await bank.sleep(ms);
-  };
-  const addSoon = (): Promise<unknown> => bank.sleep(100).then(() => rival.counter('hot').add());
-  const ending = new AbortController();
-  void addSoon();
-  client.transaction(slowly(8000), { signal: ending.signal }).catch(String);
-  await bank.simulation.until('a hold', () => bank.runs === 2, 9000);
-  const order: string[] = [];
-  const note = (name: string, call: Promise<unknown>): void => void call.then(() => order.push(name));
-  note('transaction', rival.transaction(async (tx) => tx.counter('hot').add(await tx.counter('cold').get())));
-  await bank.simulation.run(100);
-  note('first cold', rival.counter('cold').add());
-  note('hot', rival.counter('hot').add());
-  note('second cold', rival.counter('cold').add());
-  await bank.simulation.run(1000);
-  t.strictSame(order, ['first cold']);
-  await bank.simulation.run(1500);
-  t.strictSame(order, ['first cold', 'hot', 'second cold']);
-  ending.abort();
-  await bank.simulation.run(200);
-  t.equal(order.at(-1), 'transaction');
+t.test(
+  'a long hold spares other writes, ends with its transaction, and has a limit that is named',
+  async (t) => {
+    const bank = await new Bank().open();
+    const [client, rival] = [
+      bank.simulation.client({ timeoutMs: 30_000 }),
+      bank.simulation.client({ timeoutMs: 30_000 }),
+    ];
+    const slowly = (ms: number) => async (tx: Transaction) => {
+      bank.runs++;
+      tx.counter('copy').add(await tx.counter('hot').get());
+      await bank.sleep(ms);
+    };
+    const addSoon = (): Promise<unknown> => bank.sleep(100).then(() => rival.counter('hot').add());
+    const ending = new AbortController();
+    void addSoon();
+    client.transaction(slowly(8000), { signal: ending.signal }).catch(String);
+    await bank.simulation.until('a hold', () => bank.runs === 2, 9000);
+    const order: string[] = [];
+    const note = (name: string, call: Promise<unknown>): void => void call.then(() => order.push(name));
+    note(
+      'transaction',
+      rival.transaction(async (tx) => tx.counter('hot').add(await tx.counter('cold').get())),
+    );
+    await bank.simulation.run(100);
+    note('first cold', rival.counter('cold').add());
+    note('hot', rival.counter('hot').add());
+    note('second cold', rival.counter('cold').add());
+    await bank.simulation.run(1000);
+    t.strictSame(order, ['first cold']);
+    await bank.simulation.run(1500);
+    t.strictSame(order, ['first cold', 'hot', 'second cold']);
+    ending.abort();
+    await bank.simulation.run(200);
+    t.equal(order.at(-1), 'transaction');
 
-  void addSoon();
-  await t.rejects(bank.done(bank.simulation.client({ timeoutMs: 5000 }).transaction(slowly(4500), { timeoutMs: 6000 })), {
-    code: 'TIMEOUT',
-    message: /others changed counters.expect "hot", and their writes can be delayed for only 4000 ms. Do slow/,
-  });
-});
+    void addSoon();
+    await t.rejects(
+      bank.done(bank.simulation.client({ timeoutMs: 5000 }).transaction(slowly(4500), { timeoutMs: 6000 })),
+      {
+        code: 'TIMEOUT',
+        message:
+          /others changed counters.expect "hot", and their writes can be delayed for only 4000 ms. Do slow/,
+      },
+    );
+  },
+);
 
 t.test('without the new levels, transactions have views and ask for nothing new by themselves', async (t) => {
   const bank = await new Bank({ features: () => RELEASE_0_2.features }).open();

@@ -20,7 +20,11 @@ t.test('a hold blocks exactly the writes that overlap what was read', async (t) 
     holds.claim(1, read, 1000);
     const span = someSpan();
     const expected = read.some(({ from, to }) => from <= span.to && span.from <= to);
-    assert.equal(holds.blockedUntilMs({ spans: [span] }, holds.newest), expected ? 1000 : 0, `round ${round}`);
+    assert.equal(
+      holds.blockedUntilMs({ spans: [span] }, holds.newest),
+      expected ? 1000 : 0,
+      `round ${round}`,
+    );
   }
   t.pass('2000 rounds');
 });

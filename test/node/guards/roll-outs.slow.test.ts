@@ -243,7 +243,11 @@ t.test('a node that was down and does the same wrong thing is no source', async 
   await cluster.simulation.run(1000);
   t.notOk((await cluster.balances()).includes(0 as never));
   await cluster.simulation.until('it gives up', () => cluster.errors.has(absent), 20_000);
-  t.match(cluster.errors.get(absent), { message: new RegExp(`(code of|Start) node ${leader.id}`) }, 'the advice names no witness');
+  t.match(
+    cluster.errors.get(absent),
+    { message: new RegExp(`(code of|Start) node ${leader.id}`) },
+    'the advice names no witness',
+  );
   await cluster.start(OLD, leader);
   await cluster.supervise(TOO_EARLY);
   t.strictSame(await cluster.balances(), [-50, -50, -50]);
@@ -268,7 +272,9 @@ t.test('nodes that all close right after an answer, and start with other code, k
     await cluster.send(['add', 0]);
     const closeAll = (): Promise<unknown> =>
       Promise.all(
-        [...others, leader].map((node) => new Promise((resolve) => node.run(() => resolve(node.raft!.close())))),
+        [...others, leader].map(
+          (node) => new Promise((resolve) => node.run(() => resolve(node.raft!.close()))),
+        ),
       );
     t.equal(await cluster.done(cluster.simulation.client().send(['add', -50]).finally(closeAll)), -50);
     for (const node of [leader, ...others]) node.crash(false);

@@ -54,7 +54,11 @@ t.test('after an orderly stop, a corrected command does not run an order that wa
   await close();
   await (await start(shop(2, false))).calls.send('refund', 'b');
   await close();
-  t.equal(readdirSync(answers()).length, 2, 'of the records that a snapshot covers, only the newest are kept');
+  t.equal(
+    readdirSync(answers()).length,
+    2,
+    'of the records that a snapshot covers, only the newest are kept',
+  );
 });
 
 t.test(

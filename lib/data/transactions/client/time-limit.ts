@@ -73,7 +73,11 @@ export class TimeLimit {
     if (this.error !== null) return;
     const details = { outcome: 'not_applied', cause: this.#signal?.reason as unknown } as const;
     const advice = code === 'TIMEOUT' ? this.advice : '';
-    this.error = new CordwoodError(code, `the transaction ${what}, and has changed nothing${advice}`, details);
+    this.error = new CordwoodError(
+      code,
+      `the transaction ${what}, and has changed nothing${advice}`,
+      details,
+    );
     this.onOver?.(this.error);
   }
 }
