@@ -281,11 +281,14 @@ export class AnswerCheck {
     const peer = answerer === id ? witness : answerer;
     // The witness knows of one entry. Whether later answers of this node rest on it, only the answerer can tell.
     if (state.effects!.answeredIndex < difference.index) this.#learn(peer, difference);
-    else if (peer === witness || !connected.has(peer)) this.#learn(peer, { ...difference, answeredBy: 'both' });
+    else if (peer === witness || !connected.has(peer))
+      this.#learn(peer, { ...difference, answeredBy: 'both' });
   }
 
   #learn(peer: NodeId, difference: Difference): void {
-    const dispute: Dispute = this.#differing.get(peer) ?? { report: { checkIndex: difference.index, answersHash: 0 } };
+    const dispute: Dispute = this.#differing.get(peer) ?? {
+      report: { checkIndex: difference.index, answersHash: 0 },
+    };
     const known = dispute.difference?.answeredBy;
     if (known !== 'both' && known !== difference.answeredBy) dispute.difference = difference;
     this.#differing.set(peer, dispute);
@@ -302,9 +305,8 @@ export class AnswerCheck {
     const byRole = peer === core.leader ? 'other' : core.role === 'leader' ? 'own' : null;
     const answeredBy = difference !== null ? difference.answeredBy : runsSameVersion ? null : byRole;
     const isContradicted = isContradiction(answeredBy);
-    if (runsSameVersion && isContradicted && dispute.others === undefined) this.#askOthers(peer, dispute);
-    // Asking may have decided it at once.
-    if (dispute.others === null || (this.isWrong as boolean)) return;
+    const needsOthers = runsSameVersion && isContradicted && dispute.others === undefined;
+    if (needsOthers ? this.#askOthers(peer, dispute) : dispute.others === null) return;
 
     const others = (dispute.others ?? []).filter(({ index }) => index > 0 && index === difference?.index);
     const alike = others.filter(
@@ -364,8 +366,11 @@ export class AnswerCheck {
     return this.#corrected.has(peer) || (isUnanswered && isUnchecked);
   }
 
-  /** Finds out whether this node is the odd one out, one of many, or whether no two nodes agree. */
-  #askOthers(peer: NodeId, dispute: Dispute): void {
+  /**
+   * Finds out whether this node is the odd one out, one of many, or whether no two nodes agree, and then judges. Returns
+   * false if there is nobody to ask.
+   */
+  #askOthers(peer: NodeId, dispute: Dispute): boolean {
     const { connected, core, effectsExchange, id: own, wake } = this.#deps;
     const asked = core.config.voters.filter((id) => id !== own && id !== peer && connected.has(id));
     const found: (Difference | null)[] = [];
@@ -377,6 +382,7 @@ export class AnswerCheck {
         this.#judge(peer, dispute);
         wake();
       });
+    return asked.length > 0;
   }
 
   #fetchState({ index, digest, peer }: Divergence, detail: string): void {

@@ -187,7 +187,8 @@ export class TransactionRunner<Handle> {
             attempt.end(hasFailed);
             resolve(ending);
           } catch (error) {
-            reject(error as Error);
+            const failure = error as Error;
+            reject(failure);
           }
         };
         attempt.beginEnd();
