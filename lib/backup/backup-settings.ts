@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { type BackupKey, parseKeys, readKeyFile } from './backup-keys.ts';
 import type { BackupStore } from './stores/backup-store.ts';
-import { DirectoryStore } from './stores/directory-store.ts';
+import { deviceOf, DirectoryStore } from './stores/directory-store.ts';
 import { type OpenStore, openStore } from './stores/open-store.ts';
 import type { S3Credentials } from './stores/s3-store.ts';
 import {
@@ -48,6 +48,8 @@ export interface ResolvedBackup extends OpenStore {
   readonly keepMs: number;
   readonly intervalMs: number;
   readonly restoreIfEmpty: boolean;
+  /** Resolves to whether it is a directory on the file system of the data. */
+  isBesideData(): Promise<boolean>;
 }
 
 export const DAY_MS = 86_400_000;
@@ -92,5 +94,11 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
   // Such a node has no memory of its own that there ever was a backup.
   const marked = restoreIfEmpty &&
     opened.directory !== undefined && { store: new DirectoryStore(opened.directory, true) };
-  return { ...opened, ...marked, keys, keepMs, intervalMs, restoreIfEmpty };
+  const isBesideData = async (): Promise<boolean> =>
+    opened.directory !== undefined &&
+    Promise.all([opened.directory, dataDir].map(deviceOf)).then(
+      ([one, other]) => one === other,
+      () => false,
+    );
+  return { ...opened, ...marked, keys, keepMs, intervalMs, restoreIfEmpty, isBesideData };
 }

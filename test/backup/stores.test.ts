@@ -1,10 +1,11 @@
 import { once } from 'node:events';
-import { readdirSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
 import { Repository } from '../../lib/backup/repository.ts';
 import type { BackupStore } from '../../lib/backup/stores/backup-store.ts';
+import { deviceOf, DirectoryStore } from '../../lib/backup/stores/directory-store.ts';
 import { openStore } from '../../lib/backup/stores/open-store.ts';
 import { s3AddressOf } from '../../lib/backup/stores/s3-address.ts';
 import { systemRuntime } from '../../lib/util/runtime.ts';
@@ -123,3 +124,25 @@ await t.test('a store that hangs is given up, and so is a call whose node stops'
   stop.abort();
   await t.rejects(call, { code: 'ABORTED' });
 });
+
+const MEMORY = '/dev/shm';
+const isApart = existsSync(MEMORY) && (await deviceOf(MEMORY)) !== (await deviceOf(process.cwd()));
+await t.test(
+  'a volume that is unmounted is not an empty one',
+  { skip: !isApart && 'needs two file systems' },
+  async (t) => {
+    const mount = `${testDir(t)}/mount`;
+    const volume = mkdtempSync(`${MEMORY}/cordwood-`);
+    t.teardown(() => rmSync(volume, { recursive: true, force: true }));
+    symlinkSync(volume, mount);
+    const store = new DirectoryStore(mount);
+    const put = (name: string): Promise<void> => store.put(`histories/${name}`, new Uint8Array(1));
+    for (const name of ['a', 'b']) await put(name);
+    rmSync(`${volume}/histories`, { recursive: true });
+    await t.resolves(put('c'), 'one that was emptied is');
+    rmSync(mount);
+    mkdirSync(mount);
+    for (const call of [() => put('d'), () => store.get('histories/c'), () => store.list('histories/', '')])
+      await t.rejects(call() as Promise<unknown>, /may not be mounted/);
+  },
+);

@@ -17,6 +17,8 @@ const NO_DIRECTORY_SYNC = ['EISDIR', 'EPERM', 'EACCES', 'EINVAL', 'ENOTSUP', 'EN
 export class DirectoryStore implements BackupStore {
   readonly #root: string;
   readonly #needsMark: boolean;
+  /** Of the file system on which the mark was last seen. */
+  #device: number | null = null;
   #isSwept = false;
 
   /** `needsMark`: a directory that was not prepared for a backup is unavailable, and not empty. */
@@ -60,13 +62,15 @@ export class DirectoryStore implements BackupStore {
     while (folder !== '.' && folder !== MARK && (await isRemoved(folder))) folder = path.dirname(folder);
   }
 
+  /** Without this, a volume that is unmounted would look empty, and the backup would go on in its mount point. */
   async #checkMark(): Promise<void> {
-    if (!this.#needsMark) return;
     const mark = path.join(this.#root, MARK);
-    if ((await fs.stat(mark).catch(ignoring(['ENOENT'], null))) !== null) return;
-    throw new Error(
-      `it has no folder "${MARK}", so its volume may not be mounted. To begin a new backup there, create ${mark}`,
-    );
+    const status = await fs.stat(mark).catch(ignoring(['ENOENT'], null));
+    if (status !== null) this.#device = status.dev;
+    else if (this.#needsMark || (this.#device !== null && this.#device !== (await deviceOf(this.#root))))
+      throw new Error(
+        `it has no folder "${MARK}", so its volume may not be mounted. To begin a new backup there, create ${mark}`,
+      );
   }
 
   async *#walk(folder: string, prefix: string, after: string): AsyncGenerator<string> {
@@ -113,6 +117,13 @@ export class DirectoryStore implements BackupStore {
         await fs.rm(path.join(folder, name), { force: true });
     }
   }
+}
+
+/** Resolves to the file system that has this directory, or would have it. */
+export async function deviceOf(directory: string): Promise<number> {
+  const status = await fs.stat(directory).catch(ignoring(['ENOENT'], null));
+  const parent = path.dirname(path.resolve(directory));
+  return status?.dev ?? (parent === directory ? 0 : deviceOf(parent));
 }
 
 /** Like `readFile`, but in one call instead of one for each 512 KiB. */

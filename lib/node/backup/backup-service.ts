@@ -6,7 +6,7 @@ import { pause } from '../../util/runtime.ts';
 import type { BackupStatus, NodeService, ServiceDefinition, ServiceDeps } from '../services/node-service.ts';
 import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { ClaimKeeper } from './claim-keeper.ts';
-import { beginHistory, type Destination, endRest, findHistory } from './find-history.ts';
+import { beginHistory, type Destination, endRest, findHistory, markFollower } from './find-history.ts';
 import { HistoryWriter, SHARED } from './history-writer.ts';
 import { LeaderTerm } from './leader-term.ts';
 import { OwnLog } from './own-log.ts';
@@ -17,7 +17,11 @@ const LATE_MS = 10_000;
 const STOPPED_MS = 300_000;
 /** How often a follower asks the store, while it keeps log that it could drop. */
 const PEEK_MS = 10_000;
+/** The same until it has found the history, which a new cluster has in a moment. */
+const FIRST_PEEK_MS = 250;
 const FINDING = 'finding the place in the backup';
+const BESIDE_DATA =
+  'backup: its directory is on the same file system as the data, and would be lost with that. Is its volume mounted?';
 
 /** Ships the leader's state and log to a store (docs/backup.md). No write ever waits for it. */
 export function backupService(settings: ResolvedBackup): ServiceDefinition {
@@ -41,7 +45,9 @@ class BackupService implements NodeService {
   #knownIndex: Index = 0;
   #nextPeekMs = 0;
   /** It grows while the store makes no progress, as when the leader has no backup set. */
-  #peekPauseMs = PEEK_MS;
+  #peekPauseMs = FIRST_PEEK_MS;
+  /** The history that is known to have this node's `Source`. */
+  #marked: string | null = null;
   #earlierBytes = 0;
 
   constructor(node: ServiceDeps, settings: ResolvedBackup) {
@@ -57,6 +63,11 @@ class BackupService implements NodeService {
   }
 
   async start(): Promise<void> {
+    // Not awaited: a network file system may hang.
+    void this.#settings.isBesideData().then((isBeside) => {
+      if (isBeside && !this.#stopped.signal.aborted)
+        this.#node.logger.warn({ to: this.#settings.shown }, BESIDE_DATA);
+    });
     await this.#claims?.start();
   }
 
@@ -68,8 +79,10 @@ class BackupService implements NodeService {
       if (term !== 0) this.#beginTerm();
     }
     if (term !== 0) this.#writer?.turn();
-    else if (nowMs >= this.#nextPeekMs && (log.snapshots.latest?.meta.index ?? 0) > this.#knownIndex)
-      void this.#peek();
+    else if (nowMs >= this.#nextPeekMs) {
+      const isNew = this.#marked === null && core.role === 'follower' && core.commitIndex > 0;
+      if (isNew || (log.snapshots.latest?.meta.index ?? 0) > this.#knownIndex) void this.#peek();
+    }
   }
 
   keepsLogAfter(): Index {
@@ -159,6 +172,7 @@ class BackupService implements NodeService {
       const destination = await leader.persist(FINDING, 5_000, signal, find);
       const writer = new HistoryWriter(leader, destination, this.#behindSinceMs);
       const { history, head } = destination;
+      this.#marked = history.name;
       logger.info(
         { to: this.#settings.shown, history: history.name, after: head?.index },
         'backup: shipping',
@@ -211,6 +225,8 @@ class BackupService implements NodeService {
         const standing = await log.compare(committed, bases, 0);
         if (standing.is !== 'own') continue;
         this.#knownIndex = Math.max(this.#knownIndex, standing.head.index);
+        if (this.#marked !== history.name) await markFollower(repository, history, this.#node);
+        this.#marked = history.name;
         break;
       }
       if (this.#knownIndex === before)

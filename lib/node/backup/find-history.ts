@@ -10,6 +10,8 @@ import {
   Sources,
   writeSign,
 } from '../../backup/object-names.ts';
+import type { Repository } from '../../backup/repository.ts';
+import type { ServiceDeps } from '../services/node-service.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
 /** Where a leader ships to. */
@@ -89,10 +91,24 @@ export async function endRest({ repository }: LeaderTerm, history: History): Pro
     await writeSign(repository, history, { timeMs: extent.seenMs + 1, rests: 0 });
 }
 
-function sourceOf({ node }: LeaderTerm): { incarnation: number; place: number } {
+/**
+ * Notes a follower's directory in a history, unless that knows the node. Otherwise a copy of all volumes would pass for the
+ * original whenever a node leads it that has never led here.
+ */
+export async function markFollower(
+  repository: Repository,
+  history: History,
+  node: ServiceDeps,
+): Promise<void> {
+  const { incarnation } = sourceOf({ node });
+  const [next] = await Sources.all(repository, history, incarnation);
+  if (next?.incarnation !== incarnation) await markSource({ node, repository }, history);
+}
+
+function sourceOf({ node }: Pick<LeaderTerm, 'node'>): { incarnation: number; place: number } {
   return { incarnation: crc32(node.incarnation), place: node.environment.place ?? 0 };
 }
 
-function markSource(leader: LeaderTerm, history: History): Promise<void> {
+function markSource(leader: Pick<LeaderTerm, 'node' | 'repository'>, history: History): Promise<void> {
   return leader.repository.put(Sources.nameOf(history, sourceOf(leader)), new Uint8Array(0));
 }

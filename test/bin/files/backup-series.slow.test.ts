@@ -2,9 +2,13 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
-import { cordwood } from '../../support/run-program.ts';
+import { CommandHost, type CommandResult } from '../support/run-command.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';
 import { testDir } from '../../support/test-dir.ts';
+
+const host = new CommandHost();
+t.teardown(() => host.close());
+const cordwood = (args: readonly string[]): Promise<CommandResult> => host.run(args);
 
 t.test('--keep names backups by time and removes the oldest', async (t) => {
   const cluster = await MemoryCluster.start(t, 1);

@@ -6,9 +6,13 @@ import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { KEY } from '../../backup/support/memory-store.ts';
 import { freePorts } from '../../support/free-ports.ts';
-import { cordwood, type Finished } from '../../support/run-program.ts';
+import { CommandHost, type CommandResult } from '../support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+
+const host = new CommandHost();
+t.teardown(() => host.close());
+const cordwood = (args: readonly string[]): Promise<CommandResult> => host.run(args);
 
 const dir = testDir(t);
 const [backup, keyFile] = [`${dir}/backup`, `${dir}/key`];
@@ -32,8 +36,9 @@ function filesIn(folder: string): string[] {
     .sort();
 }
 
-const withKey = (...args: string[]): Promise<Finished> => cordwood([...args, '--backup-key-file', keyFile]);
-const into = (...args: string[]): Promise<Finished> =>
+const withKey = (...args: string[]): Promise<CommandResult> =>
+  cordwood([...args, '--backup-key-file', keyFile]);
+const into = (...args: string[]): Promise<CommandResult> =>
   withKey('restore', backup, '--addr', server.address, ...args);
 
 for (let n = 1; n <= 3; n++) await client.map('orders').put(`order-${n}`, { n });

@@ -5,9 +5,13 @@ import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
 import { RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { freePorts } from '../../support/free-ports.ts';
-import { cordwood } from '../../support/run-program.ts';
+import { CommandHost, type CommandResult } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+
+const host = new CommandHost();
+t.teardown(() => host.close());
+const cordwood = (args: readonly string[]): Promise<CommandResult> => host.run(args);
 
 setDefaultBackendFactory(createCordwoodBackend);
 

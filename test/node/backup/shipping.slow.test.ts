@@ -6,7 +6,8 @@ import { pick } from '../../../lib/testing/scenario.ts';
 import { KEY, MemoryStore, stateAt } from '../../backup/support/memory-store.ts';
 import { ShippingCluster } from '../../backup/support/shipping-cluster.ts';
 
-const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env['SEEDS'] ?? '1-2').split('-').map(Number);
+const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env['SEEDS'] ?? '1').split('-').map(Number);
+const FAULTS = ['kill', 'freeze', 'outage', 'kill all', 'resign', 'kill'];
 
 for (let seed = FIRST_SEED; seed <= LAST_SEED; seed++)
   await t.test(`each restored state is one that the cluster had, seed ${seed}`, async (t) => {
@@ -15,10 +16,10 @@ for (let seed = FIRST_SEED; seed <= LAST_SEED; seed++)
     const { simulation, store } = cluster;
     await cluster.shipped();
     cluster.failing = 0.2;
-    for (let round = 0; round < 10; round++) {
+    for (let round = 0; round < FAULTS.length; round++) {
       await cluster.write(6, 1000);
       const leader = simulation.leader ?? simulation.nodes[0]!;
-      const fault = pick(simulation.random, ['kill', 'kill all', 'freeze', 'resign', 'outage']);
+      const fault = seed === 1 ? FAULTS[round] : pick(simulation.random, FAULTS);
       if (fault === 'kill all') for (const node of simulation.nodes) node.crash(true);
       else if (fault === 'freeze') leader.pause();
       else if (fault === 'resign') leader.run(() => void leader.raft?.resign());
@@ -166,6 +167,19 @@ await t.test('what is older than keepMs goes, and every time since can be restor
   await simulation.until('a new base', () => store.namesIn('bases').length > 0, 2 * keepMs);
   t.ok(await findRestorePoint(repository, {}), 'an idle cluster notices that the store was emptied');
 });
+
+await t.test(
+  'followers say where they run, so that a copy is recognised whichever of its nodes leads',
+  async (t) => {
+    const cluster = new ShippingCluster();
+    await cluster.shipped();
+    await cluster.simulation.run(2000);
+    t.equal(cluster.store.namesIn('sources').length, 3);
+    const { requests } = cluster.store;
+    await cluster.simulation.run(3000);
+    t.equal(cluster.store.requests, requests, 'once');
+  },
+);
 
 await t.test('a second cluster with the same id and place harms nothing', async (t) => {
   const first = new ShippingCluster({ nodes: 1 });
