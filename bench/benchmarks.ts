@@ -42,6 +42,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'puts at a fixed rate, beside Redis',
     short: '--systems=cordwood --rate=100 --keys=100 --secs=0.2 --rounds=1',
   },
+  everyday: {
+    program: 'apps/everyday/main',
+    measures: 'CPU at moderate rates, cold nodes, a rolling restart',
+    short: '--parts=rolling --rounds=1 --scale=0.05',
+  },
   backup: {
     program: 'backup',
     measures: 'a continuous backup: what it loses and costs, and a restore',

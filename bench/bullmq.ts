@@ -42,6 +42,7 @@ npm run bench -- bullmq [options]
   --heat=3             turns before those, in which V8 compiles the code
   --log-ahead=256      MiB of room that nodes of \`cordwood start\` make ready ahead of their logs
   --data=DIR           where all data goes
+  --json               before the tables, a line of JSON for each figure
 
 Redis and PostgreSQL take part if they are installed, PostgreSQL only after: npm ci --prefix bench/peers
 `;
@@ -57,6 +58,7 @@ const args = new Arguments(USAGE, {
   heat: '3',
   'log-ahead': '256',
   data: '',
+  json: '',
 });
 
 interface Store {
@@ -106,7 +108,11 @@ try {
   for (let round = -args.number('heat'); round < args.number('rounds', 1); round++) {
     for (const [store, figures] of rounds) {
       const measured = await measureAll(store);
-      if (round >= 0) figures.push(measured);
+      if (round < 0) continue;
+      figures.push(measured);
+      if (args.flag('json'))
+        for (const [at, column] of COLUMNS.entries())
+          process.stdout.write(`${JSON.stringify({ store: store.name, column, ...measured[at] })}\n`);
     }
   }
   process.stdout.write(`${hardware()}\n\nJobs each second, and compared with the first store:\n\n`);

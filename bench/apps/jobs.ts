@@ -4,14 +4,13 @@
  */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { pathToFileURL } from 'node:url';
-import { Client } from '../../lib/client/index.ts';
 import { LoadTimer, Meter, present } from '../peers/contestant.ts';
 import type { JobBroker } from '../peers/queues/job-broker.ts';
 import { startBullMq } from '../peers/queues/bullmq.ts';
 import { startRabbitMq } from '../peers/queues/rabbitmq.ts';
 import { Arguments } from '../support/arguments.ts';
 import { throughputChart } from '../support/report/chart.ts';
+import { loadCheckout, nameOfCheckout } from '../support/checkout.ts';
 import { Cluster } from '../support/cluster.ts';
 import { DiskCounters } from '../support/probes/disk-counters.ts';
 import type { Point } from '../support/load/measure.ts';
@@ -94,7 +93,7 @@ try {
     const start = PEERS.get(name);
     const other =
       start === undefined
-        ? await startCordwood(path.basename(path.resolve(name)), name)
+        ? await startCordwood(nameOfCheckout(name), name)
         : present(await start(path.join(directory, name)));
     if (other !== null) brokers.push(other);
   }
@@ -119,22 +118,16 @@ if (shown.some(({ faults }) => faults.length > 0)) process.exitCode = 1;
 
 /** Starts three nodes, and connects to them with the client of the same checkout; null: this one. */
 async function startCordwood(name: string, checkout: string | null): Promise<JobBroker> {
-  const built = (file: string): string => path.resolve(checkout!, 'dist', file);
+  const built = await loadCheckout(checkout);
   const cluster = await Cluster.start({
     nodes: 3,
     directory: path.join(directory, name),
-    command: checkout === null ? undefined : built('bin/cordwood.js'),
+    command: built.command,
     logAheadMb: args.number('log-ahead'),
     profileDirectory: (checkout === null && args.text('profile')) || undefined,
   });
-  const library =
-    checkout === null
-      ? { Client }
-      : ((await import(pathToFileURL(built('lib/client/index.js')).href)) as { Client: typeof Client });
-  const connect = (): Promise<Client> =>
-    library.Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
-  const producer = await connect();
-  const worker = connections === 1 ? producer : await connect();
+  const producer = await built.connect(cluster.addresses);
+  const worker = connections === 1 ? producer : await built.connect(cluster.addresses);
   const queue = producer.queue('bench');
   const groups = args.number('groups');
   let pushed = 0;

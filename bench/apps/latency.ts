@@ -2,15 +2,17 @@
  * `npm run bench -- latency`: the tail of the latency of puts at a fixed rate, timed from when each was due. Cordwood runs
  * with snapshots and without, beside one Redis that syncs its log. All are up, and are measured in turn.
  */
+import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
-import { Client } from '../../lib/client/index.ts';
 import { type Absent, present } from '../peers/contestant.ts';
 import { NOT_INSTALLED, npmPeer } from '../peers/npm-peer.ts';
 import { NO_REDIS, startSyncedRedis } from '../peers/stores/redis-server.ts';
 import { Arguments } from '../support/arguments.ts';
+import { loadCheckout, nameOfCheckout } from '../support/checkout.ts';
 import { Cluster } from '../support/cluster.ts';
 import { DiskCounters } from '../support/probes/disk-counters.ts';
+import { sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
 import { Histogram } from '../support/report/histogram.ts';
 import { median } from '../support/report/medians.ts';
 import { grouped, hardware, table } from '../support/report/report.ts';
@@ -26,9 +28,9 @@ npm run bench -- latency [options]
   --value=1000         bytes of a value
   --secs=45            seconds of a turn
   --rounds=5           turns; the table shows medians, and the range of the 99th percentile
-  --systems=cordwood,no-snapshots,redis   who takes part
+  --systems=cordwood,no-snapshots,redis   who takes part; also the directory of a built checkout
   --data=DIR           where all data goes
-  --json               a line of JSON for each turn, with the longest latency of each second
+  --json               a line of JSON for each turn, with the servers' CPU for a put, and the longest latency of each second
 
 Redis takes part if it is installed (Debian: redis-server), and its client: npm ci --prefix bench/peers
 `;
@@ -54,6 +56,7 @@ const NEVER_MB = 1_000_000;
 
 interface Store {
   readonly name: string;
+  readonly pids: readonly number[];
   put(key: string, value: Buffer): Promise<unknown>;
   stop(): Promise<void>;
 }
@@ -80,8 +83,8 @@ const turns = new Map<Store, number[][]>();
 let puts = 0;
 try {
   for (const name of args.list('systems')) {
-    if (!(name in starters)) throw new RangeError(`--systems names ${name}, which is unknown`);
-    const store = present(await starters[name]!(name));
+    if (!(name in starters) && !existsSync(name)) throw new RangeError(`--systems names ${name}, which is unknown`);
+    const store = present(await (starters[name]?.(name) ?? startCordwood(nameOfCheckout(name), [], name)));
     if (store === null) continue;
     turns.set(store, []);
     for (let done = 0; done < keys; done += FILL_AT_ONCE)
@@ -91,10 +94,12 @@ try {
   for (let round = 0; round < args.number('rounds', 1); round++)
     for (const [store, own] of round % 2 === 0 ? turns : [...turns].toReversed()) {
       await disk.settled();
+      const before = { puts, cpuMs: sumCpuMs(usageOf(store.pids)) };
       const { figures, longestMs } = await measure(store, args.number('secs', 0.01));
+      const cpuUs = (1000 * (sumCpuMs(usageOf(store.pids)) - before.cpuMs)) / (puts - before.puts);
       own.push(figures);
       if (args.flag('json'))
-        process.stdout.write(`${JSON.stringify({ peer: store.name, figures, longestMs })}\n`);
+        process.stdout.write(`${JSON.stringify({ peer: store.name, figures, cpuUs, longestMs })}\n`);
     }
 } finally {
   for (const store of turns.keys()) await store.stop();
@@ -135,12 +140,14 @@ async function measure(store: Store, seconds: number): Promise<{ figures: number
   return { figures: SHARES.map((share) => latencies.percentile(share)), longestMs };
 }
 
-async function startCordwood(name: string, flags: readonly string[]): Promise<Store> {
-  const cluster = await Cluster.start({ nodes: 3, directory: path.join(directory, name), args: flags });
-  const client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
+async function startCordwood(name: string, flags: readonly string[], checkout: string | null = null): Promise<Store> {
+  const built = await loadCheckout(checkout);
+  const cluster = await Cluster.start({ nodes: 3, directory: path.join(directory, name), command: built.command, args: flags });
+  const client = await built.connect(cluster.addresses);
   const map = client.map('bench');
   return {
     name,
+    pids: cluster.pids,
     put: (key, bytes) => map.put(key, bytes),
     stop: async () => {
       await client.close();
@@ -161,6 +168,7 @@ async function startRedis(name: string): Promise<Store | Absent> {
   });
   return {
     name,
+    pids: [server.pid],
     put: (key, bytes) => redis.set(key, bytes),
     stop: async () => {
       redis.disconnect();
