@@ -67,6 +67,12 @@ const IDLE_SCRUB_SPEED = 16;
 
 /** After this long without a write, the log will probably stay idle for a while. */
 const QUIET_MS = 5;
+/**
+ * The same after a steady stream of writes. At 200 a second, the thread would otherwise wake up between any two of them, and
+ * note the length of the log in another file.
+ */
+const QUIET_AFTER_STREAM_MS = 25;
+const STREAM_WRITES = 64;
 /** If a log is never idle, one step of preparation is done after this many blocks, provided that they are small. */
 const STEP_BLOCKS = 32;
 
@@ -87,6 +93,8 @@ class LogThread {
   readonly #spaceChecks: PeriodicTask;
   /** When there last was something to do. */
   #workedMs = 0;
+  /** How often in a row there was something to do before a stream would have counted as over. */
+  #streak = 0;
   /** When this round of the scrubber began, in milliseconds since 1970. */
   #roundMs = 0;
   /** For how long this round of the scrubber has run at the higher speed. It rests for as long again. */
@@ -191,6 +199,7 @@ class LogThread {
       }
       const now = performance.now();
       if (worked) {
+        this.#streak = now - this.#workedMs < QUIET_AFTER_STREAM_MS ? this.#streak + 1 : 0;
         this.#workedMs = now;
         // After an idle time, the next check may be ten seconds away, and writes can fill the disk sooner.
         this.#spaceChecks.hurry(now);
@@ -209,7 +218,7 @@ class LogThread {
       const wakeMs = Math.min(
         taskMs,
         this.#removal.dueMs,
-        isPreparing ? this.#workedMs + QUIET_MS : Infinity,
+        isPreparing ? this.#quietAtMs : Infinity,
       );
       asleep = wakeMs <= now || (this.#ring.sleep(wakeMs - now) && performance.now() >= taskMs);
     }
@@ -217,12 +226,16 @@ class LogThread {
     setImmediate(this.#run);
   };
 
+  get #quietAtMs(): number {
+    return this.#workedMs + (this.#streak < STREAM_WRITES ? QUIET_MS : QUIET_AFTER_STREAM_MS);
+  }
+
   /**
    * Preparation costs a sync of its own, and an append that arrives meanwhile waits for it. A busy log that writes
    * large blocks gains nothing from it, because it would use up the prepared zeros at once.
    */
   #mayPrepare(now: number): boolean {
-    if (now - this.#workedMs >= QUIET_MS) return true;
+    if (now >= this.#quietAtMs) return true;
     const blocks = this.#scheduler.blocks - this.#blocksBefore;
     if (blocks < STEP_BLOCKS) return false;
     const bytes = this.#scheduler.blockBytes - this.#bytesBefore;

@@ -361,8 +361,8 @@ class SharedBuffers {
    * may refer to many.
    */
   trim(): void {
-    for (const [buffer, id] of this.#ids) {
-      if (this.#ids.size <= 1 || (this.#ids.size <= MAX_BUFFERS && this.#bytes <= MAX_BYTES)) return;
+    while (this.#ids.size > MAX_BUFFERS || (this.#ids.size > 1 && this.#bytes > MAX_BYTES)) {
+      const [buffer, id] = this.#ids.entries().next().value!;
       this.#ids.delete(buffer);
       this.#bytes -= buffer.byteLength;
       this.#post({ kind: 'forget', id });
