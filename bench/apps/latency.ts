@@ -83,7 +83,8 @@ const turns = new Map<Store, number[][]>();
 let puts = 0;
 try {
   for (const name of args.list('systems')) {
-    if (!(name in starters) && !existsSync(name)) throw new RangeError(`--systems names ${name}, which is unknown`);
+    if (!(name in starters) && !existsSync(name))
+      throw new RangeError(`--systems names ${name}, which is unknown`);
     const store = present(await (starters[name]?.(name) ?? startCordwood(nameOfCheckout(name), [], name)));
     if (store === null) continue;
     turns.set(store, []);
@@ -140,9 +141,18 @@ async function measure(store: Store, seconds: number): Promise<{ figures: number
   return { figures: SHARES.map((share) => latencies.percentile(share)), longestMs };
 }
 
-async function startCordwood(name: string, flags: readonly string[], checkout: string | null = null): Promise<Store> {
+async function startCordwood(
+  name: string,
+  flags: readonly string[],
+  checkout: string | null = null,
+): Promise<Store> {
   const built = await loadCheckout(checkout);
-  const cluster = await Cluster.start({ nodes: 3, directory: path.join(directory, name), command: built.command, args: flags });
+  const cluster = await Cluster.start({
+    nodes: 3,
+    directory: path.join(directory, name),
+    command: built.command,
+    args: flags,
+  });
   const client = await built.connect(cluster.addresses);
   const map = client.map('bench');
   return {

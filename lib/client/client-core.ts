@@ -153,6 +153,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
 
   /** Resolves when all calls made so far have ended, whatever their outcome. */
   drain(): Promise<void> {
+    this.#dispatcher.maker.makePostponed();
     this.#dispatcher.maker.makeDeferred();
     return this.#dispatcher.calls.drained();
   }
@@ -272,7 +273,9 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       timeoutMs: this.#dispatcher.settings.timeoutMs,
       pin: () => this.#dispatcher.pin(),
       readAtLeader: (decode, writeBody) => refusal() ?? this.#dispatcher.readAtLeader(decode, writeBody),
-      beforeNextCall: (makeCall) => this.#dispatcher.maker.defer(makeCall),
+      beforeNextCall: (makeCall, mayWait) =>
+        mayWait === true ? this.#dispatcher.maker.postpone(makeCall) : this.#dispatcher.maker.defer(makeCall),
+      expectMany: () => this.#dispatcher.sender.expectMany(),
       waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),
       read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),
     };

@@ -56,8 +56,10 @@ export interface PartCalls {
     sinceMs: number,
     writeBody: (out: ByteWriter) => void,
   ) => Promise<boolean>;
-  /** See `CallMaker.defer`. */
-  readonly beforeNextCall: (makeCall: () => void) => void;
+  /** See `CallMaker.defer`, or with `mayWait` `CallMaker.postpone`. */
+  readonly beforeNextCall: (makeCall: () => void, mayWait?: boolean) => void;
+  /** See `Sender.expectMany`. */
+  readonly expectMany?: (() => void) | undefined;
   readonly read: <T>(
     options: QueryOptions | undefined,
     decode: Decode<T>,

@@ -45,7 +45,15 @@ const rounds = args.number('rounds', 1);
 const scale = args.number('scale', 0.01);
 const directory = scratchDirectory(args.text('data'));
 const rows: string[][] = [];
-const PARTS: Readonly<Record<string, () => Promise<void>>> = { jobs, puts, tail, cold, rolling, peak, bullmq };
+const PARTS: Readonly<Record<string, () => Promise<void>>> = {
+  jobs,
+  puts,
+  tail,
+  cold,
+  rolling,
+  peak,
+  bullmq,
+};
 
 /** A figure of the system with this name; undefined if it has not taken part. */
 type FigureOf = (name: string) => number | undefined;
@@ -75,7 +83,11 @@ async function jobs(): Promise<void> {
     'p99, ms': 'p99_ms',
   } as const;
   for (const [what, key] of Object.entries(figures))
-    addRow(`200 jobs/s: ${what}`, (name) => points.find(({ peer }) => peer === name)?.[key] ?? undefined, 'RabbitMQ');
+    addRow(
+      `200 jobs/s: ${what}`,
+      (name) => points.find(({ peer }) => peer === name)?.[key] ?? undefined,
+      'RabbitMQ',
+    );
 }
 
 async function peak(): Promise<void> {
@@ -90,16 +102,29 @@ async function peak(): Promise<void> {
 
 async function puts(): Promise<void> {
   const of = await putFigures(others, 8);
-  addRow('10,000 puts/s: CPU of the nodes, µs', of(({ cpuUs }) => cpuUs));
-  addRow('10,000 puts/s: p50, ms', of(({ figures }) => figures[0]!));
-  addRow('10,000 puts/s: p99, ms', of(({ figures }) => figures[1]!));
+  addRow(
+    '10,000 puts/s: CPU of the nodes, µs',
+    of(({ cpuUs }) => cpuUs),
+  );
+  addRow(
+    '10,000 puts/s: p50, ms',
+    of(({ figures }) => figures[0]!),
+  );
+  addRow(
+    '10,000 puts/s: p99, ms',
+    of(({ figures }) => figures[1]!),
+  );
 }
 
 async function tail(): Promise<void> {
   const neighbour = fork(fileURLToPath(new URL('half-core.js', import.meta.url)));
   try {
     const of = await putFigures([...others, 'redis'], 7);
-    addRow('10,000 puts/s, half a core taken: p99.9, ms', of(({ figures }) => figures[2]!), 'redis');
+    addRow(
+      '10,000 puts/s, half a core taken: p99.9, ms',
+      of(({ figures }) => figures[2]!),
+      'redis',
+    );
   } finally {
     neighbour.kill();
   }
@@ -109,7 +134,9 @@ async function cold(): Promise<void> {
   const turns = await inTurns((checkout, data) => coldStart(checkout, data, scale));
   const what = '10,000 puts/s on new nodes: longest wait';
   addRow(`${what} in 3 s, ms`, (name) => medianOf(turns.get(name), ({ coldMs }) => coldMs));
-  addRow(`${what} against a warm second`, (name) => medianOf(turns.get(name), ({ coldMs, warmMs }) => coldMs / warmMs));
+  addRow(`${what} against a warm second`, (name) =>
+    medianOf(turns.get(name), ({ coldMs, warmMs }) => coldMs / warmMs),
+  );
 }
 
 async function rolling(): Promise<void> {
@@ -124,23 +151,35 @@ async function bullmq(): Promise<void> {
   ]);
   for (const column of [...new Set(turns.map((turn) => turn.column))].slice(0, 2)) {
     const of = (store: string): number | undefined =>
-      medianOf(turns.filter((turn) => turn.store.split(',')[0] === store && turn.column === column), ({ perSecond }) => perSecond);
+      medianOf(
+        turns.filter((turn) => turn.store.split(',')[0] === store && turn.column === column),
+        ({ perSecond }) => perSecond,
+      );
     addRow(`BullMQ, jobs/s: ${column}`, of, 'Redis');
   }
 }
 
 async function jobPoints(flags: readonly string[]): Promise<Point[]> {
   const beside = `--beside=${['rabbitmq', ...others].join(',')}`;
-  return medians(await linesOf<Point>('../jobs', [...flags, beside, `--log-ahead=${Math.floor(256 * scale)}`]));
+  return medians(
+    await linesOf<Point>('../jobs', [...flags, beside, `--log-ahead=${Math.floor(256 * scale)}`]),
+  );
 }
 
-async function putFigures(beside: readonly string[], seconds: number): Promise<(figure: (turn: PutTurn) => number) => FigureOf> {
+async function putFigures(
+  beside: readonly string[],
+  seconds: number,
+): Promise<(figure: (turn: PutTurn) => number) => FigureOf> {
   const turns = await linesOf<PutTurn>('../latency', [
     `--systems=${['cordwood', ...beside].join(',')}`,
     `--secs=${seconds * scale}`,
     `--keys=${Math.ceil(200_000 * scale)}`,
   ]);
-  return (figure) => (name) => medianOf(turns.filter(({ peer }) => peer === (name === OURS ? 'cordwood' : name)), figure);
+  return (figure) => (name) =>
+    medianOf(
+      turns.filter(({ peer }) => peer === (name === OURS ? 'cordwood' : name)),
+      figure,
+    );
 }
 
 /** Runs another benchmark, and returns its lines of JSON. */
@@ -149,11 +188,16 @@ async function linesOf<Line>(program: string, flags: readonly string[]): Promise
   const all = [file, ...flags, `--rounds=${rounds}`, `--data=${directory}`, '--json'];
   const { stdout, stderr } = await promisify(execFile)(process.execPath, all);
   process.stderr.write(stderr);
-  return stdout.split('\n').filter((line) => line.startsWith('{')).map((line) => JSON.parse(line) as Line);
+  return stdout
+    .split('\n')
+    .filter((line) => line.startsWith('{'))
+    .map((line) => JSON.parse(line) as Line);
 }
 
 /** Measures each checkout once in each round. Returns the results by name. */
-async function inTurns<T>(measure: (checkout: Checkout, data: string) => Promise<T>): Promise<Map<string, T[]>> {
+async function inTurns<T>(
+  measure: (checkout: Checkout, data: string) => Promise<T>,
+): Promise<Map<string, T[]>> {
   const checkouts = [...(await Promise.all([null, ...others].map(loadCheckout))).entries()];
   const turns = new Map(names.map((name): [string, T[]] => [name, []]));
   for (let round = 0; round < rounds; round++)

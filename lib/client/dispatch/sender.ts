@@ -104,6 +104,11 @@ export class Sender {
     else this.#runtime.defer(this.#flushNow);
   }
 
+  /** Lets the next calls leave together, at the end of the turn, although the last one was alone. */
+  expectMany(): void {
+    this.#wasAlone = false;
+  }
+
   /** A call is not on the wire any more. */
   offWire(call: Call): void {
     this.inFlight -= call.count;

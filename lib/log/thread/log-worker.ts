@@ -215,11 +215,7 @@ class LogThread {
         continue;
       }
       const taskMs = Math.min(now + MAX_SLEEP_MS, this.#scrubbing.dueMs, this.#spaceChecks.dueMs);
-      const wakeMs = Math.min(
-        taskMs,
-        this.#removal.dueMs,
-        isPreparing ? this.#quietAtMs : Infinity,
-      );
+      const wakeMs = Math.min(taskMs, this.#removal.dueMs, isPreparing ? this.#quietAtMs : Infinity);
       asleep = wakeMs <= now || (this.#ring.sleep(wakeMs - now) && performance.now() >= taskMs);
     }
     for (const task of [this.#scrubbing, this.#spaceChecks]) task.runIfDue(performance.now());

@@ -1,7 +1,8 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { arrayLength, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { decodeAnswerValue } from '../../../machine/shared/answer-value.ts';
 import { soon } from '../../../util/runtime.ts';
@@ -33,19 +34,33 @@ export class SharedAcks {
   #notes: unknown[] = [];
   #listeners: AckListener<Acked, unknown>[] = [];
   #keepsOrder = false;
+  /** Whether a microtask will send them. */
+  #isDue = false;
 
   constructor(calls: PartCalls, queue: string) {
     this.#calls = calls;
     this.#queue = queue;
   }
 
-  /** Sends the ack in a microtask. `note` is passed on to the listener. */
-  add<Job extends Acked, Note>(job: Job, note: Note, listener: AckListener<Job, Note>): void {
+  /**
+   * Sends the ack in a microtask, or with `mayWait` before the client's next call or at `flush`. `note` is passed on to the
+   * listener.
+   */
+  add<Job extends Acked, Note>(
+    job: Job,
+    note: Note,
+    listener: AckListener<Job, Note>,
+    mayWait = false,
+  ): void {
     this.#notes.push(note);
     this.#listeners.push(listener as AckListener<Acked, unknown>);
-    const count = this.#jobs.push(job);
-    if (count === 1) soon(this.flush);
-    else if (count === MAX_SHARED_ACKS) this.flush();
+    if (this.#jobs.push(job) === MAX_SHARED_ACKS) this.flush();
+    // A push of the same key that overtook the ack would be taken for a repeat of the finished job.
+    else if (mayWait) this.#calls.beforeNextCall(this.flush, true);
+    else if (!this.#isDue) {
+      this.#isDue = true;
+      soon(this.flush);
+    }
   }
 
   /** Lets the acks so far keep their place in the order of the client's calls. */
@@ -60,22 +75,24 @@ export class SharedAcks {
 
   /** Sends the acks so far. */
   readonly flush = (): void => {
-    const [jobs, notes, listeners] = [this.#jobs, this.#notes, this.#listeners];
+    const jobs = this.#jobs;
     if (jobs.length === 0) return;
+    const notes = this.#notes;
+    const listeners = this.#listeners;
+    this.#isDue = false;
     this.#jobs = [];
     this.#notes = [];
     this.#listeners = [];
     const tell = (left: ReadonlySet<number> | null, error?: Error): void => {
       for (let i = 0; i < jobs.length; i++) listeners[i]!(jobs[i]!, notes[i], left?.has(i) === false, error);
     };
-    if (jobs.length === 1 || this.#calls.level('queue') < QueueLevel.debounce) tell(null);
+    if (this.#calls.level('queue') < QueueLevel.debounce) tell(null);
     else this.send(jobs).then(tell, (error: unknown) => tell(null, isAboutAll(error) ? error : undefined));
   };
 
   /** Resolves to the places of the jobs that the command has not settled. */
-  async send(jobs: readonly Acked[]): Promise<ReadonlySet<number>> {
-    const places = await this.#calls.write(undefined, decodeAnswerValue, (out) => this.#write(out, jobs));
-    return new Set(places as number[]);
+  send(jobs: readonly Acked[]): Promise<ReadonlySet<number>> {
+    return this.#calls.write(undefined, decodePlaces, (out) => this.#write(out, jobs));
   }
 
   #write(out: ByteWriter, jobs: readonly Acked[]): void {
@@ -86,6 +103,13 @@ export class SharedAcks {
       writeUint(out, token);
     }
   }
+}
+
+const NO_PLACES: ReadonlySet<number> = new Set();
+
+function decodePlaces(status: number, bytes: Uint8Array, start: number, end: number): ReadonlySet<number> {
+  if (status === Status.ok && arrayLength(bytes, start, end) === 0) return NO_PLACES;
+  return new Set(decodeAnswerValue(status, bytes, start, end) as number[]);
 }
 
 function isAboutAll(error: unknown): error is Error {

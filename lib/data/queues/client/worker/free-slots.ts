@@ -6,12 +6,16 @@ import { PAUSE_MS } from '../insist.ts';
 import type { JobSource } from '../job-source.ts';
 import type { TakeJobOptions } from '../job-types.ts';
 import type { Job } from '../job.ts';
+import { ACK_DELAY_MS, AckDelay } from './ack-delay.ts';
 import { LOOK_MS, type Suspects } from './suspects.ts';
 
 /** How long a worker that has stopped waits for the answers to its takes. */
 const LAST_ANSWER_MS = 5000;
 /** How often a new worker pauses for the levels to become known. Then its takes find out what is wrong. */
 const MAX_LOOKS = 25;
+
+/** Why a take is sent: slots have become free, they have waited for company in vain, or anything else. */
+type Occasion = 'freed' | 'overdue' | 'other';
 
 /** Is told what has become of free slots. Each slot is in one call of `onJobs`, `onStopped` or `onError`. */
 export interface SlotListener<Value> {
@@ -51,9 +55,14 @@ export class FreeSlots<Value> {
   #asking: number | null = 0;
   /** Slots that have just become free. */
   #fresh = 0;
+  /** Slots that are free, and whose acks wait for the next take. */
+  #delayed = 0;
+  #cancelDelay: (() => void) | null = null;
+  readonly #ackDelay = new AckDelay();
   /** Slots that have found no job. As long as there are any, the worker waits at the leader. */
   #idle = 0;
   #isWaiting = false;
+  #endedWaits = 0;
   #looks = 0;
   /** Since when the worker has waited without getting a job; null: it has not. So it keeps its place in the line. */
   #sinceMs: number | null = null;
@@ -68,6 +77,7 @@ export class FreeSlots<Value> {
       if (slots > 0) deps.onStopped(slots);
     };
     stopped.addEventListener('abort', () => {
+      if (this.#delayed > 0) this.fill(this.#endDelay());
       if (this.takes > 0) setTimeout(giveUp, options.timeoutMs ?? LAST_ANSWER_MS).unref();
     });
   }
@@ -89,31 +99,60 @@ export class FreeSlots<Value> {
     this.#fresh += slots;
   }
 
+  /**
+   * Called when the jobs of a slot have succeeded. Returns whether their acks may wait for the next take. If so, the slot
+   * is filled then, and `fill` must not be called.
+   */
+  fillLater(): boolean {
+    const { source, stopped } = this.#deps;
+    if (this.#idle === 0 || this.#fresh > 0 || stopped.aborted || source.mostAtOnce === 1) return false;
+    if (!this.#ackDelay.allows(source.nowMs)) return false;
+    this.#delayed++;
+    this.#cancelDelay ??= source.calls.runtime.timer(ACK_DELAY_MS, this.#fillOverdue);
+    return true;
+  }
+
+  /** Returns how many slots have waited. */
+  #endDelay(): number {
+    const slots = this.#delayed;
+    this.#delayed = 0;
+    this.#cancelDelay?.();
+    this.#cancelDelay = null;
+    return slots;
+  }
+
+  readonly #fillOverdue = (): void => this.#refill(this.#endDelay(), 'overdue');
+
   readonly #fillFresh = (): void => {
+    const slots = this.#fresh + this.#endDelay();
+    this.#fresh = 0;
+    this.#refill(slots, 'freed');
+  };
+
+  #refill(slots: number, occasion: Occasion): void {
     const { source } = this.#deps;
     // One idle slot stays, so that the worker has room if the leader calls it. Otherwise the job would lie there until the
     // leader gives up on this worker.
     const joining = source.mostAtOnce > 1 ? Math.max(0, this.#idle - 1) : 0;
-    const slots = this.#fresh + joining;
     this.#idle -= joining;
-    this.#fresh = 0;
     // They come first in the same entry of the log, so a busy slot waits for one commit for each job instead of two.
     source.acks.flush();
-    this.#takeFor(slots);
-  };
+    this.#takeFor(slots + joining, occasion);
+  }
 
   /** Sends as few commands as can fill these slots. */
-  #takeFor(slots: number): void {
+  #takeFor(slots: number, occasion: Occasion = 'other'): void {
     const { source, batchSize = 1, stopped, suspects, onStopped } = this.#deps;
     const share = Math.max(1, Math.floor(source.mostAtOnce / batchSize));
     if (stopped.aborted) onStopped(slots);
     else if (suspects.pausesTakes) setTimeout(() => this.#takeFor(slots), LOOK_MS);
-    else for (let left = slots; left > 0; left -= share) void this.#take(Math.min(left, share));
+    else for (let left = slots; left > 0; left -= share) void this.#take(Math.min(left, share), occasion);
   }
 
-  async #take(slots: number): Promise<void> {
+  async #take(slots: number, occasion: Occasion): Promise<void> {
     const { source, batchSize, worker, onJobs, onLateJobs, onAnswer } = this.#deps;
     const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
+    const endedWaits = this.#endedWaits;
     let jobs: Job<Value>[];
     this.takes++;
     this.#asking! += slots;
@@ -132,6 +171,8 @@ export class FreeSlots<Value> {
     }
     const filled = Math.ceil(jobs.length / (batchSize ?? 1));
     this.#idle += slots - filled;
+    if (occasion === 'freed') this.#ackDelay.tookAtOnce(filled > 0);
+    else if (occasion === 'overdue' && filled > 0 && endedWaits === this.#endedWaits) this.#ackDelay.harmed();
     if (filled > 0) {
       this.#sinceMs = null;
       onJobs(jobs, filled);
@@ -157,6 +198,10 @@ export class FreeSlots<Value> {
     } catch (error) {
       return this.#recover(this.#endWait(Infinity), error);
     }
+    if (this.#delayed > 0) {
+      this.#idle += this.#endDelay();
+      source.acks.flush();
+    }
     // If each slot needs a command of its own, most of them would be sent in vain. The others are called next.
     this.#takeFor(this.#endWait(stopped.aborted ? Infinity : source.mostAtOnce));
   }
@@ -166,6 +211,7 @@ export class FreeSlots<Value> {
     const slots = Math.min(this.#idle, most);
     this.#idle -= slots;
     this.#isWaiting = false;
+    this.#endedWaits++;
     return slots;
   }
 

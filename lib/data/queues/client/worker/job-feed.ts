@@ -82,6 +82,11 @@ export class JobFeed<Value> {
     };
   }
 
+  /** Number of takes that are under way, including one whose jobs are being passed on. */
+  get takes(): number {
+    return this.#slots.takes;
+  }
+
   /** Number of its jobs that are not over, and of takes that may bring more. */
   get busy(): number {
     return this.held + this.#slots.takes;
@@ -99,20 +104,26 @@ export class JobFeed<Value> {
     this.#slots.open(slots);
   }
 
-  /** Lets a close wait for a report. */
-  async track(report: Promise<void>): Promise<void> {
+  /** Lets a close wait for a report, and returns that. */
+  track(report: Promise<void>): Promise<void> {
     this.#reports++;
-    try {
-      await report;
-    } finally {
-      this.#reports--;
-      this.#checkIdle();
-    }
+    report.then(this.#onReported, this.#onReported);
+    return report;
   }
+
+  readonly #onReported = (): void => {
+    this.#reports--;
+    this.#checkIdle();
+  };
 
   /** See `FreeSlots.fill`. */
   fill(slots: number): void {
     this.#slots.fill(slots);
+  }
+
+  /** See `FreeSlots.fillLater`. */
+  fillLater(): boolean {
+    return this.#slots.fillLater();
   }
 
   #accept(jobs: Job<Value>[], slots: number): void {

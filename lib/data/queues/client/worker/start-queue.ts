@@ -39,6 +39,13 @@ export class StartQueue<Item> {
     this.#items.push(item);
   }
 
+  /** Like `add` and `run`, if no other item can come before the event loop turns. By itself, it needs no round. */
+  runOnly(item: Item): void {
+    if (this.#items.length === 0) return inEmptyContext(() => this.#start(item, performance.now()));
+    this.add(item);
+    this.run();
+  }
+
   run(): void {
     if (this.#items.length === 0) return;
     const nowMs = performance.now();

@@ -93,6 +93,9 @@ export class Worker<Value> {
 
   #queue(jobs: Batch<Value>): void {
     const { batchSize = 1 } = this.#routine;
+    if (jobs.length <= batchSize && this.#feed.takes === 1) return this.#starts.runOnly(jobs);
+    // If the first ack left by itself, the slots would fall into two groups, and each would need commits of its own.
+    if (jobs.length > batchSize) this.#source.calls.expectMany?.();
     for (let at = 0; at < jobs.length; at += batchSize)
       this.#starts.add(batchSize === 1 ? [jobs[at]!] : jobs.slice(at, at + batchSize));
     this.#starts.run();
@@ -179,11 +182,12 @@ export class Worker<Value> {
   /** Reports on all jobs of a slot, and fills it again. `value` is what the handler has returned or thrown. */
   #report(jobs: Batch<Value>, ending: Ending, value: unknown, trace: Trace | null): void {
     const standings = jobs.length === 1 ? null : standingsOf(jobs);
+    const acksLater = ending === 'returned' && jobs.every(mayAckLater) && this.#feed.fillLater();
     let others: [Job<Value>, Report][] | undefined;
     for (let i = 0; i < jobs.length; i++) {
       const job = jobs[i]!;
       const report = OUTCOMES[this.#standingOf(job, standings?.[i] ?? job.standing)][ending];
-      if (report === 'ack') this.#ack(job, this.#routine.resultOf(value, i));
+      if (report === 'ack') this.#ack(job, this.#routine.resultOf(value, i), acksLater);
       else if (report !== 'nothing' || ending !== 'returned') (others ??= []).push([job, report]);
     }
     // A handler that has returned was stopped by its signal, if anything is wrong.
@@ -192,7 +196,7 @@ export class Worker<Value> {
     if (others !== undefined) void this.#reportOthers(others, ending, error).then(() => this.#feed.fill(1));
     else {
       this.#restMs = FIRST_REST_MS;
-      this.#feed.fill(1);
+      if (!acksLater) this.#feed.fill(1);
     }
   }
 
@@ -205,12 +209,12 @@ export class Worker<Value> {
     return lapses > FREE_LAPSES ? 'timedOut' : standing;
   }
 
-  #ack(job: Job<Value>, result: unknown): void {
+  #ack(job: Job<Value>, result: unknown, mayWait: boolean): void {
     job.counts = true;
     if (!job.needsOnlyAck) return void this.#track(this.#reporter.ack(job, result));
     job.flushLog();
     this.#pending++;
-    this.#source.acks.add(job, result, this.#onSharedAck);
+    this.#source.acks.add(job, result, this.#onSharedAck, mayWait);
   }
 
   readonly #onSharedAck: AckListener<Job<Value>, unknown> = (job, result, isSettled, error) => {
@@ -245,15 +249,17 @@ export class Worker<Value> {
     if (rests) await pause(this.#source.calls.runtime, restMs, this.#feed.stopped);
   }
 
-  async #track(report: Promise<void>): Promise<void> {
+  #track(report: Promise<void>): Promise<void> {
     this.#pending++;
-    try {
-      await this.#feed.track(report);
-    } catch (error) {
-      this.fail(error);
-    }
-    this.#count(-1);
+    return this.#feed.track(report).then(this.#onReported, this.#onFailedReport);
   }
+
+  readonly #onReported = (): void => this.#count(-1);
+
+  readonly #onFailedReport = (error: unknown): void => {
+    this.fail(error);
+    this.#count(-1);
+  };
 
   #count(change: number): void {
     if ((this.#pending += change) === 0) this.#onEnd();
@@ -306,6 +312,11 @@ function failureIn(jobs: readonly Job[]): Job['failure'] {
 
 function isGone(job: Job, nowMs: number | undefined): boolean {
   return job.hasLapsed(nowMs) && (job.end === 'cancelled' || job.leaseMs >= SHORT_LEASE_MS);
+}
+
+/** Somebody waits for a result, and the next job of a group may wait for this one. */
+function mayAckLater(job: Job): boolean {
+  return job.needsOnlyAck && job.stopReason === null && job.group === undefined;
 }
 
 function isSuspect(job: Job): boolean {

@@ -1,0 +1,40 @@
+/** The longest time for which an ack waits for company. */
+export const ACK_DELAY_MS = 10;
+
+/** Acks wait once about this many takes in a row have found nothing. */
+const NEEDED_CREDIT = 8;
+/** So one ack in 32 leaves at once, and its take shows whether the others may still wait. */
+const DELAY_COST = 1 / 32;
+const FOUND_COST = 3;
+/** Where a job has had to wait for an ack, as under `maxTaken`, that happens to one in a thousand at most. */
+const HARM_COST = 1000;
+
+/**
+ * Decides whether the ack of a worker with idle slots waits for its next take. At moderate rates, an ack with a take that
+ * finds nothing is half of all commits, and nobody waits for them. With a backlog, or if handlers push the next jobs, that
+ * take brings work, and any delay would cost throughput.
+ */
+export class AckDelay {
+  #credit = 0;
+  #lastMs = -Infinity;
+
+  /** Called when a job has succeeded. Returns whether its ack waits. */
+  allows(nowMs: number): boolean {
+    const isFrequent = nowMs - this.#lastMs <= 2 * ACK_DELAY_MS;
+    this.#lastMs = nowMs;
+    if (!isFrequent || this.#credit < NEEDED_CREDIT) return false;
+    this.#credit -= DELAY_COST;
+    return true;
+  }
+
+  /** Called with the answer to a take that has followed an ack at once. */
+  tookAtOnce(hasFound: boolean): void {
+    if (!hasFound) this.#credit = Math.min(this.#credit + 1, NEEDED_CREDIT + 1);
+    else if (this.#credit > 0) this.#credit = Math.max(this.#credit - FOUND_COST, 0);
+  }
+
+  /** Called when a late ack has set a job free: the take behind it has found one for which the leader had called nobody. */
+  harmed(): void {
+    this.#credit = -HARM_COST;
+  }
+}
