@@ -36,6 +36,8 @@ export class SharedAcks {
   #keepsOrder = false;
   /** Whether a microtask will send them. */
   #isDue = false;
+  /** Whether the program has made one of them itself, and waits for its answer. */
+  #isAwaited = false;
 
   constructor(calls: PartCalls, queue: string) {
     this.#calls = calls;
@@ -65,6 +67,7 @@ export class SharedAcks {
 
   /** Lets the acks so far keep their place in the order of the client's calls. */
   keepOrder(): void {
+    this.#isAwaited = true;
     if (this.#keepsOrder) return;
     this.#keepsOrder = true;
     this.#calls.beforeNextCall(() => {
@@ -79,14 +82,16 @@ export class SharedAcks {
     if (jobs.length === 0) return;
     const notes = this.#notes;
     const listeners = this.#listeners;
-    this.#isDue = false;
+    // By itself, such an ack learns of a refusal with one commit instead of two.
+    const goesAlone = jobs.length === 1 && this.#isAwaited;
+    this.#isDue = this.#isAwaited = false;
     this.#jobs = [];
     this.#notes = [];
     this.#listeners = [];
     const tell = (left: ReadonlySet<number> | null, error?: Error): void => {
       for (let i = 0; i < jobs.length; i++) listeners[i]!(jobs[i]!, notes[i], left?.has(i) === false, error);
     };
-    if (this.#calls.level('queue') < QueueLevel.debounce) tell(null);
+    if (goesAlone || this.#calls.level('queue') < QueueLevel.debounce) tell(null);
     else this.send(jobs).then(tell, (error: unknown) => tell(null, isAboutAll(error) ? error : undefined));
   };
 
