@@ -37,12 +37,18 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
   try {
     // Created before a node is asked for a backup, so that no backup is made that cannot be stored.
     fs.closeSync(fs.openSync(unfinished, 'w', 0o600));
-    await fetchBackup(unfinished, options);
+    const lost = await fetchBackup(unfinished, options);
     const checked = await checkBackup(unfinished);
     await renameWhenUnshared(unfinished, file);
     new NodeDisk().syncDirectory(path.dirname(file));
-    if (keep !== undefined) pruneSeries(file, ending, keep);
-    printFacts(file, checked, options.json === true);
+    // Older backups may have the only copy of what this one lacks.
+    if (keep !== undefined && lost.length === 0) pruneSeries(file, ending, keep);
+    printFacts(file, checked, options.json === true, lost);
+    if (lost.length > 0) {
+      const kept = keep === undefined ? '' : ', so --keep has removed no older one';
+      toStderr(`the backup has everything but data that no node can read${kept}:`);
+      for (const text of lost) toStderr(oneLine(text));
+    }
     return ExitCode.ok;
   } catch (error) {
     fs.rmSync(unfinished, { force: true });
@@ -106,17 +112,20 @@ function pruneSeries(newest: string, ending: string, keep: number): void {
   for (const name of removed) fs.rmSync(path.join(directory, name), { force: true });
 }
 
-/** Fetches a backup from the first node that can make one. It is durable under the name `file`. */
-async function fetchBackup(file: string, options: ClusterOptions): Promise<void> {
+/** Fetches a backup from the first node that can make one. It is durable under the name `file`. Resolves to what it lacks. */
+async function fetchBackup(file: string, options: ClusterOptions): Promise<string[]> {
   let told: CordwoodError | null = null;
   const connect = connectOptions(options);
   // A variable that is set for other commands must not make a nightly backup lack most of the data.
   if (connect.namespace !== options.namespace)
     toStderr('this backup holds all namespaces, whatever CORDWOOD_NAMESPACE says: --namespace chooses one');
   const asker = new HttpAsker(connect);
-  for (const address of connect.addresses) {
+  const addresses = [...connect.addresses];
+  for (const [i, address] of addresses.entries()) {
     try {
       const response = await request(asker, address, options);
+      // If the node breaks off at a damaged page, it knows of that the second time.
+      if (i < connect.addresses.length) addresses.push(address);
       const progress = new StepProgress(`receiving a backup from ${address}`, null);
       const written = pipeline(response, fs.createWriteStream(file, { flags: 'w', mode: 0o600 }));
       response.on('data', ({ length }: Buffer) => progress.add(length));
@@ -127,7 +136,7 @@ async function fetchBackup(file: string, options: ClusterOptions): Promise<void>
       } finally {
         fs.closeSync(fd);
       }
-      return;
+      return lostIn(response);
     } catch (error) {
       // If the local disk has failed, another node cannot help.
       if (isOfDisk(error)) throw error;
@@ -139,6 +148,13 @@ async function fetchBackup(file: string, options: ClusterOptions): Promise<void>
     }
   }
   throw told!;
+}
+
+function lostIn({ trailers }: IncomingMessage): string[] {
+  const texts = (trailers['cordwood-lost'] ?? '').split(',').filter((text) => text !== '');
+  const more = Number(trailers['cordwood-lost-pages'] ?? 0) - texts.length;
+  const lost = texts.map((text) => decodeURIComponent(text));
+  return more > 0 ? [...lost, `${more} more pages, which the node's log names.`] : lost;
 }
 
 async function request(asker: HttpAsker, address: string, options: ClusterOptions): Promise<IncomingMessage> {
@@ -209,14 +225,15 @@ async function checkBackup(file: string): Promise<CheckedBackup> {
   return checked;
 }
 
-function printFacts(file: string, { backup: source, state }: CheckedBackup, json: boolean): void {
+function printFacts(file: string, { backup: source, state }: CheckedBackup, json: boolean, lost: readonly string[] = []): void {
   const { meta, origin, fileBytes: bytes, digest, journalBytes: mergedBytes } = source;
   const { clusterId, nodeId, createdMs, namespace } = origin;
   const { index, term } = meta;
   const { machine, version: machineVersion, sessions, keys } = state;
   if (json) {
     const content = { index, term, machine, machineVersion, sessions, keys, bytes, digest, mergedBytes };
-    printLine(JSON.stringify({ file, whole: true, clusterId, nodeId, createdMs, namespace, ...content }));
+    const about = { file, whole: true, clusterId, nodeId, createdMs, namespace };
+    printLine(JSON.stringify({ ...about, ...content, ...(lost.length > 0 && { lost }) }));
     return;
   }
   printLine(`backup      ${oneLine(file)}, ${bytes} bytes`);

@@ -1,4 +1,5 @@
 import { copyBytes } from '../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { allocate, Chunk, chunkBytesOf, NO_SLAB, OpenChunks, type SlabHolder } from './paging/chunk.ts';
 import { DeferredFrees } from './paging/deferred-frees.ts';
 import type { Checkpoint } from './paging/checkpoint.ts';
@@ -382,6 +383,20 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#views.slabsMoved?.();
   }
 
+  /** Makes a slab unreadable for good, because the backup that is being restored lacks it. */
+  lose(slab: Slab): void {
+    const files = this.#pager?.files ?? null;
+    if (files === null) throw new CordwoodError('DATA_LOST', 'Only a node can restore a backup that lacks data.');
+    this.willChange(slab);
+    const frame = this.#places.frame(slab);
+    this.#vacate(this.#chunks[frame >>> CHUNK_SHIFT]!, placeOf(frame));
+    this.#places.setFrame(slab, 0);
+    this.#places.setAddress(slab, files.addVoid(this.bytes(slab)));
+    this.allocatedBytes += this.bytes(slab);
+    this.hasSpilled = true;
+    this.#views.slabsMoved?.();
+  }
+
   /** Declares that views which were opened before a slab was taken may refer to it. It must be in memory. */
   backdate(slab: Slab): void {
     const frame = this.#places.frame(slab);
@@ -408,10 +423,11 @@ export class SlabPool implements PagedPool, TabledPool {
   save(slab: Slab, bytes: number, checkpoint: Checkpoint): Address {
     if (this.bytes(slab) !== bytes) throw new Error(`slab ${slab} was reused while a view referred to it`);
     const address = this.#places.address(slab);
-    if (address !== 0 && !checkpoint.files.fileOf(address).isDamaged) return address;
+    const file = address === 0 ? null : checkpoint.files.fileOf(address);
+    if (file?.isDamaged === false || file === checkpoint.files.void) return address;
     const frame = this.#places.frame(slab);
     if (frame === 0 && (this.#pager!.bad.at(address)?.missing ?? null) !== null) {
-      checkpoint.keep(checkpoint.files.fileOf(address));
+      checkpoint.keep(file!);
       return address;
     }
     if (frame === 0) this.#write(slab, this.#read(slab), 0);
@@ -442,7 +458,8 @@ export class SlabPool implements PagedPool, TabledPool {
   addRun(sizeClass: number, count: number, address: Address): void {
     const bytes = SLAB_BYTES[sizeClass]!;
     const units = recordBytes(bytes) / UNIT_BYTES;
-    this.#pager!.claim(address, bytes, count);
+    const files = this.#pager!.files!;
+    files.claim(files.fileOf(address), bytes, count);
     this.#count(count * bytes);
     this.allocatedBytes += count * bytes;
     this.#slabCount += count;

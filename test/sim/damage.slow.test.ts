@@ -11,6 +11,12 @@ import { isValueOf, rot } from './support/rot.ts';
 const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
 const upTo = (count: number): number[] => [...Array(count).keys()];
 
+async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const found: T[] = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
+
 class DamagedCluster extends PagedCluster {
   readonly client: Client = this.simulation.client({ timeoutMs: 60_000 });
 
@@ -49,6 +55,12 @@ class DamagedCluster extends PagedCluster {
         .catch(() => Buffer.of());
     const values = await this.done(upTo(count).map(get), false);
     return upTo(count).filter((n) => !valueOf(n).equals(values[n] as Buffer));
+  }
+
+  async lostInBackup(): Promise<readonly string[] | undefined> {
+    const backup = await this.one(this.leader.raft!.backup());
+    await this.one(all(backup));
+    return backup.lost;
   }
 
   async healed(): Promise<void> {
@@ -165,7 +177,7 @@ for (const nodes of [1, 3]) {
       await cluster.simulation.run(500);
       t.equal(node.raft!.status().snapshotIndex, node.core.lastIndex, 'snapshots go on');
     }
-    await t.rejects(cluster.one(cluster.leader.raft!.backup()), { code: 'DATA_LOST' });
+    t.match(await cluster.lostInBackup(), { length: 1, 0: /key 0007/ });
     t.match(cluster.leader.raft!.metrics().integrity, { damagedPages: 1, lostPages: 1 });
     for (const node of cluster.nodes) node.crash(true);
     await cluster.put(1);
@@ -251,4 +263,28 @@ t.test('errors of the disk that pass cost a query only time', async (t) => {
     t.ok(cluster.simulation.nowMs >= untilMs);
   }
   t.strictSame([cluster.count('starts'), cluster.count('rewinds')], [1, 0]);
+});
+
+t.test('a backup waits for the repair of what it meets, and makes the node wait for no read', async (t) => {
+  const cluster = await new DamagedCluster(3).withValues(30);
+  const { pager } = cluster.leader.raft!.state;
+  const { reads } = pager;
+  t.strictSame(await cluster.lostInBackup(), []);
+  t.equal(pager.reads, reads);
+  t.ok(rot(cluster.leader, (place) => place.span === null || isValueOf(place, keyOf(7))) > 1);
+  t.strictSame(await cluster.lostInBackup(), []);
+});
+
+t.test('a scan of a slow disk makes the node wait for a few reads only', async (t) => {
+  const cluster = new DamagedCluster(1);
+  const map = cluster.client.map<Buffer>('v');
+  const scattered = upTo(150).map((n) => (n * 67) % 150);
+  await cluster.done(scattered.map((n) => map.put(keyOf(n).padEnd(300), valueOf(n))));
+  await cluster.saveAll();
+  const { pager } = cluster.leader.raft!.state;
+  Object.defineProperty(pager.files!.device, 'waitedMs', { get: () => pager.reads });
+  const { reads } = pager;
+  const entries = await cluster.one(all(map.list()));
+  t.ok(entries.length === 150 && entries.every(({ value }, n) => valueOf(n).equals(value)));
+  t.ok(pager.reads - reads <= 10, `${pager.reads - reads} reads`);
 });

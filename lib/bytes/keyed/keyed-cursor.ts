@@ -1,10 +1,12 @@
 import { ByteWriter, copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
+import type { LongReader } from '../paging/long-reader.ts';
 import { LastView } from '../short-copy.ts';
 import type { Slab } from '../slab-pool.ts';
 import { KeyedEntry } from './keyed-entry.ts';
 import type { KeyedMemory } from './keyed-memory.ts';
 import { cellAt, childAt, countOf, PAGE_BYTES, search } from './page.ts';
 import { baseOf, childIndex, type TreeRoot } from './page-tree.ts';
+import { wantRange } from './want-range.ts';
 
 /** Which entries a cursor visits. */
 export interface KeyRange {
@@ -30,6 +32,7 @@ export class KeyedCursor {
   readonly key: ByteWriter = new ByteWriter(64);
   readonly #memory: KeyedMemory;
   readonly #tree: TreeRoot;
+  readonly #headBytes: number;
   readonly #reverse: boolean;
   /** The lowest key to visit, and the key before which to stop, or null. Both are updated as the cursor moves. */
   #from: Uint8Array;
@@ -51,6 +54,7 @@ export class KeyedCursor {
   constructor(memory: KeyedMemory, tree: TreeRoot, headBytes: number, range: KeyRange) {
     this.#memory = memory;
     this.#tree = tree;
+    this.#headBytes = headBytes;
     this.#reverse = range.reverse === true;
     this.#from = range.from ?? NO_BYTES;
     this.#before = range.before ?? null;
@@ -58,9 +62,20 @@ export class KeyedCursor {
     this.#page = this.entry.page;
   }
 
-  /** @internal See `Pager.reads`. */
-  get reads(): number {
-    return this.#memory.pool.pager?.reads ?? 0;
+  /** @internal See `ReaderGuide`. */
+  wantNext(reader: LongReader, missed: Slab): void {
+    const key = this.#hasKey ? this.key.buffer.subarray(0, this.key.position) : null;
+    const range = this.#reverse
+      ? { from: this.#from, before: key ?? this.#before }
+      : { from: key ?? this.#from, before: this.#before };
+    const withValues = this.#hasKey && this.entry.page === this.#page && this.#wasAt(missed);
+    wantRange(reader, this.#memory, this.#tree, this.#headBytes, { ...range, reverse: this.#reverse, withValues });
+  }
+
+  /** Whether a slab belongs to the value of the current entry. */
+  #wasAt(slab: Slab): boolean {
+    const { valueSlab, valueBytes } = this.entry;
+    return valueSlab >= 0 && this.#memory.longValues.slabsOf(valueSlab, valueBytes).includes(slab);
   }
 
   /** Moves to the next entry. Returns false if there is none. */
@@ -190,6 +205,7 @@ export class KeyedCursor {
   /** Moves to a leaf. Returns the index at which a key is found or would be inserted. */
   #enter(slab: Slab, key: DataView, length: number): number {
     const { pool } = this.#memory;
+    pool.pager?.reader?.follow?.(this);
     // Only the first leaf is loaded. A scan of all others would empty the cache, or overfill it within one command.
     if (this.#hasKey && !pool.isInMemory(slab)) {
       this.#copy ??= new Uint8Array(PAGE_BYTES);

@@ -1,5 +1,7 @@
 import { ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
 import { type ChunkReader, damaged } from '../chunk-reader.ts';
+import { flush, writeEntries } from './entry-stream.ts';
+import { Gap, Gaps } from './gaps.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from './keyed-map.ts';
 import type { KeyedMapView } from './keyed-store.ts';
 
@@ -9,6 +11,7 @@ import type { KeyedMapView } from './keyed-store.ts';
  * | headBytes u32 | entries u64 | then for each entry
  * | keyBytes u32 | valueBytes u32 | key … | head … | value … |
  * ```
+ * A backup of a state with lost pages has further kinds of entries (`gaps.ts`).
  * In a snapshot by reference, a map that is not empty has flags in its first field, and no entries. The first such map of
  * a store says where the pages of all its maps are (`KeyedMemory.writePages`):
  * ```
@@ -17,11 +20,8 @@ import type { KeyedMapView } from './keyed-store.ts';
  */
 const BY_REFERENCE = 0x1_0000;
 const WITH_PAGES = 0x2_0000;
-const CHUNK_BYTES = 256 * 1024;
 const MAP_HEADER_BYTES = 12;
 const ENTRY_HEADER_BYTES = 8;
-/** An empty chunk lets the reader give the node a turn. */
-const PAUSE = new Uint8Array(0);
 
 /** Yields a map as bytes. Each chunk is valid until the next one is requested. */
 export function* writeMap(map: KeyedMapView): Generator<Uint8Array, void, undefined> {
@@ -36,30 +36,8 @@ export function* writeMap(map: KeyedMapView): Generator<Uint8Array, void, undefi
     return;
   }
   out.u32(map.headBytes).u64(map.count);
-  const cursor = map.cursor();
-  const { entry, key } = cursor;
-  let { reads } = cursor;
-  while (cursor.next()) {
-    const { valueBytes } = entry;
-    out.u32(key.position).u32(valueBytes);
-    entry.copyKey(out);
-    entry.copyHead(out);
-    if (valueBytes < CHUNK_BYTES / 2) entry.copyValue(out);
-    else {
-      // A piece is copied, because its slab may be evicted while the reader waits for the disk.
-      for (const piece of entry.valuePieces()) yield* flush(out.bytes(piece));
-    }
-    if (out.position >= CHUNK_BYTES / 2) yield* flush(out);
-    // A chunk of small values takes hundreds of reads, and the node answers nothing meanwhile.
-    if (cursor.reads !== reads) yield PAUSE;
-    ({ reads } = cursor);
-  }
+  if (map.count > 0) yield* writeEntries(map, out);
   yield* flush(out);
-}
-
-function* flush(out: ByteWriter): Generator<Uint8Array, void, undefined> {
-  if (out.position > 0) yield out.buffer.subarray(0, out.position);
-  out.clear();
 }
 
 /** Reads the output of `writeMap` into an empty map, one chunk at a time. Rejects with `SNAPSHOT_DAMAGED`. */
@@ -77,8 +55,9 @@ export async function readMap(reader: ChunkReader, map: KeyedMap): Promise<void>
     map.tree.replant(root, height);
     map.count = count;
   }
-  while (map.count < count) {
-    const missing = readEntries(reader, map, count);
+  const gaps = new Gaps(map, count);
+  while (map.count < count || gaps.isOpen) {
+    const missing = readEntries(reader, map, count, gaps);
     if (missing > 0) await reader.fill(missing);
   }
 }
@@ -87,22 +66,32 @@ export async function readMap(reader: ChunkReader, map: KeyedMap): Promise<void>
  * Reads all entries that are complete in the buffer. Returns how many bytes the next one needs, or 0 if there are no
  * more.
  */
-function readEntries(reader: ChunkReader, map: KeyedMap, count: number): number {
+function readEntries(reader: ChunkReader, map: KeyedMap, count: number, gaps: Gaps): number {
   const { buffer, end } = reader;
   const view = viewOf(buffer);
-  while (map.count < count) {
+  while (map.count < count || gaps.isOpen) {
     const { at } = reader;
     if (at + ENTRY_HEADER_BYTES > end) return ENTRY_HEADER_BYTES;
-    const keyBytes = view.getUint32(at, true);
-    if (keyBytes > MAX_KEY_BYTES) throw damaged('a key is too long');
+    const keyBytes = view.getUint16(at, true);
+    const gap = view.getUint16(at + 2, true);
+    if (keyBytes > MAX_KEY_BYTES || gap > Gap.end) throw damaged('a key is too long');
     const head = at + ENTRY_HEADER_BYTES + keyBytes;
     const value = head + map.headBytes;
     const next = value + view.getUint32(at + 4, true);
     if (next > end) return next - at;
-    if (!map.set(buffer, head - keyBytes, head, buffer, value, next)) throw damaged('a key is there twice');
+    reader.at = next;
+    if (gap === Gap.keys || gap === Gap.end) {
+      gaps.read(gap, buffer.subarray(head - keyBytes, head), buffer.subarray(value, next));
+      continue;
+    }
+    const isNew =
+      gap === Gap.value
+        ? gaps.setLost(buffer.subarray(head - keyBytes, head), buffer.subarray(value, next))
+        : map.set(buffer, head - keyBytes, head, buffer, value, next);
+    if (!isNew) throw damaged('a key is there twice');
     const { page, headAt } = map.entry;
     for (let i = 0; i < map.headBytes; i++) page.setUint8(headAt + i, buffer[head + i]!);
-    reader.at = next;
+    gaps.follow();
   }
   return 0;
 }

@@ -86,6 +86,8 @@ export interface KeyedMapView {
   readonly headBytes: number;
   /** @internal For a snapshot by reference: the map's root, and the store's pages unless another map has taken them. */
   readonly reference: { readonly tree: TreeRoot; takePages(): Iterable<Uint8Array> | null } | null;
+  /** @internal */
+  readonly source: { readonly memory: KeyedMemory; readonly tree: TreeRoot };
   /** Returns a cursor before the first entry of `range`. It must not be used after the view is released. */
   cursor(range?: KeyRange): KeyedCursor;
 }
@@ -110,6 +112,10 @@ export class KeyedView {
       pages = null;
       return taken;
     };
+    const whileOpen = (): KeyedMemory => {
+      if (!memory.views.isOpen(this.#id)) throw new TypeError('The view was released.');
+      return memory;
+    };
     this.maps = maps.map(({ count, bytes, headBytes, tree: { root, height } }) => {
       const tree: TreeRoot = { root, height, changes: 0 };
       // Snapshots leave out empty maps, and their pages would never be freed.
@@ -119,10 +125,10 @@ export class KeyedView {
         bytes,
         headBytes,
         reference: table === null || count === 0 ? null : { tree, takePages },
-        cursor: (range = {}) => {
-          if (!memory.views.isOpen(this.#id)) throw new TypeError('The view was released.');
-          return new KeyedCursor(memory, tree, headBytes, range);
+        get source() {
+          return { memory: whileOpen(), tree };
         },
+        cursor: (range = {}) => new KeyedCursor(whileOpen(), tree, headBytes, range),
       };
     });
   }

@@ -35,6 +35,9 @@ const JOINED_BYTES: number = Math.floor((ROOM_BYTES * 3) / 4);
  */
 const MISSES = 7;
 
+/** Above all keys. */
+const LAST_KEY = new DataView(new Uint8Array(PAGE_BYTES).fill(0xff).buffer);
+
 /** The parts of a tree that readers use. A view has a copy of them that never changes. */
 export interface TreeRoot {
   readonly root: Slab;
@@ -265,6 +268,26 @@ export class PageTree implements TreeRoot {
     const separator = shortestAbove(page, last, rightPage, from, from + keyBytesAt(rightPage, first));
     this.#addChild(level, separator, right);
     return separator;
+  }
+
+  /** Makes the last leaf of the tree begin at `key`. Only the last entry may have that key or a higher one. */
+  beginLeafAt(key: DataView): void {
+    const found = this.open(LAST_KEY, 0, LAST_KEY.byteLength);
+    const { page, base } = this;
+    const index = ~found - 1;
+    this.#pathAt = -1;
+    if (index > 0) {
+      const leaf = this.#newPage();
+      appendCells(this.#pool.view(leaf), baseOf(this.#pool, leaf), page, base, index, index + 1);
+      compact(page, base, index);
+      this.#addChild(this.height - 1, key, leaf);
+    } else if (this.height > 0) {
+      // The entry has begun a leaf by itself, under the last separator of the parent.
+      const level = this.height - 1;
+      const parent = this.#path[level]!;
+      removeCell(this.#pool.view(parent), baseOf(this.#pool, parent), this.#at[level]!--);
+      this.#addChild(level, key, this.#path[this.height]!);
+    }
   }
 
   /** Returns a page that may be changed: `slab` itself, or a copy that replaces it because a view may refer to it. */

@@ -13,7 +13,7 @@ import { rebuildSubtree } from './subtree.ts';
 
 /** A step of a search ends after so many pages, or after so many that were not in memory. */
 const STEP_PAGES = 256;
-const STEP_READS = 8;
+const STEP_READS = 2;
 
 /** What is needed of a `KeyedMemory`. */
 export interface TreeMemory {

@@ -8,7 +8,9 @@ import type { Slab } from './slab-sizes.ts';
 const MAX_PAGES = 1 << 16;
 /** A step of that search ends after so many slabs, or so many reads. */
 const STEP_SLABS = 1 << 16;
-const STEP_READS = 16;
+const STEP_READS = 64;
+/** Most of them have been read ahead. Clients wait for each that has not. */
+const STEP_WAITS = 2;
 
 /** A slab that is in use, and whose only copy on this node cannot be read. */
 export interface BadPage {
@@ -33,6 +35,7 @@ export class UnreadablePage extends CordwoodError {
   constructor(page: BadPage) {
     const { file, missing, position } = page;
     if (missing?.isLost === true) super('DATA_LOST', missing.text);
+    else if (file.number === 0) super('DATA_LOST', 'It needs data that was already lost when the backup was made.');
     else super('LOG_DAMAGED', missing?.text ?? `Page file ${file.number} is damaged at byte ${position}.`);
     // Loggers must not follow it into the pool.
     Object.defineProperty(this, 'page', { value: page });
@@ -129,6 +132,7 @@ export class BadPages {
   startAgain(files: PageFiles): void {
     for (const { file } of this.#pages.values()) this.check(file);
     for (const file of files.byNumber.values()) if (file.isDamaged) this.check(file);
+    if (files.void.liveBytes > 0) this.check(files.void);
     this.#pages.clear();
     this.changes++;
     this.#search = null;
@@ -151,6 +155,7 @@ export class BadPages {
   /** It follows the tables and not the records, whose headers may be what is damaged. So it never reads garbage. */
   *#searchIn(files: PageFiles, wanted: ReadonlySet<PageFile>): Generator<void, void, undefined> {
     let reads = 0;
+    let waits = files.readAhead.reads;
     for (const pool of this.#pools)
       for (let slab = 0; slab < pool.numbers && !pool.isRetired; slab++) {
         const address = pool.addressOf(slab);
@@ -159,7 +164,10 @@ export class BadPages {
           if (pool.isInMemory(slab)) pool.willChange(slab);
           else {
             if (files.read(address, pool.bytes(slab)) === null) this.add(files, pool, slab);
-            if (++reads % STEP_READS === 0 || this.isFull) yield;
+            if (++reads % STEP_READS === 0 || files.readAhead.reads >= waits + STEP_WAITS || this.isFull) {
+              yield;
+              waits = files.readAhead.reads;
+            }
           }
         }
         if ((slab + 1) % STEP_SLABS === 0) yield;

@@ -48,6 +48,7 @@ export class Checkpoint {
 
   /** Returns the file's slot in this snapshot. */
   name(file: PageFile): number {
+    if (file === this.files.void) return 0;
     const known = this.#named.get(file);
     if (known !== undefined) return known.slot;
     const slot = this.#named.size + 1;

@@ -8,12 +8,16 @@ export class DiskRoom {
   isUrgent = false;
   /** How much the cleaner must leave free, besides the space for the slabs that are only in memory. */
   keptBytes = 0;
-  files: PageFiles | null = null;
+  readonly #pager: { readonly files: PageFiles | null };
   #measured = { freeBytes: Infinity, writtenBytes: 0 };
+
+  constructor(pager: { readonly files: PageFiles | null }) {
+    this.#pager = pager;
+  }
 
   /** The last measurement, less what has been appended since. Deletions can use up a small disk between two. */
   get freeBytes(): number {
-    const { files } = this;
+    const { files } = this.#pager;
     const { freeBytes, writtenBytes } = this.#measured;
     return files === null
       ? freeBytes
@@ -21,6 +25,6 @@ export class DiskRoom {
   }
 
   set freeBytes(freeBytes: number) {
-    this.#measured = { freeBytes, writtenBytes: this.files?.writtenBytes ?? 0 };
+    this.#measured = { freeBytes, writtenBytes: this.#pager.files?.writtenBytes ?? 0 };
   }
 }

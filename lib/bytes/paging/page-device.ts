@@ -29,6 +29,8 @@ export interface PageDevice {
   readonly lastFile: number;
   /** The total time of the reads that took far longer than those of a healthy disk. */
   readonly slowReadMs: number;
+  /** The total time of all reads that the node has waited for. */
+  readonly waitedMs: number;
   /** Returns a random u32. */
   newSeed(): number;
   /** Resolves when `read` can be called, even if nothing has been written. */
@@ -44,4 +46,6 @@ export interface PageDevice {
   read(file: number, position: number, length: number, insists?: boolean): Uint8Array;
   /** Like `read`, for several ranges at once. Those that would take long come back empty. */
   readMany(ranges: readonly PageRange[]): Uint8Array[];
+  /** Reads without making the node wait. Never rejects: what cannot be read comes back short. The caller owns the bytes. */
+  readLater(ranges: readonly PageRange[]): Promise<Uint8Array[]>;
 }

@@ -88,8 +88,15 @@ export class PageFiles {
   readonly readAhead: ReadAhead;
   /** Oldest first. */
   readonly byNumber: Map<number, PageFile> = new Map();
+  /** No file, but the slot 0. It has the slabs that a backup lacked, so that they stay lost, and fail as they did before. */
+  readonly void: PageFile = {
+    ...{ number: 0, slot: 0, seed: 0, bytes: 0, writtenBytes: 0, syncedBytes: 0, liveBytes: 0 },
+    ...{ exists: false, use: 'loading', isDamaged: true, isRestored: true },
+  };
+  /** How many of them this restore has made. Each restore of a snapshot gives them the same addresses. */
+  voids = 0;
   readonly #events: PageFileEvents;
-  readonly #bySlot: (PageFile | undefined)[] = [undefined];
+  readonly #bySlot: (PageFile | undefined)[] = [this.void];
   readonly #freeSlots: number[] = [];
   /** By number. The files need not be known otherwise: a snapshot may have been received and never installed. */
   readonly #pins = new Map<number, number>();
@@ -117,7 +124,8 @@ export class PageFiles {
 
   /** Whether there is no file and no job, as on most nodes in most turns. */
   get isUnused(): boolean {
-    return this.bytes === 0 && this.#running === null && this.#removals.length === 0 && !this.isFull;
+    const isEmpty = this.bytes === 0 && this.liveBytes === 0;
+    return isEmpty && this.#running === null && this.#removals.length === 0 && !this.isFull;
   }
 
   get isRemoving(): boolean {
@@ -131,7 +139,7 @@ export class PageFiles {
 
   /** Size of the records that are not in use, in files that still are. */
   get garbageBytes(): number {
-    return this.bytes - this.retainedBytes - this.liveBytes;
+    return this.bytes - this.retainedBytes - this.liveBytes + this.void.liveBytes;
   }
 
   /** The size at which a new file is begun. */
@@ -170,12 +178,23 @@ export class PageFiles {
     return address;
   }
 
+  /** Returns an address for a slab of `bytes` that can never be read. */
+  addVoid(bytes: number): Address {
+    if (slotOf(++this.voids) > 0) throw new CordwoodError('DATA_LOST', 'More than a million pages are lost.');
+    this.claim(this.void, bytes, 1);
+    return this.voids;
+  }
+
   /** Returns the slab of `bytes` at `address`, valid until the next call; null if it is damaged. Throws if the disk fails. */
   read(address: Address, bytes: number, insists = false): Uint8Array | null {
     const file = this.fileOf(address);
     const position = positionOf(address);
     const length = RECORD_HEADER_BYTES + bytes;
     const seed = seedAt(file, position);
+    if (file === this.void) {
+      this.wasReadWhole = true;
+      return null;
+    }
     if (position >= file.writtenBytes) {
       const has = (block: Block): boolean => block.file === file && position < block.position + block.bytes;
       const block = this.#queue.find(has) ?? this.#open!;

@@ -5,6 +5,7 @@ import { Checkpoint, type SyncPages } from './checkpoint.ts';
 import { Cleaner } from './cleaner.ts';
 import { DiskRoom } from './disk-room.ts';
 import { FileScan } from './file-scan.ts';
+import type { LongReader } from './long-reader.ts';
 import type { PageDevice } from './page-device.ts';
 import { DEFAULT_SIZES, type PageFile, PageFiles, type PageFileSizes } from './page-files.ts';
 import type { Address, NamedPageFile } from './page-record.ts';
@@ -66,7 +67,7 @@ export class Pager {
   lost: BadPage | null = null;
   /** Whether the state may be in the middle of a change. Otherwise a bad page fails only whoever has asked for it. */
   isChanging = true;
-  readonly room: DiskRoom = new DiskRoom();
+  readonly room: DiskRoom = new DiskRoom(this);
   /** Called with the number of a damaged file. The next snapshot by reference moves its good slabs to another. */
   onDamage: (file: number) => void = () => undefined;
   /** Called when `work` may have something to do, and after a failure. */
@@ -83,6 +84,8 @@ export class Pager {
   loading: ReadonlyMap<number, PageFile> | null = null;
   /** @internal Collects the slabs that are asked for during `prefetch`. */
   prefetching: Prefetch | null = null;
+  /** Set while a reader runs that waits for the disk by itself. */
+  reader: LongReader | null = null;
   #cleaner: Cleaner | null = null;
   /** The files that the cache is still to be filled from, the next one last. */
   #warming: FileScan[] = [];
@@ -96,6 +99,8 @@ export class Pager {
   /** A restored pool keeps its number, which a pool of the old state may have, too. */
   readonly #byNumber = new Map<number, PagedPool[]>();
   #lastPool = 0;
+  /** During a restore, the pools that were there before. */
+  #replaced = new Set<PagedPool>();
   readonly #unsettled = new Set<PagedPool>();
   /** All chunks in the order in which they come up for eviction. */
   readonly #chunks = new Map<Chunk, PagedPool>();
@@ -109,6 +114,11 @@ export class Pager {
     return owners?.length === 0 ? undefined : owners;
   };
 
+  /** @internal Null until it is connected. */
+  get files(): PageFiles | null {
+    return this.#files;
+  }
+
   get isConnected(): boolean {
     return this.#files !== null;
   }
@@ -121,7 +131,6 @@ export class Pager {
         this.onDamage(file.number);
       },
     });
-    this.room.files = this.#files;
     this.#cleaner = new Cleaner(this.#files, this.#ownersOf);
   }
 
@@ -336,6 +345,8 @@ export class Pager {
     if (this.lost !== null) this.lost = this.failure = null;
     const { isChanging } = this;
     this.isChanging = true;
+    this.#replaced = new Set(this.#pools);
+    files.voids = 0;
     const loading = new Map<number, PageFile>();
     try {
       // The files of the old state, which may be damaged, can then be removed whole.
@@ -346,6 +357,7 @@ export class Pager {
       return await restore();
     } finally {
       this.loading = null;
+      this.#replaced.clear();
       this.isChanging = isChanging;
       this.bad.startAgain(files);
       for (const file of loading.values()) files.endLoading(file);
@@ -360,11 +372,6 @@ export class Pager {
       unpin();
       this.onWork();
     };
-  }
-
-  /** @internal For tests. */
-  fileOf(address: Address): PageFile {
-    return this.#files!.fileOf(address);
   }
 
   isPinned(number: number): boolean {
@@ -466,12 +473,16 @@ export class Pager {
   /** @internal Returns a slab that is only on disk, valid until the next call. Throws `UnreadablePage`, or the `failure`. */
   read(pool: PagedPool, slab: Slab): Uint8Array {
     if (this.failure !== null) throw this.failure;
+    const fetched = this.reader?.read(pool, slab) ?? null;
     this.#misses++;
+    if (fetched !== null) return fetched;
     const address = pool.addressOf(slab);
     const known = this.bad.at(address);
+    // While a state is restored, only views read the old one.
+    const isChanging = this.isChanging && !this.#replaced.has(pool);
     let page: BadPage;
     try {
-      const insists = this.isChanging && (known?.missing ?? null) === null;
+      const insists = isChanging && (known?.missing ?? null) === null;
       const bytes = this.#files!.read(address, pool.bytes(slab), insists);
       if (bytes !== null) {
         this.bad.forget(address, pool);
@@ -483,14 +494,9 @@ export class Pager {
     }
     // Each turn asks the machine for its next timer. If that needs this page, each would cause another.
     if (page !== known) this.onWork();
-    if (!this.isChanging) throw new UnreadablePage(page);
+    if (!isChanging) throw new UnreadablePage(page);
     this.lost = page;
     throw this.#fail(new UnreadablePage(page));
-  }
-
-  /** @internal Counts `count` records from `address` on as the slabs, of `bytes` each, of a restored pool. */
-  claim(address: Address, bytes: number, count: number): void {
-    this.#files!.claim(this.#files!.fileOf(address), bytes, count);
   }
 
   /** @internal */

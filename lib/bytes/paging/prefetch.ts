@@ -1,31 +1,22 @@
-import { MAX_READS, MAX_TRANSFER_BYTES, type PageRange } from './page-device.ts';
-import type { PageFile, PageFiles } from './page-files.ts';
-import { type Address, isIntact, positionOf, RECORD_HEADER_BYTES, seedAt } from './page-record.ts';
+import { MAX_READS } from './page-device.ts';
+import type { PageFiles } from './page-files.ts';
+import { type Address, positionOf } from './page-record.ts';
+import { planReads, slabIn, type WantedRecord } from './read-plan.ts';
 import type { Slab } from './slab-sizes.ts';
 
 /** How many commands, queries, timers or jobs are looked at in advance. */
 export const PREFETCH_GROUP: number = MAX_READS;
 /** A larger slab takes longer to copy than to find, and a group of them would crowd the cache. */
 const MAX_SLAB_BYTES = 16 * 1024;
-/** Records with at most this many bytes between them are read together. */
-const GAP_BYTES = 4096;
 
 export interface PrefetchingPool {
   isInMemory(slab: Slab): boolean;
   load(slab: Slab, bytes: Uint8Array): void;
 }
 
-interface Wanted {
+interface Wanted extends WantedRecord {
   readonly pool: PrefetchingPool;
   readonly slab: Slab;
-  readonly address: Address;
-  readonly bytes: number;
-}
-
-interface Read extends PageRange {
-  length: number;
-  readonly of: PageFile;
-  readonly records: Wanted[];
 }
 
 /**
@@ -51,41 +42,23 @@ export class Prefetch {
 
   /** Loads what is wanted, as far as one request goes, and forgets the rest. Returns how many slabs it has loaded. */
   fetch(): number {
-    const reads = this.#plan(this.#wanted.sort((a, b) => a.address - b.address));
+    const reads = planReads(this.#files, this.#wanted);
     this.#wanted = [];
     if (reads.length === 0) return 0;
     this.reads += reads.length;
     let loaded = 0;
     for (const [i, found] of this.#files.device.readMany(reads).entries()) {
-      const { of, position, records } = reads[i]!;
-      for (const { pool, slab, address, bytes } of records) {
-        const at = positionOf(address) - position;
-        if (pool.isInMemory(slab) || !isIntact(found, at, bytes, seedAt(of, position + at))) continue;
-        pool.load(slab, found.subarray(at + RECORD_HEADER_BYTES, at + RECORD_HEADER_BYTES + bytes));
+      for (const record of reads[i]!.records) {
+        const { pool, slab } = record;
+        const bytes = pool.isInMemory(slab) ? null : slabIn(found, reads[i]!, record);
+        if (bytes === null) continue;
+        pool.load(slab, bytes);
         loaded++;
       }
     }
     return loaded;
   }
 
-  #plan(wanted: readonly Wanted[]): Read[] {
-    const reads: Read[] = [];
-    let roomBytes = MAX_TRANSFER_BYTES;
-    for (const record of wanted) {
-      const file = this.#files.fileOf(record.address);
-      const position = positionOf(record.address);
-      const length = RECORD_HEADER_BYTES + record.bytes;
-      const last = reads.at(-1);
-      const isNear = last?.of === file && position <= last.position + last.length + GAP_BYTES;
-      const moreBytes = isNear ? position + length - last.position - last.length : length;
-      if ((roomBytes -= moreBytes) < 0 || (!isNear && reads.length === MAX_READS)) break;
-      if (isNear) {
-        last.length += moreBytes;
-        last.records.push(record);
-      } else reads.push({ file: file.number, position, length, of: file, records: [record] });
-    }
-    return reads;
-  }
 }
 
 /** What `ListPrefetch` needs of a `Pager`. */

@@ -6,6 +6,7 @@ import type { PageFile } from './page-files.ts';
 import { type Address, addressOf, BANK, positionOf, recordBytes, slotOf, UNIT_BYTES } from './page-record.ts';
 import type { SizeClasses } from './slab-places.ts';
 import { type Slab, SLAB_BYTES, UNUSED_NUMBER } from './slab-sizes.ts';
+import { PAUSE } from './view-reader.ts';
 
 /**
  * The table of a pool in a snapshot by reference. It lists all numbers from 0 on, in runs of slabs that have one size and
@@ -15,6 +16,7 @@ import { type Slab, SLAB_BYTES, UNUSED_NUMBER } from './slab-sizes.ts';
  * run: | sizeClass u8 | count u8 | address of the first u32 |       sizeClass 255: these numbers are not in use
  * ```
  * The size class 254, with the count 0, is no run: it gives the upper bits of all addresses that follow. They begin as 0.
+ * Addresses in the slot 0 are those of slabs that are lost (`PageFiles.void`).
  */
 const RUN_BYTES = 6;
 const MAX_RUN = 255;
@@ -22,8 +24,6 @@ const NEW_BANK = 0xfe;
 /** A step ends after so many slabs, or after half a block has been saved. Either takes a fraction of a millisecond. */
 const STEP_SLABS = 16_384;
 const STEP_BLOCKS = 1 / 2;
-/** An empty chunk lets the writer of a snapshot wait for the disk. */
-const PAUSE = new Uint8Array(0);
 
 /** What a table needs of a `SlabPool`. */
 export interface TabledPool {
@@ -137,6 +137,10 @@ export async function readSlabTable(reader: ChunkReader, pool: TabledPool): Prom
         continue;
       }
       const address = bank * BANK + readU32(buffer, reader.at + 2);
+      if (address > 0 && slotOf(address) === 0 && sizeClass < SLAB_BYTES.length) {
+        pool.addRun(sizeClass, length, address);
+        continue;
+      }
       const file = loading.get(slotOf(address));
       const end = positionOf(address) + length * recordBytes(SLAB_BYTES[sizeClass] ?? Infinity);
       if (file === undefined || end > file.bytes) throw damaged('a slab is in none of its page files');

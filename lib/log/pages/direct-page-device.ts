@@ -1,6 +1,6 @@
 import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
 import type { Disk } from '../disk/disk.ts';
-import { diskError } from '../disk/disk-error.ts';
+import { attempt, diskError } from '../disk/disk-error.ts';
 import { PageDirectory, pageFilesIn, RETRY_MS } from './page-directory.ts';
 
 /** Calls `run` when the disk has dealt with `bytes`, and a further `afterMs` have passed. */
@@ -10,6 +10,7 @@ type Schedule = (bytes: number, run: () => void, afterMs: number) => void;
 export class DirectPageDevice implements PageDevice {
   readonly lastFile: number;
   readonly slowReadMs: number = 0;
+  readonly waitedMs: number = 0;
   readonly newSeed: () => number;
   readonly #directory: PageDirectory;
   readonly #schedule: Schedule;
@@ -56,6 +57,11 @@ export class DirectPageDevice implements PageDevice {
 
   readMany(ranges: readonly PageRange[]): Uint8Array[] {
     return ranges.map(({ file, position, length }) => this.read(file, position, length));
+  }
+
+  readLater(ranges: readonly PageRange[]): Promise<Uint8Array[]> {
+    const read = (): Uint8Array[] => attempt(() => this.readMany(ranges)) ?? ranges.map(() => new Uint8Array(0));
+    return new Promise((resolve) => this.#schedule(0, () => resolve(read()), 0));
   }
 
   #perform(job: PageJob): void {

@@ -8,6 +8,7 @@ import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/pagin
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
+import { readLater } from '../pages/read-later.ts';
 import { JOB_RANGE, PageChannel, Stage, Word } from './page-channel.ts';
 import { fromPlainError, type PlainError } from './thread-messages.ts';
 import { WorkerThread } from './worker-thread.ts';
@@ -26,6 +27,7 @@ type Message = 'up' | null | PlainError;
 export class PageThread implements PageDevice {
   readonly lastFile: number;
   slowReadMs = 0;
+  waitedMs = 0;
   readonly #path: string;
   readonly #timeoutMs: number;
   #running: { readonly thread: WorkerThread; readonly channel: PageChannel } | null = null;
@@ -86,6 +88,7 @@ export class PageThread implements PageDevice {
     ask(channel, Word.read);
     this.#stageOf(channel, Word.read, true);
     const waitedMs = performance.now() - askedMs;
+    this.waitedMs += waitedMs;
     let end = 0;
     const found = ranges.map(({ length }, i) => {
       const start = end;
@@ -95,6 +98,10 @@ export class PageThread implements PageDevice {
     if (waitedMs > SLOW_READ_MS && waitedMs > SLOW_READ_MS * found.filter(({ length }) => length > 0).length)
       this.slowReadMs += waitedMs;
     return found;
+  }
+
+  readLater(ranges: readonly PageRange[]): Promise<Uint8Array[]> {
+    return readLater(this.#path, ranges);
   }
 
   /** Ends the thread, and removes the files that are not to be kept. If the disk hangs, both are left behind. */

@@ -1,7 +1,6 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
-import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { journalSnapshotMeta } from '../../log/journal-format.ts';
 import { encodeJournalEnd } from '../../log/snapshots/backup-file.ts';
@@ -10,11 +9,12 @@ import type { SnapshotOrigin } from '../../log/snapshots/snapshot-format.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
-import { pause, type Runtime, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
+import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import { type BarrierDeps, readBarrier } from '../requests/catch-up.ts';
 import type { Services } from '../services/services.ts';
+import { viewChunks } from '../snapshots/view-chunks.ts';
 
 /** Options of `node.backup`. */
 export interface BackupOptions {
@@ -39,6 +39,11 @@ export interface Backup extends AsyncIterable<Uint8Array> {
    */
   readonly index: number;
   readonly origin: SnapshotOrigin;
+  /**
+   * Names the data that no node could read, as far as the backup has been read. The backup has everything else. In a
+   * cluster that is restored from it, calls that need this data fail with `DATA_LOST`.
+   */
+  readonly lost?: readonly string[];
   /** Ends the backup. Idempotent. */
   close(): void;
 }
@@ -54,7 +59,7 @@ const NO_OWNER = 0;
 /** Pause between two attempts while no leader confirms the position. */
 const RETRY_MS = 50;
 
-export interface BackupsDeps extends BarrierDeps, Pick<CommonDeps, 'id' | 'core' | 'state' | 'clusterId'> {
+export interface BackupsDeps extends BarrierDeps, Pick<CommonDeps, 'id' | 'core' | 'state' | 'clusterId' | 'options'> {
   readonly services: Pick<Services, 'backup'>;
 }
 
@@ -150,8 +155,10 @@ export class Backups {
       if (!isOpen) throw new CordwoodError('CLOSED', 'the backup is closed');
       if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
     };
+    const lost: string[] = [];
+    const contentOf = (content: SnapshotView): Pieces => viewChunks(this.#deps, content, check, lost);
     const file = (about: SnapshotMeta, content: SnapshotView): Pieces =>
-      snapshotFile(new SnapshotEncoder(about, NO_OWNER, origin), content, loop.runtime, check);
+      snapshotFile(new SnapshotEncoder(about, NO_OWNER, origin), contentOf(content), check);
 
     /** The state, followed by the journal's section. */
     async function* pieces(): Pieces {
@@ -177,39 +184,26 @@ export class Backups {
       // A generator that has not begun ends without reaching its `finally`.
       return { next: () => all.next(), return: () => all.return().finally(close) };
     };
-    return { index, origin, close, [Symbol.asyncIterator]: iterate };
+    return { index, origin, lost, close, [Symbol.asyncIterator]: iterate };
   }
 }
 
 type Pieces = AsyncGenerator<Uint8Array, void, undefined>;
 
-/** Yields the bytes of a snapshot file. `check` is called before `view` is read any further. */
-async function* snapshotFile(
-  encoder: SnapshotEncoder,
-  view: SnapshotView,
-  runtime: Runtime,
-  check: () => void,
-): Pieces {
+/** Yields the bytes of a snapshot file. `check` is called after each piece. */
+async function* snapshotFile(encoder: SnapshotEncoder, contents: Pieces, check: () => void): Pieces {
   check();
   yield encoder.header;
-  check();
-  for (const content of view.chunks()) {
+  for await (const content of contents)
     for (const chunk of encoder.add(content)) {
       yield copyOf(chunk);
       check();
     }
-    // The view is immutable, so the node can continue meanwhile.
-    await yieldToIo(runtime);
-    check();
-  }
   for (const rest of encoder.finish().bytes) yield copyOf(rest);
 }
 
 /** Returns a view of the state. This fails if the machine holds something that it cannot save. */
 function viewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
-  // Otherwise the backup would break off there, and over HTTP without a reason.
-  for (const page of namespace === undefined ? state.pager.bad.all() : [])
-    if (page.missing !== null) throw new UnreadablePage(page);
   try {
     return namespace === undefined ? state.snapshot() : state.snapshotOfNamespace(namespace);
   } catch (cause) {

@@ -3,7 +3,8 @@ import { writeBase, writeJournal } from '../../backup/images.ts';
 import type { Base, History, Mark, Writer } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
-import { pause, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
+import { pause, throwIfAborted } from '../../util/runtime.ts';
+import { viewChunks } from '../snapshots/view-chunks.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
 /** The journal is shipped whole, so a large one is shipped less often: at about this rate, and at least this often. */
@@ -120,18 +121,19 @@ export class ImageShipper {
     signal: AbortSignal,
     onRead?: BaseEvents['read'],
   ): AsyncGenerator<Uint8Array> {
-    const { runtime, space } = this.#leader.node;
-    const wasLow = space.low;
+    const { node } = this.#leader;
+    const wasLow = node.space.low;
+    const check = (): void => {
+      throwIfAborted(signal);
+      // What changes while a view is open is kept twice, and a slow upload must not fill the disk with it.
+      if (node.space.low && !wasLow)
+        throw new CordwoodError('DISK_FULL', 'the disk is filling up while it is read');
+    };
     let bytes = 0;
-    for (const chunk of view.chunks()) {
+    for await (const chunk of viewChunks(node, view, check)) {
       yield chunk;
       bytes += chunk.length;
       onRead?.(bytes);
-      await yieldToIo(runtime);
-      throwIfAborted(signal);
-      // What changes while a view is open is kept twice, and a slow upload must not fill the disk with it.
-      if (space.low && !wasLow)
-        throw new CordwoodError('DISK_FULL', 'the disk is filling up while it is read');
     }
   }
 }

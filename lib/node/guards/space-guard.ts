@@ -84,7 +84,7 @@ export class SpaceGuard {
     let mark = lowMark(this.#free, minFreeBytes);
     this.spareBytes = freeBytes;
     if (state.savesByReference) {
-      const { liveBytes, maxFileBytes } = room.files!;
+      const { liveBytes, maxFileBytes } = state.pager.files!;
       const { latest } = log.snapshots;
       const tableBytes = latest?.pages === undefined ? 0 : SNAPSHOT_GROWTH * latest.sizeBytes;
       mark = Math.floor(Math.max(mark, SLACK_SHARE * liveBytes, SLACK_FILES * maxFileBytes));

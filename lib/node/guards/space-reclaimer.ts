@@ -108,7 +108,7 @@ export class SpaceReclaimer {
     const { applier, core, space, state } = this.#deps;
     const next = applier.applied + 1;
     const entryBytes = next > core.prevIndex && next <= core.commitIndex ? core.sizeAt(next) : 0;
-    const worstBytes = state.pager.room.files!.maxFileBytes + AMPLIFICATION * entryBytes;
+    const worstBytes = state.pager.files!.maxFileBytes + AMPLIFICATION * entryBytes;
     return Math.max(FLOOR * space.markBytes, Math.min(worstBytes, space.markBytes));
   }
 
@@ -134,7 +134,7 @@ export class SpaceReclaimer {
     const { log, options, snapshots, space, state, wake } = this.#deps;
     const { pager } = state;
     const { room } = pager;
-    const { garbageBytes, maxFileBytes, removedFiles } = room.files!;
+    const { garbageBytes, maxFileBytes, removedFiles } = state.pager.files!;
     const { low, markBytes, spareBytes } = space;
     const { freedBytes } = snapshots;
     const { running, taken } = snapshots.counts;
@@ -173,7 +173,7 @@ export class SpaceReclaimer {
     if (!isUsable || pager.isBehind) return;
     const { room } = pager;
     const tableBytes = room.freeBytes - pager.unsavedBytes - space.spareBytes;
-    const leastBytes = tableBytes + room.files!.maxFileBytes + MAX_PACKED_BYTES;
+    const leastBytes = tableBytes + pager.files!.maxFileBytes + MAX_PACKED_BYTES;
     const hasRoom = (): boolean => room.freeBytes - pager.unsavedBytes >= leastBytes;
     if (this.#packing.index !== applier.applied)
       this.#packing = { index: applier.applied, pools: poolsOf(state.machine) };

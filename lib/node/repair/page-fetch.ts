@@ -295,7 +295,10 @@ export class PageFetch {
     const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));
     const content = place === null ? 'a value below another damaged page' : store!.content.describe(place);
     const what = store ? `${content} of ${store.owner}` : 'a page of the machine';
-    const where = `${pageFilePath('.', page.file.number).slice(2)} of node ${id} is damaged at byte ${page.position}`;
+    const where =
+      page.file.number === 0
+        ? 'the backup from which the cluster was restored lacked it'
+        : `${pageFilePath('.', page.file.number).slice(2)} of node ${id} is damaged at byte ${page.position}`;
     const others =
       silent.length > 0
         ? `Node ${silent.join(', ')} may have a copy, but does not answer`

@@ -14,7 +14,7 @@ import { storesOf } from './stores.ts';
 
 /** An answer ends after so many bytes, or so many reads, because clients wait meanwhile. */
 const ANSWER_BYTES = 512 << 10;
-const ANSWER_READS = 32;
+const ANSWER_READS = 4;
 const MAX_PIECE_BYTES = MAX_PEER_BODY_BYTES - 2 * ANSWER_BYTES;
 
 const ABSENT: RepairPiece = { content: new Uint8Array(0), end: 'absent', rest: null };

@@ -6,6 +6,7 @@ import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts
 import type { Clock } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { closeLargest, type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { ColdQueries } from './cold-queries.ts';
 import { RequestIds } from './forwarder.ts';
 
 /** Most bytes of answers in one turn, so that heartbeats and requests never wait long. */
@@ -15,7 +16,7 @@ const MAX_COLD_TURN_MS = 10;
 /** When a sink holds this many bytes of answers, they are passed on before more are added. */
 const SPILL_BYTES = 1 << 20;
 
-export type PendingReadsDeps = Pick<CommonDeps, 'core' | 'replies' | 'runtime' | 'options'>;
+export type PendingReadsDeps = Pick<CommonDeps, 'core' | 'replies' | 'runtime' | 'options' | 'wake'>;
 
 /** The result of a round of answers: the work that is left. */
 export type Unserved =
@@ -39,6 +40,7 @@ export type Unserved =
 export class PendingReads {
   /** This node's state contains everything that was acknowledged anywhere before this time. */
   freshAsOfMs: number = -Infinity;
+  readonly cold: ColdQueries;
   readonly #deps: PendingReadsDeps;
   #open: ReadGroup | null = null;
   readonly #asked = new Map<number, ReadGroup>();
@@ -60,6 +62,7 @@ export class PendingReads {
 
   constructor(deps: PendingReadsDeps) {
     this.#deps = deps;
+    this.cold = new ColdQueries(deps);
     this.#tokens = new RequestIds(deps.runtime);
     this.#maxAsideBytes = deps.options.maxUncommittedBytes;
   }
@@ -67,7 +70,7 @@ export class PendingReads {
   /** Bytes of queries that wait for this node or its leader. */
   get bytes(): number {
     this.#forgetLeavers();
-    return this.#waiting.bytes;
+    return this.#waiting.bytes + this.cold.bytes;
   }
 
   /** Bytes of queries that were set aside because their clients do not read their answers. */
@@ -110,7 +113,8 @@ export class PendingReads {
 
   /** Answers the queries that `state`, applied up to `applied`, can answer, as far as one turn allows. */
   serve(state: ReplicatedState, applied: Index): Unserved {
-    if (this.#confirmed.length === 0 && this.#stalled.size === 0) return 'nothing';
+    const least = this.cold.serve(state) ? 'stalled' : 'nothing';
+    if (this.#confirmed.length === 0 && this.#stalled.size === 0) return least;
     this.#resume();
     let room = MAX_TURN_BYTES;
     // The groups must stay where `detach` finds them, because passing an answer on may end its sink.
@@ -122,7 +126,7 @@ export class PendingReads {
     if (this.asideBytes > this.#maxAsideBytes) this.#cutOffSlowest();
     const more = this.#confirmed.some((group) => group.index <= applied);
     if (more || this.#anyPassesOn()) return 'more';
-    return this.#stalled.size > 0 ? 'stalled' : 'nothing';
+    return this.#stalled.size > 0 ? 'stalled' : least;
   }
 
   /** Continues with the queries whose sinks are no longer full. They come first, because they have waited longest. */
@@ -174,6 +178,7 @@ export class PendingReads {
   refuseAll(status: Status, message: string): void {
     this.ask();
     for (const group of this.#groups()) this.#refuse(group, status, message);
+    this.cold.refuseAll(status, message);
     this.#asked.clear();
     this.#confirmed = [];
     this.#stalled.clear();
@@ -283,7 +288,7 @@ export class PendingReads {
         continue;
       }
       const before = sink.out.position;
-      state.query(frames.buffer, start, ends[i]!, sink.out);
+      this.cold.answer(state, frames.buffer, start, ends[i]!, sink);
       answered += sink.out.position - before;
       replies.touch(sink);
     }

@@ -7,7 +7,7 @@ import type { PendingReads } from './pending-reads.ts';
 
 export interface ReadLevelsDeps extends Pick<CommonDeps, 'core' | 'state' | 'options' | 'registry'> {
   readonly answers: { readonly holdsState: boolean };
-  readonly reads: Pick<PendingReads, 'freshAsOfMs'>;
+  readonly reads: Pick<PendingReads, 'freshAsOfMs' | 'cold'>;
 }
 
 /**
@@ -35,7 +35,7 @@ export class ReadLevels {
     if (core.installing || this.#deps.answers.holdsState || sink.full === true) return false;
     switch (frameFlags(bytes, start)) {
       case ReadLevel.local:
-        state.query(bytes, start, end, sink.out);
+        reads.cold.answer(state, bytes, start, end, sink);
         return true;
       case ReadLevel.bounded: {
         const now = options.runtime.now();
@@ -43,7 +43,7 @@ export class ReadLevels {
         const { freshAsOfMs } = reads;
         if (freshAsOfMs <= this.#doubtedMs || now - freshAsOfMs > queryStalenessMs(bytes, start))
           return false;
-        state.query(bytes, start, end, sink.out);
+        reads.cold.answer(state, bytes, start, end, sink);
         return true;
       }
       case ReadLevel.lease: {
@@ -55,7 +55,7 @@ export class ReadLevels {
         provisional.term = core.term;
         provisional.isTaken = false;
         try {
-          state.query(bytes, start, end, sink.out);
+          if (!reads.cold.tryAnswer(state, bytes, start, end, sink)) return false;
         } finally {
           provisional.term = 0;
         }

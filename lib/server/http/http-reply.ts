@@ -18,6 +18,8 @@ export interface Reply {
 export interface ReplyStream extends AsyncIterable<Uint8Array> {
   /** Set if the stream does not end by itself: it is closed when the client disconnects or the server closes. */
   readonly endless?: boolean;
+  /** Called after the last piece. */
+  trailers?(): Record<string, string>;
   /** Called if the stream is not read to its end. */
   close(): void;
 }
@@ -197,6 +199,7 @@ async function sendStream(outgoing: ServerResponse, stream: ReplyStream): Promis
       if (outgoing.destroyed) return;
       if (!outgoing.write(piece)) await drained(outgoing);
     }
+    if (stream.trailers !== undefined) outgoing.addTrailers(stream.trailers());
     outgoing.end();
   } catch {
     outgoing.destroy();

@@ -93,11 +93,13 @@ export class CoreChecker {
    * Checks state machine safety and, for the leader, that it only commits entries of its own term that are on a quorum
    * of disks (5.4.2). `configs`: the configurations that may have been in force. The right one may not be the newest,
    * because a leader can commit an entry and append the next configuration in one step (cluster seed 372922407).
+   * `hasLed`: the node led this term before the step. It can commit an entry, fail to apply it and step down in one turn.
    */
-  commitMoved(node: CheckedNode, from: Index, to: Index, configs: readonly Config[]): void {
+  commitMoved(node: CheckedNode, from: Index, to: Index, configs: readonly Config[], hasLed = false): void {
     if (to < from) fail(node, `commit went back from ${from} to ${to}`);
     const { core } = node;
-    if (core.role === 'leader' && to > from) {
+    const leads = hasLed || core.role === 'leader';
+    if (leads && to > from) {
       const top = node.log.get(to)!;
       const onDisk = (id: NodeId): boolean => {
         const holder = node.peer(id);
@@ -114,7 +116,7 @@ export class CoreChecker {
       const known = this.committed[i];
       if (known && known.id !== entry.id) fail(node, `state machine safety: entry ${i} differs`);
       if (!known) {
-        if (core.role !== 'leader') fail(node, `follower knows of commit ${i} before any leader`);
+        if (!leads) fail(node, `follower knows of commit ${i} before any leader`);
         this.committed[i] = entry;
         this.#committedIn[i] = core.term;
         if (entry.kind === EntryKind.config) {

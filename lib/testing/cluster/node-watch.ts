@@ -113,7 +113,8 @@ export class NodeWatch {
     const before = this.#lastConfig;
     this.#lastConfig = this.#core.config;
     if (commitIndex === this.#lastCommit) return;
-    this.#checker.commitMoved(this.#node, this.#lastCommit, commitIndex, [before, this.#core.config]);
+    const hasLed = this.#ledTerm !== 0 && this.#ledTerm === this.#core.term;
+    this.#checker.commitMoved(this.#node, this.#lastCommit, commitIndex, [before, this.#core.config], hasLed);
     this.#lastCommit = commitIndex;
     this.#checker.checkLeader(this.#node);
   }

@@ -19,6 +19,7 @@ function filled(mayBeMany: boolean): { files: Map<number, Uint8Array>; pager: Pa
   const device: PageDevice = {
     lastFile: 0,
     slowReadMs: 0,
+    waitedMs: 0,
     newSeed: () => files.size,
     open: () => Promise.resolve(),
     start({ file, bytes }, onEnd) {
@@ -29,6 +30,7 @@ function filled(mayBeMany: boolean): { files: Map<number, Uint8Array>; pager: Pa
     state: () => 'done',
     read: (file, position, length) => files.get(file)!.subarray(position, position + length),
     readMany: () => [],
+    readLater: () => Promise.resolve([]),
   };
   const [pager, store] = [new Pager(), new KeyedStore()];
   pager.connect(device, { blockBytes: 640, minFileBytes: 640, maxFileBytes: 640 });

@@ -15,7 +15,7 @@ export function rot({ raft, storage }: SimNode, isHit: (place: Place, store: Sto
     const found = (slab: number, place: Place): void => {
       const address = pool.addressOf(slab);
       if (address === 0 || !isHit(place, store)) return;
-      const file = pager.fileOf(address);
+      const file = pager.files!.fileOf(address);
       if (positionOf(address) < file.writtenBytes)
         hits.push([pageFilePath(DATA_PATH, file.number), positionOf(address) + RECORD_HEADER_BYTES + 20]);
     };

@@ -1,10 +1,13 @@
 import { isUtf8 } from 'node:buffer';
 import { ByteWriter, readU32 } from '../../../../protocol/byte-writer.ts';
 import { Limits } from '../../../../protocol/constants.ts';
+import { CordwoodError } from '../../../../protocol/errors.ts';
 import { MAX_STACK_NAME_BYTES } from '../operations.ts';
 import { ChunkReader, damaged } from '../../../bytes/chunk-reader.ts';
 import type { Pager } from '../../../bytes/paging/pager.ts';
 import { readSlabTable, type SlabTable } from '../../../bytes/paging/slab-table.ts';
+import { scanSlab, ViewReader } from '../../../bytes/paging/view-reader.ts';
+import { MAX_SLAB_BYTES, type SlabPool } from '../../../bytes/slab-pool.ts';
 import { type SlabStack, type StackCapture, trailerBytes, writeTrailer } from './slab-stack.ts';
 import type { LiveView } from '../../../machine/shared/live-views.ts';
 import { msgpackEnd, TRUNCATED } from '../../../bytes/msgpack-in-place.ts';
@@ -21,9 +24,13 @@ import type { SnapshotView } from '../../../machine/state-machine.ts';
  * their ids, but those that changed while the snapshot was being written come last.
  *
  * A snapshot by reference has the pool's table after `nextId`, and `| slabs u32 | slab u32 … |` in place of each stream.
+ *
+ * In a backup, a stack with lost slabs has a flag in `nameBytes`, and in place of its stream `| slabs u32 |` and
+ * `| slabBytes u32 | bytes u32 | … |` for each. Those that are lost have no bytes.
  */
 const FORMAT = 1;
 const FORMAT_BY_REFERENCE = 2;
+const WITH_GAPS = 0x1000_0000;
 const CHUNK_BYTES = 256 * 1024;
 const STACK_HEADER_BYTES = 28;
 
@@ -53,23 +60,38 @@ export class StackSnapshot implements SnapshotView {
     for (const stack of this.#view.read()) {
       const { name } = stack;
       if (out.position + STACK_HEADER_BYTES + name.length > CHUNK_BYTES) yield* this.#flush(out);
-      out.u64(stack.id).u64(stack.size).u64(stack.bytes).u32(name.length).bytes(name);
+      const hasGaps = this.#slabs === null && this.#mayHaveGaps(stack);
+      out.u64(stack.id).u64(stack.size).u64(stack.bytes).u32(name.length + (hasGaps ? WITH_GAPS : 0)).bytes(name);
       if (this.#slabs !== null) {
         out.u32(stack.slabs.length);
         for (const slab of stack.slabs) out.u32(slab);
-        continue;
-      }
-      for (const piece of this.#table.streamOf(stack)) {
-        // Copy before yielding: the slab may be evicted while the reader waits for the disk.
-        out.bytes(piece);
-        if (out.position >= CHUNK_BYTES) yield* this.#flush(out);
-      }
+      } else yield* this.#writeStream(stack, out, hasGaps);
     }
     yield* this.#flush(out);
   }
 
   release(): void {
     this.#view.release();
+  }
+
+  #mayHaveGaps({ slabs }: StackCapture): boolean {
+    const { pool } = this.#table;
+    const { bad, reader } = pool.pager ?? {};
+    const isLost = (slab: number): boolean => pool.isBad(slab) && bad!.at(pool.addressOf(slab))!.missing?.isLost === true;
+    return reader instanceof ViewReader && bad!.count > 0 && slabs.some(isLost);
+  }
+
+  *#writeStream({ slabs, bytes }: StackCapture, out: ByteWriter, hasGaps: boolean): Generator<Uint8Array, void, undefined> {
+    const { pool } = this.#table;
+    if (hasGaps) out.u32(slabs.length);
+    for (let at = 0, rest = bytes; at < slabs.length; rest -= pool.bytes(slabs[at++]!)) {
+      const piece = yield* scanSlab(pool, slabs, at);
+      if (hasGaps) out.u32(pool.bytes(slabs[at]!)).u32(piece === null ? 0 : Math.min(rest, piece.length));
+      // Copy before yielding: the slab may be evicted while the reader waits for the disk.
+      if (piece !== null) out.bytes(piece, 0, Math.min(rest, piece.length));
+      else if (!hasGaps) throw new CordwoodError('BUSY', 'a part of a stack has turned out to be lost: repeat the backup');
+      if (out.position >= CHUNK_BYTES) yield* this.#flush(out);
+    }
   }
 
   *#flush(out: ByteWriter): Generator<Uint8Array, void, undefined> {
@@ -113,7 +135,8 @@ async function readStack(
   const id = await reader.u64();
   const size = await reader.u64();
   const bytes = await reader.u64();
-  const nameBytes = await reader.u32();
+  const nameField = await reader.u32();
+  const nameBytes = nameField & ~WITH_GAPS;
   if (id < 1 || id >= nextId || table.has(id)) throw damaged('the number of a stack is wrong');
   if (nameBytes < 1 || nameBytes > MAX_STACK_NAME_BYTES) throw damaged('the name of a stack is too long');
   await reader.fill(nameBytes);
@@ -124,8 +147,8 @@ async function readStack(
   if (table.find(reader.buffer, nameStart, reader.at) !== undefined)
     throw damaged('two stacks have the same name');
   const stack = table.create(reader.buffer, nameStart, reader.at, id);
-  if (!isByReference) await readItems(reader, stack, bytes);
-  else if (!stack.adopt({ size, bytes, slabs: await readSlabs(reader) }))
+  if (!isByReference && nameField === nameBytes) await readItems(reader, stack, bytes);
+  else if (!stack.adopt({ size, bytes, slabs: await (isByReference ? readSlabs(reader) : readWithGaps(reader, table.pool)) }))
     throw damaged('the slabs of a stack do not fit its length');
   if (stack.size !== size) throw damaged('the size of a stack is wrong');
   table.bytes += bytes;
@@ -135,6 +158,20 @@ async function readSlabs(reader: ChunkReader): Promise<number[]> {
   const count = await reader.u32();
   await reader.fill(4 * count);
   return Array.from({ length: count }, () => readU32(reader.buffer, (reader.at += 4) - 4));
+}
+
+async function readWithGaps(reader: ChunkReader, pool: SlabPool): Promise<number[]> {
+  const slabs: number[] = [];
+  for (let left = await reader.u32(); left > 0; left--) {
+    const [slabBytes, bytes] = [await reader.u32(), await reader.u32()];
+    if (slabBytes < 1 || slabBytes > MAX_SLAB_BYTES || bytes > slabBytes) throw damaged('a slab has a wrong length');
+    await reader.fill(bytes);
+    const slab = pool.takeFitting(slabBytes);
+    if (bytes === 0) pool.lose(slab);
+    else pool.refill(slab, reader.buffer.subarray(reader.at, (reader.at += bytes)));
+    slabs.push(slab);
+  }
+  return slabs;
 }
 
 async function readItems(reader: ChunkReader, stack: SlabStack, bytes: number): Promise<void> {

@@ -123,19 +123,6 @@ export class StackTable {
     return this.views.open(this.#byId, this.#nextId);
   }
 
-  /**
-   * Yields a capture's stream, piece by piece. The pieces refer to the slabs themselves, so each is valid only until
-   * the next command or query.
-   */
-  *streamOf({ slabs, bytes }: StackCapture): Generator<Uint8Array, void, undefined> {
-    let rest = bytes;
-    for (const slab of slabs) {
-      const piece = this.pool.bytesOf(slab, 0, rest, true);
-      rest -= piece.length;
-      yield piece;
-    }
-  }
-
   /** Returns the stacks sorted by the bytes of their names, from the first one on for which `isBefore` is false. */
   inOrder(isBefore: (stack: SlabStack) => boolean): Generator<SlabStack, void, undefined> {
     return this.#order.from(isBefore);

@@ -200,10 +200,22 @@ export function backupRoute(node: Requests): Route {
           'x-cordwood-index': String(backup.index),
           ...(namespace === undefined ? {} : { 'cordwood-namespace': namespace }),
         };
-        return { status: 200, type: BYTES, stream: backup, headers };
+        return { status: 200, type: BYTES, stream: { ...backup, trailers: () => trailersOf(backup) }, headers };
       } finally {
         incoming.socket.off('close', leave);
       }
     },
   };
+}
+
+/** Clients accept 16 KiB of trailers. The node's log has the whole list. */
+const MAX_LOST_CHARACTERS = 8000;
+
+/** Only the end of a backup knows what it lacks. */
+function trailersOf({ lost = [] }: { readonly lost?: readonly string[] }): Record<string, string> {
+  if (lost.length === 0) return {};
+  let characters = 0;
+  const texts = lost.map((text) => encodeURIComponent(text));
+  const shown = texts.filter(({ length }) => (characters += length + 1) <= MAX_LOST_CHARACTERS);
+  return { 'cordwood-lost-pages': String(lost.length), 'cordwood-lost': shown.join(',') };
 }

@@ -1,0 +1,79 @@
+import { copyOf, readU32, readU64, viewOf } from '../../../protocol/byte-writer.ts';
+import { damaged } from '../chunk-reader.ts';
+import { NO_KEY } from './branch.ts';
+import { type KeyedMap, MAX_KEY_BYTES } from './keyed-map.ts';
+
+/**
+ * What a backup has in the place of lost data. These entries have their kind in the upper half of `keyBytes`. Leaving the
+ * data out would break what parts rely on, such as a job that is in three maps, and a lost key would seem never to have been.
+ */
+export const Gap = {
+  /** Its value is `| bytes u32 |`, the length of the one that is lost. */
+  value: 1,
+  /** The keys from this one on are lost, up to that in the value; to the end if that is empty. */
+  keys: 2,
+  /** Ends a map with lost keys. Its value is `| bytes u64 |`, the size of the whole map. */
+  end: 3,
+} as const;
+
+/** Far above the limit of any value. */
+const MAX_VALUE_BYTES = 1 << 30;
+
+/** Gives a map that is being filled in order a page that cannot be read, wherever the backup has a gap. */
+export class Gaps {
+  /** Whether the entry `Gap.end` is still to come. */
+  isOpen = false;
+  readonly #map: KeyedMap;
+  readonly #count: number;
+  /** The lost keys at the end of the map. Until the next entry is there, their leaf has a placeholder. */
+  #last: { readonly from: Uint8Array; before: Uint8Array } | null = null;
+
+  constructor(map: KeyedMap, count: number) {
+    this.#map = map;
+    this.#count = count;
+  }
+
+  /** Like `KeyedMap.set`, for `Gap.value`. */
+  setLost(key: Uint8Array, value: Uint8Array): boolean {
+    const { entry, memory } = this.#map;
+    const bytes = value.length === 4 ? readU32(value, 0) : Infinity;
+    if (bytes > MAX_VALUE_BYTES) throw damaged('a lost value has no length');
+    if (!this.#map.set(key, 0, key.length, new Uint8Array(bytes), 0, bytes)) return false;
+    if (entry.valueSlab < 0) throw damaged('a lost value is too short');
+    for (const slab of memory.longValues.slabsOf(entry.valueSlab, bytes)) memory.pool.lose(slab);
+    return true;
+  }
+
+  read(kind: typeof Gap.keys | typeof Gap.end, key: Uint8Array, value: Uint8Array): void {
+    const map = this.#map;
+    if (kind === Gap.end) {
+      if (!this.isOpen || value.length !== 8) throw damaged('a map ends too early');
+      this.#loseLast();
+      [map.count, map.bytes, this.isOpen] = [this.#count, readU64(value, 0), false];
+    } else if (value.length > MAX_KEY_BYTES) throw damaged('a key is too long');
+    else if (this.#last !== null) this.#last.before = copyOf(value);
+    else {
+      this.isOpen = true;
+      this.#last = { from: copyOf(key), before: copyOf(value) };
+      map.set(key, 0, key.length, NO_KEY, 0, 0);
+      map.tree.beginLeafAt(viewOf(this.#last.from));
+    }
+  }
+
+  /** Called after each entry that is there. */
+  follow(): void {
+    if (this.#last === null) return;
+    this.#map.tree.beginLeafAt(viewOf(this.#last.before));
+    this.#loseLast();
+  }
+
+  #loseLast(): void {
+    if (this.#last === null) return;
+    const { memory, tree } = this.#map;
+    const { from } = this.#last;
+    this.#last = null;
+    // It may have been evicted while the next entry was read.
+    tree.open(viewOf(from), 0, from.length);
+    memory.pool.lose(tree.leafAtHand(viewOf(from), 0, from.length));
+  }
+}

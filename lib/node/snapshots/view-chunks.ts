@@ -1,0 +1,60 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { ViewReader } from '../../bytes/paging/view-reader.ts';
+import type { SnapshotView } from '../../machine/state-machine.ts';
+import { pause, yieldToIo } from '../../util/runtime.ts';
+import type { CommonDeps } from '../common-deps.ts';
+
+/** In election timeouts: how long a reader waits for one page. A repair gives up on members that are down after ten. */
+const PATIENCE = 15;
+
+export type ViewChunksDeps = Pick<CommonDeps, 'state' | 'options'>;
+
+/**
+ * Yields the chunks of a view for a backup, and gives the node a turn after each. The node never waits for the disk because
+ * of it. What no node can read is left as a gap, and named in `lost`. `check` is called before the view is read any further.
+ */
+export async function* viewChunks(
+  { options, state: { pager } }: ViewChunksDeps,
+  view: SnapshotView,
+  check: () => void,
+  lost: string[] = [],
+): AsyncGenerator<Uint8Array, void, undefined> {
+  const { electionTimeoutMs, heartbeatMs, logger, runtime } = options;
+  const reader = pager.files && new ViewReader(pager.files);
+  let chunks: Iterator<Uint8Array> | undefined;
+  let waiting = { address: 0, sinceMs: 0 };
+  try {
+    for (;;) {
+      check();
+      let step: IteratorResult<Uint8Array>;
+      pager.reader = reader;
+      try {
+        step = (chunks ??= view.chunks()[Symbol.iterator]()).next();
+      } finally {
+        pager.reader = null;
+      }
+      const fetched = reader?.fetch() ?? null;
+      for (const text of reader?.lost.splice(0) ?? []) {
+        logger.warn({}, `A backup is made without this. ${text}`);
+        lost.push(text);
+      }
+      if (step.done === true) return;
+      if (step.value.length > 0) yield step.value;
+      const obstacle = reader?.obstacle ?? null;
+      if (obstacle === null) await (fetched ?? yieldToIo(runtime));
+      else {
+        const { address } = obstacle.page;
+        if (waiting.address !== address) waiting = { address, sinceMs: runtime.now() };
+        if (runtime.now() - waiting.sinceMs > PATIENCE * electionTimeoutMs) throw obstacle;
+        await pause(runtime, heartbeatMs);
+        reader!.obstacle = null;
+      }
+    }
+  } catch (cause) {
+    if (!(cause instanceof UnreadablePage)) throw cause;
+    throw new CordwoodError('BUSY', `${cause.message} Repeat the backup, or ask another node.`, { cause });
+  } finally {
+    chunks?.return?.();
+  }
+}
