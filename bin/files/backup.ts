@@ -225,7 +225,12 @@ async function checkBackup(file: string): Promise<CheckedBackup> {
   return checked;
 }
 
-function printFacts(file: string, { backup: source, state }: CheckedBackup, json: boolean, lost: readonly string[] = []): void {
+function printFacts(
+  file: string,
+  { backup: source, state }: CheckedBackup,
+  json: boolean,
+  lost: readonly string[] = [],
+): void {
   const { meta, origin, fileBytes: bytes, digest, journalBytes: mergedBytes } = source;
   const { clusterId, nodeId, createdMs, namespace } = origin;
   const { index, term } = meta;

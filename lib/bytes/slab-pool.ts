@@ -386,7 +386,8 @@ export class SlabPool implements PagedPool, TabledPool {
   /** Makes a slab unreadable for good, because the backup that is being restored lacks it. */
   lose(slab: Slab): void {
     const files = this.#pager?.files ?? null;
-    if (files === null) throw new CordwoodError('DATA_LOST', 'Only a node can restore a backup that lacks data.');
+    if (files === null)
+      throw new CordwoodError('DATA_LOST', 'Only a node can restore a backup that lacks data.');
     this.willChange(slab);
     const frame = this.#places.frame(slab);
     this.#vacate(this.#chunks[frame >>> CHUNK_SHIFT]!, placeOf(frame));
@@ -522,7 +523,7 @@ export class SlabPool implements PagedPool, TabledPool {
   #newChunk(sizeClass: number): Chunk {
     const bytes = chunkBytesOf(sizeClass, this.allocatedBytes);
     const number = this.#freeChunkNumbers.pop() ?? this.#chunks.length;
-    const chunk = new Chunk(number, sizeClass, this.#pager?.spares.take(bytes) ?? allocate(bytes));
+    const chunk = new Chunk(number, sizeClass, this.#pager?.memory.take(bytes) ?? allocate(bytes));
     this.#chunks[number] = chunk;
     this.allocatedBytes += bytes;
     this.#pager?.addChunk(chunk, this);

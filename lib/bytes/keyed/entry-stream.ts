@@ -30,7 +30,11 @@ export function* writeEntries(map: KeyedMapView, out: ByteWriter): Chunks {
   let reads = pool.pager?.reads;
 
   const writeGap = (kind: number, key: Uint8Array, valueBytes: number): ByteWriter =>
-    out.u32((kind << 16) | key.length).u32(valueBytes).bytes(key).bytes(new Uint8Array(map.headBytes));
+    out
+      .u32((kind << 16) | key.length)
+      .u32(valueBytes)
+      .bytes(key)
+      .bytes(new Uint8Array(map.headBytes));
 
   /** Without a `ViewReader` the node waits for the disk, but it gets a turn after each time. */
   const hasWaited = (): boolean => reads !== (reads = pool.pager?.reads);

@@ -69,7 +69,11 @@ export class KeyedCursor {
       ? { from: this.#from, before: key ?? this.#before }
       : { from: key ?? this.#from, before: this.#before };
     const withValues = this.#hasKey && this.entry.page === this.#page && this.#wasAt(missed);
-    wantRange(reader, this.#memory, this.#tree, this.#headBytes, { ...range, reverse: this.#reverse, withValues });
+    wantRange(reader, this.#memory, this.#tree, this.#headBytes, {
+      ...range,
+      reverse: this.#reverse,
+      withValues,
+    });
   }
 
   /** Whether a slab belongs to the value of the current entry. */

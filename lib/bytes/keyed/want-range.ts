@@ -46,7 +46,8 @@ export function wantRange(
         entry.moveTo(page, cellAt(page, 0, index));
         const key = keyAt(page, index);
         if (entry.valueSlab < 0 || Buffer.compare(key, from) < 0 || !isBelowEnd(key)) continue;
-        if (!longValues.slabsOf(entry.valueSlab, entry.valueBytes).every((one) => reader.want(pool, one))) return;
+        if (!longValues.slabsOf(entry.valueSlab, entry.valueBytes).every((one) => reader.want(pool, one)))
+          return;
       }
   }
 }

@@ -55,7 +55,7 @@ export class Chunk {
   readonly #free: number[] = [];
 
   constructor(number: number, sizeClass: number, memory: Uint8Array) {
-    this.view = new DataView(memory.buffer);
+    this.view = new DataView(memory.buffer, memory.byteOffset, memory.length);
     this.slabBytes = SLAB_BYTES[sizeClass]!;
     this.number = number;
     this.sizeClass = sizeClass;

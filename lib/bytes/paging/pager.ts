@@ -2,6 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { type BadPage, BadPages, UnreadablePage } from './bad-pages.ts';
 import type { Chunk } from './chunk.ts';
 import { Checkpoint, type SyncPages } from './checkpoint.ts';
+import { ChunkMemory } from './chunk-memory.ts';
 import { Cleaner } from './cleaner.ts';
 import { DiskRoom } from './disk-room.ts';
 import { FileScan } from './file-scan.ts';
@@ -12,7 +13,6 @@ import type { Address, NamedPageFile } from './page-record.ts';
 import type { PagedPool } from './paged-pool.ts';
 import { Prefetch } from './prefetch.ts';
 import type { Slab } from './slab-sizes.ts';
-import { SpareMemory } from './spare-memory.ts';
 
 const MIB = 1 << 20;
 /** However large the slab tables grow, they leave this much of the budget to the cache. */
@@ -105,7 +105,7 @@ export class Pager {
   /** All chunks in the order in which they come up for eviction. */
   readonly #chunks = new Map<Chunk, PagedPool>();
   /** @internal */
-  readonly spares: SpareMemory = new SpareMemory();
+  readonly memory: ChunkMemory = new ChunkMemory();
   readonly bad: BadPages = new BadPages(this.#pools);
   #jobWaiters: (() => void)[] = [];
   /** After a rewind, the old state and the new one have the same records, for as long as views of the old one are open. */
@@ -146,12 +146,13 @@ export class Pager {
 
   set budgetBytes(bytes: number) {
     this.#budgetBytes = bytes;
+    this.memory.fit(bytes);
     this.#checkBudget();
   }
 
   /** All memory that this pager and its pools hold, apart from a few megabytes of buffers. */
   get memoryBytes(): number {
-    return this.#cacheBytes + this.tableBytes + this.spares.bytes + (this.#files?.queuedBytes ?? 0);
+    return this.#cacheBytes + this.tableBytes + this.memory.idleBytes + (this.#files?.queuedBytes ?? 0);
   }
 
   /** The part of that memory which the data needs, and which cannot be moved to disk. */
@@ -265,13 +266,16 @@ export class Pager {
   /** Does a bounded piece of what no command waits for. Returns whether there is more. Throws like `maintain`, unless a page is `lost`. */
   work(): boolean {
     const files = this.#files;
-    if (!this.needsMaintenance && this.#unsettled.size === 0 && files?.isUnused !== false) return false;
+    const isIdle = !this.needsMaintenance && this.#unsettled.size === 0 && !this.memory.hasClosing;
+    if (isIdle && files?.isUnused !== false) return false;
     const before = this.#cacheBytes;
     if (this.lost === null) this.maintain();
     if (files === null) return false;
     try {
       for (const pool of this.#unsettled) if (!pool.settleSome()) this.#unsettled.delete(pool);
-      const hasMore = this.#unsettled.size > 0 || (this.needsMaintenance && this.#cacheBytes < before);
+      if (this.memory.hasClosing && this.lost === null) this.#vacateArenas(files);
+      const isShrinking = (this.needsMaintenance || this.memory.hasClosing) && this.#cacheBytes < before;
+      const hasMore = this.#unsettled.size > 0 || isShrinking;
       files.advance(false);
       if (this.loading === null && this.lost === null && this.bad.step(files)) return true;
       return (files.queuedBytes === 0 && (this.#clean() > 0 || this.#warm())) || hasMore;
@@ -455,7 +459,7 @@ export class Pager {
     const { memory } = chunk;
     this.#chunks.delete(chunk);
     this.#cacheBytes -= memory.length;
-    this.spares.give(memory);
+    this.memory.give(memory);
   }
 
   /** @internal */
@@ -538,6 +542,19 @@ export class Pager {
       else if (this.poisons) chunk.memory.fill(0xdb);
     }
     this.#checkBudget();
+  }
+
+  #vacateArenas(files: PageFiles): void {
+    const target = this.#cacheBytes - MAX_EVICTED_BYTES;
+    // It never waits for the disk, and goes on when a write has ended.
+    const mayWrite = (): boolean =>
+      !files.isFull && files.queuedBytes < QUEUED_BLOCKS * files.sizes.blockBytes;
+    for (const [chunk, pool] of this.#chunks) {
+      if (this.#cacheBytes <= target || this.room.level === 'full' || !mayWrite()) break;
+      // One that is in use gets a second chance at first.
+      while (this.memory.isInTheWay(chunk.memory) && this.#chunks.has(chunk)) pool.evict(chunk, true);
+    }
+    this.memory.discardEmpty();
   }
 
   /** Whether more can be appended. One entry can change any number of pages, so this waits for the disk if need be. */

@@ -58,7 +58,6 @@ export class Prefetch {
     }
     return loaded;
   }
-
 }
 
 /** What `ListPrefetch` needs of a `Pager`. */

@@ -42,7 +42,11 @@ export function planReads<Wanted extends WantedRecord>(
 }
 
 /** Returns a record's slab from what its read has found; null if it does not verify. */
-export function slabIn(found: Uint8Array, read: PlannedRead<unknown>, record: WantedRecord): Uint8Array | null {
+export function slabIn(
+  found: Uint8Array,
+  read: PlannedRead<unknown>,
+  record: WantedRecord,
+): Uint8Array | null {
   const position = positionOf(record.address);
   const at = position - read.position;
   if (!isIntact(found, at, record.bytes, seedAt(read.of, position))) return null;

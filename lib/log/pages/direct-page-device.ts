@@ -60,7 +60,8 @@ export class DirectPageDevice implements PageDevice {
   }
 
   readLater(ranges: readonly PageRange[]): Promise<Uint8Array[]> {
-    const read = (): Uint8Array[] => attempt(() => this.readMany(ranges)) ?? ranges.map(() => new Uint8Array(0));
+    const read = (): Uint8Array[] =>
+      attempt(() => this.readMany(ranges)) ?? ranges.map(() => new Uint8Array(0));
     return new Promise((resolve) => this.#schedule(0, () => resolve(read()), 0));
   }
 

@@ -59,7 +59,8 @@ const NO_OWNER = 0;
 /** Pause between two attempts while no leader confirms the position. */
 const RETRY_MS = 50;
 
-export interface BackupsDeps extends BarrierDeps, Pick<CommonDeps, 'id' | 'core' | 'state' | 'clusterId' | 'options'> {
+export interface BackupsDeps
+  extends BarrierDeps, Pick<CommonDeps, 'id' | 'core' | 'state' | 'clusterId' | 'options'> {
   readonly services: Pick<Services, 'backup'>;
 }
 

@@ -1,3 +1,4 @@
+import { SMALL_CACHE_BYTES } from '../../bytes/paging/chunk-memory.ts';
 import { MIN_CACHE_BYTES } from '../../bytes/paging/pager.ts';
 import type { Index } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -28,6 +29,10 @@ const COLLECTION_SHARE = 20;
 const BURST_MS = 60_000;
 /** After this time, the limit and the result of a collection may have changed, whatever the node did. */
 const STALE_MS = 5000;
+/** The kernel is asked no more often than this. That reads several files. */
+const KERNEL_MS = 200;
+/** Faster than most programs grow. */
+const GROWTH_BYTES_PER_MS = MIB / 2;
 
 export interface MemoryGaugeDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
   readonly snapshots: { ask(reason: 'measuring memory'): void };
@@ -102,6 +107,8 @@ export class MemoryGauge {
   /** What the process holds that is not the node's data. */
   #foreign: HeldMemory;
   #limit = { bytes: 0, readMs: -Infinity };
+  /** How large the cache may be by the kernel's count. */
+  #byKernel = { bytes: Infinity, readMs: -Infinity };
   #collected = { ms: -Infinity, version: '', fill: 0 };
   /** Until when the time that collections have taken keeps others from being made. */
   #collectionsPaidMs = 0;
@@ -121,6 +128,15 @@ export class MemoryGauge {
     return this.#limit.bytes;
   }
 
+  /** When the kernel's count is due. The program around the node may grow while the node is idle. */
+  get kernelDueMs(): number {
+    if (this.#memory.headroomBytes === undefined) return Infinity;
+    const { bytes, readMs } = this.#byKernel;
+    const { slabBytes, memoryBytes } = this.#deps.state.pager;
+    if (slabBytes <= SMALL_CACHE_BYTES && memoryBytes <= SMALL_CACHE_BYTES) return Infinity;
+    return readMs + Math.min(Math.max(KERNEL_MS, (bytes - memoryBytes) / GROWTH_BYTES_PER_MS), STALE_MS);
+  }
+
   /** Measures, after a collection if the result may otherwise mislead about whether the fill is `fullFrom` or more. */
   read(fullFrom: number, isFull: boolean, nowMs: number): Reading {
     const { options, state } = this.#deps;
@@ -129,6 +145,10 @@ export class MemoryGauge {
     if (nowMs - this.#limit.readMs >= STALE_MS)
       this.#limit = { bytes: options.maxMemoryBytes ?? this.#memory.limitBytes(), readMs: nowMs };
     this.#findForeign();
+    if (nowMs >= this.kernelDueMs) {
+      const bytes = state.pager.status.cacheBytes + state.pager.tableBytes + this.#memory.headroomBytes!();
+      this.#byKernel = { bytes: Math.max(MIN_CACHE_BYTES, Math.floor(bytes)), readMs: nowMs };
+    }
     let reading = this.measure();
     if (this.#wantsCollection(reading, fullFrom, isFull, nowMs)) reading = this.collect(nowMs);
     else {
@@ -214,7 +234,8 @@ export class MemoryGauge {
   }
 
   get #mostCacheBytes(): number {
-    return mostCacheBytes(this.#memory, this.#limit.bytes, this.#deps.options.maxMemoryBytes);
+    const { maxMemoryBytes } = this.#deps.options;
+    return Math.min(this.#byKernel.bytes, mostCacheBytes(this.#memory, this.#limit.bytes, maxMemoryBytes));
   }
 
   #withoutPager({ heap, buffers }: HeldMemory): HeldMemory {

@@ -32,7 +32,8 @@ export interface MemoryStatus {
   readonly full: boolean;
 }
 
-type MemoryGuardDeps = MemoryGaugeDeps & Pick<CommonDeps, 'core' | 'reports' | 'connected' | 'failed'>;
+type MemoryGuardDeps = MemoryGaugeDeps &
+  Pick<CommonDeps, 'core' | 'reports' | 'connected' | 'failed' | 'wake'>;
 
 /**
  * Keeps the data that cannot be paged within the memory. All nodes hold the same data, so all would be killed together, and
@@ -44,6 +45,7 @@ export class MemoryGuard {
   readonly #gauge: MemoryGauge | undefined;
   #status: MemoryStatus | undefined;
   #dueMs = 0;
+  #kernelDueMs = Infinity;
   /** Exists while the memory is full and commands arrive of which the machine does not say whether they add data. */
   #detector: GrowthDetector | null = null;
 
@@ -100,7 +102,11 @@ export class MemoryGuard {
 
   /** Called in each turn, after entries have been applied. */
   turn(nowMs: number): void {
-    if (nowMs >= this.#dueMs) this.#look(nowMs);
+    if (nowMs >= this.#dueMs || nowMs >= this.nextTurnMs()) this.#look(nowMs);
+  }
+
+  nextTurnMs(): number {
+    return this.#kernelDueMs;
   }
 
   findings(): Finding[] {
@@ -140,6 +146,7 @@ export class MemoryGuard {
     const fullFrom = this.full ? ROOMY_FILL : 1;
     const { held, fill, bareFill } = gauge.read(fullFrom, this.full, nowMs);
     const { limitBytes } = gauge;
+    if (this.#deps.state.pager.memory.hasClosing) this.#deps.wake();
     const full = fill >= fullFrom;
     if (full && !this.full)
       logger.error({ limitBytes }, 'the memory is full: commands that add data are refused');
@@ -152,6 +159,7 @@ export class MemoryGuard {
     const { heapLimitBytes, imposedFill } = this.#memory!;
     const roomBytes = Math.min((1 - fill) * Math.min(limitBytes, heapLimitBytes), limitBytes - heldBytes);
     const pauseMs = Math.min(Math.max(roomBytes / BYTES_PER_MS, 2), 1000);
+    this.#kernelDueMs = gauge.kernelDueMs;
     this.#dueMs = imposedFill === undefined ? nowMs + pauseMs : nowMs;
   }
 }

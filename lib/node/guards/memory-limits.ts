@@ -8,11 +8,14 @@ import { attempt } from '../../log/disk/disk-error.ts';
 const MIB = 1 << 20;
 const CGROUPS = '/sys/fs/cgroup';
 
+type Read = (path: string) => string | null;
+
+const readText: Read = (path) => attempt(() => readFileSync(path, 'utf8'));
+
 /** Returns the size beyond which the system kills this process: the limit of its container, or the host's memory. */
 export function processLimitBytes(): number {
-  const read = (path: string): string | null => attempt(() => readFileSync(path, 'utf8'));
   // Without a container, the runtime's figure is 0, undefined or huge.
-  return Math.min(totalmem(), cgroupLimitBytes(read) ?? (process.constrainedMemory() || Infinity));
+  return Math.min(totalmem(), cgroupLimitBytes(readText) ?? (process.constrainedMemory() || Infinity));
 }
 
 /**
@@ -21,25 +24,52 @@ export function processLimitBytes(): number {
  * `process.constrainedMemory` will not do. It ignores the ancestors, where ECS tasks, pods and systemd slices have their
  * limits, and it takes the soft limit of cgroup v1 for a limit, which is only a reservation.
  */
-export function cgroupLimitBytes(read: (path: string) => string | null): number | null {
+export function cgroupLimitBytes(read: Read): number | null {
+  return tightestCgroup(read)?.limitBytes ?? null;
+}
+
+/** Returns the memory that counts against that limit, and that the kernel cannot reclaim; null if there is no limit. */
+export function cgroupUsedBytes(read: Read, hostBytes: number): number | null {
+  const group = tightestCgroup(read);
+  const stat = group !== null && group.limitBytes < hostBytes ? group.file('memory.stat') : null;
+  const sizes = [
+    ...(stat ?? '').matchAll(/^(?:anon|shmem|sock|slab_unreclaimable|total_rss|total_shmem) (\d+)$/gm),
+  ];
+  // Version 1 has `shmem` for the group alone, too.
+  const own = sizes.filter(([line]) => line.startsWith('total_') === stat!.includes('total_rss '));
+  return own.length === 0 ? null : own.reduce((sum, [, bytes]) => sum + Number(bytes), 0);
+}
+
+export function containerUsedBytes(): number | null {
+  return cgroupUsedBytes(readText, totalmem());
+}
+
+function tightestCgroup(read: Read): { readonly limitBytes: number; readonly file: Read } | null {
   const groups = read('/proc/self/cgroup') ?? '';
   const v1 = /^\d+:(?:[^:]*,)?memory(?:,[^:]*)?:(\/.*)$/m.exec(groups)?.[1];
   const group = v1 ?? /^0::(\/.*)$/m.exec(groups)?.[1];
   if (group === undefined) return null;
-  const limits: (string | null | undefined)[] = [];
+  let tightest: ReturnType<typeof tightestCgroup> = null;
   // A container may see its own group at the root, and none of the directories on the path.
   for (let path = posix.normalize(group); ; path = posix.dirname(path)) {
-    const file = (name: string): string | null => read(posix.join(CGROUPS, v1 ? 'memory' : '', path, name));
+    const directory = posix.join(CGROUPS, v1 ? 'memory' : '', path);
+    const file: Read = (name) => read(posix.join(directory, name));
     // Above `memory.high`, a process is throttled until it is of no use.
-    if (v1 === undefined) limits.push(file('memory.max'), file('memory.high'));
-    else {
-      const inherited = /^hierarchical_memory_limit (\d+)$/m.exec(file('memory.stat') ?? '')?.[1];
-      limits.push(file('memory.limit_in_bytes'), inherited);
+    const limits =
+      v1 === undefined
+        ? [file('memory.max'), file('memory.high')]
+        : [
+            file('memory.limit_in_bytes'),
+            /^hierarchical_memory_limit (\d+)$/m.exec(file('memory.stat') ?? '')?.[1],
+          ];
+    for (const text of limits) {
+      const limitBytes = Number(text) || Infinity;
+      // Of two groups with the same limit, the outer one has more in it.
+      if (typeof text === 'string' && limitBytes <= (tightest?.limitBytes ?? Infinity))
+        tightest = { limitBytes, file };
     }
-    if (path === '/') break;
+    if (path === '/') return tightest;
   }
-  const found = limits.filter((text) => typeof text === 'string');
-  return found.length === 0 ? null : Math.min(...found.map((text) => Number(text) || Infinity));
 }
 
 /** Returns the size of the old generation at which V8 aborts this thread. */

@@ -1,8 +1,9 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { MessageChannel } from 'node:worker_threads';
 import { SlabPool } from '../../bytes/slab-pool.ts';
 import { isOutOfFiles } from '../../log/disk/disk-error.ts';
-import { heapLimitBytes, processLimitBytes } from './memory-limits.ts';
+import { containerUsedBytes, heapLimitBytes, processLimitBytes } from './memory-limits.ts';
 
 /** Memory that the JavaScript runtime has handed out and not yet taken back, in bytes. It includes garbage. */
 export interface HeldMemory {
@@ -25,16 +26,22 @@ export interface ProcessMemory {
   readonly imposedCacheBytes?: number | undefined;
   /** The share of `limitBytes` that this node's cache may take at most; absent if it may take all that is free. */
   readonly cacheShare?: number | undefined;
+  /**
+   * For a node inside a program: by how much its cache may grow, or must shrink, by the kernel's count. That includes
+   * native memory, other threads, and the other processes of a container. Nodes in one thread get equal parts.
+   */
+  readonly headroomBytes?: (() => number) | undefined;
+  /** Gives a buffer back to the system at once, whatever still refers to it. Only for a node inside a program. */
+  readonly discard?: ((buffer: ArrayBuffer) => void) | undefined;
   held(): HeldMemory;
   /** Collects all garbage now, so that `held` is what is really in use. */
   collect(): void;
 }
 
-/**
- * The share for the caches of all embedded nodes together. What a cache gives up stays with the allocator, where the
- * program's heap cannot use it, so the program's part must be left free from the beginning.
- */
+/** The share for the caches of all embedded nodes together. A program can grow faster than a cache shrinks. */
 const GUEST_SHARE = 1 / 4;
+/** Caches shrink when the kernel counts more than this share of the limit. */
+const CROWDED_SHARE = 0.8;
 
 /** The number of nodes in this thread, and whether the process exists only to run one. */
 let nodes = 0;
@@ -67,6 +74,11 @@ export function processMemory(): ProcessMemory {
     get cacheShare() {
       return isDedicated ? undefined : GUEST_SHARE / Math.max(1, nodes);
     },
+    ...(!isDedicated && {
+      headroomBytes: () =>
+        (CROWDED_SHARE * (lastLimitBytes ?? limitBytes()) - usedBytes()) / Math.max(1, nodes),
+      discard,
+    }),
     held,
     collect() {
       SlabPool.settleAll();
@@ -79,6 +91,7 @@ export function processMemory(): ProcessMemory {
 }
 
 /** The last figures that could be had. */
+let lastUsedBytes = 0;
 let lastHeld: HeldMemory = { heap: 0, buffers: 0 };
 let lastLimitBytes: number | undefined;
 
@@ -97,6 +110,18 @@ function held(): HeldMemory {
   // `external` lacks shared buffers, and `arrayBuffers` lacks large strings that were read from buffers.
   if (now !== null) lastHeld = { heap: now.heapUsed, buffers: Math.max(now.external, now.arrayBuffers) };
   return lastHeld;
+}
+
+function usedBytes(): number {
+  return (lastUsedBytes = containerUsedBytes() ?? usage()?.rss ?? lastUsedBytes);
+}
+
+/** A message to a closed port is dropped, and its buffer freed, without a garbage collection. */
+function discard(buffer: ArrayBuffer): void {
+  const { port1, port2 } = new MessageChannel();
+  port2.close();
+  port1.postMessage(null, [buffer]);
+  port1.close();
 }
 
 function limitBytes(): number {

@@ -62,7 +62,10 @@ export class ColdQueries {
     const ended = new Set<ColdQuery>();
     let [active, isStalled] = [0, false];
     for (const query of this.#waiting) {
-      const { frame, recipient: { sink } } = query;
+      const {
+        frame,
+        recipient: { sink },
+      } = query;
       if (sink === null) ended.add(query);
       else if (sink.full === true) {
         // A client that does not read must hold neither a place nor memory.
@@ -93,11 +96,19 @@ export class ColdQueries {
   refuseAll(status: Status, message: string): void {
     this.bytes = 0;
     for (const { frame, recipient } of this.#waiting.splice(0))
-      if (recipient.sink !== null) this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message);
+      if (recipient.sink !== null)
+        this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message);
   }
 }
 
-function run(state: ReplicatedState, reader: QueryReader, bytes: Uint8Array, start: number, end: number, { out }: Sink): boolean {
+function run(
+  state: ReplicatedState,
+  reader: QueryReader,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  { out }: Sink,
+): boolean {
   const { position } = out;
   reader.begin();
   state.pager.reader = reader;

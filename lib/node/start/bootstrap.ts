@@ -107,8 +107,10 @@ export async function openNode(
       { ...options, onProgress: restoration.readLog },
       resolved,
       { ...events.ofLog, onSnapshots: (snapshots) => restoration.begin(snapshots) },
-      (device, ram, sizes) =>
-        restoration.state.startPaging(device, firstCacheBytes(ram, resolved.maxMemoryBytes), sizes),
+      (device, ram, sizes) => {
+        restoration.state.pager.memory.discard = ram.discard;
+        restoration.state.startPaging(device, firstCacheBytes(ram, resolved.maxMemoryBytes), sizes);
+      },
     );
     const parts = await assemble(environment, restoration, resolved, events.ofPeers);
     // The members of a replica learn its new address by themselves.

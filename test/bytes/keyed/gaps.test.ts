@@ -74,7 +74,11 @@ for (const [seed, oneIn] of [30, 8, 8, 3, 1].entries())
     for (let slab = 0; slab < pool.numbers; slab++) {
       const address = pool.addressOf(slab);
       if (address === 0 || random(oneIn) > 0 || (slab === old.map.tree.root && oneIn > 1)) continue;
-      old.disk.corrupt(pageFilePath('data', old.pager.files!.fileOf(address).number), positionOf(address) + 30, 1);
+      old.disk.corrupt(
+        pageFilePath('data', old.pager.files!.fileOf(address).number),
+        positionOf(address) + 30,
+        1,
+      );
     }
     const expected = old.answers();
     t.ok(expected.includes('lost') && !expected.includes('false'));

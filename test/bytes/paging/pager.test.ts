@@ -230,3 +230,20 @@ t.test('the table grows in steps that fit into the memory of a few chunks', asyn
   t.ok(largestStep <= 72 * KIB && pager.tableBytes < 1.1 * pager.pinnedBytes);
   t.ok(slabs.every((slab, n) => pool.view(slab).getUint32(pool.start(slab)) === n));
 });
+
+t.test('a cache that shrinks gives whole arenas back, and loses nothing', async (t) => {
+  const paged = new Paged(50 * 1024 * KIB);
+  const { pager } = paged;
+  const discarded: number[] = [];
+  pager.poisons = false;
+  pager.memory.discard = (buffer) =>
+    discarded.push(structuredClone(buffer, { transfer: [buffer] }).byteLength);
+  const sizeOf = (n: number): number => (n % 2 === 0 ? 900 : 40_000 + 4000 * (n % 5));
+  for (let n = 0; n < 800; n++) paged.set(n, sizeOf(n));
+  t.ok(pager.memoryBytes > 48 * 1024 * KIB && paged.holds(799, sizeOf(799)));
+  // The data would fit, but not the arena.
+  pager.budgetBytes = 30 * 1024 * KIB;
+  paged.settle(pager);
+  t.strictSame(discarded, [33 * 1024 * KIB]);
+  t.ok(pager.memoryBytes < 20 * 1024 * KIB && upTo(800).every((n) => paged.holds(n, sizeOf(n))));
+});

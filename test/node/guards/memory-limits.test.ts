@@ -1,5 +1,9 @@
 import t from 'tap';
-import { cgroupLimitBytes, oldGenerationBytes } from '../../../lib/node/guards/memory-limits.ts';
+import {
+  cgroupLimitBytes,
+  cgroupUsedBytes,
+  oldGenerationBytes,
+} from '../../../lib/node/guards/memory-limits.ts';
 
 const MIB = 1 << 20;
 const UNLIMITED = '9223372036854771712\n';
@@ -45,4 +49,23 @@ t.test('the young generation does not count as room for data', async (t) => {
   t.equal(old(704, '--max-semi-space-size=50', 11), 512);
   t.equal(old(320, '--max-old-space-size-percentage=5', 13), 128);
   t.ok(old(259, '', 13) > 200 && old(259, '', 13) <= 256, 'a small container has a small young generation');
+});
+
+t.test('what counts is what the kernel cannot reclaim, in the group that has the limit', async (t) => {
+  const usedIn = (files: Record<string, string>): number | null =>
+    cgroupUsedBytes((path) => files[path] ?? null, 2 ** 30);
+  const second = {
+    '/proc/self/cgroup': '0::/pod/app\n',
+    '/sys/fs/cgroup/pod/app/memory.max': 'max\n',
+    '/sys/fs/cgroup/pod/app/memory.stat': 'anon 1\n',
+    '/sys/fs/cgroup/pod/memory.stat': 'anon 100\nfile 5000\nshmem 20\nanon_thp 64\n',
+  };
+  t.equal(usedIn(second), null);
+  t.equal(usedIn({ ...second, '/sys/fs/cgroup/pod/memory.max': '9000\n' }), 120);
+  const first = {
+    '/proc/self/cgroup': '4:memory:/app\n',
+    '/sys/fs/cgroup/memory/memory.limit_in_bytes': '9000\n',
+    '/sys/fs/cgroup/memory/memory.stat': 'cache 5000\nrss 50\nshmem 7\ntotal_rss 100\ntotal_shmem 20\n',
+  };
+  t.equal(usedIn(first), 120);
 });

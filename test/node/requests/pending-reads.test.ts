@@ -27,7 +27,7 @@ function setUp(runtime: object = systemRuntime): {
     options: { maxUncommittedBytes: MAX_ASIDE_BYTES },
   } as unknown as PendingReadsDeps);
   const state = {
-    pager: { reads: 0 },
+    pager: { reads: 0, files: null },
     query: (bytes: Uint8Array, start: number, _end: number, out: ByteWriter) => {
       const id = frameRequestId(bytes, start);
       answered.push(id);
@@ -188,7 +188,7 @@ t.test('a read without a read index is dropped at its timeout, and one with an i
 t.test('queries that miss are prefetched in groups, and their turn ends when its time is over', async (t) => {
   let nowMs = 0;
   const { reads, answered, state } = setUp({ ...systemRuntime, random: () => 1, now: () => nowMs });
-  const pager = { reads: 0 };
+  const pager = { reads: 0, files: null };
   const groups: number[] = [];
   const cold = {
     pager,

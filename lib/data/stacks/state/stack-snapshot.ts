@@ -61,7 +61,12 @@ export class StackSnapshot implements SnapshotView {
       const { name } = stack;
       if (out.position + STACK_HEADER_BYTES + name.length > CHUNK_BYTES) yield* this.#flush(out);
       const hasGaps = this.#slabs === null && this.#mayHaveGaps(stack);
-      out.u64(stack.id).u64(stack.size).u64(stack.bytes).u32(name.length + (hasGaps ? WITH_GAPS : 0)).bytes(name);
+      out
+        .u64(stack.id)
+        .u64(stack.size)
+        .u64(stack.bytes)
+        .u32(name.length + (hasGaps ? WITH_GAPS : 0))
+        .bytes(name);
       if (this.#slabs !== null) {
         out.u32(stack.slabs.length);
         for (const slab of stack.slabs) out.u32(slab);
@@ -77,11 +82,16 @@ export class StackSnapshot implements SnapshotView {
   #mayHaveGaps({ slabs }: StackCapture): boolean {
     const { pool } = this.#table;
     const { bad, reader } = pool.pager ?? {};
-    const isLost = (slab: number): boolean => pool.isBad(slab) && bad!.at(pool.addressOf(slab))!.missing?.isLost === true;
+    const isLost = (slab: number): boolean =>
+      pool.isBad(slab) && bad!.at(pool.addressOf(slab))!.missing?.isLost === true;
     return reader instanceof ViewReader && bad!.count > 0 && slabs.some(isLost);
   }
 
-  *#writeStream({ slabs, bytes }: StackCapture, out: ByteWriter, hasGaps: boolean): Generator<Uint8Array, void, undefined> {
+  *#writeStream(
+    { slabs, bytes }: StackCapture,
+    out: ByteWriter,
+    hasGaps: boolean,
+  ): Generator<Uint8Array, void, undefined> {
     const { pool } = this.#table;
     if (hasGaps) out.u32(slabs.length);
     for (let at = 0, rest = bytes; at < slabs.length; rest -= pool.bytes(slabs[at++]!)) {
@@ -89,7 +99,8 @@ export class StackSnapshot implements SnapshotView {
       if (hasGaps) out.u32(pool.bytes(slabs[at]!)).u32(piece === null ? 0 : Math.min(rest, piece.length));
       // Copy before yielding: the slab may be evicted while the reader waits for the disk.
       if (piece !== null) out.bytes(piece, 0, Math.min(rest, piece.length));
-      else if (!hasGaps) throw new CordwoodError('BUSY', 'a part of a stack has turned out to be lost: repeat the backup');
+      else if (!hasGaps)
+        throw new CordwoodError('BUSY', 'a part of a stack has turned out to be lost: repeat the backup');
       if (out.position >= CHUNK_BYTES) yield* this.#flush(out);
     }
   }
@@ -148,7 +159,13 @@ async function readStack(
     throw damaged('two stacks have the same name');
   const stack = table.create(reader.buffer, nameStart, reader.at, id);
   if (!isByReference && nameField === nameBytes) await readItems(reader, stack, bytes);
-  else if (!stack.adopt({ size, bytes, slabs: await (isByReference ? readSlabs(reader) : readWithGaps(reader, table.pool)) }))
+  else if (
+    !stack.adopt({
+      size,
+      bytes,
+      slabs: await (isByReference ? readSlabs(reader) : readWithGaps(reader, table.pool)),
+    })
+  )
     throw damaged('the slabs of a stack do not fit its length');
   if (stack.size !== size) throw damaged('the size of a stack is wrong');
   table.bytes += bytes;
@@ -164,7 +181,8 @@ async function readWithGaps(reader: ChunkReader, pool: SlabPool): Promise<number
   const slabs: number[] = [];
   for (let left = await reader.u32(); left > 0; left--) {
     const [slabBytes, bytes] = [await reader.u32(), await reader.u32()];
-    if (slabBytes < 1 || slabBytes > MAX_SLAB_BYTES || bytes > slabBytes) throw damaged('a slab has a wrong length');
+    if (slabBytes < 1 || slabBytes > MAX_SLAB_BYTES || bytes > slabBytes)
+      throw damaged('a slab has a wrong length');
     await reader.fill(bytes);
     const slab = pool.takeFitting(slabBytes);
     if (bytes === 0) pool.lose(slab);

@@ -200,7 +200,12 @@ export function backupRoute(node: Requests): Route {
           'x-cordwood-index': String(backup.index),
           ...(namespace === undefined ? {} : { 'cordwood-namespace': namespace }),
         };
-        return { status: 200, type: BYTES, stream: { ...backup, trailers: () => trailersOf(backup) }, headers };
+        return {
+          status: 200,
+          type: BYTES,
+          stream: { ...backup, trailers: () => trailersOf(backup) },
+          headers,
+        };
       } finally {
         incoming.socket.off('close', leave);
       }
