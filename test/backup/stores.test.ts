@@ -142,7 +142,8 @@ await t.test(
     await t.resolves(put('c'), 'one that was emptied is');
     rmSync(mount);
     mkdirSync(mount);
-    for (const call of [() => put('d'), () => store.get('histories/c'), () => store.list('histories/', '')])
-      await t.rejects(call() as Promise<unknown>, /may not be mounted/);
+    await t.rejects(put('d'), /may not be mounted/);
+    await t.rejects(store.get('histories/c'), /may not be mounted/);
+    await t.rejects(store.list('histories/', ''), /may not be mounted/);
   },
 );

@@ -109,7 +109,9 @@ await t.test('a log that is far ahead is shipped in order, one upload at a time'
   await cluster.simulation.run(500);
   for (let i = 0; i < 10; i++) await cluster.finish(client.map('blobs').put('k', new Uint8Array(1 << 20)));
   const uploaded: string[] = [];
-  store.before = (method, name) => void (method === 'put' && name.includes('/log/') && uploaded.push(name));
+  store.before = (method, name) => {
+    if (method === 'put' && name.includes('/log/')) uploaded.push(name);
+  };
   cluster.isStoreDown = false;
   const last = await cluster.shipped();
   t.ok(uploaded.length >= 3);
