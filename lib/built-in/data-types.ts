@@ -7,6 +7,7 @@ import { namespaces } from '../data/namespaces/index.ts';
 import { queues } from '../data/queues/index.ts';
 import { stacks } from '../data/stacks/index.ts';
 import { transactions } from '../data/transactions/index.ts';
+import { workflows } from '../data/workflows/index.ts';
 import type { DataType } from '../operations/data-type.ts';
 
 /**
@@ -23,4 +24,5 @@ export const BUILT_IN: readonly DataType[] = [
   crdts,
   transactions,
   namespaces,
+  workflows,
 ];

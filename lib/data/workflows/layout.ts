@@ -60,6 +60,8 @@ export class RunKeys {
   }
 }
 
+export const RUN_STATES: readonly RunState[] = ['running', 'done', 'failed', 'cancelled'];
+
 export function listPrefix(state: RunState): string {
   return `list/${state}/`;
 }

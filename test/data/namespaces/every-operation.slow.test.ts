@@ -16,7 +16,7 @@ import { addressesOf } from '../../../lib/server/http/operation-routes.ts';
 import type { Field } from '../../../protocol/operations/fields.ts';
 import type { Operation } from '../../../protocol/operations/operation.ts';
 import { CALL } from '../../operations/support/type-samples.ts';
-import { type Given, prepare, requestAt, stateOf, wordsOf } from '../../operations/support/samples.ts';
+import { type Given, prepare, requestAt, stateOf, UUID, wordsOf } from '../../operations/support/samples.ts';
 import { encode } from '../../server/resp/support/resp-client.ts';
 import { errorOf } from '../../server/support/http.ts';
 import { shareOneNode, type User } from './support/tenants.ts';
@@ -66,7 +66,10 @@ async function apisOf(user: User): Promise<Record<string, Api>> {
 
 /** Leaves out revisions, times and random owners. */
 const comparable = (answer: string | null): string | undefined =>
-  answer?.replace(/[0-9a-f]{32}/g, 'OWNER').replace(/\d+/g, '0');
+  answer
+    ?.replace(UUID, 'UUID')
+    .replace(/[0-9a-f]{32}/g, 'OWNER')
+    .replace(/\d+/g, '0');
 
 t.test('a namespace answers as a cluster of its own does, and leaves the others unchanged', async (t) => {
   const [shared, alone] = await Promise.all([shareOneNode(t), shareOneNode(t)]);

@@ -302,7 +302,7 @@ function withDerivedPaths(paths: Readonly<Record<string, Json>>): Record<string,
     derived[path][method] = describe(route, served, paths[path]?.[method] as Json | undefined);
   }
   const isKept = ([path]: [string, Json]): boolean =>
-    !/^\/v1\/(stacks|maps|locks|counters|queues|merged|transactions)\b/.test(path);
+    !/^\/v1\/(stacks|maps|locks|counters|queues|merged|transactions|workflows)\b/.test(path);
   return { ...Object.fromEntries(Object.entries(paths).filter(isKept)), ...derived };
 }
 

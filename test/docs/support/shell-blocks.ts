@@ -17,6 +17,7 @@ export const DATA_DOCUMENTS: readonly string[] = [
   'queue',
   'stacks',
   'transactions',
+  'workflows',
 ].map((name) => `docs/${name}.md`);
 
 /** Blocks that are not run, by their first command, and why. A block that is not named here is run. */

@@ -60,12 +60,17 @@ export async function prepare(
   return [name, Object.fromEntries(fields.map((field) => [field.name, own(field) ?? sampleOf(field, name)]))];
 }
 
+export const UUID: RegExp = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
+
 /** Leaves out what differs from try to try. */
 export async function stateOf(client: Client, operation: Operation, name: string): Promise<string> {
   const results = samplesOf(operation).look.map((look) =>
     run(client, look, { name }).then(jsonText, () => 'none'),
   );
-  return (await Promise.all(results)).join().replace(/"(revision|endMs|token|name|owner)":"?\w+"?/g, '$1');
+  return (await Promise.all(results))
+    .join()
+    .replace(/"(revision|endMs|startedMs|endedMs|token|name|owner)":"?\w+"?/g, '$1')
+    .replace(UUID, 'UUID');
 }
 
 export function pathOf({ path, parts, segment }: HttpAddress, given: Given): string {

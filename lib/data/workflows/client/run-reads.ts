@@ -11,6 +11,7 @@ import {
   listPrefix,
   type Message,
   parsePlace,
+  RUN_STATES,
   RunKeys,
   type StepRecord,
 } from '../layout.ts';
@@ -18,8 +19,6 @@ import type { RunDetails, RunInfo, RunState, RunSummary, StepInfo } from '../typ
 import type { Entry, RunStore } from './run-store.ts';
 
 /* What the handle, HTTP and the commands show of runs. */
-
-export const RUN_STATES: readonly RunState[] = ['running', 'done', 'failed', 'cancelled'];
 
 /** A node keeps a query that was aborted until its wait is over. */
 const WAIT_MS = 20_000;

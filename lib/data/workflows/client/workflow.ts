@@ -17,7 +17,7 @@ import { jobTimeout } from '../../queues/client/failure.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Recurrence } from '../../queues/recurrence/recurrence.ts';
 import { describeRun } from '../errors.ts';
-import { SCHEDULES, type UpkeepJob, upkeepName } from '../layout.ts';
+import { RUN_STATES, SCHEDULES, type UpkeepJob, upkeepName } from '../layout.ts';
 import { checkName, checkScheduleName, checkSize, MAX_VALUE_BYTES } from '../limits.ts';
 import type {
   AnyEvents,
@@ -35,7 +35,7 @@ import type { Transact } from '../worker/context.ts';
 import { workOnRuns } from '../worker/work.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
 import { removeRun, sendEvent, startRun } from './run-changes.ts';
-import { awaitEnd, getRun, inspectRun, listRuns, resultOf, RUN_STATES } from './run-reads.ts';
+import { awaitEnd, getRun, inspectRun, listRuns, resultOf } from './run-reads.ts';
 import { RunStore } from './run-store.ts';
 
 const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };

@@ -1,0 +1,12 @@
+import { tableOf } from '../../../protocol/operations/operation.ts';
+import { type DataType, defineDataType } from '../../operations/data-type.ts';
+import { Workflows } from './operations.ts';
+import { RUNS } from './runs.ts';
+
+/** It has no part: workflows are client code on maps, queues and transactions, whose roles include them. */
+export const workflows: DataType = defineDataType({
+  name: 'workflows',
+  table: tableOf(Workflows),
+  runs: RUNS,
+  panel: 'lib/data/workflows/panel.js',
+});

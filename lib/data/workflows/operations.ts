@@ -1,0 +1,214 @@
+import { MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
+import {
+  type Field,
+  flag,
+  integer,
+  list,
+  optional,
+  pageFields,
+  record,
+  text,
+  time,
+  value,
+} from '../../../protocol/operations/fields.ts';
+import { type Operations, operations, read, write } from '../../../protocol/operations/operation.ts';
+import { MAX_PRIORITY } from '../queues/limits.ts';
+import { RUN_STATES } from './layout.ts';
+import { MAX_EVENT_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES } from './limits.ts';
+
+const name = text('name', { max: MAX_NAME_BYTES, word: 'workflow', help: 'name of the workflow' });
+const id = text('id', { max: MAX_NAME_BYTES, help: 'id of the run' });
+const state = text('state', { max: 16, choices: RUN_STATES, help: RUN_STATES.join(', ') });
+const after = optional(
+  text('after', { min: 0, max: 512, help: 'continue after the page whose "next" this is' }),
+);
+const limit = optional(integer('limit', { help: 'list at most this many' }));
+const stored = (field: string): Field => optional({ ...value(), name: field });
+const times = [integer('startedMs'), optional(integer('endedMs'))];
+const error = optional(
+  record('error', [
+    text('name'),
+    text('message'),
+    ...['code', 'stack', 'step'].map((field) => optional(text(field))),
+  ]),
+);
+const runOf = (field: string): Field => optional(record(field, [text('workflow'), id]));
+const notFound = 'the workflow {name} has no run {id}';
+const AS_JSON = { http: { isJson: true } } as const;
+
+/** None of these has a number: each is carried out with requests to maps, queues and transactions. */
+export const Workflows: Operations<
+  | 'workflows'
+  | 'start'
+  | 'runs'
+  | 'get'
+  | 'steps'
+  | 'result'
+  | 'send'
+  | 'events'
+  | 'cancel'
+  | 'retry'
+  | 'delete'
+> = operations(
+  {
+    name: 'workflow',
+    keeps: 'workflows',
+    numbers: {},
+    group: {
+      word: 'workflow',
+      summary: 'start runs of workflows, send events to them and look at them',
+      help: 'Workflows are functions with steps and waits. Programs with the client library carry out their runs.',
+    },
+  },
+  {
+    workflows: read(pageFields('name', MAX_NAME_BYTES), {
+      summary: 'list the workflows',
+      answers: list('workflows', [text('name')]),
+      text: '{name}',
+      http: 'GET /v1/workflows',
+      command: 'workflow list [prefix]',
+    }),
+    start: write(
+      [
+        name,
+        optional(value({ max: MAX_VALUE_BYTES, word: 'input', json: 'input' })),
+        optional({ ...id, help: 'start nothing while a run with this id is kept; default: a random id' }),
+        optional(
+          text('group', { max: MAX_NAME_BYTES, help: 'groups take turns and have limits of their own' }),
+        ),
+        optional(
+          integer('priority', {
+            min: -MAX_PRIORITY,
+            max: MAX_PRIORITY,
+            help: 'higher ones get a worker first',
+          }),
+        ),
+      ],
+      {
+        summary: 'start a run',
+        help: 'Starts a run, and prints its id.',
+        answers: [id, flag('started')],
+        text: '{id}',
+        http: 'POST /v1/workflows/:name/runs',
+        command: 'workflow start <name> [value]',
+        at: AS_JSON,
+      },
+    ),
+    runs: read([name, optional(state), after, limit], {
+      summary: 'list the runs, the newest first',
+      answers: list('runs', [id, state, ...times, optional(text('group')), optional(text('reason'))]),
+      text: '{state}\t{id}\t{reason}',
+      http: 'GET /v1/workflows/:name/runs',
+      command: 'workflow runs <name> [state]',
+    }),
+    get: read([name, id], {
+      summary: 'print the state of a run',
+      help: 'Prints the state of a run; with --json also its input, and its result or error.',
+      answers: [
+        id,
+        state,
+        ...times,
+        optional(text('group')),
+        optional(integer('version')),
+        runOf('parent'),
+        error,
+        stored('input'),
+        stored('result'),
+      ],
+      notFound,
+      text: '{state}',
+      http: 'GET /v1/workflows/:name/runs/:id',
+      command: 'workflow get <name> <id>',
+      at: AS_JSON,
+    }),
+    steps: read([name, id, after, limit], {
+      summary: 'list the steps of a run, in the order in which they began',
+      answers: list('steps', [
+        text('name'),
+        integer('count'),
+        text('kind', { choices: ['step', 'transaction', 'sleep', 'event', 'child'] }),
+        text('state', { choices: ['waiting', 'done', 'failed', 'timedOut', 'abandoned'] }),
+        ...times,
+        optional(integer('untilMs')),
+        optional(integer('tries')),
+        optional(list('events', text('event'))),
+        optional(text('event')),
+        runOf('child'),
+        error,
+        stored('value'),
+      ]),
+      notFound,
+      text: '{state}\t{kind}\t{name}\t{value}',
+      http: 'GET /v1/workflows/:name/runs/:id/steps',
+      command: 'workflow steps <name> <id>',
+    }),
+    result: read(
+      [
+        name,
+        id,
+        optional(time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for its end' })),
+      ],
+      {
+        summary: 'print the result of a run',
+        help: 'Prints the result of a run. Exit status 1 if the run has not ended, has failed, was cancelled or is not kept.',
+        answers: value(),
+        notFound,
+        empty: 'the run {id} has not ended yet',
+        http: 'GET /v1/workflows/:name/runs/:id/result',
+        command: 'workflow result <name> <id>',
+      },
+    ),
+    send: write(
+      [
+        name,
+        id,
+        text('event', { max: MAX_NAME_BYTES, help: 'name of the event' }),
+        optional(value({ max: MAX_EVENT_BYTES })),
+      ],
+      {
+        summary: 'send an event to a run',
+        confirms: 'sent',
+        notFound,
+        conflict: 'the run {id} is done or cancelled',
+        http: 'POST /v1/workflows/:name/runs/:id/events/:event',
+        command: 'workflow send <name> <id> <event> [value]',
+        at: AS_JSON,
+      },
+    ),
+    events: read([name, id, after, limit], {
+      summary: 'list the events that a run has not received yet',
+      answers: list('events', [text('name'), integer('sentMs'), value()]),
+      notFound,
+      text: '{name}\t{value}',
+      http: 'GET /v1/workflows/:name/runs/:id/events',
+      command: 'workflow events <name> <id>',
+    }),
+    cancel: write([name, id], {
+      summary: 'cancel a run, with its running steps and its children',
+      answers: flag('cancelled'),
+      notFound,
+      text: ({ cancelled }) => (cancelled === true ? 'cancelled' : 'it has ended already'),
+      http: 'POST /v1/workflows/:name/runs/:id/cancel',
+      command: 'workflow cancel <name> <id>',
+      at: AS_JSON,
+    }),
+    retry: write([name, id], {
+      summary: 'continue a failed run from the step that failed',
+      answers: flag('retried'),
+      notFound,
+      conflict: 'the run {id} is done or cancelled',
+      text: ({ retried }) => (retried === true ? 'retried' : 'it is running already'),
+      http: 'POST /v1/workflows/:name/runs/:id/retry',
+      command: 'workflow retry <name> <id>',
+      at: AS_JSON,
+    }),
+    delete: write([name, id], {
+      summary: 'remove a run in any state',
+      confirms: 'deleted',
+      notFound,
+      http: 'DELETE /v1/workflows/:name/runs/:id',
+      command: 'workflow delete <name> <id>',
+      at: AS_JSON,
+    }),
+  },
+);

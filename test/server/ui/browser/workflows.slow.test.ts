@@ -1,0 +1,53 @@
+// The dashboard shows a run as a timeline of its steps.
+import t from 'tap';
+import { startServer } from '../../../../lib/server/index.ts';
+import { startTestNode } from '../../../../lib/testing/test-node.ts';
+import { DAY_MS, parked, working } from '../../../data/workflows/support/rig.ts';
+import { until } from '../../../support/until.ts';
+import { TestBrowser } from '../support/browser.ts';
+
+const browser = await TestBrowser.start(t);
+
+t.test('a run is found, explained, retried and cancelled', { skip: browser === null }, async (t) => {
+  const { client, node } = await startTestNode({ after: (close) => t.teardown(close) });
+  const { port } = await startServer({ node, listen: { port: 0 } });
+  let isBroken = true;
+  const order = client.workflow('order', async (run) => {
+    await run.step('charge', () => ({ receipt: '<b>r-1</b>', account: 2n ** 60n + 1n }));
+    await run.step('invoice', () => (isBroken ? Promise.reject(new Error('no printer')) : null), {
+      maxTries: 1,
+    });
+    await Promise.all([run.waitFor('packed', { timeoutMs: DAY_MS }), run.child('ship', 'shipping', 'B4')]);
+  });
+  working(t, order);
+  await order.start({ cents: 500 }, { id: 'a/1' });
+  await t.rejects(order.result('a/1'));
+
+  const page = await browser!.open(`http://127.0.0.1:${port}/ui/`, { viewport: { width: 360, height: 740 } });
+  await page.getByRole('search', { name: 'Workflows' }).getByRole('button', { name: 'List' }).click();
+  await page.getByRole('list', { name: 'Workflows' }).getByRole('button', { name: 'order' }).click();
+  await page.getByRole('button', { name: 'Failed', exact: true }).click();
+  await page.getByRole('link', { name: 'a/1' }).click();
+  await page.getByText('In invoice: Error: no printer').waitFor();
+  await page.getByText('{"cents":500}').waitFor();
+  const steps = page.getByRole('list', { name: 'Steps' }).getByRole('listitem');
+  t.match(await steps.allTextContents(), [
+    /^charge.*done.*"<b>r-1<\/b>","account":1152921504606846977/,
+    /^invoice.*failed.*no printer/,
+  ]);
+
+  isBroken = false;
+  await page.getByRole('dialog').getByRole('button', { name: 'Retry' }).click();
+  await until('it has its child', async () => (await order.inspect('a/1'))!.steps.length === 4);
+  await parked(order);
+  await page.getByRole('button', { name: 'Look again' }).click();
+  await page.getByText(/^Waits for .*the event packed, until/).waitFor();
+  t.ok(await page.evaluate('document.querySelector("dialog").scrollWidth <= 360'), 'it fits a phone');
+  await page.getByRole('link', { name: 'order:a/1:ship' }).click();
+  await page.getByRole('link', { name: 'order a/1' }).click();
+  await page.getByRole('heading', { name: 'order: a/1' }).waitFor();
+  await page.getByRole('button', { name: 'Cancel the run …' }).click();
+  await page.getByRole('button', { name: 'Cancel the run permanently' }).click();
+  await t.rejects(order.result('a/1'), { code: 'RUN_CANCELLED' });
+  t.strictSame(browser!.faults, []);
+});
