@@ -127,7 +127,8 @@ async function loss(): Promise<void> {
     const stop = new AbortController();
     // Its calls fail when the nodes are gone.
     const load = runJobs(client, stop.signal).catch(() => undefined);
-    await delay(1000 * seconds * (0.2 + 0.1 * Math.random()));
+    // With less, the idle time before the load would count as lost.
+    await delay(3000 + 1000 * Math.random());
     const killedMs = Date.now();
     stop.abort();
     await cluster.kill();
