@@ -216,7 +216,12 @@ async function copyAll(
 function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreIntoOptions): never {
   const pinned = origin === null || to !== undefined ? '' : ` with --to ${origin.index}`;
   const effect = replace === true ? 'begins anew' : 'continues, and adds nothing twice';
-  const message = `${messageOf(error)}. A part may have been restored: repeat the command${pinned}, which ${effect}`;
+  // A repeat would stop at the same place.
+  const isLost = CordwoodError.is(error) && error.code === 'DATA_LOST';
+  const advice = isLost
+    ? 'restore a state from before the data was lost, with another name (--as)'
+    : `repeat the command${pinned}, which ${effect}`;
+  const message = `${messageOf(error)}. A part may have been restored: ${advice}`;
   throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
     outcome: 'unknown',
     cause: error,
