@@ -30,6 +30,8 @@ export class ReadView {
   /** Empty once it is closed. */
   readonly parts: PartView[];
   readers = 0;
+  /** The term in which a leader has last given it to a reader without asking the others; 0 if none has. */
+  provisionalTerm = 0;
   /** Why it was closed; null while it is open. */
   end: 'viewTooOld' | 'viewTooLarge' | 'viewLost' | null = null;
 

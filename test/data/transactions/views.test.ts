@@ -157,6 +157,16 @@ t.test('views end at their limits and with their connection, and give their memo
   t.ok(allocated() <= before + (64 << 10), 'the pages of closed views were used again');
 });
 
+t.test('a view that a leader has opened unconfirmed stays so if its first query runs again', async (t) => {
+  const { plain: state } = twins;
+  const connection = new Connection(state);
+  state.views.provisional.term = 7;
+  connection.read(1, QUERIES[0]);
+  state.views.provisional.term = 0;
+  t.strictSame([connection.read(1, QUERIES[0])[1], connection.read(2, QUERIES[0])[1]], [7, 0]);
+  state.views.leave(connection.out);
+});
+
 t.test('a query for a view cannot reach into a namespace, or into transactions', async (t) => {
   const connection = new Connection(twins.plain);
   const wrapped = decode(Buffer.concat([namespacePrefix('shop'), encode([MapOp.get, 'm', 'k'])]));

@@ -38,7 +38,13 @@ export class ViewQueries {
       owner?.dryRun === undefined ? undefined : route(owner, OPEN_VIEW, bytes, start, end)?.machine;
     if (part === undefined) return refuseWith(out, Status.conflict, 'notInView');
     let view = views.of(out, reader);
-    if (view === undefined && index === null) views.join(out, reader, (view = this.#open(scope, meta)));
+    const { provisional } = views;
+    // The query that opened it may have had to wait for a page, and come again after another node has taken over.
+    let term = view?.provisionalTerm ?? 0;
+    if (view === undefined && index === null) {
+      views.join(out, reader, (view = this.#open(scope, meta)));
+      if ((term = provisional.term) !== 0) view.provisionalTerm = term;
+    }
     if (
       view === undefined ||
       view.end !== null ||
@@ -47,10 +53,9 @@ export class ViewQueries {
     )
       return refuseEnded(out, view?.end ?? 'viewLost', views);
     const before = out.position;
-    const { provisional } = views;
     writeArrayHeader(out, 4);
     writeUint(out, view.index);
-    writeUint(out, provisional.term);
+    writeUint(out, (index === null && term) || provisional.term);
     const statusAt = out.position;
     writeNil(out);
     const status =
