@@ -112,7 +112,7 @@ function leaderWithLease(commitIndex: number, readMs: number) {
     runtime,
     state: {
       appliedIndex: 5,
-      pager: { reads: 0 },
+      pager: { reads: 0, files: null },
       views: { provisional: { term: 0, isTaken: false } },
       query: (_bytes: Uint8Array, _start: number, _end: number, out: ByteWriter) => {
         runtime.advance(readMs);
