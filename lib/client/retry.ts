@@ -42,6 +42,14 @@ export function markRetryable(error: CordwoodError): void {
   passing.add(error);
 }
 
+/** Returns the same error for another caller. It may be repeated if the original may. */
+export function copyOfError(error: CordwoodError): CordwoodError {
+  const { code, message, outcome, cause } = error;
+  const copy = new CordwoodError(code, message, cause === undefined ? { outcome } : { outcome, cause });
+  if (passing.has(error)) passing.add(copy);
+  return copy;
+}
+
 /** Whether a request may be repeated after this error. */
 export function isRetryable(error: unknown): boolean {
   return CordwoodError.is(error) && (RETRYABLE.has(error.code) || passing.has(error));

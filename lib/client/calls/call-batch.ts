@@ -1,4 +1,5 @@
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { copyOfError } from '../retry.ts';
 import { rejectWithCallerStack } from './call-errors.ts';
 import type { ClientSession } from './client-session.ts';
 
@@ -67,11 +68,10 @@ export class CallBatch {
    * Settles all commands that are left, each with its own copy of this error. `seq` is the sequence number of the
    * first, if they have a session.
    */
-  fail(session: ClientSession | null, seq: number, { code, message, outcome, cause }: CordwoodError): void {
-    const options = cause === undefined ? { outcome } : { outcome, cause };
+  fail(session: ClientSession | null, seq: number, error: CordwoodError): void {
     for (const place of this.places()) {
       session?.release(seq + place);
-      this.results.failed(this.first + place, new CordwoodError(code, message, options));
+      this.results.failed(this.first + place, copyOfError(error));
     }
   }
 

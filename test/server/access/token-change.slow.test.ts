@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from 'tap';
 import type { Client } from '../../../lib/client/index.ts';
+import { isRetryable } from '../../../lib/client/retry.ts';
 import { shareOneNode } from '../../data/namespaces/support/tenants.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
@@ -70,6 +71,13 @@ for (const [name, isInTime] of [
       await left;
       if (!isInTime) {
         await t.rejects(app.size('inbox', { timeoutMs: 500 }), { code: 'UNAUTHENTICATED' });
+        const options = { timeoutMs: 500 };
+        const together = [1, 2, 3].map(() => app.counter('calls').add(1, options).catch(isRetryable));
+        t.strictSame(
+          await Promise.all(together),
+          [true, true, true],
+          'helpers repeat commands of a batch, too',
+        );
         writeFileSync(tokenFile, second);
       }
       await program.proves();
