@@ -29,6 +29,8 @@ const NO_LOGINS = new Line(
 const NO_TRANSACTIONS = new Line(
   '-ERR there is no MULTI, and nothing runs until EXEC: use a pipeline without a transaction, or the command transaction',
 );
+const OTHER_USER =
+  'the token is not one of this user: leave the user name out, or write +NAME for a namespace';
 /** These libraries repeat only the `SELECT` of a number when they connect again. */
 const FORGETS_SELECT = /^io(redis|valkey)\b/;
 /** What `redis-benchmark` asks for. Every write is synced to a log before it is answered. */
@@ -203,7 +205,8 @@ export class ConnectionCommands {
       // The token of another user fails like any wrong one, with the same delay.
       const refusal = await this.#connection.logIn(hasToken ? (isOwn ? token : '-') : undefined, namespace);
       if (refusal === null) return then();
-      return errorLine(refusal.code === 'UNAUTHENTICATED' ? { ...refusal, code: 'WRONGPASS' } : refusal);
+      if (refusal.code !== 'UNAUTHENTICATED') return errorLine(refusal);
+      return errorLine({ ...refusal, code: 'WRONGPASS', message: isOwn ? refusal.message : OTHER_USER });
     };
     return { right: null, way: 'alone', run };
   }

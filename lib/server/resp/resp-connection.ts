@@ -26,6 +26,8 @@ import type { SharedClients } from '../shared-clients.ts';
 const MAX_FAST_WRITES = 16_384;
 const MAX_COMMANDS = 1_024;
 const MAX_LARGE_COMMANDS = 32;
+/** What a client sends together with its login, at most. */
+const MAX_HANDSHAKE_COMMANDS = 16;
 /** With this many bytes of commands that have to wait for earlier ones, the connection is not read. */
 const MAX_WAITING_BYTES = 64 << 10;
 
@@ -125,6 +127,7 @@ export class RespConnection extends Connection implements Commanded {
       `${library} at ${this.address} has chosen the namespace ${namespace} with SELECT, which it does not repeat when it ` +
       `connects again, so it would go on in default: give it the option username: '+${namespace}'`;
     server.log.warn('a client may forget its SELECT', { code: 'SETUP' }, message);
+    if (this.socket.destroyed) return;
     if (!server.forgottenSelects.has(this))
       this.socket.once('close', () => server.forgottenSelects.delete(this));
     server.forgottenSelects.set(this, { topic: 'clients', code: 'SETUP', severity: 'warning', message });
@@ -150,8 +153,16 @@ export class RespConnection extends Connection implements Commanded {
     const refusal = frameFlags(buffer, 0) === Status.ok ? null : decodeErrorBody(buffer, 0, position);
     frames.clear();
     // What the client has sent after the login must not run with the permissions of somebody else.
-    if (refusal !== null) this.quit();
+    if (refusal !== null) {
+      this.#refuseRest(refusal);
+      this.quit();
+    }
     this.#onLogin!(refusal);
+  }
+
+  /** ioredis reports a refused login only when its whole handshake is answered, and otherwise connects again for ever. */
+  #refuseRest(refusal: ErrorBody): void {
+    for (let i = 0; i < MAX_HANDSHAKE_COMMANDS && this.#findCommand(); i++) this.#answer(errorLine(refusal));
   }
 
   protected sendError(error: ErrorBody): void {

@@ -83,6 +83,11 @@ t.test(
       await once(redis, 'ready');
       t.equal(await redis.lpop('orders'), 'of staging');
     }
+    const [refusal] = (await once(
+      open('staging').on('error', () => undefined),
+      'error',
+    )) as [Error];
+    t.match(refusal.message, /^WRONGPASS .* write \+NAME for a namespace/);
     const forgetful = open();
     await forgetful.select('staging');
     t.equal(await forgetful.lpop('orders'), null);

@@ -211,8 +211,8 @@ t.test('tokens, rights and the audit log', async (t) => {
   for (const login of ['AUTH wrong', `AUTH reader ${writer}`])
     t.match(
       await door().say(`AUTH ${writer}`, login, 'LPUSH s 2'),
-      /^\+OK -WRONGPASS [^:]*:[^:]*$/,
-      'and nothing after it',
+      /^\+OK -WRONGPASS [^:]*:[^:]*( -NOAUTH [^:]*:[^:]*){2}$/,
+      'and nothing after it runs',
     );
 
   const waiter = await waiting(t, 'BLPOP lost 0', server.port, [`AUTH ${writer}`]);
