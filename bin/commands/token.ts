@@ -138,6 +138,13 @@ function grantOf(text: string): Grant {
   if (name === '' || name === '*')
     throw new UsageError(`--role ${text}: the name is empty; for all names, write --role ${role}`);
   if (name === undefined) return { role };
+  if (
+    name
+      .split(',')
+      .slice(1)
+      .some((part) => roles.includes(part.split(':')[0]!))
+  )
+    throw new UsageError(`--role ${text}: repeat --role for each role`);
   return name.endsWith('*') ? { role, prefix: name.slice(0, -1) } : { role, name };
 }
 

@@ -124,7 +124,7 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
   t.hasStrict(entry('mailer'), { rights: ['read', 'write'], only });
   await token('new', 'careful', '--rights', 'write', '--no-namespace-drop');
   t.hasStrict(entry('careful'), { mayDropNamespaces: false });
-  for (const role of ['worker:', 'worker:*', 'wroker'])
+  for (const role of ['worker:', 'worker:*', 'wroker', 'worker:mail,producer:sms'])
     t.match(await token('new', 'x', '--role', role), { code: 2 });
   t.match(await token('namespace', 'mailer', ''), { code: 2 });
   t.match(await token('new', 'x', '--namespace', ''), { code: 2 });

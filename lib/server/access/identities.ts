@@ -240,7 +240,8 @@ function listed({ rate, namespace, only, mayDropNamespaces }: Caller): unknown[]
 }
 
 function readUser(name: string, value: unknown): User {
-  if (!isUserName(name) || name === ANONYMOUS)
+  if (name === ANONYMOUS) throw bad(`"${ANONYMOUS}" belongs beside "users", not in it: move it there`);
+  if (!isUserName(name))
     throw bad(`the name ${JSON.stringify(name)} in "users" is not valid: a name ${USER_NAME_FORM}`);
   const entry = objectOf(value, name, ['tokens', 'rights', 'connections', ...RATE_KEYS, ...CONFINING_KEYS]);
   const tokens = entry['tokens'] ?? [];

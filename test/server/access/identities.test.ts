@@ -88,7 +88,7 @@ t.test('the error for a wrong file shows the place of the mistake, and never a t
     ['[]', /must be an object/],
     [file({ user: {} }), /unknown key "user"/],
     [file({ users: { 'a b': { rights: [] } } }), /"a b"/],
-    [file({ users: { anonymous: { rights: [] } } }), /"anonymous"/],
+    [file({ users: { anonymous: { rights: [] } } }), /"anonymous" belongs beside "users"/],
     [file({ users: { ci: {} } }), /"rights" of ci are missing/],
     [user({ rights: 'read' }), /must be a list/],
     [user({ rights: ['reed'] }), /unknown permission "reed".*metrics, read/],
