@@ -2,12 +2,17 @@
 groups:
   - name: cordwood
     rules:
+      # One of several clusters is missed for as long as its targets are down, and for an hour if it has none left.
       - alert: CordwoodNoMetrics
-        expr: absent(cordwood_info)
+        expr: >-
+          absent(cordwood_info) or (
+            group by (job, namespace) (last_over_time(cordwood_info[1h]))
+            or group by (job, namespace) (up == 0 and on (job, instance) last_over_time(cordwood_info[7d]))
+          ) and on () cordwood_info unless on (job, namespace) cordwood_info
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: Prometheus gets no metrics from any node
+          summary: 'Prometheus gets no metrics from any node{{ with $labels.job }} of {{ . }}{{ end }}'
           description: Check that the nodes run, and that Prometheus can reach them and has a valid token.
       - alert: CordwoodNoLeader
         expr: cordwood_leader_id == 0
@@ -68,15 +73,18 @@ groups:
         annotations:
           summary: The memory of {{ $labels.instance }} is full
           description: Commands that add data are refused. Remove data, or give all nodes more memory.
+      # A new pod may fail before its first scrape, and then shows no increase.
       - alert: CordwoodSnapshotsFail
-        expr: increase(cordwood_snapshots_total{outcome="failed"}[30m]) > 0
+        expr: >-
+          increase(cordwood_snapshots_total{outcome="failed"}[30m]) > 0
+          or cordwood_snapshots_total{outcome="failed"} > 0 and on (job, instance) time() - process_start_time_seconds < 1800
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} cannot take snapshots'
           description: Its log keeps growing. Run "cordwood explain".
       # A new leader counts from 0 again, which must not end the alert.
       - alert: CordwoodBackupBehind
-        expr: max by (job) (max_over_time(cordwood_backup_lag_seconds[2m])) > 90
+        expr: max by (job, namespace) (max_over_time(cordwood_backup_lag_seconds[2m])) > 90
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -84,15 +92,15 @@ groups:
           description: A restore would lose these writes. Run "cordwood explain" at the leader.
       - alert: CordwoodBackupNotShipped
         expr: >-
-          max by (job) (cordwood_backup_shipping) == 0
-          and on (job) max by (job) (cordwood_role{role="leader"}) == 1
+          max by (job, namespace) (cordwood_backup_shipping) == 0
+          and on (job, namespace) max by (job, namespace) (cordwood_role{role="leader"}) == 1
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: The leader ships no backup
           description: Other nodes have --backup-to. Give the leader the same settings.
       - alert: CordwoodBackupFailing
-        expr: max by (job) (cordwood_backup_failing) == 1
+        expr: max by (job, namespace) (cordwood_backup_failing) == 1
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -139,25 +147,33 @@ groups:
           summary: 'A job of the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} has waited for {{ $value | humanizeDuration }}'
           description: Add workers, or raise their concurrency or the limits of the queue.
       # A replaced pod has a new address, and a node that starts counts old failures again. So the three parts are:
-      # 1. The cluster's total has grown, whichever node reported it 15 minutes ago, or last before that.
-      # 2. For BullMQ, of which each node has a count of its own: it has grown on a node that has not restarted.
+      # 1. The cluster's total has grown, whichever node reported it 15 minutes ago. If none did, it differs from the
+      #    last one before that: a queue that was dropped counts from 0 again.
+      # 2. For BullMQ, of which each node has a count of its own: it has grown on a node that has led, and has not
+      #    restarted. Others may only be catching up.
       # 3. A queue is new, and has failures. If Prometheus itself is new, only failed jobs that are still there count.
       - alert: CordwoodJobsFailed
         expr: >-
           (
             max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total{type!="bullmq"}
               and on (job, instance) cordwood_role{role="leader"} == 1)
-            > (max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total offset 15m)
-              or max by (job, namespace, exported_namespace, type, queue)
-                (last_over_time(cordwood_queue_failed_total[1d] offset 15m)))
+            > max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total offset 15m)
+          ) or (
+            max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total{type!="bullmq"} > 0
+              and on (job, instance) cordwood_role{role="leader"} == 1
+              unless on (job, namespace, exported_namespace, type, queue) cordwood_queue_failed_total offset 15m)
+            != max by (job, namespace, exported_namespace, type, queue)
+              (last_over_time(cordwood_queue_failed_total[1d] offset 15m))
           ) or max by (job, namespace, exported_namespace, type, queue) (
             increase(cordwood_queue_failed_total{type="bullmq"}[15m]) > 0
             and resets(cordwood_queue_failed_total{type="bullmq"}[15m]) == 0
+            and on (job, instance) max_over_time(cordwood_role{role="leader"}[15m]) == 1
           ) or max by (job, namespace, exported_namespace, type, queue) (
             (cordwood_queue_failed_total > 0 and on (job, instance) cordwood_role{role="leader"} == 1
               unless on (job, namespace, exported_namespace, type, queue)
                 last_over_time(cordwood_queue_failed_total[1d] offset 15m))
-            and (cordwood_queue_failed_total and on (job) cordwood_role offset 15m
+            and (cordwood_queue_failed_total
+              and on (job, instance) (cordwood_role and on (job, namespace) cordwood_role offset 15m)
               or cordwood_queue_failed_total and ignoring (state) cordwood_queue_jobs{state="failed"} > 0)
           )
         labels: { severity: warning }

@@ -17,6 +17,7 @@ import {
   perSecond,
   queue,
   replaced,
+  staging,
   type Target,
   type Trial,
   withoutPromtool as skip,
@@ -59,6 +60,7 @@ const gauge = (series: string, bad: Course, good: Course): Cases => ({
   quiet: { good: cluster({ [series]: good }) },
 });
 const SCHEDULE = 'schedule_failures{namespace="shop",type="queues",queue="cron:report",schedule="cron"}';
+const SNAPSHOTS = 'snapshots_total{outcome="failed"}';
 const OMITTED = 'work_omitted_backlogs{namespace="shop"}';
 const appearing = (metrics: Metrics, minute: number): Metrics =>
   Object.fromEntries(
@@ -68,8 +70,17 @@ const sinceMinute20 = (targets: Target[]): Target[] => targets.map((target) => (
 
 const CASES: Readonly<Record<string, Cases>> = {
   CordwoodNoMetrics: {
-    fires: { 'all nodes are gone': cluster({ info: from(20, null, 1) }) },
-    quiet: { 'one is': cluster({}, { info: from(20, null, 1) }), 'new addresses': replaced(cluster({}), 29) },
+    fires: {
+      'all nodes are gone': cluster({ info: from(20, null, 1) }),
+      'beside another cluster': [
+        ...cluster({ info: from(20, null, 1), up: from(20, 0, 1) }),
+        ...staging(cluster({})),
+      ],
+    },
+    quiet: {
+      'one is': cluster({}, { info: from(20, null, 1), up: from(20, 0, 1) }),
+      'new addresses': replaced(cluster({}), 29),
+    },
   },
   CordwoodNoLeader: gauge('leader_id', from(20, 0, 1), from(NOW, 0, 1)),
   CordwoodPeerDown: gauge('peer_connected{peer="3"}', from(20, 0, 1), from(NOW, 0, 1)),
@@ -86,13 +97,34 @@ const CASES: Readonly<Record<string, Cases>> = {
   CordwoodDataLost: gauge('pages_lost', from(NOW, 1), 0),
   CordwoodMemoryLow: gauge('memory_fill_ratio', 0.9, from(28, 0.9, 0.7)),
   CordwoodMemoryFull: gauge('memory_full', from(NOW, 1), 0),
-  CordwoodSnapshotsFail: gauge('snapshots_total{outcome="failed"}', from(25, 1), from(25, 0, 4)),
+  CordwoodSnapshotsFail: {
+    fires: {
+      'one more': cluster({ [SNAPSHOTS]: from(25, 1) }),
+      'before the first scrape': sinceMinute20(
+        cluster({ [SNAPSHOTS]: 1, process_start_time_seconds: 19 * 60 }),
+      ),
+    },
+    quiet: {
+      restarted: cluster({ [SNAPSHOTS]: from(25, 0, 4) }),
+      'long ago': sinceMinute20(cluster({ [SNAPSHOTS]: 1, process_start_time_seconds: -3600 })),
+    },
+  },
   CordwoodBackupBehind: gauge('backup_lag_seconds', from(20, 600), from(27, 600)),
   CordwoodBackupNotShipped: {
-    fires: { 'only followers have the setting': cluster({}, { backup_shipping: 0 }) },
+    fires: {
+      'only followers have the setting': cluster({}, { backup_shipping: 0 }),
+      'beside a cluster that ships': [
+        ...cluster({}, { backup_shipping: 0 }),
+        ...staging(cluster({ backup_shipping: 1 })),
+      ],
+    },
     quiet: {
       'the leader ships': cluster({ backup_shipping: 1 }, { backup_shipping: 0 }),
       'no backup': cluster({}),
+      'only another cluster has a leader': [
+        ...cluster({ [LEADS]: 0, backup_shipping: 0 }),
+        ...staging(cluster({})),
+      ],
     },
   },
   CordwoodBackupFailing: gauge('backup_failing', 1, from(25, 1)),
@@ -131,6 +163,9 @@ const CASES: Readonly<Record<string, Cases>> = {
       'one more': cluster(shop({ failed_total: from(25, 6, 5) })),
       'during a rolling restart': replaced(cluster(shop({ failed_total: 5 })), 25, shop({ failed_total: 6 })),
       'in a new queue': cluster(appearing(shop({ failed_total: 1 }), 25)),
+      'in a queue that was dropped': cluster(
+        shop({ failed_total: (minute) => (minute < 10 ? 5 : minute < 25 ? null : 1) }),
+      ),
       'before Prometheus has started': sinceMinute20(cluster(shop({ failed_total: 1, failed: 1 }))),
       BullMQ: cluster(shop({ failed_total: from(25, 6, 5) }, 'bullmq')),
     },
@@ -142,6 +177,10 @@ const CASES: Readonly<Record<string, Cases>> = {
         shop({ failed_total: (minute) => (minute > 5 && minute < 22 ? null : 5) }),
       ),
       'discarded before Prometheus has started': sinceMinute20(cluster(shop({ failed_total: 1 }))),
+      'BullMQ on a node that catches up': stale(
+        shop({ failed_total: from(25, 5, 2) }, 'bullmq'),
+        shop({ failed_total: 5 }, 'bullmq'),
+      ),
       'BullMQ after a restart': cluster(shop({ failed_total: from(25, 2, 5) }, 'bullmq')),
       'BullMQ with new addresses': replaced(
         cluster(shop({ failed_total: 2 }, 'bullmq')),

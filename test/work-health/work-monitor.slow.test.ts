@@ -100,6 +100,15 @@ t.test('of many queues, the troubled ones have metrics', async (t) => {
   t.equal(series.get('cordwood_work_omitted{kind="queue"}'), '2801');
 });
 
+t.test('a failure is counted however many other queues have failed jobs', async (t) => {
+  const app = await start(t);
+  const queues = Array.from({ length: 210 }, (_, i) => app.client.queue(`a${i}`));
+  await Promise.all(queues.map((queue) => queue.push(1, { maxTries: 1 })));
+  await Promise.all(queues.map(async (queue) => (await queue.take())!.fail('refused')));
+  const names = [...(await app.scrape()).keys()];
+  t.equal(names.filter((name) => name.startsWith('cordwood_queue_failed_total')).length, queues.length);
+});
+
 t.test('a namespace sees only its own queues', async (t) => {
   const { client, node } = await start(t);
   await using shop = Client.local(node, { namespace: 'shop' });

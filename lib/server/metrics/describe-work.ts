@@ -12,6 +12,7 @@ type Series = readonly [Labels, number][];
 /**
  * Describes each queue and schedule. If a namespace has too many, those in trouble and those in use come first.
  * Of its other queues, a backlog is still described, because an autoscaler reads a missing series as zero.
+ * So is a total of failed jobs: the alert would miss a new failure, and take old ones for new when the series returns.
  */
 export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): void {
   const { queues = [], partial = false, omitted = [] } = survey ?? {};
@@ -20,6 +21,7 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
   const shown = firstOfEach(namespaces);
   const isShown = new Set(shown);
   const backlogs = queues.filter((queue) => hasBacklog(queue) && !isShown.has(queue));
+  const failures = queues.filter((queue) => queue.totals.failed > 0 && !isShown.has(queue));
   const each = (valueOf: (queue: QueueHealth) => number | undefined, all = shown): Series =>
     all.flatMap((queue) => seriesOf(labelsOf(queue), valueOf(queue)));
   to.gauge(
@@ -50,7 +52,7 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
     to.counter(
       `cordwood_queue_${name}_total`,
       help,
-      each(({ totals }) => totals[total]),
+      each(({ totals }) => totals[total], total === 'failed' ? [...shown, ...failures] : shown),
     );
 
   const allSchedules = namespaces.map((own) =>

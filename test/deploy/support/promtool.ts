@@ -22,6 +22,8 @@ export interface Target {
   /** The minutes in which it answers. Default: all. */
   readonly from?: number;
   readonly until?: number;
+  /** Its namespace in Kubernetes. */
+  readonly namespace?: string;
 }
 
 /** Whether targets have a label `namespace`, and whether Prometheus lets the node's own one win (`honor_labels`). */
@@ -71,25 +73,27 @@ function jobOf({ name, layout }: Trial): string {
   return `${name} (${layout})`;
 }
 
-function seriesOf({ instance, metrics, from = 0, until = NOW }: Target, trial: Trial): object[] {
+function seriesOf(target: Target, trial: Trial): object[] {
+  // The name that is most easily confused with one of Cordwood's.
+  const { instance, metrics, from = 0, until = NOW, namespace = 'default' } = target;
   const { layout } = trial;
   return Object.entries(metrics).map(([series, course]) => {
     const [, name, given] = /^(\w+)(?:\{(.*)\})?$/.exec(series)!;
     const own = layout === 'kubernetes' ? given?.replace('namespace=', 'exported_namespace=') : given;
     const hasOwn = layout === 'plain' || (layout === 'honored' && given?.includes('namespace=') === true);
-    // The name that is most easily confused with one of Cordwood's.
+    const prefix = /^(up$|process_)/.test(name!) ? '' : 'cordwood_';
     const labels = [
       own,
       `job="${jobOf(trial)}"`,
       `instance="${instance}"`,
-      hasOwn ? undefined : 'namespace="default"',
+      hasOwn ? undefined : `namespace="${namespace}"`,
     ];
     const samples = Array.from({ length: NOW + 1 }, (_, minute) =>
       minute < from || minute > until ? null : typeof course === 'number' ? course : course(minute),
     );
     const values = samples.map((value, i) => value ?? ((samples[i - 1] ?? null) === null ? '_' : 'stale'));
     return {
-      series: `cordwood_${name}{${labels.filter((label) => label !== undefined).join()}}`,
+      series: `${prefix}${name}{${labels.filter((label) => label !== undefined).join()}}`,
       values: values.join(' '),
     };
   });
@@ -143,4 +147,13 @@ export function replaced(targets: readonly Target[], minute: number, changes: Me
     { instance, metrics, until: minute - 1 },
     { instance: `new-${instance}`, metrics: { ...metrics, ...changes }, from: minute },
   ]);
+}
+
+/** The same cluster in another namespace of Kubernetes, as a Prometheus sees it that has one job for both. */
+export function staging(targets: readonly Target[]): Target[] {
+  return targets.map((target) => ({
+    ...target,
+    instance: `staging-${target.instance}`,
+    namespace: 'staging',
+  }));
 }
