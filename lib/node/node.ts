@@ -187,18 +187,18 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /** Advanced: how a server hands request frames to the node. Programs use `Client.local`. */
-  submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    this.#driver.admission.submit(bytes, start, end, sink);
+  submit(bytes: Uint8Array, start: number, end: number, sink: Sink | Sink<boolean>): void {
+    this.#driver.admission.submit(bytes, start, end, sink as Sink);
   }
 
   /** Advanced: like `submit`, for a frame that only reads. */
-  query(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    this.#driver.requests.query(bytes, start, end, sink);
+  query(bytes: Uint8Array, start: number, end: number, sink: Sink | Sink<boolean>): void {
+    this.#driver.requests.query(bytes, start, end, sink as Sink);
   }
 
   /** Advanced: tells the node that the connection behind `sink` has ended. */
-  detach(sink: Sink): void {
-    this.#driver.requests.detach(sink);
+  detach(sink: Sink | Sink<boolean>): void {
+    this.#driver.requests.detach(sink as Sink);
   }
 
   /** Advanced: backpressure for `submit`. Calls `callback` when the node is no longer `saturated`. */

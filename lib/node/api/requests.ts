@@ -24,14 +24,14 @@ export interface Requests {
    * are copied before the call returns. Each frame is answered with one response frame through `sink`: in order within
    * one run, in any order among different runs.
    */
-  submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void;
+  submit(bytes: Uint8Array, start: number, end: number, sink: Sink | Sink<boolean>): void;
   /**
    * Takes one whole frame that is not a write: a query, ping, status or admin request. It is copied and answered as
    * above.
    */
-  query(bytes: Uint8Array, start: number, end: number, sink: Sink): void;
+  query(bytes: Uint8Array, start: number, end: number, sink: Sink | Sink<boolean>): void;
   /** Called when the sink is gone: its outstanding answers are dropped. What was submitted may still be applied. */
-  detach(sink: Sink): void;
+  detach(sink: Sink | Sink<boolean>): void;
   /** Whether too much is in flight: read no more requests until `onRoom` calls. */
   readonly saturated: boolean;
   /**

@@ -26,7 +26,7 @@ t.test('mayRead is a boolean or a function, and decides about a query that has w
     ]);
     frame.writeUInt32LE(frame.length - 4, 0);
     frame.set([Kind.query, ReadLevel.local], 4);
-    const sink: Sink = { out: new ByteWriter(), mayRead, flush: () => undefined };
+    const sink = { out: new ByteWriter(), mayRead, flush: () => undefined } as Sink | Sink<boolean>;
     node.query(frame, 0, frame.length, sink);
     await map.get('color');
     t.equal(sink.out.position, 0, 'it waits');
