@@ -291,6 +291,8 @@ export const SnapshotStatus = {
   damaged: 2,
   /** Not now, because another snapshot is being installed or there is no room: try later. */
   busy: 3,
+  /** For the other members, if they have the feature `repair`: this snapshot is arriving. The index 0 means none. */
+  elsewhere: 4,
 } as const;
 export type SnapshotStatus = (typeof SnapshotStatus)[keyof typeof SnapshotStatus];
 

@@ -218,7 +218,7 @@ export function decodeSnapshotAck(bytes: Uint8Array, start: number, end: number)
   if (end - start !== ACK_BYTES) throw peerError('snapshotAck has a wrong length');
   checkPlainFrame(bytes, start, end);
   const status = bytes[start + 5]!;
-  if (status > SnapshotStatus.busy) throw peerError('snapshotAck: unknown status');
+  if (status > SnapshotStatus.elsewhere) throw peerError('snapshotAck: unknown status');
   return {
     currentTerm: readField(bytes, start + 16),
     index: readField(bytes, start + 24),

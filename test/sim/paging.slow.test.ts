@@ -137,6 +137,39 @@ t.test('a follower gets the log after a short absence, and the page files after 
   t.equal(cluster.simulation.counts.get('snapshots installed'), 1);
 });
 
+for (const fate of ['hands over', 'crashes'])
+  t.test(`a transfer of page files ends well if its leader ${fate}`, async (t) => {
+    const cluster = new PagedCluster(fate === 'crashes' ? 5 : 3);
+    await cluster.put(1);
+    const { leader, simulation } = cluster;
+    const away = simulation.node((leader.id % 3) + 1)!;
+    const next = simulation.node((away.id % 3) + 1)!;
+    away.crash(true);
+    await cluster.put(60, false);
+    while ([leader, next].some(({ core }) => core.prevIndex <= away.log.lastIndex)) await cluster.churn(1);
+    // The leader reads a few page files in an election timeout.
+    const diskMs = simulation.diskMs.bind(simulation);
+    simulation.diskMs = (id, step, bytes) =>
+      id === leader.id && step === 'snapshot' ? 150 : diskMs(id, step, bytes);
+    const created = new Set<string>();
+    away.storage.disk.onCall = ({ operation, path }) => {
+      if (operation === 'write' && path.endsWith('.tmp') && path.includes('.snap')) created.add(path);
+      return undefined;
+    };
+    away.start();
+    await simulation.until('the transfer', () => created.size > 0, 30_000);
+    await simulation.run(700);
+    t.equal(simulation.counts.get('snapshots installed'), undefined);
+    if (fate === 'crashes') leader.crash(true);
+    else leader.run(() => leader.raft!.transferLeadership(next.id));
+    await simulation.until('its end', () => simulation.counts.has('snapshots installed'), 30_000);
+    t.not(cluster.leader, leader);
+    t.equal(created.size, fate === 'crashes' ? 2 : 1);
+    simulation.diskMs = diskMs;
+    await cluster.verify();
+    if (fate !== 'crashes') t.equal(simulation.counts.get('snapshots installed'), 1);
+  });
+
 t.test('a follower loses nothing and keeps no stray file, at whichever call a transfer fails', async (t) => {
   const cluster = new PagedCluster(3);
   await cluster.put(1);

@@ -68,6 +68,7 @@ import { Services } from '../services/services.ts';
 import { installSnapshot, SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
 import { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import { Snapshots } from '../snapshots/snapshots.ts';
+import { TransferNotices } from '../snapshots/transfer-notices.ts';
 import type { Environment, OpenedNode } from '../start/bootstrap.ts';
 import type { LogNews } from '../start/early-events.ts';
 import { NodeView } from '../status/node-view.ts';
@@ -170,6 +171,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly replayedBytes: number = this.opened.replayedBytes;
   readonly applier: Applier = new Applier(this);
   readonly peerSender: PeerSender = new PeerSender(this);
+  readonly transferNotices: TransferNotices = new TransferNotices(this);
   readonly transfers: SnapshotTransfers = new SnapshotTransfers(this);
   readonly receiver: SnapshotReceiver = new SnapshotReceiver(this, (stored) => installSnapshot(stored, this));
   readonly snapshots: Snapshots = new Snapshots(this);

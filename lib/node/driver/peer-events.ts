@@ -1,6 +1,6 @@
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { checkWriteFrame } from '../../../protocol/client/client-codec.ts';
-import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
+import { Lane, PeerKind, SnapshotStatus, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { APPEND_HEADER_BYTES, decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
 import {
@@ -201,9 +201,12 @@ export class PeerEvents implements TransportEvents {
       case PeerKind.snapshotChunk:
         receiver.chunk(from, decodeSnapshotChunk(bytes, start, end), bytes, start, end);
         break;
-      case PeerKind.snapshotAck:
-        transfers.acked(from, decodeSnapshotAck(bytes, start, end));
+      case PeerKind.snapshotAck: {
+        const ack = decodeSnapshotAck(bytes, start, end);
+        if (ack.status === SnapshotStatus.elsewhere) this.#driver.transferNotices.handle(from, ack);
+        else transfers.acked(from, ack);
         break;
+      }
       default:
         if (this.#driver.pageRepair.handleFrame(from, kind, bytes, start, end)) break;
         if (this.#driver.services.handlePeerFrame(from, kind, bytes, start, end)) break;

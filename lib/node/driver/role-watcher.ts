@@ -88,7 +88,7 @@ export class RoleWatcher {
     const { admission, pipeline, peerSender, replies, transfers } = this.#deps;
     pipeline.abandon('leadership was lost before the entry was committed');
     peerSender.clear();
-    transfers.stop();
+    transfers.resign();
     pipeline.reroute((bytes, start, end, sink) => {
       // A run that came from another node is not passed on a second time. The next leader's answers would come in
       // several turns, and the node that sent the run would forget it after the first of them: the rest would be

@@ -170,6 +170,7 @@ export class Turn implements TurnSteps {
     forwarder.expire(now - timeoutMs);
     reads.expire(now - timeoutMs);
     admin.relay.expire(now, timeoutMs);
+    this.#driver.transferNotices.sweep(now);
     transfers.sweep(timeoutMs);
     receiver.sweep();
     reportSender.sendIfDue(now);

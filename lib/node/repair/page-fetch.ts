@@ -7,6 +7,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import { PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
 import { type Store, storesOf } from './stores.ts';
+import type { UnchangedSlabs } from './unchanged-slabs.ts';
 
 // All times here are counted in election timeouts.
 
@@ -39,6 +40,7 @@ export class PageFetch {
   needsTransfer = false;
   readonly #deps: PageFetchDeps;
   readonly #questions: PageQuestions;
+  readonly #unchanged: Pick<UnchangedSlabs, 'until'>;
   readonly #jobs = new Map<BadPage, PageJob>();
   #search: Search | null = null;
   /** The stores in which a page has been replaced, so that nothing refers to the slabs that were below it. */
@@ -50,7 +52,8 @@ export class PageFetch {
   /** `BadPages.changes` at the last look. */
   #seen = -1;
 
-  constructor(deps: PageFetchDeps) {
+  constructor(deps: PageFetchDeps, unchanged: Pick<UnchangedSlabs, 'until'>) {
+    this.#unchanged = unchanged;
     this.#deps = deps;
     this.#questions = new PageQuestions(deps);
   }
@@ -107,7 +110,8 @@ export class PageFetch {
     const { bad } = state.pager;
     if (this.#search !== null) this.#stepSearch(this.#search);
     if (now < this.dueMs && this.#seen === bad.changes) return;
-    for (const page of bad.all()) if (!this.#jobs.has(page)) this.#jobs.set(page, new PageJob(page, now));
+    for (const page of bad.all())
+      if (!this.#jobs.has(page)) this.#jobs.set(page, new PageJob(page, now, this.#unchanged.until(page)));
     this.#reread(now, frozen);
     const settled = this.#current().filter(({ page }) => page !== frozen && this.isSettled(page));
     for (const job of settled) this.#prepare(job, now, last);
@@ -195,7 +199,7 @@ export class PageFetch {
     const { applier, options, snapshots, state } = this.#deps;
     const { page, place, store } = job;
     // A snapshot that is being written has listed its slabs, and would lack those that the new page refers to.
-    if (applier.applied < job.readAt || snapshots.counts.running || !state.pager.bad.has(page)) return;
+    if (!job.isCheckable(applier.applied) || snapshots.counts.running || !state.pager.bad.has(page)) return;
     const isThere = holds(store!, page, place!);
     if (isThere === false) job.locate(null, 0);
     if (isThere !== true) return;
@@ -274,7 +278,11 @@ export class PageFetch {
       if (this.#current().some((other) => !other.isHidden && other.page.missing === null)) return;
     } else if (store === null) for (const peer of peers) job.deny(peer, 'unable');
     else {
-      if (job.rest === null || applier.applied < job.readAt || peers.some((peer) => !job.asked.has(peer)))
+      if (
+        job.rest === null ||
+        !job.isCheckable(applier.applied) ||
+        peers.some((peer) => !job.asked.has(peer))
+      )
         return;
       // The peers may have denied it because it has been deleted meanwhile.
       if (holds(store!, page, place!) === false) {

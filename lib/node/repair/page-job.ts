@@ -14,6 +14,8 @@ export type Denial = 'lacks' | 'unable' | 'silent';
 export class PageJob {
   readonly page: BadPage;
   readonly sinceMs: number;
+  /** See `UnchangedSlabs.until`. */
+  readonly unchangedUntil: Index;
   /** Undefined until it has been looked up; null if other nodes cannot find the pool. */
   store: Store | null | undefined;
   place: Place | null = null;
@@ -36,13 +38,19 @@ export class PageJob {
   #pieces: Uint8Array[] = [];
   #bytes = 0;
 
-  constructor(page: BadPage, nowMs: number) {
+  constructor(page: BadPage, nowMs: number, unchangedUntil: Index) {
+    this.unchangedUntil = unchangedUntil;
     this.page = page;
     this.sinceMs = nowMs;
   }
 
   get isComplete(): boolean {
     return this.place !== null && this.rest === null;
+  }
+
+  /** Whether what peers have answered is as of an entry up to which this node knows the page. */
+  isCheckable(applied: Index): boolean {
+    return this.readAt <= Math.max(applied, this.unchangedUntil);
   }
 
   get content(): Uint8Array {

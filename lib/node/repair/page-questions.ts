@@ -77,7 +77,10 @@ export class PageQuestions {
       if (!connected.has(peer) || !registry.supports(peer, PeerFeature.repair))
         for (const job of unasked) job.deny(peer, connected.has(peer) ? 'unable' : 'silent');
       else if (unasked.length > 0) {
-        const some = unasked.slice(0, MAX_REPAIR_RANGES);
+        const lastFor = (job: PageJob): Index | null => last && Math.max(last, job.unchangedUntil);
+        const some = unasked
+          .filter((job) => lastFor(job) === lastFor(unasked[0]!))
+          .slice(0, MAX_REPAIR_RANGES);
         this.#token = (this.#token ?? options.runtime.random()) + 1;
         const rests = some.map(({ rest }) => rest);
         this.#open = {
@@ -118,7 +121,8 @@ export class PageQuestions {
 
   #send(question: Question, now: number): void {
     const { options, transport } = this.#deps;
-    const { jobs, last, peer, rests, token } = question;
+    const { jobs, peer, rests, token } = question;
+    const last = question.last && Math.max(question.last, jobs[0]!.unchangedUntil);
     const first = Math.max(...jobs.map(({ placedAt }) => placedAt));
     const ranges = jobs.map(({ store }, i) => ({ ...rests[i]!, store: store!.name }));
     question.repeatMs = now + options.electionTimeoutMs / 2;

@@ -83,7 +83,7 @@ export class PageRepair {
   constructor(deps: PageRepairDeps) {
     this.#deps = deps;
     this.rewind = new Rewind(deps);
-    this.#fetch = new PageFetch(deps);
+    this.#fetch = new PageFetch(deps, this.rewind.unchanged);
     this.#supply = new PageSupply(deps, this);
     this.#notices = new RepairNotices(deps);
   }
@@ -180,7 +180,8 @@ export class PageRepair {
   }
 
   /** Called when a snapshot has replaced the state, which had reached the entry `before`. */
-  installed(before: Index): void {
+  installed(before: Index, isOwn: boolean): void {
+    if (!isOwn) this.rewind.unchanged.clear();
     if (this.rewind.isWanted) this.#rewinds++;
     this.rewind.end();
     this.#fetch.reset();
@@ -192,6 +193,7 @@ export class PageRepair {
   /** Called when this node has taken a snapshot. */
   saved(): void {
     this.#fetch.saved();
+    this.rewind.unchanged.clear();
   }
 
   nextTurnMs(now: number): number {

@@ -1,8 +1,11 @@
+import { poolsOf } from '../../bytes/slab-pool.ts';
 import type { Index } from '../../core/types.ts';
 import type { StoredSnapshot } from '../../log/log-store.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { UnchangedSlabs } from './unchanged-slabs.ts';
 
-export interface RewindDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake'> {
+export interface RewindDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'state' | 'wake'> {
+  readonly applier: { readonly applied: Index };
   readonly snapshots: { readonly counts: { readonly running: boolean } };
   /** Replaces the state with that of a snapshot, even if it is older. */
   readonly reinstall: (snapshot: StoredSnapshot) => Promise<unknown>;
@@ -14,6 +17,7 @@ export interface RewindDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' 
  * peer asks for.
  */
 export class Rewind {
+  readonly unchanged: UnchangedSlabs = new UnchangedSlabs();
   readonly #deps: RewindDeps;
   #wantedSinceMs = Infinity;
   #retryMs = 0;
@@ -47,7 +51,7 @@ export class Rewind {
 
   /** `hasSuccessor`: another voter could lead, so a leader first has some time to hand over. */
   turn(now: number, hasSuccessor: boolean): void {
-    const { core, log, options, reinstall, snapshots, wake } = this.#deps;
+    const { applier, core, log, options, reinstall, snapshots, state, wake } = this.#deps;
     if (!this.isWanted || this.#isRunning || now < this.#retryMs || snapshots.counts.running) return;
     if (this.reach === Infinity) this.end();
     else if (core.role === 'leader') {
@@ -56,7 +60,10 @@ export class Rewind {
       wake();
     } else {
       this.#isRunning = true;
-      reinstall(log.snapshots.latest!)
+      const snapshot = log.snapshots.latest!;
+      if (!core.installing && applier.applied > snapshot.meta.index)
+        this.unchanged.record(applier.applied, poolsOf(state.machine), snapshot.pages ?? []);
+      reinstall(snapshot)
         .catch((err: unknown) => {
           options.logger.warn({ err }, 'the snapshot cannot be opened; this is tried again');
           this.#retryMs = options.runtime.now() + options.electionTimeoutMs;

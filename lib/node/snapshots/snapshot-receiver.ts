@@ -17,6 +17,7 @@ import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import type { StateRepair } from './state-repair.ts';
+import type { Progress } from './transfer-notices.ts';
 import { readAll } from './snapshot-content.ts';
 
 export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
@@ -66,13 +67,26 @@ export class SnapshotReceiver {
     return this.#staging !== null || this.#finishing !== null;
   }
 
+  /** Null unless a snapshot with page files is arriving. */
+  get progress(): Progress | null {
+    const staging = this.#finishing ?? this.#staging;
+    if (staging?.manifest.pageList === undefined) return null;
+    const { from, manifest, offset } = staging;
+    return { from, index: manifest.meta.index, offset: staging === this.#finishing ? Infinity : offset };
+  }
+
   begin(from: NodeId, manifest: SnapshotManifest): void {
-    if (this.#isFromLeader(from, manifest.leaderTerm)) this.#enqueue(() => this.#begin(from, manifest));
+    const isFromLeader = this.#isFromLeader(from, manifest.leaderTerm);
+    this.#enqueue(async () => {
+      if (isFromLeader || (this.#staging?.from === from && this.#isStaged(manifest)))
+        await this.#begin(from, manifest);
+    });
   }
 
   /** `bytes[start, end)` is the whole frame; its content is copied. */
   chunk(from: NodeId, chunk: SnapshotChunk, bytes: Uint8Array, start: number, end: number): void {
-    if (!this.#isFromLeader(from, chunk.leaderTerm)) return;
+    // A gap would stall the transfer, so this includes the chunks of a leader that does not know yet that it is none.
+    if (!this.#isFromLeader(from, chunk.leaderTerm) && this.progress?.from !== from) return;
     // A correct sender keeps to its window. Memory is not wasted on another one.
     if (this.#queuedBytes > 16 << 20) return;
     const length = end - start - CHUNK_HEADER_BYTES;
@@ -115,7 +129,7 @@ export class SnapshotReceiver {
 
   #isFromLeader(from: NodeId, leaderTerm: Term): boolean {
     const { core } = this.#deps;
-    if (leaderTerm < core.term) return false;
+    if (leaderTerm === 0 || leaderTerm < core.term) return false;
     core.snapshotTraffic(from, leaderTerm);
     return true;
   }
@@ -129,15 +143,20 @@ export class SnapshotReceiver {
     });
   }
 
-  async #begin(from: NodeId, manifest: SnapshotManifest): Promise<void> {
+  #isStaged(manifest: SnapshotManifest): boolean {
     const { meta } = manifest;
     const old = this.#staging?.manifest;
-    const isSame =
+    return (
       old?.digest === manifest.digest &&
       old.meta.index === meta.index &&
       old.meta.term === meta.term &&
-      Buffer.compare(old.pageList ?? NO_PAGES, manifest.pageList ?? NO_PAGES) === 0;
-    if (!isSame) await this.#drop();
+      Buffer.compare(old.pageList ?? NO_PAGES, manifest.pageList ?? NO_PAGES) === 0
+    );
+  }
+
+  async #begin(from: NodeId, manifest: SnapshotManifest): Promise<void> {
+    const { meta } = manifest;
+    if (!this.#isStaged(manifest)) await this.#drop();
     const staging = (this.#staging ??= await this.#create(from, manifest));
     staging.from = from;
     this.#ack(from, meta, staging.offset, SnapshotStatus.more);
@@ -146,7 +165,8 @@ export class SnapshotReceiver {
 
   async #chunk(from: NodeId, chunk: SnapshotChunk, content: Uint8Array): Promise<void> {
     const staging = this.#staging;
-    if (staging === null) return;
+    // Two nodes may send different snapshots of the same entry.
+    if (staging?.from !== from) return;
     const {
       manifest: { meta },
       totalBytes,
@@ -155,7 +175,6 @@ export class SnapshotReceiver {
     if (chunk.offset + content.length > totalBytes) throw new RangeError('more bytes than announced');
     await staging.writer.write(content);
     staging.offset += content.length;
-    staging.from = from;
     this.#ack(from, meta, staging.offset, SnapshotStatus.more);
     if (staging.offset === totalBytes) await this.#commit(staging);
   }
@@ -231,7 +250,7 @@ interface InstallDeps extends Pick<
   readonly applier: Applier;
   readonly repair: Pick<StateRepair, 'wants'>;
   readonly answers: { installed(isOwn: boolean): void };
-  readonly pageRepair: { installed(before: Index): void };
+  readonly pageRepair: { installed(before: Index, isOwn: boolean): void };
 }
 
 /**
@@ -281,7 +300,7 @@ export async function installSnapshot(
   const before = applier.applied;
   applier.reset(meta.index);
   deps.answers.installed(rewinds);
-  deps.pageRepair.installed(before);
+  deps.pageRepair.installed(before, rewinds);
   if (!rewinds && installedChannel.hasSubscribers)
     installedChannel.publish({ node: options.id, index: meta.index, term: meta.term });
   if (keepsLog) log.compact(meta.index);

@@ -10,6 +10,7 @@ import type { SnapshotReader } from '../../log/log-store.ts';
 import { encodePageList } from '../../log/pages/named-pages.ts';
 import { streamBytesOf } from '../../log/snapshots/snapshot-file.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { TransferNotices } from './transfer-notices.ts';
 
 /** Most transfers at a time. Each of them takes bandwidth from entries that clients are waiting for. */
 const MAX_TRANSFERS = 2;
@@ -27,7 +28,11 @@ const PAGE_WINDOW_BYTES = 12 * PAGE_CHUNK_BYTES;
 export type SendingDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'transport' | 'runtime' | 'electionTimeoutMs' | 'wake'
-> & { readonly pageRepair?: { filesToSendDamaged(peer: NodeId, hasState: boolean): number[] } };
+> & {
+  readonly pageRepair?: { filesToSendDamaged(peer: NodeId, hasState: boolean): number[] };
+  readonly transferNotices?: Pick<TransferNotices, 'isServed' | 'pinned'>;
+  readonly answers?: { readonly mayDiffer: boolean };
+};
 
 /** The newest snapshot on its way to one follower. */
 class Transfer {
@@ -59,11 +64,13 @@ class Transfer {
 export class SnapshotTransfers {
   readonly #deps: SendingDeps;
   readonly #transfers = new Map<NodeId, Transfer>();
-  /** Followers that wait for a transfer, in the order in which they asked, and whether each has a state that is up to date. */
-  readonly #waiting = new Map<NodeId, boolean>();
   /** When the last transfer to each follower failed. */
   readonly #failedMs = new Map<NodeId, number>();
-  /** The term in which this node leads. The core's may be later already, until the next turn calls `stop`. */
+  /** Followers that wait for a transfer, in the order in which they asked, and whether each has a state that is up to date. */
+  readonly #waiting = new Map<NodeId, boolean>();
+  /** Those among them that have been left to an earlier leader's transfer. */
+  readonly #served = new Set<NodeId>();
+  /** The term in which this node leads, or 0. The core's may be later already, until the next turn calls `resign`. */
   #term: Term = 0;
 
   constructor(deps: SendingDeps) {
@@ -77,7 +84,8 @@ export class SnapshotTransfers {
 
   /** A follower needs the entries after this index as soon as it has its snapshot. Infinity if no follower does. */
   get pinned(): Index {
-    return Math.min(...Array.from(this.#transfers.values(), ({ pinned }) => pinned));
+    const elsewhere = this.#deps.transferNotices?.pinned ?? Infinity;
+    return Math.min(elsewhere, ...Array.from(this.#transfers.values(), ({ pinned }) => pinned));
   }
 
   /** Returns how much of a snapshot `peer` has received; 0 if none is being sent to it. */
@@ -94,8 +102,8 @@ export class SnapshotTransfers {
   /** Called when the follower `peer` needs entries that are compacted away, or wants to replace the state that it has. */
   send(peer: NodeId, hasState = false): void {
     // The current transfer will end by itself, and its snapshot is good enough, because the log is kept from there on.
-    if (this.#transfers.has(peer)) return;
     this.#term = this.#deps.core.term;
+    if (this.#transfers.has(peer)) return;
     this.#waiting.set(peer, hasState);
     this.#startDue();
   }
@@ -137,10 +145,20 @@ export class SnapshotTransfers {
     transport.flush();
   }
 
-  /** Ends all transfers, because this node no longer leads. */
-  stop(): void {
+  /** Called when this node no longer leads. Transfers of page files go on: no other node could continue them. */
+  resign(): void {
+    this.#term = 0;
     this.#waiting.clear();
+    this.#served.clear();
+    for (const [peer, { pinned, reader }] of [...this.#transfers])
+      if (pinned === Infinity || reader?.snapshot.pages === undefined || this.#isWrong)
+        this.#end(peer, false);
     this.#failedMs.clear();
+  }
+
+  /** Ends all transfers. */
+  stop(): void {
+    this.resign();
     for (const peer of [...this.#transfers.keys()]) this.#end(peer, false);
   }
 
@@ -150,6 +168,7 @@ export class SnapshotTransfers {
    */
   sweep(timeoutMs: number): void {
     const { runtime, transport } = this.#deps;
+    if (this.#term === 0 && this.#isWrong) this.stop();
     for (const [peer, { reader, isReading, progressMs }] of [...this.#transfers]) {
       // This node's own disk may be busy for a long time with a new snapshot of some GB. That is not the follower's fault.
       if (reader === null || isReading || runtime.now() - progressMs <= timeoutMs) continue;
@@ -160,9 +179,24 @@ export class SnapshotTransfers {
     this.#startDue();
   }
 
+  get #isWrong(): boolean {
+    return this.#deps.answers?.mayDiffer === true;
+  }
+
   #startDue(): void {
-    const { electionTimeoutMs, runtime } = this.#deps;
+    const { core, electionTimeoutMs, runtime, transferNotices, wake } = this.#deps;
     for (const [peer, hasState] of this.#waiting) {
+      if (transferNotices?.isServed(peer) === true) {
+        this.#served.add(peer);
+        continue;
+      }
+      if (this.#served.delete(peer)) {
+        // The core finds out whether that transfer has succeeded.
+        this.#waiting.delete(peer);
+        core.snapshotFinished(peer);
+        wake();
+        continue;
+      }
       if (this.#transfers.size >= MAX_TRANSFERS) return;
       if (runtime.now() - (this.#failedMs.get(peer) ?? -Infinity) < electionTimeoutMs) continue;
       this.#waiting.delete(peer);

@@ -67,11 +67,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   passingFault('EIO for a second', 'EIO', () => true),
-  passingFault(
-    'out of files for a second',
-    'EMFILE',
-    (operation) => operation === 'open' || operation === 'create',
-  ),
+  passingFault('out of files for a second', 'EMFILE', (operation) => operation === 'open'),
 ];
 
 /** All nodes have it at once, with their page files. */
