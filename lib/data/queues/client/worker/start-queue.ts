@@ -41,9 +41,11 @@ export class StartQueue<Item> {
 
   /** Like `add` and `run`, if no other item can come before the event loop turns. By itself, it needs no round. */
   runOnly(item: Item): void {
-    if (this.#items.length === 0) return inEmptyContext(() => this.#start(item, performance.now()));
-    this.add(item);
-    this.run();
+    if (this.#items.length === 0) inEmptyContext(() => this.#start(item, performance.now()));
+    else {
+      this.add(item);
+      this.run();
+    }
   }
 
   run(): void {

@@ -93,7 +93,10 @@ export class Worker<Value> {
 
   #queue(jobs: Batch<Value>): void {
     const { batchSize = 1 } = this.#routine;
-    if (jobs.length <= batchSize && this.#feed.takes === 1) return this.#starts.runOnly(jobs);
+    if (jobs.length <= batchSize && this.#feed.takes === 1) {
+      this.#starts.runOnly(jobs);
+      return;
+    }
     // If the first ack left by itself, the slots would fall into two groups, and each would need commits of its own.
     if (jobs.length > batchSize) this.#source.calls.expectMany?.();
     for (let at = 0; at < jobs.length; at += batchSize)
