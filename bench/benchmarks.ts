@@ -45,7 +45,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   everyday: {
     program: 'apps/everyday/main',
     measures: 'CPU at moderate rates, cold nodes, a rolling restart',
-    short: '--parts=rolling --rounds=1 --scale=0.05',
+    short: '--parts=cold --rounds=1 --scale=0.02',
   },
   backup: {
     program: 'backup',

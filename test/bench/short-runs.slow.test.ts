@@ -24,7 +24,7 @@ const SHOWS: Record<string, RegExp> = {
   'large-state':
     /collection[^]*random gets a second +[\d,.]+ {2}at least 10,000[^]*small-jobs[^]*resident memory/,
   latency: /^cordwood +\d/m,
-  everyday: /^rolling restart.* ms +\d/m,
+  everyday: /longest wait in 3 s, ms +\d/,
   crowd: /^workers +\d/m,
   jobs: /^ *job +8 +1 +200 .* [1-9][\d,]*$/m,
 };
