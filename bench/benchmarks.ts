@@ -67,6 +67,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'transactions, beside PostgreSQL',
     short: '--callers=4 --secs=0.1 --rounds=1 --log-ahead=0',
   },
+  workflows: {
+    program: 'workflows',
+    measures: 'workflows, beside DBOS; long runs, and runs that wait',
+    short: '--parts=speed,waiting --runs=4 --secs=0.05 --rounds=1 --waiting=10 --log-ahead=0',
+  },
   namespaces: {
     program: 'apps/namespaces',
     measures: 'what namespaces cost',

@@ -11,6 +11,8 @@ const START_MS = 60_000;
 
 export interface Postgres {
   readonly url: string;
+  /** That of the process which starts the others. */
+  readonly pid: number;
   stop(): Promise<void>;
 }
 
@@ -47,6 +49,7 @@ export async function startPostgres(directory: string): Promise<Postgres | null>
   await until(isReady, START_MS, 'PostgreSQL does not start');
   return {
     url: `postgres://bench@127.0.0.1:${port}/postgres`,
+    pid: server.pid,
     stop: () => server.terminate(),
   };
 }

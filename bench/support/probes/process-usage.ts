@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 
 /** The resources that a process has used so far. */
 export interface Usage {
@@ -28,6 +28,22 @@ export function endedChildrenCpuMs(): number {
   if (process.platform !== 'linux') return 0;
   const fields = fieldsOf('self');
   return (Number(fields[13]) + Number(fields[14])) * TICK_MS;
+}
+
+/** Returns the CPU time of a process and of its children, also those that have ended; 0 without /proc. */
+export function treeCpuMs(pid: number): number {
+  if (process.platform !== 'linux') return 0;
+  let ticks = 0;
+  for (const other of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
+    try {
+      const fields = fieldsOf(other);
+      if (other === pid || Number(fields[1]) === pid)
+        for (const field of fields.slice(11, 15)) ticks += Number(field);
+    } catch {
+      // It has just ended.
+    }
+  }
+  return ticks * TICK_MS;
 }
 
 function fieldsOf(pid: number | 'self'): string[] {

@@ -11,6 +11,7 @@ import type { RunStore } from './run-store.ts';
 
 const AT_ONCE = 100;
 const DELETED_AT_ONCE = 1000;
+const TAKE_OVER_MS = 60_000;
 
 export async function startRun(
   store: RunStore,
@@ -111,23 +112,30 @@ export async function removeRun(
   call?: TransactionOptions,
   require?: (edit: RunEdit) => void,
 ): Promise<boolean> {
-  const marked = await store.edit(
-    id,
-    async (edit): Promise<Head | undefined> => {
-      const head = await edit.readAnyHead();
-      if (head === undefined || head.isRemoved === true) return head;
-      require?.(edit);
-      const { format, startedMs, round } = head;
-      const rest: Head = { format, state: 'cancelled', startedMs, round, isRemoved: true };
-      await edit.tellParent(head);
-      edit.cancelJobs(head);
-      edit.map.put(edit.keys.head, rest);
-      edit.map.delete(edit.keys.input);
-      edit.map.delete(listKey(id, head));
-      return rest;
-    },
-    call,
-  );
+  const mark = (hasRoom: boolean): Promise<Head | undefined> =>
+    store.edit(
+      id,
+      async (edit) => {
+        const head = await edit.readAnyHead();
+        if (head === undefined || head.isRemoved === true) return head;
+        require?.(edit);
+        const { format, startedMs, round } = head;
+        const rest: Head = { format, state: 'cancelled', startedMs, round, isRemoved: true };
+        await edit.tellParent(head);
+        edit.cancelJobs(head);
+        edit.map.put(edit.keys.head, rest);
+        edit.map.delete(edit.keys.input);
+        edit.map.delete(listKey(id, head));
+        // If the caller dies, a worker does the rest. A run that has ended has such a job already.
+        if (hasRoom && head.state === 'running') edit.plan('expire', TAKE_OVER_MS);
+        return rest;
+      },
+      call,
+    );
+  const marked = await mark(true).catch((error: unknown) => {
+    if (!hasCode(error, 'MEMORY_FULL', 'DISK_FULL')) throw error;
+    return mark(false);
+  });
   if (marked === undefined) return false;
   const isGone = new Error();
   const guard = async (edit: RunEdit): Promise<void> => {

@@ -94,6 +94,35 @@ t.test('a request, its job and the retries are one trace', async (t) => {
   t.equal(new Set(spans.map(({ traceId }) => traceId)).size, 1);
 });
 
+t.test('a run of a workflow is one trace, whoever wakes it', async (t) => {
+  await using test = await startTestNode();
+  const flow = test.client.workflow('order', async (run) => {
+    await run.step('charge', () => trace.getTracer('app').startSpan('bank').end());
+    await run.waitFor('packed');
+    await run.transaction('stock', () => undefined);
+  });
+  await inRequest(() => flow.start(null, { id: '17' }));
+  void flow.work();
+  await test.clock.advance(1000);
+  await flow.send('17', 'packed');
+  await test.clock.advance(1000);
+  const nameOf = (id: string | undefined): string | undefined =>
+    spans.find(({ spanId }) => spanId === id)?.name;
+  const job = 'process workflow:order';
+  t.strictSame(
+    spans.map(({ name, parentId }) => `${name} in ${nameOf(parentId) ?? 'none'}`),
+    [
+      'request in none',
+      'bank in step charge',
+      `step charge in ${job}`,
+      `${job} in request`,
+      `step stock in ${job}`,
+      `${job} in request`,
+    ],
+  );
+  t.equal(new Set(spans.map(({ traceId }) => traceId)).size, 1);
+});
+
 t.test('batches, transactions, and pushes that are repeated with a key', async (t) => {
   await using test = await startTestNode();
   const { client, clock } = test;
