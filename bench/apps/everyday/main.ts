@@ -186,7 +186,10 @@ async function putFigures(
 async function linesOf<Line>(program: string, flags: readonly string[]): Promise<Line[]> {
   const file = fileURLToPath(new URL(`${program}.js`, import.meta.url));
   const all = [file, ...flags, `--rounds=${rounds}`, `--data=${directory}`, '--json'];
-  const { stdout, stderr } = await promisify(execFile)(process.execPath, all);
+  const running = promisify(execFile)(process.execPath, all);
+  // It would keep its servers running.
+  process.once('exit', () => running.child.kill());
+  const { stdout, stderr } = await running;
   process.stderr.write(stderr);
   return stdout
     .split('\n')
