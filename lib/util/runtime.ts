@@ -25,6 +25,8 @@ export interface Runtime {
    * Absent if the system does not tell.
    */
   waitedMs?(): number;
+  /** @internal Stands for the thread that is running. Default: this runtime. */
+  thread?(): object;
   /** Runs `callback` after the I/O that is ready now has been read. */
   defer(callback: () => void): void;
   /**
@@ -63,6 +65,7 @@ function uptimeMs(): number {
 export const systemRuntime: Runtime = {
   waitedMs,
   uptimeMs,
+  thread: () => systemRuntime,
   now: () => performance.now(),
   wallNow: Date.now,
   busyMs: () => performance.eventLoopUtilization().active,

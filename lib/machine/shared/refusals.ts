@@ -35,7 +35,7 @@ export function verdict(out: ByteWriter, holds: boolean): number {
 
 const GIVE_PART =
   'give its part to combine(): QueuePart for queues and cron, MapPart for maps, caches and topics, ' +
-  'CounterPart for counters and rate limiters, LockPart for locks';
+  'CounterPart for counters and rate limiters, LockPart for locks, TransactionPart for transactions';
 
 /**
  * Sentences that version 0.1.0 answered with. Its replicas compare every letter, so `apply` writes them permanently, and
@@ -43,6 +43,7 @@ const GIVE_PART =
  */
 const CORRECTED: readonly (readonly [RegExp, string])[] = [
   [/^Unknown operation\.$/, `the machine does not know this operation: upgrade all nodes, or ${GIVE_PART}`],
+  [/^The command has too many fields\.$/, '$& If it uses a new feature, upgrade all nodes.'],
   // A machine of the user's gets the operations for which there is no part.
   [/^Not a (command|query)\. Send .*$/s, `$& If a data type has sent this, ${GIVE_PART}.`],
   [

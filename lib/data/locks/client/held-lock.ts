@@ -2,6 +2,7 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { Locks } from '../operations.ts';
 import type { Runtime } from '../../../util/runtime.ts';
 import { call, type PartCalls } from '../../../client/part-calls.ts';
+import { withFault } from '../../../client/whose-fault.ts';
 import type { ClaimState, LockRequest } from './lock-codec.ts';
 import { type GrantedClaim, releaseLock, renewAtMs, safePartOf, safeUntilMs } from './claim-lock.ts';
 
@@ -132,7 +133,7 @@ export class HeldLock implements AsyncDisposable {
     if (this.#hasEnded) return;
     const message = `the lock ${JSON.stringify(this.name)} is lost: ${why}`;
     this.#lost ??= new AbortController();
-    this.#lost.abort(new CordwoodError('CONFLICT', message, { cause }));
+    this.#lost.abort(withFault('unclear', new CordwoodError('CONFLICT', message, { cause })));
   }
 }
 

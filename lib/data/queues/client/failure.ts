@@ -1,6 +1,7 @@
 import { inspect } from 'node:util';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { isRetryable } from '../../../client/retry.ts';
+import { faultOf, withFault } from '../../../client/whose-fault.ts';
 import { MAX_REASON_BYTES } from '../limits.ts';
 
 /**
@@ -24,30 +25,48 @@ export function isUnrecoverable(thrown: unknown): boolean {
 
 /** The queues refuse with sentences that can never change. Other limits, such as a counter's range, do not pass. */
 const QUEUE_IS_FULL = /\bthe queues? (?:has|have) reached (?:its|their) limit\b/;
-const ownTimeouts = new WeakSet<CordwoodError>();
 
 /** Returns a `TIMEOUT` that is about the duration of a job, and not about the cluster. */
 export function jobTimeout(message: string, outcome?: 'unknown'): CordwoodError {
-  const error = new CordwoodError('TIMEOUT', message, { outcome });
-  ownTimeouts.add(error);
-  return error;
+  return withFault('program', new CordwoodError('TIMEOUT', message, { outcome }));
 }
 
 /**
  * Whether a handler has failed because Cordwood could not serve it for now: there was no leader, something was full, a rate
- * held it back, its token was changed or its client closed. Programs wrap errors, so their causes count too.
+ * held it back, its token was changed, its lock lost or its client closed.
  */
-export function isOutage(thrown: unknown, depth = 0): boolean {
+export function isOutage(thrown: unknown): boolean {
+  return isCausedBy(thrown, (error) => {
+    const fault = faultOf(error);
+    if (fault !== undefined) return fault === 'unclear';
+    if (error.code === 'LIMIT') return QUEUE_IS_FULL.test(error.message);
+    return error.code === 'UNAUTHENTICATED' || error.code === 'CLOSED' || isRetryable(error);
+  });
+}
+
+/** Whether a handler that is too slow would throw this, too, in a cluster that is well. */
+export function isUnclear(thrown: unknown): boolean {
+  return isCausedBy(thrown, (error) => faultOf(error) === 'unclear');
+}
+
+/** Whether a handler has stopped waiting for Cordwood, as it does with `AbortSignal.timeout`. */
+export function hasStoppedWaiting(thrown: unknown): boolean {
+  return isCausedBy(
+    thrown,
+    (error) => error.code === 'TIMEOUT' || error.code === 'ABORTED' || faultOf(error) === 'unclear',
+  );
+}
+
+/** Programs wrap errors, so their causes count too. */
+function isCausedBy(thrown: unknown, matches: (error: CordwoodError) => boolean, depth = 0): boolean {
   try {
-    if (CordwoodError.is(thrown)) {
-      if (thrown.code === 'LIMIT') return QUEUE_IS_FULL.test(thrown.message);
-      if (thrown.code === 'UNAUTHENTICATED' || thrown.code === 'CLOSED') return true;
-      return isRetryable(thrown) && !ownTimeouts.has(thrown);
-    }
+    // A call that was given the signal of a lock is aborted with the reason of that signal.
+    if (CordwoodError.is(thrown) && (thrown.code !== 'ABORTED' || !CordwoodError.is(thrown.cause)))
+      return matches(thrown);
     if (typeof thrown !== 'object' || thrown === null || depth === MAX_DEPTH) return false;
     const { cause, errors } = thrown as Record<string, unknown>;
     const inner: unknown[] = Array.isArray(errors) && errors.length > 0 ? errors : [cause];
-    return inner.every((one) => isOutage(one, depth + 1));
+    return inner.every((one) => isCausedBy(one, matches, depth + 1));
   } catch {
     return false;
   }

@@ -6,6 +6,7 @@ import { call, unlessNotFound } from '../../../client/part-calls.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
 import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
+import type { Step } from '../../transactions/client/steps.ts';
 import { QueueOp, Queues } from '../operations.ts';
 import type { Job } from './job.ts';
 import type { PushOptions, QueueStatus } from './job-types.ts';
@@ -29,6 +30,8 @@ export class QueueInTransaction<Value = unknown> {
   #stored: Promise<number> | undefined;
   /** Pushes minus acknowledgements; NaN after a push with a key or a cancel, which may do nothing. */
   #added = 0;
+  /** The first of the last pushes that have no key. Their order with an ack matters to nothing but `maxJobs`. */
+  #firstPlainPush: Step | undefined;
 
   /** @internal Use `transaction.queue`. */
   constructor(attempt: Attempt, name: string) {
@@ -55,6 +58,8 @@ export class QueueInTransaction<Value = unknown> {
       this.#attempt.change(Queues.push, traceparent === undefined ? fields : { ...fields, traceparent });
     }
     this.#added += options.key === undefined ? 1 : NaN;
+    if (options.key !== undefined) this.#firstPlainPush = undefined;
+    else this.#firstPlainPush ??= this.#attempt.changes.at(-1);
   }
 
   /**
@@ -84,6 +89,7 @@ export class QueueInTransaction<Value = unknown> {
       [typeof keyOrId === 'number' ? 'id' : 'key']: keyOrId,
     });
     this.#added = NaN;
+    this.#firstPlainPush = undefined;
   }
 
   /** @internal Use `transaction.ack`. */
@@ -93,6 +99,10 @@ export class QueueInTransaction<Value = unknown> {
     const value = result === undefined ? undefined : attempt.encode(result);
     const fields = { name: this.name, id: job.id, token: job.token };
     attempt.change(Queues.ack, { ...fields, value });
+    // The ack makes room for the job that follows this one. Otherwise nobody could work off a queue at its limit.
+    const { changes } = attempt;
+    if (this.#firstPlainPush !== undefined)
+      changes.splice(changes.lastIndexOf(this.#firstPlainPush), 0, changes.pop()!);
     attempt.afterCommit.push(() => job.markSettled());
     // The key may have been used for another job, such as a duplicate of this one, which then is done, too.
     attempt.afterRepeat.push((calls) =>

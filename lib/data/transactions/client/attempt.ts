@@ -5,6 +5,7 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
 import type { Decode } from '../../../client/calls/call.ts';
 import { decoderOf, type PartCalls, type PinningCalls } from '../../../client/part-calls.ts';
+import { withFault } from '../../../client/whose-fault.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { yieldToIo } from '../../../util/runtime.ts';
 import { MAX_STEPS } from '../operations.ts';
@@ -307,7 +308,10 @@ export class Attempt {
 }
 
 function closed(): CordwoodError {
-  return new CordwoodError('CLOSED', 'the transaction has ended: await everything inside its function');
+  return withFault(
+    'program',
+    new CordwoodError('CLOSED', 'the transaction has ended: await everything inside its function'),
+  );
 }
 
 function tooManySteps(): CordwoodError {

@@ -1,6 +1,7 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { forgetAbort, listenForAbort } from '../../../client/calls/abort-signals.ts';
 import { TICK_MS } from '../../../client/calls/running-clock.ts';
+import { withFault } from '../../../client/whose-fault.ts';
 import type { Runtime } from '../../../util/runtime.ts';
 
 const STEPS = 32;
@@ -78,6 +79,7 @@ export class TimeLimit {
       `the transaction ${what}, and has changed nothing${advice}`,
       details,
     );
+    if (code === 'TIMEOUT') withFault('unclear', this.error);
     this.onOver?.(this.error);
   }
 }

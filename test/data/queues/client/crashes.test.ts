@@ -13,7 +13,7 @@ type Handle = (job: Job) => Promise<void>;
 /** Restarts a worker that the job `poison` kills, until the queues `a` and `b` are empty. Resolves to the failed jobs. */
 async function failedWith(
   counts: readonly [number, number],
-  work: (client: Client, handle: Handle) => void,
+  work: (client: Client, handle: Handle, connect: () => Promise<Client>) => unknown,
 ): Promise<unknown[]> {
   const deployment = new Deployment({ seed: 1 });
   const failed: unknown[] = [];
@@ -45,9 +45,8 @@ async function failedWith(
         deployment.simulation.network.breakPipes(place);
         await new Promise(() => undefined);
       };
-      await deployment.within(runtime, async () =>
-        work(await Client.connect({ addresses: deployment.addresses }), handle),
-      );
+      const connect = (): Promise<Client> => Client.connect({ addresses: deployment.addresses });
+      await deployment.within(runtime, async () => work(await connect(), handle, connect));
     }
     await deployment.administer(async (client) => {
       for (const name of ['a', 'b'])
@@ -60,6 +59,14 @@ async function failedWith(
 t.test('a job that kills its worker fails alone, also beside the jobs of another queue', async (t) => {
   const failed = await failedWith([30, 30], (client, handle) => {
     for (const name of ['a', 'b']) void client.queue(name).work(handle, { concurrency: 10 });
+  });
+  t.strictSame(failed, ['poison']);
+});
+
+t.test('and beside the job of another client in its process', async (t) => {
+  const failed = await failedWith([8, 8], async (client, handle, connect) => {
+    void client.queue('a').work(handle);
+    void (await connect()).queue('b').work(handle);
   });
   t.strictSame(failed, ['poison']);
 });

@@ -1,6 +1,7 @@
 // What a handler's end costs its job.
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import {
   Client,
@@ -214,6 +215,62 @@ t.test('a handler that computes past its own time limit has failed', async (t) =
   const queue = client.queue('too slow');
   void queue.work(() => compute(30), { ...during(t).options, concurrency: 2 });
   await t.rejects(queue.run(0, { ...ONCE, timeLimitMs: 10 }), { code: 'JOB_FAILED', message: /time limit/ });
+});
+
+t.test('a handler that blocks the event loop does not use up the time of its neighbour', async (t) => {
+  const queue = client.queue<string>('neighbours');
+  await queue.push('waits', { ...ONCE, timeLimitMs: 800 });
+  await queue.push('blocks', ONCE);
+  const handler = async ({ value }: Job<string>): Promise<void> => {
+    await sleep(5);
+    if (value === 'blocks') compute(900);
+    else for (let i = 0; i < 3; i++) await sleep(20);
+  };
+  void queue.work(handler, { ...during<string>(t).options, concurrency: 2 });
+  t.strictSame(await totalsOf(queue), { done: 2, failedTries: 0, failed: 0 });
+});
+
+t.test('a handler that misuses a transaction, or is always too slow for it, fails in the end', async (t) => {
+  const queue = client.queue<string>('own transactions');
+  await queue.pushMany(['slow', 'late'], ONCE);
+  const runs: string[] = [];
+  const handler = async ({ value }: Job<string>): Promise<void> => {
+    runs.push(value);
+    if (value === 'slow') await client.transaction(never, { timeoutMs: 1 });
+    else (await client.transaction((tx) => tx.counter('late'))).add(1);
+  };
+  void queue.work(handler, during<string>(t).options);
+  t.strictSame(await totalsOf(queue), { done: 0, failedTries: 2, failed: 2 });
+  t.strictSame(runs.sort(), ['late', 'slow', 'slow', 'slow', 'slow']);
+});
+
+t.test('a transaction replaces a job in a queue that is at its limit', async (t) => {
+  const queue = client.queue<number>('chain');
+  await queue.set({ maxJobs: 2 });
+  await queue.pushMany([1, 2]);
+  const jobs = await queue.takeMany(2);
+  await client.transaction((tx) => {
+    for (const { value } of jobs) tx.queue('chain').push(10 * value);
+    for (const job of jobs) tx.ack(job);
+  });
+  t.strictSame(
+    (await queue.takeMany(3)).map(({ value }) => value),
+    [10, 20],
+  );
+});
+
+t.test('a call of onFailed that hangs holds up no other', async (t) => {
+  const queue = client.queue<number>('hanging callback');
+  const told: number[] = [];
+  const { options } = during<number>(t);
+  const onFailed = ({ value }: { value: number }): unknown =>
+    told.push(value) === 1 && once(options.signal!, 'abort');
+  void queue.work(() => Promise.reject(new Error('no')), { ...options, onFailed });
+  for (const value of [1, 2]) {
+    await queue.push(value, ONCE);
+    await until('the callback', () => told.length === value);
+  }
+  t.strictSame(told, [1, 2]);
 });
 
 t.test('the lines that a handler logs are kept with its attempt', async (t) => {

@@ -132,6 +132,7 @@ export function useVirtualTime(replace: Replacements, current: () => SimRuntime,
   replace.in(systemRuntime, {
     wallNow,
     uptimeMs: () => current().uptimeMs(),
+    thread: current,
     busyMs: () => 0,
     waitedMs: () => 0,
   });

@@ -20,7 +20,7 @@ export type OnFailed<Value> = (
   job: FailedJob<Value> & { readonly key?: string; readonly group?: string; readonly dueMs?: number },
 ) => unknown;
 
-/** Their callbacks run side by side, so that a slow one does not use up the leases of the others. */
+/** Their callbacks run side by side, so that a slow one holds up no other. */
 const AT_ONCE = 16;
 const LEASE_ENDED = 'the lease ended';
 const WAIT_MS = 60_000;
@@ -37,6 +37,9 @@ export class FailedJobs<Value> {
   readonly #source: JobSource<Value>;
   readonly #onFailed: OnFailed<Value>;
   readonly #feed: Pick<JobFeed<Value>, 'stopped' | 'track'>;
+  /** The callbacks that have not ended. */
+  readonly #running = new Map<string, Promise<void>>();
+  #onEnd: (() => void) | undefined;
 
   constructor(
     source: JobSource<Value>,
@@ -48,16 +51,26 @@ export class FailedJobs<Value> {
     this.#feed = feed;
   }
 
-  /** Resolves when the worker has stopped. Rejects if another attempt would not help. */
+  /** Resolves when the worker has stopped, and the callbacks have ended. Rejects if another attempt would not help. */
   async run(): Promise<void> {
     const { calls, queue: name } = this.#source;
     const { stopped: signal } = this.#feed;
     const request = { name, count: AT_ONCE };
     const isStopped = (): boolean => signal.aborted;
     while (!isStopped()) {
+      const count = AT_ONCE - this.#running.size;
+      if (count === 0) {
+        await new Promise<void>((resolve) => (this.#onEnd = resolve));
+        continue;
+      }
       try {
-        const notices = await call<Notice<Value>[] | undefined>(calls, Queues.takeFailed, request, undefined);
-        if (notices !== undefined) await this.#feed.track(this.#tellAll(notices));
+        const notices = await call<Notice<Value>[] | undefined>(
+          calls,
+          Queues.takeFailed,
+          { name, count },
+          undefined,
+        );
+        if (notices !== undefined) for (const notice of notices) this.#start(notice);
         else
           await calls.waitToTake({ signal, waitMs: WAIT_MS }, calls.runtime.now(), (out) =>
             writeRequest(out, Queues.takeFailed, request, AS_OBJECTS),
@@ -73,29 +86,36 @@ export class FailedJobs<Value> {
         await pause(calls.runtime, isTooOld ? UPGRADE_PAUSE_MS : PAUSE_MS, signal);
       }
     }
+    await Promise.all(this.#running.values());
   }
 
-  async #tellAll(notices: readonly Notice<Value>[]): Promise<void> {
-    const { calls, queue: name, typed } = this.#source;
-    const tell = async ({ token, traceparent, ...job }: Notice<Value>): Promise<void> => {
-      // Nobody else can end the span of an attempt whose worker has died.
-      if (isTracing() && job.reason.startsWith(LEASE_ENDED))
-        inEmptyContext(() =>
-          traceAttempt([{ ...job, queueName: name, traceparent }]).end({ error: job.reason }),
-        );
-      if (typed !== undefined) Object.assign(job, { value: typed(job.value) });
-      try {
-        await inEmptyContext(() =>
-          new AsyncResource('CordwoodJob').runInAsyncScope(() => this.#onFailed(job)),
-        );
-      } catch (error) {
-        const text = `onFailed has thrown for job ${job.id}, and will get it again: ${describeFailure(error)}`;
-        process.emitWarning(text, { code: 'CORDWOOD_ON_FAILED' });
-        return;
-      }
-      await call(calls, Queues.ackFailed, { name, values: [job.id, token] }, undefined);
+  /** A notice comes again if its confirmation is lost, or if its callback outlasts the lease. */
+  #start(notice: Notice<Value>): void {
+    // The callback may have retried its job, and that may have failed again.
+    const failure = `${notice.id} ${notice.failedMs}`;
+    if (this.#running.has(failure)) return;
+    const end = (): void => {
+      this.#running.delete(failure);
+      this.#onEnd?.();
     };
-    // A job whose confirmation is lost comes again.
-    await Promise.allSettled(notices.map(tell));
+    this.#running.set(failure, this.#feed.track(this.#tell(notice)).then(end, end));
+  }
+
+  async #tell({ token, traceparent, ...job }: Notice<Value>): Promise<void> {
+    const { calls, queue: name, typed } = this.#source;
+    // Nobody else can end the span of an attempt whose worker has died.
+    if (isTracing() && job.reason.startsWith(LEASE_ENDED))
+      inEmptyContext(() =>
+        traceAttempt([{ ...job, queueName: name, traceparent }]).end({ error: job.reason }),
+      );
+    if (typed !== undefined) Object.assign(job, { value: typed(job.value) });
+    try {
+      await inEmptyContext(() => new AsyncResource('CordwoodJob').runInAsyncScope(() => this.#onFailed(job)));
+    } catch (error) {
+      const text = `onFailed has thrown for job ${job.id}, and will get it again: ${describeFailure(error)}`;
+      process.emitWarning(text, { code: 'CORDWOOD_ON_FAILED' });
+      return;
+    }
+    await call(calls, Queues.ackFailed, { name, values: [job.id, token] }, undefined);
   }
 }

@@ -2,7 +2,7 @@ import { CordwoodError } from '../../../../../protocol/errors.ts';
 import { isRetryable } from '../../../../client/retry.ts';
 import { QueueLevel } from '../../levels.ts';
 import { QueueOp } from '../../operations.ts';
-import { describeFailure, isUnrecoverable, reasonOf } from '../failure.ts';
+import { describeFailure, hasStoppedWaiting, isUnrecoverable, reasonOf } from '../failure.ts';
 import { hasCode, insist, type Refusal } from '../insist.ts';
 import type { JobSource } from '../job-source.ts';
 import type { Job } from '../job.ts';
@@ -78,12 +78,12 @@ export class Reporter<Value> {
       : isFinal
         ? [reason, true]
         : [reason];
-    if (job.end === 'timedOut' && this.#has(QueueLevel.attempts))
-      return this.#failUnlessDown(job, error, fields);
+    const mayHaveWaited = job.end === 'timedOut' || (!isFinal && hasStoppedWaiting(error));
+    if (mayHaveWaited && this.#has(QueueLevel.attempts)) return this.#failUnlessDown(job, error, fields);
     return this.#end(job, QueueOp.fail, fields);
   }
 
-  /** A handler that passes its time limit during an outage may only have waited for the cluster. */
+  /** A handler that passes a time limit during an outage may only have waited for the cluster. */
   async #failUnlessDown(job: Job<Value>, error: unknown, fields: readonly unknown[]): Promise<void> {
     try {
       await job.settle(QueueOp.fail, fields, { timeoutMs: OUTAGE_MS });

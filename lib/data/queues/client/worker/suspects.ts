@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PartCalls } from '../../../../client/part-calls.ts';
+import type { Runtime } from '../../../../util/runtime.ts';
 import type { Job } from '../job.ts';
 
 /** Suspects are rare, so whoever waits because of them looks again after this time. That costs other jobs nothing. */
@@ -14,6 +15,12 @@ const EXCLUSIVE_MS = 30_000;
 /** How long it waits for other suspects. One of them may wait for its result. */
 const LONGEST_WAIT_MS = 600_000;
 
+/** See `JobFeed`. */
+interface Feed {
+  readonly busy: number;
+  readonly held: number;
+}
+
 /** The jobs of one call of a handler, of which `count` are suspects. */
 interface Trial {
   readonly jobs: readonly Job[];
@@ -25,24 +32,31 @@ interface Trial {
 /**
  * Finds the job that crashes its worker, together with the cluster. That marks all jobs that a dead worker held, and says
  * how many of them may now run at once: fewer after each crash. At 0, a job runs with no other, and pays if it crashes.
- * All workers of a client share this, because they die together.
+ * All workers of a thread share this, whatever their clients are, because they die together.
  */
 export class Suspects {
   /** How the cluster knows these workers, and shows them in the history of a job. */
   readonly workerName: string;
-  readonly #feeds = new Set<{ readonly busy: number }>();
+  readonly #feeds = new Set<Feed>();
   readonly #waiting: Trial[] = [];
   #running: Trial[] = [];
 
-  constructor(calls: PartCalls) {
-    const start = (calls.runtime.random() & 0xffff).toString(16).padStart(4, '0');
+  constructor(runtime: Runtime) {
+    const start = (runtime.random() & 0xffff).toString(16).padStart(4, '0');
     this.workerName = `${hostName()}:${process.pid}:${start}`;
   }
 
   /** Returns a function that undoes this. */
-  join(feed: { readonly busy: number }): () => void {
+  join(feed: Feed): () => void {
     this.#feeds.add(feed);
     return () => void this.#feeds.delete(feed);
+  }
+
+  /** How many jobs all these workers have. */
+  get held(): number {
+    let held = 0;
+    for (const feed of this.#feeds) held += feed.held;
+    return held;
   }
 
   /** Whether no jobs may be taken now. */
@@ -83,11 +97,12 @@ export class Suspects {
   }
 }
 
-const ofClients = new WeakMap<PartCalls, Suspects>();
+const ofThreads = new WeakMap<object, Suspects>();
 
-export function suspectsOf(calls: PartCalls): Suspects {
-  if (!ofClients.has(calls)) ofClients.set(calls, new Suspects(calls));
-  return ofClients.get(calls)!;
+export function suspectsOf({ runtime }: PartCalls): Suspects {
+  const thread = runtime.thread?.() ?? runtime;
+  if (!ofThreads.has(thread)) ofThreads.set(thread, new Suspects(runtime));
+  return ofThreads.get(thread)!;
 }
 
 function hostName(): string {

@@ -1,10 +1,10 @@
 import { AsyncResource } from 'node:async_hooks';
 import { CordwoodError } from '../../../../../protocol/errors.ts';
-import { MovableTimer } from '../../../../util/movable-timer.ts';
 import { isTracing, type Trace } from '../../../../util/open-telemetry.ts';
 import { pause } from '../../../../util/runtime.ts';
 import { MAX_LEASE_MS } from '../../limits.ts';
 import { isThenable } from './batch-results.ts';
+import { isUnclear } from '../failure.ts';
 import { JobFeed } from './job-feed.ts';
 import type { JobSource } from '../job-source.ts';
 import type { JobsOptions } from '../job-types.ts';
@@ -14,6 +14,7 @@ import { type OnError, Reporter } from './report-outcome.ts';
 import type { AckListener } from '../shared-acks.ts';
 import { StartQueue } from './start-queue.ts';
 import { suspectsOf } from './suspects.ts';
+import { TimeLimit } from './time-limit.ts';
 import { traceAttempt } from '../tracing.ts';
 
 /** What a worker does in each of its slots. A single job is a batch of one. */
@@ -32,7 +33,10 @@ const FIRST_REST_MS = 50;
 const LONGEST_REST_MS = 5000;
 /** A shorter lease may never outlast its take, so its job is started although it has ended. */
 const SHORT_LEASE_MS = 1000;
-/** A handler that blocks the thread for longer than its lease would be tried forever, so further lapses are its fault. */
+/**
+ * A handler that is too slow for its lease, its lock or its transaction would be tried forever, so further lapses are its
+ * fault.
+ */
 const FREE_LAPSES = 3;
 const MAX_REMEMBERED = 10_000;
 
@@ -54,7 +58,7 @@ export class Worker<Value> {
   /** What ends this worker, once the other handlers have finished their jobs. */
   #failure: { readonly error: unknown } | null = null;
   #restMs = FIRST_REST_MS;
-  /** By id: how often a job's lease has stopped its handler. */
+  /** By id: how often the end of a lease or of a transaction's time has stopped a job's handler. */
   readonly #lapses = new Map<number, number>();
 
   constructor(source: JobSource<Value>, options: JobsOptions, routine: Routine<Value>) {
@@ -136,11 +140,13 @@ export class Worker<Value> {
       // Otherwise a job would see what the job before it has set with `enterWith`. That changes the current resource.
       running = new AsyncResource('CordwoodJob').runInAsyncScope(this.#handle, undefined, jobs, trace);
       limit?.check();
-      if (isThenable(running))
+      if (isThenable(running)) {
+        limit?.excuseOthers();
         return void Promise.resolve(running).then(
           (returned) => this.#end(jobs, 'returned', returned, trace, limit),
           (error: unknown) => this.#end(jobs, endingOf(error), error, trace, limit),
         );
+      }
     } catch (error) {
       limit?.check();
       this.#end(jobs, endingOf(error), error, trace, limit);
@@ -159,7 +165,8 @@ export class Worker<Value> {
     let limitMs = Infinity;
     for (const { timeLimitMs } of jobs) if (timeLimitMs > 0) limitMs = Math.min(limitMs, timeLimitMs);
     if (limitMs === Infinity) return null;
-    const limit = new TimeLimit(this.#source.calls.clusterId?.(), limitMs, () => {
+    const hasCompany = (): boolean => this.#feed.suspects.held > jobs.length;
+    const limit = new TimeLimit(this.#source.calls.clusterId?.(), limitMs, hasCompany, () => {
       const error = timeLimitError();
       for (const job of jobs) job.lose('timedOut', error);
       this.#report(jobs, 'threw', error, trace);
@@ -177,8 +184,9 @@ export class Worker<Value> {
     trace: Trace | null,
     limit: TimeLimit | null,
   ): void {
-    // With several slots, a handler that is late may have waited for others that compute. Its work is not thrown away.
-    if (this.#feed.concurrency === 1) limit?.check();
+    // Beside other jobs, a handler that is late may have waited for others that compute. Its work is not thrown away.
+    if (limit !== null && this.#feed.concurrency === 1 && this.#feed.suspects.held <= jobs.length)
+      limit.check();
     if (limit === null || limit.stop()) this.#report(jobs, ending, value, trace);
   }
 
@@ -189,7 +197,12 @@ export class Worker<Value> {
     let others: [Job<Value>, Report][] | undefined;
     for (let i = 0; i < jobs.length; i++) {
       const job = jobs[i]!;
-      const report = OUTCOMES[this.#standingOf(job, standings?.[i] ?? job.standing)][ending];
+      const standing = this.#standingOf(
+        job,
+        standings?.[i] ?? job.standing,
+        ending === 'outage' && isUnclear(value),
+      );
+      const report = OUTCOMES[standing][ending];
       if (report === 'ack') this.#ack(job, this.#routine.resultOf(value, i), acksLater);
       else if (report !== 'nothing' || ending !== 'returned') (others ??= []).push([job, report]);
     }
@@ -204,9 +217,9 @@ export class Worker<Value> {
   }
 
   /** Adds what only the worker knows to the standing of a job. */
-  #standingOf({ id }: Job<Value>, standing: Standing): Standing {
-    if (standing === 'held') return this.#feed.isClosing ? 'closing' : 'held';
-    if (standing !== 'toldOfLease') return standing;
+  #standingOf({ id }: Job<Value>, standing: Standing, mayBeTooSlow: boolean): Standing {
+    if (standing === 'held' && this.#feed.isClosing) return 'closing';
+    if (standing !== 'toldOfLease' && !(standing === 'held' && mayBeTooSlow)) return standing;
     const lapses = (this.#lapses.get(id) ?? 0) + 1;
     if (this.#lapses.set(id, lapses).size > MAX_REMEMBERED) this.#lapses.clear();
     return lapses > FREE_LAPSES ? 'timedOut' : standing;
@@ -266,29 +279,6 @@ export class Worker<Value> {
 
   #count(change: number): void {
     if ((this.#pending += change) === 0) this.#onEnd();
-  }
-}
-
-/** The time limit of one call of a handler. */
-class TimeLimit extends MovableTimer {
-  #hasExpired = false;
-
-  constructor(clusterId: string | null | undefined, limitMs: number, onExpired: () => void) {
-    super(clusterId, limitMs, () => {
-      this.#hasExpired = true;
-      onExpired();
-    });
-  }
-
-  /** No timer fires while a handler computes. */
-  check(): void {
-    if (!this.#hasExpired && this.leftMs <= 0) this.move(0);
-  }
-
-  /** Returns whether the handler has ended in time. */
-  stop(): boolean {
-    this.cancel();
-    return !this.#hasExpired;
   }
 }
 
