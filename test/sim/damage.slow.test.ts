@@ -288,3 +288,49 @@ t.test('a scan of a slow disk makes the node wait for a few reads only', async (
   t.ok(entries.length === 150 && entries.every(({ value }, n) => valueOf(n).equals(value)));
   t.ok(pager.reads - reads <= 10, `${pager.reads - reads} reads`);
 });
+
+t.test('repeats of a command that needs lost data cost no further rewind', async (t) => {
+  const cluster = new DamagedCluster(1);
+  const { client } = cluster;
+  await cluster.done(upTo(4).map((n) => client.push('bad', valueOf(n))));
+  await cluster.saveAll();
+  rot(cluster.leader, ({ span }) => span !== null);
+  for (let i = 0; i < 5; i++) await t.rejects(cluster.one(client.pop('bad')), { code: 'DATA_LOST' });
+  t.equal(cluster.count('rewinds'), 1);
+  t.match(await cluster.lostInBackup(), { 0: /of the stack "bad"/ });
+  await cluster.one(client.drop('bad'));
+  await cluster.one(client.push('bad', 1));
+  t.equal(await cluster.one(client.pop('bad')), 1);
+});
+
+for (const nodes of [1, 3])
+  t.test(`a timer that needs a page which all of ${nodes} have lost stops only the timers`, async (t) => {
+    const cluster = new DamagedCluster(nodes);
+    const { client } = cluster;
+    await cluster.one(client.map('v').put('soon gone', 1, { ttlMs: 4000 }));
+    await cluster.saveAll();
+    for (const node of cluster.nodes) t.ok(rot(node, (_, { owner }) => owner === '"map"') > 0);
+    await cluster.simulation.run(6000);
+    t.equal(await cluster.one(client.push('s', 1)), 1);
+    t.match(cluster.leader.raft!.explain().findings.find(({ code }) => code === 'DATA_LOST')?.message, /timers stand still/);
+    const rewinds = cluster.count('rewinds');
+    for (const node of cluster.nodes) node.crash(true);
+    t.strictSame(await cluster.done([client.push('s', 2)]), [2]);
+    t.equal(cluster.count('rewinds'), rewinds);
+  });
+
+t.test('page files that are missing at a start are repaired like other damage', async (t) => {
+  const cluster = await new DamagedCluster(3).withValues(60);
+  for (const [i, node] of cluster.nodes.entries()) {
+    // They are far apart, so that they hold different values.
+    const path = (await cluster.save(node)).sort().at(i * 2)!;
+    node.crash(false);
+    node.storage.disk.unlink(path);
+    node.storage.tainted = true;
+    node.storage.damages++;
+    await cluster.put(1);
+  }
+  await cluster.healed();
+  t.strictSame(await cluster.unread(60), []);
+  t.strictSame([cluster.count('quarantines'), cluster.count('snapshots installed')], [0, 0]);
+});

@@ -248,6 +248,8 @@ export class PageFiles {
 
   /** Takes over a file of a snapshot, under a slot that is free here. Call `endLoading` once its records are claimed. */
   adopt({ number, seed, bytes }: NamedPageFile): PageFile {
+    // The file may be missing, and no new one may take its name.
+    this.#lastNumber = Math.max(this.#lastNumber, number);
     // The node's own snapshot shares its files with the state that it replaces.
     const file = this.byNumber.get(number) ?? this.#add(number, seed, bytes, 'loading');
     if (file.seed !== seed || file.syncedBytes < bytes) throw new Error(`page file ${number} is another one`);

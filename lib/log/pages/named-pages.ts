@@ -39,11 +39,11 @@ export function pageBytesOf({ pages = [] }: { readonly pages?: readonly NamedPag
   return pages.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
-/** Throws `SNAPSHOT_DAMAGED` if a file is missing or too short. Reads none of them. */
-export function checkPageSizes(disk: Disk, dataPath: string, files: readonly NamedPageFile[]): void {
+/** Throws `SNAPSHOT_DAMAGED` if more than `tolerated` files are missing or too short. Reads none of them. */
+export function checkPageSizes(disk: Disk, dataPath: string, files: readonly NamedPageFile[], tolerated = 0): void {
   for (const file of files) {
     const path = pageFilePath(dataPath, file.number);
-    if (!disk.exists(path) || sizeOfFile(disk, path) < file.bytes)
+    if ((!disk.exists(path) || sizeOfFile(disk, path) < file.bytes) && tolerated-- === 0)
       throw new CordwoodError('SNAPSHOT_DAMAGED', `${path} is missing or cut short`);
   }
 }

@@ -33,7 +33,7 @@ export interface SnapshotReport {
 
 /**
  * Examines `snapshots/` at the start: removes unfinished files and finds the newest snapshot that verifies from first
- * to last byte. Its page files must be there, but are verified only as they are read.
+ * to last byte. Most of its page files must be there, but they are verified only as they are read.
  */
 export function recoverSnapshots(disk: Disk, directory: string, owner: number): RecoveredSnapshots {
   removeUnfinished(disk, directory);
@@ -89,7 +89,8 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
         `${file} does not match its file name, or belongs to another node`,
       );
     const { pages = [] } = snapshot;
-    if (!deep) checkPageSizes(disk, dataPathOf(file), pages);
+    // A few files are damage that can be repaired. If most are gone, the directory has not been copied or mounted whole.
+    if (!deep) checkPageSizes(disk, dataPathOf(file), pages, Math.ceil(pages.length / 2) - 1);
     const damagedPages = deep ? pages.flatMap((page) => damageOf(disk, dataPathOf(file), page)) : [];
     return { file, snapshot, fileBytes, problem: damagedPages[0]?.reason ?? null, damagedPages };
   } catch (error) {

@@ -50,6 +50,9 @@ export class MachineChanges implements MachineContext {
   sessionId = 0;
   /** Whether the present command is one of `ReplicatedState.refused`. */
   refuses = false;
+  onRefused: (command: Uint8Array) => void = () => undefined;
+  /** No timer runs before this time, because a tick has needed data that no node can read. 0: they run. */
+  pausedUntilMs = 0;
   idFloor = 0;
   restoredRevision = 0;
   /** See `Restored.pending`. */
@@ -86,6 +89,7 @@ export class MachineChanges implements MachineContext {
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
     if (!this.#hasTimers) return null;
+    if (this.pausedUntilMs > 0) return this.pausedUntilMs;
     // Each turn asks several times, and the machine asks each of its parts.
     if (this.#dueRevision !== this.revision) {
       this.#dueMs = this.#machine.dueMs?.() ?? null;
@@ -118,7 +122,10 @@ export class MachineChanges implements MachineContext {
       ? { index: meta.index, timeMs: meta.timeMs, revision: ++this.revision }
       : meta;
     if (this.#hasEarlyOps && this.#isEarly(bytes, start, end)) return unknownOperation(out);
-    if (this.refuses) return refuseLost(out);
+    if (this.refuses) {
+      this.onRefused(bytes.subarray(start, end));
+      return refuseLost(out);
+    }
     const { effects } = this;
     const body = out.position;
     effects?.beginChange();
@@ -156,7 +163,8 @@ export class MachineChanges implements MachineContext {
       if (!newLeader) return;
       this.#endRestoration({ index, timeMs, revision: 0 });
     }
-    if (!this.#hasTimers) return;
+    if (!this.#hasTimers || timeMs < this.pausedUntilMs) return;
+    this.pausedUntilMs = 0;
     const machine = this.#machine;
     try {
       const { dueMs } = this;

@@ -24,7 +24,7 @@ import {
   unpagedBytesOf,
 } from '../state-machine.ts';
 import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
-import { BatchRunner } from './batch-runner.ts';
+import { BatchRunner, isListed } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import { PlainBytes } from './plain-bytes.ts';
 import { answerRest, type ReplyRun } from './response-frame.ts';
@@ -44,6 +44,11 @@ const HEAP_BYTES_PER_SESSION = 768;
 const BUFFER_BYTES_PER_SESSION = 512;
 /** The entry of an idempotency key in its index. */
 const HEAP_BYTES_PER_KEY = 48;
+
+/** Stands for the tick of an entry among the offsets of its frames. None of them begins there. */
+const TICK_OFFSET = 1;
+/** The next entry would need the same data as a tick that was refused. Each attempt costs all nodes a rewind. */
+const TIMER_PAUSE_MS = 60_000;
 
 /**
  * The replicated state of a node: the machine, and the session layer in front of it. It applies committed entries in
@@ -85,6 +90,16 @@ export class ReplicatedState {
   /** @internal Lets `observer` see each change of the machine from now on. */
   observe(observer: ChangeObserver): void {
     this.#changes.observer = observer;
+  }
+
+  /** @internal Calls `listener` with each command that is `refused`. The bytes are valid during the call. */
+  whenRefused(listener: (command: Uint8Array) => void): void {
+    this.#changes.onRefused = listener;
+  }
+
+  /** @internal See `MachineChanges.pausedUntilMs`. */
+  get areTimersPaused(): boolean {
+    return this.#changes.pausedUntilMs > 0;
   }
 
   /** Index of the last entry applied. */
@@ -403,6 +418,7 @@ export class ReplicatedState {
         revision: this.revision,
         features: this.features,
         restored: { idFloor, restoredRevision, pending },
+        pausedUntilMs: this.#changes.pausedUntilMs,
       },
       sessions,
       keyed,
@@ -438,6 +454,7 @@ export class ReplicatedState {
     this.#runner.restore(sessions, keyed, head.timeMs);
     this.#appliedIndex = head.appliedIndex;
     this.#batches.answersHash = head.answersHash;
+    this.#changes.pausedUntilMs = head.pausedUntilMs ?? 0;
     this.#changes.restore(head.revision, head.features, head.restored);
     this.#failure.clear();
     pager.isChanging = false;
@@ -468,12 +485,16 @@ export class ReplicatedState {
   }
 
   #tick(meta: ApplyMeta, newLeader: boolean): void {
+    const { timeMs } = this.#runner;
+    if (this.refused[0]?.index === meta.index && isListed(this.refused, TICK_OFFSET))
+      this.#changes.pausedUntilMs = timeMs + TIMER_PAUSE_MS;
     try {
-      this.#changes.tick(meta.index, this.#runner.timeMs, newLeader);
+      this.#changes.tick(meta.index, timeMs, newLeader);
+      this.pager.maintain();
     } catch (error) {
+      this.#batches.failedOffset = TICK_OFFSET;
       throw this.pager.failure ?? error;
     }
-    this.pager.maintain();
   }
 
   #enter(meta: ApplyMeta, renewsSessions = false): void {

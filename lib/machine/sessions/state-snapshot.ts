@@ -22,12 +22,14 @@ import type { SnapshotView, StateMachine } from '../state-machine.ts';
  * ```
  * Format 2 is used as soon as a feature is active. Its head continues with `| revision u64 | features u8 |` and `|
  * nameBytes u8 | name … |` for each feature. Format 3 is that of a cluster that was restored, and adds
- * `| idFloor u64 | restoredRevision u64 | pending u8 |`.
+ * `| idFloor u64 | restoredRevision u64 | pending u8 |`. Format 4 adds `| pausedUntilMs u64 |` to that, while timers
+ * stand still for lost data.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;
 const FORMAT_WITH_FEATURES = 2;
 const FORMAT_RESTORED = 3;
+const FORMAT_PAUSED = 4;
 const MAX_HEAD_BYTES = 8192;
 /** Far above what the limits allow for one session; a longer record is damage. */
 const MAX_RECORD_BYTES = 1 << 30;
@@ -42,6 +44,7 @@ export interface StateHead {
   readonly revision: number;
   readonly features: readonly string[];
   readonly restored?: Restored;
+  readonly pausedUntilMs?: number;
 }
 
 /** The head also says how many records follow, and how the tables continue their numbers. */
@@ -62,9 +65,10 @@ export class StateSnapshot implements SnapshotView {
   constructor(head: StateHead, sessions: SessionTable, keyed: KeyedAnswers, machine: SnapshotView) {
     const name = Buffer.from(head.machine, 'utf8');
     const out = new ByteWriter(MAX_HEAD_BYTES);
-    const { features, restored = NEVER_RESTORED } = head;
+    const { features, restored = NEVER_RESTORED, pausedUntilMs = 0 } = head;
     const isRestored = restored.idFloor > 0 || restored.pending > 0;
-    const format = isRestored ? FORMAT_RESTORED : features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
+    const usual = isRestored ? FORMAT_RESTORED : features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
+    const format = pausedUntilMs > 0 ? FORMAT_PAUSED : usual;
     out.u32(0).u32(MAGIC).u32(format).u64(head.appliedIndex).u64(head.timeMs);
     out.u64(sessions.count).u64(sessions.nextId).u64(sessions.useOrder).u64(keyed.count).u64(keyed.nextId);
     out.u32(head.answersHash).u32(head.version).u8(name.length).bytes(name);
@@ -73,7 +77,8 @@ export class StateSnapshot implements SnapshotView {
       const bytes = Buffer.from(feature, 'utf8');
       out.u8(bytes.length).bytes(bytes);
     }
-    if (isRestored) out.u64(restored.idFloor).u64(restored.restoredRevision).u8(restored.pending);
+    if (format >= FORMAT_RESTORED) out.u64(restored.idFloor).u64(restored.restoredRevision).u8(restored.pending);
+    if (format === FORMAT_PAUSED) out.u64(pausedUntilMs);
     out.patchU32(0, out.position - 4);
     this.#head = out.take();
     this.#sessions = sessions.view();
@@ -216,7 +221,7 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const fields = await readFields(reader, MAX_HEAD_BYTES);
   if (fields.u32() !== MAGIC) throw damaged('it does not begin like a snapshot');
   const format = fields.u32();
-  if (format < FORMAT || format > FORMAT_RESTORED) throw damaged(`format ${format} is unknown`);
+  if (format < FORMAT || format > FORMAT_PAUSED) throw damaged(`format ${format} is unknown`);
   const numbers = {
     appliedIndex: fields.u64(),
     timeMs: fields.u64(),
@@ -234,11 +239,12 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const revision = counts ? fields.u64() : 0;
   const features = counts ? Array.from({ length: fields.u8() }, name) : [];
   const restored =
-    format === FORMAT_RESTORED
+    format >= FORMAT_RESTORED
       ? { idFloor: fields.u64(), restoredRevision: fields.u64(), pending: fields.u8() }
       : NEVER_RESTORED;
+  const pausedUntilMs = format === FORMAT_PAUSED ? fields.u64() : 0;
   fields.done();
-  return { ...numbers, machine, revision, features, restored };
+  return { ...numbers, machine, revision, features, restored, pausedUntilMs };
 }
 
 async function readSessions(

@@ -52,6 +52,7 @@ import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../guards/effects-exchange.ts';
+import { LostCommands } from '../repair/lost-commands.ts';
 import { PageRepair } from '../repair/page-repair.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
@@ -177,6 +178,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly snapshots: Snapshots = new Snapshots(this);
   readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
   readonly pageRepair: PageRepair = new PageRepair(this);
+  readonly lostCommands: LostCommands = new LostCommands(this);
   readonly reclaimer: SpaceReclaimer = new SpaceReclaimer(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
 

@@ -20,6 +20,9 @@ import { Rewind, type RewindDeps } from './rewind.ts';
 
 export const REPAIRING = 'a damaged page is being repaired, and this node answers again when that is done';
 
+const TIMERS_PAUSED =
+  'a timer needs data that no node can read, so all timers stand still, and are tried once a minute: remove that data, or restore an earlier backup';
+
 /** In election timeouts: how long a command that has met an error of the disk waits for it to pass, before the rewind. */
 const PASSING = 2;
 /** A leader that cannot rewind stops if no other node has taken over after this many. */
@@ -45,7 +48,7 @@ export type PageRepairDeps = OfParts &
 /** An entry that could not be applied, because it needed a bad page. */
 interface Obstacle {
   readonly index: Index;
-  /** Of the command's frame; −1 if the page was needed by none. */
+  /** See `ReplicatedState.failedOffset`. */
   readonly offset: number;
   readonly page: BadPage;
   readonly sinceMs: number;
@@ -158,6 +161,7 @@ export class PageRepair {
           `${pages.length - missing.length} pages cannot be read, and are being repaired`,
         ),
       );
+    if (this.#deps.state.areTimersPaused) findings.unshift(problem('disk', 'DATA_LOST', TIMERS_PAUSED));
     if (!this.isOutOfService) return findings;
     const text = this.isStuck
       ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied: start the members that are down, or remove them`

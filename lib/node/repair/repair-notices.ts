@@ -110,7 +110,7 @@ export class RepairNotices {
     state.refused = this.refused;
     options.logger.error(
       { ...command },
-      'a command needs data that no node can read, so all of them refuse it',
+      'a command or timer needs data that no node can read, so all of them refuse it',
     );
   }
 

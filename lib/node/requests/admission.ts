@@ -11,6 +11,7 @@ import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
+import type { LostCommands } from '../repair/lost-commands.ts';
 import { judge } from '../shortage/policy.ts';
 import type { NodeShortage } from '../shortage/shortages.ts';
 import type { Forwarder } from './forwarder.ts';
@@ -40,6 +41,7 @@ export interface AdmissionDeps extends Pick<
   readonly shortage: Pick<NodeShortage, 'current'>;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
+  readonly lostCommands?: LostCommands;
 }
 
 /**
@@ -164,7 +166,8 @@ export class Admission {
     giveWay.end();
     const full = shortage.current;
     const { isGated } = activation;
-    if (full === null && !isGated) {
+    const { lostCommands } = this.#deps;
+    if (full === null && !isGated && lostCommands?.isEmpty !== false) {
       this.#openAfterTurn = loop.turns;
       pipeline.batcher.add(bytes, start, end, sink);
       return;
@@ -179,7 +182,8 @@ export class Admission {
         const refusal = judge(full, machine, write);
         if (refusal !== null) return refusal;
       }
-      return isGated && command >= 0 ? activation.activateFor(bytes, command, next) : null;
+      if (command < 0) return null;
+      return lostCommands?.objectionTo(bytes, command, next) ?? (isGated ? activation.activateFor(bytes, command, next) : null);
     };
     for (let at = start, next: number; at < end; at = next) {
       next = at + 4 + readU32(bytes, at);

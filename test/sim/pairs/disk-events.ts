@@ -15,6 +15,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     name: 'pages damaged',
     isBrief: true,
     losesNodes: true,
+    emptiesCaches: true,
     async happen(deployment) {
       const leader = await deployment.ready();
       const { disk } = leader.storage;
@@ -29,6 +30,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     name: 'rot on all nodes',
     isBrief: true,
     losesNodes: true,
+    emptiesCaches: true,
     async happen(deployment) {
       await deployment.ready();
       const { nodes, rng } = deployment;
@@ -45,6 +47,7 @@ export const diskEvents: readonly ClusterEvent[] = [
     name: 'one value lost',
     isBrief: true,
     losesNodes: true,
+    emptiesCaches: true,
     async happen(deployment) {
       await deployment.ready();
       const keys = ['the lost one', 'a', 'b', 'c', 'd'];
@@ -76,6 +79,7 @@ function passingFault(name: string, code: string, fails: (operation: string) => 
     name,
     isBrief: true,
     losesNodes: true,
+    emptiesCaches: true,
     async happen(deployment) {
       await deployment.ready();
       const { nodes, simulation } = deployment;

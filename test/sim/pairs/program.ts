@@ -17,6 +17,8 @@ export type Outcome<T> =
 
 /** What an event may cost the programs. Whatever it does not name is a fault. */
 export interface Costs {
+  /** The nodes keep nothing in memory while it lasts. */
+  readonly emptiesCaches?: boolean;
   /** The codes with which calls may fail while it lasts. */
   readonly errors?: readonly string[];
   /** A node goes away, so callers that depend on one node, as over HTTP and RESP, may have to ask another. */
@@ -93,9 +95,9 @@ export class Program {
     return this.#deps.eventBeganMs;
   }
 
-  /** Whether the seed gives the nodes a cache of a few pages. */
+  /** Whether the seed or the event gives the nodes a cache of a few pages. */
   get hasTinyCache(): boolean {
-    return this.#deps.deployment.simulation.cacheBytes < Infinity;
+    return this.#deps.deployment.simulation.cacheBytes < Infinity || this.#deps.costs.emptiesCaches === true;
   }
 
   /** When the leader last changed. */
