@@ -85,7 +85,7 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
     nodes.map(async (node) => {
       for (const n of doomed) {
         const beganMs = performance.now();
-        await until('the value', async () => (await fetch(`${node.url}/v1/maps/m/keys/${n}`)).ok);
+        await until('the value', async () => (await fetch(`${node.url}/v1/maps/m/${n}`)).ok);
         t.comment(`node ${node.id} has answered for value ${n} after ${Math.round(performance.now() - beganMs)} ms`);
       }
       await until('the repair', async () => (await metric(node, 'pages_repaired_total')) === 2);

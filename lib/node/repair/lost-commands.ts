@@ -6,11 +6,11 @@ import type { CommonDeps } from '../common-deps.ts';
 const KEPT_OUT = 20;
 const MAX_KINDS = 1000;
 
-const REFUSAL = {
+const REFUSAL: { readonly status: Status; readonly code: 'DATA_LOST'; readonly message: string } = {
   status: Status.refused,
   code: 'DATA_LOST',
   message: 'a moment ago, such a command needed data that is damaged on all nodes; `cordwood explain` names it',
-} as const;
+};
 
 /**
  * Keeps the repeats of a command that needs lost data out of the log for a while. Each costs all nodes a rewind, so one worker
