@@ -2,7 +2,7 @@
 // ROT_MIB=1024 measures a repair with more data.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
+import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import t from 'tap';
@@ -53,8 +53,12 @@ async function forAll(step: (n: number) => Promise<unknown>): Promise<void> {
 async function unread(client: Client): Promise<Record<number, unknown>> {
   const failed: Record<number, unknown> = {};
   await forAll(async (n) => {
-    const value = await client.map('m').get(`${n}`).catch((error: unknown) => error);
-    if (!(value instanceof Uint8Array && valueOf(n).equals(value))) failed[n] = (value as { code?: unknown } | undefined)?.code;
+    const value = await client
+      .map('m')
+      .get(`${n}`)
+      .catch((error: unknown) => error);
+    if (!(value instanceof Uint8Array && valueOf(n).equals(value)))
+      failed[n] = (value as { code?: unknown } | undefined)?.code;
   });
   return failed;
 }
@@ -86,10 +90,14 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
       for (const n of doomed) {
         const beganMs = performance.now();
         await until('the value', async () => (await fetch(`${node.url}/v1/maps/m/${n}`)).ok);
-        t.comment(`node ${node.id} has answered for value ${n} after ${Math.round(performance.now() - beganMs)} ms`);
+        t.comment(
+          `node ${node.id} has answered for value ${n} after ${Math.round(performance.now() - beganMs)} ms`,
+        );
       }
       await until('the repair', async () => (await metric(node, 'pages_repaired_total')) === 2);
-      t.comment(`node ${node.id} has written ${await metric(node, 'page_written_bytes_total')} bytes of pages`);
+      t.comment(
+        `node ${node.id} has written ${await metric(node, 'page_written_bytes_total')} bytes of pages`,
+      );
       t.equal(await metric(node, 'page_repaired_bytes_total'), 2 * (BYTES + 3));
     }),
   );
@@ -109,8 +117,10 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
   const restored = await TestCluster.open({ nodes: 1, args: ARGS });
   t.teardown(() => restored.close());
   const node = restored.node(1);
+  await node.kill();
+  rmSync(node.dataDir, { recursive: true, force: true });
   await run('restore', file, '--id', '1', '--cluster', restored.peerAddress(node), '--data', node.dataDir);
-  await restored.startAll();
+  node.start();
   const other = await restored.client({ timeoutMs: 120_000 });
   t.strictSame(await unread(other), { [lost]: 'DATA_LOST' });
   await node.signal('SIGTERM');

@@ -312,7 +312,10 @@ for (const nodes of [1, 3])
     for (const node of cluster.nodes) t.ok(rot(node, (_, { owner }) => owner === '"map"') > 0);
     await cluster.simulation.run(6000);
     t.equal(await cluster.one(client.push('s', 1)), 1);
-    t.match(cluster.leader.raft!.explain().findings.find(({ code }) => code === 'DATA_LOST')?.message, /timers stand still/);
+    t.match(
+      cluster.leader.raft!.explain().findings.find(({ code }) => code === 'DATA_LOST')?.message,
+      /timers stand still/,
+    );
     const rewinds = cluster.count('rewinds');
     for (const node of cluster.nodes) node.crash(true);
     t.strictSame(await cluster.done([client.push('s', 2)]), [2]);

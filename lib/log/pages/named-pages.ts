@@ -40,7 +40,12 @@ export function pageBytesOf({ pages = [] }: { readonly pages?: readonly NamedPag
 }
 
 /** Throws `SNAPSHOT_DAMAGED` if more than `tolerated` files are missing or too short. Reads none of them. */
-export function checkPageSizes(disk: Disk, dataPath: string, files: readonly NamedPageFile[], tolerated = 0): void {
+export function checkPageSizes(
+  disk: Disk,
+  dataPath: string,
+  files: readonly NamedPageFile[],
+  tolerated = 0,
+): void {
   for (const file of files) {
     const path = pageFilePath(dataPath, file.number);
     if ((!disk.exists(path) || sizeOfFile(disk, path) < file.bytes) && tolerated-- === 0)

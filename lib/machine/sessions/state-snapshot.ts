@@ -77,7 +77,8 @@ export class StateSnapshot implements SnapshotView {
       const bytes = Buffer.from(feature, 'utf8');
       out.u8(bytes.length).bytes(bytes);
     }
-    if (format >= FORMAT_RESTORED) out.u64(restored.idFloor).u64(restored.restoredRevision).u8(restored.pending);
+    if (format >= FORMAT_RESTORED)
+      out.u64(restored.idFloor).u64(restored.restoredRevision).u8(restored.pending);
     if (format === FORMAT_PAUSED) out.u64(pausedUntilMs);
     out.patchU32(0, out.position - 4);
     this.#head = out.take();

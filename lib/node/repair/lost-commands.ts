@@ -9,7 +9,8 @@ const MAX_KINDS = 1000;
 const REFUSAL: { readonly status: Status; readonly code: 'DATA_LOST'; readonly message: string } = {
   status: Status.refused,
   code: 'DATA_LOST',
-  message: 'a moment ago, such a command needed data that is damaged on all nodes; `cordwood explain` names it',
+  message:
+    'a moment ago, such a command needed data that is damaged on all nodes; `cordwood explain` names it',
 };
 
 /**
@@ -29,7 +30,8 @@ export class LostCommands {
     state.whenRefused((command) => {
       const kind = this.#kindOf(command, 0, command.length);
       this.#kinds.delete(kind);
-      if (this.#kinds.size < MAX_KINDS) this.#kinds.set(kind, options.runtime.now() + KEPT_OUT * options.electionTimeoutMs);
+      if (this.#kinds.size < MAX_KINDS)
+        this.#kinds.set(kind, options.runtime.now() + KEPT_OUT * options.electionTimeoutMs);
       this.#badPages = state.pager.bad.count;
     });
   }
@@ -50,6 +52,9 @@ export class LostCommands {
 
   /** Takes from one queue differ in their bytes, but have one topic. */
   #kindOf(bytes: Uint8Array, start: number, end: number): string | number {
-    return this.#deps.state.topicOf(bytes, start, end) ?? createHash('sha256').update(bytes.subarray(start, end)).digest('base64');
+    return (
+      this.#deps.state.topicOf(bytes, start, end) ??
+      createHash('sha256').update(bytes.subarray(start, end)).digest('base64')
+    );
   }
 }

@@ -183,7 +183,10 @@ export class Admission {
         if (refusal !== null) return refusal;
       }
       if (command < 0) return null;
-      return lostCommands?.objectionTo(bytes, command, next) ?? (isGated ? activation.activateFor(bytes, command, next) : null);
+      return (
+        lostCommands?.objectionTo(bytes, command, next) ??
+        (isGated ? activation.activateFor(bytes, command, next) : null)
+      );
     };
     for (let at = start, next: number; at < end; at = next) {
       next = at + 4 + readU32(bytes, at);
