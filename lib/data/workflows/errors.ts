@@ -40,7 +40,7 @@ export function failureOf(thrown: unknown): RunFailure {
 }
 
 /** A getter may throw. */
-export function propertyOf(thrown: unknown, name: string): unknown {
+function propertyOf(thrown: unknown, name: string): unknown {
   try {
     return (thrown as Record<string, unknown>)[name];
   } catch {

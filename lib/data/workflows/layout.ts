@@ -114,6 +114,8 @@ export interface Head extends Routing {
   readonly failedJob?: number | undefined;
   /** A retry repeats the steps that have failed or timed out, from this `order` on. */
   readonly retryFrom?: number | undefined;
+  /** It also repeats those with these names. */
+  readonly retrySteps?: readonly string[] | undefined;
   /** Its keys are being deleted, in several commands. */
   readonly isRemoved?: true | undefined;
 }
@@ -142,6 +144,10 @@ export interface StepRecord {
   readonly events?: readonly string[] | undefined;
   readonly event?: string | undefined;
   readonly child?: StepInfo['child'] | undefined;
+}
+
+export function hasFailed({ state }: StepRecord): boolean {
+  return state === 'failed' || state === 'timedOut';
 }
 
 /** An event, or the end of the child at a place. */

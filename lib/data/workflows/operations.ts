@@ -1,5 +1,6 @@
 import { MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
 import {
+  data,
   type Field,
   flag,
   integer,
@@ -33,6 +34,11 @@ const error = optional(
   ]),
 );
 const runOf = (field: string): Field => optional(record(field, [text('workflow'), id]));
+const retried = data('steps', {
+  names: 'none',
+  of: text('name'),
+  help: 'failed steps that get new attempts although others have followed them, in JSON: ["ship"]',
+});
 const notFound = 'the workflow {name} has no run {id}';
 const AS_JSON = { http: { isJson: true } } as const;
 
@@ -192,7 +198,7 @@ export const Workflows: Operations<
       command: 'workflow cancel <name> <id>',
       at: AS_JSON,
     }),
-    retry: write([name, id], {
+    retry: write([name, id, optional(retried)], {
       summary: 'continue a failed run from the step that failed',
       answers: flag('retried'),
       notFound,

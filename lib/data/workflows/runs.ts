@@ -10,7 +10,7 @@ import { malformed } from '../../operations/operation-request.ts';
 import { MAX_PAGE_LENGTH, type RunOptions } from '../../operations/run-operation.ts';
 import { Maps } from '../maps/operations.ts';
 import type { TransactionOptions } from '../transactions/client/transaction-runner.ts';
-import { removeRun, sendEvent, startRun } from './client/run-changes.ts';
+import { removeRun, retryRun, sendEvent, startRun } from './client/run-changes.ts';
 import { awaitEnd, getRun, listRuns, resultOf, stepOf } from './client/run-reads.ts';
 import { type Entry, RunStore } from './client/run-store.ts';
 import { noRun } from './errors.ts';
@@ -201,10 +201,11 @@ export const RUNS: Readonly<Record<string, Run>> = {
     'cancel',
   ),
 
-  retry: run(
-    async ({ store, id, command }) => ({ retried: await store.edit(id, (edit) => edit.retry(), command) }),
-    'retry',
-  ),
+  retry: run(async ({ store, id, fields: { steps = [] }, command }) => {
+    if (!Array.isArray(steps) || steps.some((name) => typeof name !== 'string'))
+      throw malformed('"steps" must be a list of names');
+    return { retried: await retryRun(store, id, steps as string[], command) };
+  }, 'retry'),
 
   delete: run(async ({ store, id, command }) => {
     if (!(await removeRun(store, id, command))) throw noRun(store.workflow, id);

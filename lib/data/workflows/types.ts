@@ -57,6 +57,12 @@ export interface RunStartOptions {
   readonly priority?: number | undefined;
 }
 
+/** Options of `workflow.retry`. */
+export interface RunRetryOptions extends RunCallOptions {
+  /** The failed steps with these names get new attempts, too, although other steps have followed them. */
+  readonly steps?: readonly string[] | undefined;
+}
+
 /** Options of `workflow.list`. */
 export interface RunListOptions extends RunCallOptions {
   /** Default: all states. */

@@ -101,6 +101,29 @@ t.test(
   },
 );
 
+t.test('a retry repeats no step that a refund has followed, unless it is named', async (t) => {
+  const calls: string[] = [];
+  const flow = client.workflow('saga', async (run) => {
+    try {
+      const ship = (): unknown => (calls.push('ship') === 1 ? Promise.reject(new Error('no van')) : null);
+      await run.step('ship', ship, { maxTries: 1 });
+    } catch (error) {
+      await run.step('refund', () => calls.push('refund'));
+      throw error;
+    }
+  });
+  working(t, flow);
+  const id = await flow.start(null);
+  await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
+  await flow.retry(id);
+  await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
+  t.strictSame(calls, ['ship', 'refund']);
+  await t.rejects(flow.retry(id, { steps: ['refund'] }), { code: 'NOT_FOUND', message: /no failed step "refund"/ });
+  await flow.retry(id, { steps: ['ship'] });
+  await flow.result(id);
+  t.strictSame(calls, ['ship', 'refund', 'ship']);
+});
+
 t.test('retrying the failed job of a run retries the run', async (t) => {
   let calls = 0;
   const flow = client.workflow('on-call', (run) =>

@@ -207,6 +207,35 @@ t.test('an event that comes during a step is not delayed by the timeout of the n
   t.equal(await flow.result(id), 1);
 });
 
+t.test('if the workers were away for an event and its timeout, the earlier one wins', async (t) => {
+  const flow = client.workflow('offer', async (run) => [
+    await run.waitFor('accept', { timeoutMs: 60_000 }),
+    await run.waitFor('accept', { timeoutMs: 0 }),
+  ]);
+  working(t, flow);
+  for (const id of ['early', 'late']) await flow.start(null, { id });
+  await parked(flow);
+  await flow.queue.pause();
+  await flow.send('early', 'accept', 'yes');
+  await clock.advance(120_000);
+  await flow.send('late', 'accept', 'yes');
+  await flow.queue.resume();
+  t.strictSame([await flow.result('early'), await flow.result('late')], [['yes', null], [null, 'yes']]);
+});
+
+t.test('a step that comes too late, because the code has awaited something else, is reported', async (t) => {
+  const foreign = gate();
+  const flow = client.workflow('foreign', (run) =>
+    Promise.all([run.waitFor('never'), foreign.opened.then(() => run.step('mail', () => t.fail('it has run')))]),
+  );
+  const { errors } = working(t, flow);
+  await flow.start(null);
+  await parked(flow);
+  foreign.open();
+  await until('it is reported', () => errors.length > 0);
+  t.match(errors, [{ message: /awaited something that is no step/ }]);
+});
+
 t.test('a long loop of short waits is not replayed for each of them', async (t) => {
   let replayed = 0;
   const flow = client.workflow('loop', async (run) => {
@@ -241,7 +270,7 @@ t.test('mistakes in the code fail the run, and say what is wrong', async (t) => 
     [(run) => run.sleep('a', '1h' as never), /ms must be a number/],
     [(run) => run.sleepUntil('a', new Date(NaN)), /time must be a date/],
     [(run) => run.waitForAny(['a'] as never, undefined as never), /takes the name of the step/],
-    [(run) => run.step('a', () => run.step('b', () => 0), { maxTries: 1 }), /inside another step/],
+    [(run) => run.step('a', () => run.step('b', () => 0)), /inside another step/],
     [(run) => run.child('a', {} as never, 0), /given by its name/],
     [() => new Set(), /Set/],
   ];

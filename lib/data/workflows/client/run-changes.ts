@@ -2,7 +2,9 @@ import { randomUUID } from 'node:crypto';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
-import { type Head, listKey, RunKeys, type StepRecord, upkeepKey } from '../layout.ts';
+import { describeRun } from '../errors.ts';
+import { hasFailed, type Head, listKey, parsePlace, RunKeys, type StepRecord, upkeepKey } from '../layout.ts';
+import { MAX_NAME_BYTES } from '../limits.ts';
 import type { RunStartOptions } from '../types.ts';
 import { type NewRun, RunEdit } from './run-edit.ts';
 import type { RunStore } from './run-store.ts';
@@ -10,7 +12,8 @@ import type { RunStore } from './run-store.ts';
 /* Changes of runs that the handle, HTTP and the workers share, and that are more than one call of `RunEdit`. */
 
 const AT_ONCE = 100;
-const DELETED_AT_ONCE = 1000;
+const PAGE_LENGTH = 1000;
+const MAX_RETRIED_NAMES = 1000;
 const TAKE_OVER_MS = 60_000;
 
 export async function startRun(
@@ -58,6 +61,32 @@ export function sendEvent(
   );
 }
 
+/** Resolves to false if the run is running already. `steps` names further steps that get new attempts. */
+export async function retryRun(
+  store: RunStore,
+  id: string,
+  steps: readonly string[] | undefined,
+  call: TransactionOptions,
+): Promise<boolean> {
+  const keys = new RunKeys(id);
+  const unknown = new Set(steps);
+  if (unknown.size > MAX_RETRIED_NAMES)
+    throw new CordwoodError('LIMIT', `a retry names at most ${MAX_RETRIED_NAMES} steps`);
+  const names = unknown.size === 0 ? undefined : [...unknown];
+  const isFailed = names !== undefined && (await store.head(id, keys)).head?.state === 'failed';
+  for (let after: string | undefined, more = isFailed; more;) {
+    const page = await store.page<StepRecord>(keys.steps, after, PAGE_LENGTH);
+    for (const { key, value } of page.entries)
+      if (hasFailed(value)) unknown.delete(parsePlace(key.slice(keys.steps.length)).name);
+    [after, more] = [page.entries.at(-1)?.key, page.more];
+  }
+  if (isFailed && unknown.size > 0) {
+    const step = JSON.stringify([...unknown][0]!.slice(0, MAX_NAME_BYTES));
+    throw new CordwoodError('NOT_FOUND', `${describeRun(store.workflow, id)} has no failed step ${step}`);
+  }
+  return store.edit(id, (edit) => edit.retry(isFailed ? names : undefined), call);
+}
+
 /** Cancels the children that a run has not heard from. */
 export async function cancelChildren(store: RunStore, id: string, head: Head): Promise<void> {
   const { steps } = new RunKeys(id);
@@ -90,7 +119,7 @@ export async function clearInPieces(
   guard: (edit: RunEdit) => unknown,
 ): Promise<void> {
   for (let more = true; more;) {
-    const page = await store.page(prefix, undefined, DELETED_AT_ONCE);
+    const page = await store.page(prefix, undefined, PAGE_LENGTH);
     more = page.more;
     if (page.entries.length > 0)
       await store.edit(id, async (edit) => {

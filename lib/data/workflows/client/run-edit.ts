@@ -195,21 +195,21 @@ export class RunEdit {
   }
 
   /** Lets a failed run go on. It needs a job: the caller has one, or calls `wake`. */
-  reopen(head: Head): void {
+  reopen(head: Head, retrySteps?: readonly string[]): void {
     const cleared = { endedMs: undefined, error: undefined, failedJob: undefined };
-    this.replaceHead(head, { ...head, ...cleared, state: 'running' });
+    this.replaceHead(head, { ...head, ...cleared, state: 'running', retrySteps });
     this.upkeep.cancel(upkeepKey(this.#id));
   }
 
   /** Resolves to false if the run is running already. */
-  async retry(): Promise<boolean> {
+  async retry(steps?: readonly string[]): Promise<boolean> {
     const head = await this.readHead();
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     if (head.state === 'running') return false;
     if (head.state !== 'failed')
       throw new CordwoodError('CONFLICT', `${this.#run} cannot be retried: it is ${head.state}`);
     this.cancelJobs(head);
-    this.reopen(head);
+    this.reopen(head, steps);
     this.wake(head);
     return true;
   }

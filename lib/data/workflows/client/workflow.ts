@@ -6,6 +6,7 @@ import type { PinningCalls } from '../../../client/part-calls.ts';
 import {
   checkOptions,
   filledText,
+  filledTexts,
   MAX_TIMER_MS,
   type Rules,
   signal as abortSignal,
@@ -26,6 +27,7 @@ import type {
   RunDetails,
   RunInfo,
   RunListOptions,
+  RunRetryOptions,
   RunStartOptions,
   RunState,
   RunSummary,
@@ -34,13 +36,14 @@ import type {
 import type { Transact } from '../worker/context.ts';
 import { workOnRuns } from '../worker/work.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
-import { removeRun, sendEvent, startRun } from './run-changes.ts';
+import { removeRun, retryRun, sendEvent, startRun } from './run-changes.ts';
 import { awaitEnd, getRun, inspectRun, listRuns, resultOf } from './run-reads.ts';
 import { RunStore } from './run-store.ts';
 
 const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };
 const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText };
 const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES };
+const RETRY_RULES: Rules<RunRetryOptions> = { ...CALL_RULES, steps: filledTexts('a list of the names of steps') };
 const RESULT_RULES: Rules<RunCallOptions> = {
   signal: abortSignal,
   timeoutMs: { form: 'a number of at least 0', fits: (value) => typeof value === 'number' && value >= 0 },
@@ -165,9 +168,10 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    *
    * @throws CordwoodError `NOT_FOUND`, and `CONFLICT` if it is done or cancelled
    */
-  async retry(id: string, options: RunCallOptions = {}): Promise<boolean> {
-    checkId(id, options, CALL_RULES);
-    return this.#store.edit(id, (edit) => edit.retry(), options);
+  async retry(id: string, options: RunRetryOptions = {}): Promise<boolean> {
+    checkId(id, options, RETRY_RULES);
+    const { steps, ...call } = options;
+    return retryRun(this.#store, id, steps, call);
   }
 
   /** Removes a run now, which frees its id. One that has not ended is cancelled. Resolves to false if there is none. */

@@ -28,6 +28,9 @@ class Unfit {
   }
 }
 
+/** A mistake in the code, which another attempt would make again. */
+export class NestedStep extends TypeError {}
+
 /** The attempts at one step or transaction. They are counted in its record, and not by the run's job. */
 export class Attempts {
   readonly #context: WorkerContext;
@@ -77,13 +80,9 @@ export class Attempts {
   #call(trace: Trace | undefined): void {
     const execution = this.#execution;
     const { timeLimitMs } = this.#options;
-    const context = new Context(
-      this.#context.definition.name,
-      execution.journal.id,
-      this.#step.place,
-      this.#tries,
-    );
-    const untrack = execution.track((reason) => context.abort(reason));
+    const stop = new Stop();
+    const key = keyOf(this.#context.definition.name, execution.journal.id, this.#step.place);
+    const untrack = execution.track((reason) => stop.abort(reason));
     let isOver = false;
     const end = (hasFailed: boolean, outcome: unknown): void => {
       if (isOver) return;
@@ -93,7 +92,7 @@ export class Attempts {
       // A step that knows of the stop may have returned before its work was done. One that throws while its worker stops
       // may only lack what the program has closed.
       if (!hasFailed) {
-        if (execution.takesResults && !context.wasTold) this.#succeed(outcome);
+        if (execution.takesResults && !stop.wasTold) this.#succeed(outcome);
       } else if (execution.isUndisturbed) {
         const isStopping = execution.journal.job.workerStopped!.aborted && !isUnrecoverable(outcome);
         if (!isStopping || execution.mayAttempt()) this.#fail(outcome);
@@ -105,10 +104,10 @@ export class Attempts {
         ? undefined
         : execution.timer(timeLimitMs, () => {
             const error = jobTimeout(`the step took longer than its time limit of ${timeLimitMs} ms`);
-            context.abort(error);
+            stop.abort(error);
             end(true, error);
           });
-    this.#invoke(context.given, trace).then(
+    this.#invoke(new Context(key, this.#tries, stop), trace).then(
       (value) => end(false, value),
       (error: unknown) => end(true, error),
     );
@@ -196,7 +195,7 @@ export class Attempts {
 
   #encode(value: unknown, { order }: Turn): Uint8Array | Unfit {
     try {
-      const bytes = encodeValue({ ...this.#record('done', this.#tries), order, value });
+      const bytes = encodeValue(this.#record('done', this.#tries, order, value));
       if (bytes.length > MAX_VALUE_BYTES)
         checkSize('the result of a step', encodeValue(value), MAX_VALUE_BYTES);
       return bytes;
@@ -223,8 +222,8 @@ export class Attempts {
     const error = failureOf(thrown instanceof Unfit ? thrown.error : thrown);
     const counts = !isOutage(thrown);
     const tries = this.#tries - Number(!counts);
-    if (counts && (tries >= maxTries || thrown instanceof Unfit || isUnrecoverable(thrown)))
-      return { ...this.#record('failed', tries), order: reserve().order, error };
+    if (counts && (tries >= maxTries || thrown instanceof Unfit || thrown instanceof NestedStep || isUnrecoverable(thrown)))
+      return { ...this.#record('failed', tries, reserve().order), error };
     const pauseMs = counts
       ? Math.min(backoffMs * 2 ** Math.min(tries - 1, 40), maxBackoffMs)
       : OUTAGE_PAUSE_MS;
@@ -232,14 +231,16 @@ export class Attempts {
     return { ...this.#record('waiting', tries), endedMs: undefined, untilMs, error };
   }
 
-  #record(state: StepRecord['state'], tries: number): StepRecord {
+  #record(state: StepRecord['state'], tries: number, order?: number, value?: unknown): StepRecord {
     return {
       state,
+      order,
       startedMs: this.#startedMs,
       endedMs: this.#execution.journal.nowMs,
       tries: tries === 1 ? undefined : tries,
       error: this.#step.record?.error,
       isTransaction: this.#isTransaction || undefined,
+      value,
     };
   }
 
@@ -259,27 +260,31 @@ function decode(bytes: Uint8Array): StepRecord {
   return decodeOrKeep(bytes, 0, bytes.length) as StepRecord;
 }
 
-/** Makes the key and the signal of an attempt only if its function reads them. */
-class Context {
-  readonly given: StepContext;
+class Context implements StepContext {
+  readonly key: string;
+  readonly tries: number;
+  readonly #stop: Stop;
+
+  constructor(key: string, tries: number, stop: Stop) {
+    this.key = key;
+    this.tries = tries;
+    this.#stop = stop;
+  }
+
+  get signal(): AbortSignal {
+    return this.#stop.signal;
+  }
+}
+
+/** Makes the signal of an attempt only if its function reads it. */
+class Stop {
   #controller: AbortController | undefined;
   #stop: { readonly reason: unknown } | undefined;
 
-  constructor(workflow: string, id: string, place: string, tries: number) {
-    const signalOf = (): AbortSignal => {
-      this.#controller ??= new AbortController();
-      if (this.#stop !== undefined) this.#controller.abort(this.#stop.reason);
-      return this.#controller.signal;
-    };
-    this.given = {
-      get key() {
-        return keyOf(workflow, id, place);
-      },
-      get signal() {
-        return signalOf();
-      },
-      tries,
-    };
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#stop !== undefined) this.#controller.abort(this.#stop.reason);
+    return this.#controller.signal;
   }
 
   get wasTold(): boolean {

@@ -2,7 +2,6 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { MovableTimer } from '../../../util/movable-timer.ts';
 import { MAX_LEASE_MS } from '../../queues/limits.ts';
-import { propertyOf } from '../errors.ts';
 import { placeOf, type StepKind, type StepRecord } from '../layout.ts';
 import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
 import { Inbox } from './inbox.ts';
@@ -31,7 +30,6 @@ const MIN_LINGER_MS = 20;
 /** So long may the other steps of a failed run take to finish. A retry then need not repeat them. */
 const FAILURE_GRACE_MS = 5000;
 const MAX_PARKED_RECORDS = 100;
-const MAX_CAUSES = 10;
 
 /**
  * One call of a workflow's code, from a worker's take of the run until the run ends or only waits. The code is never
@@ -45,8 +43,6 @@ export class Execution {
   readonly ended: Promise<Ending>;
   /** Whether the function of a step is being called. */
   isInStep = false;
-  /** By the errors that the code has got: the orders of their steps. */
-  readonly failures: Map<unknown, number> = new Map();
   readonly #results: ResultOrder;
   readonly #inbox: Inbox;
   readonly #waits: Waits;
@@ -86,6 +82,15 @@ export class Execution {
   /** Whether the outcome of an attempt is still the step's own, and may not just be an effect of the stop. */
   get isUndisturbed(): boolean {
     return this.#ending === undefined;
+  }
+
+  /** Whether the code is reacting to its start or to a result. At other times, it must have awaited something else. */
+  get isInTurn(): boolean {
+    return this.#isTurnDue && !this.isParked;
+  }
+
+  get isParked(): boolean {
+    return this.#ending?.kind === 'parked';
   }
 
   /** Whether a step that succeeds now is still worth storing. */
@@ -132,7 +137,6 @@ export class Execution {
         try {
           resolve(outcomeOf(ended));
         } catch (error) {
-          this.failures.set(error, ended.order!);
           // The code may be awaiting another step first, and an unhandled rejection would end each worker in turn.
           promise.catch(() => undefined);
           reject(error);
@@ -185,11 +189,14 @@ export class Execution {
     bytes: Uint8Array = encodeValue(record),
   ): void {
     const { journal } = this;
+    const key = journal.keys.steps + step.place;
     const write = (): Promise<void> =>
-      journal.commit((edit) => {
-        edit.putEncoded(journal.keys.steps + step.place, bytes);
-        if (messageKey !== undefined) edit.map.delete(messageKey);
-      });
+      messageKey === undefined
+        ? journal.put(key, bytes)
+        : journal.commit((edit) => {
+            edit.putEncoded(key, bytes);
+            edit.map.delete(messageKey);
+          });
     step.saving = step.saving === undefined ? write() : step.saving.then(write);
     this.request(step.saving, () => {
       if (turn !== undefined) this.settle(turn, record, bytes.length);
@@ -238,16 +245,9 @@ export class Execution {
     return timer;
   }
 
-  /** Fails the run. A retry repeats the failed steps that the code has not got over by going on to other steps. */
+  /** Fails the run. A retry must not repeat a step that the code has followed with others: a refund may be among them. */
   fail(error: unknown): void {
-    let retryFrom = this.#survivedOrder + 1;
-    for (
-      let cause = error, i = 0;
-      cause !== undefined && i < MAX_CAUSES;
-      i++, cause = propertyOf(cause, 'cause')
-    )
-      retryFrom = Math.min(retryFrom, this.failures.get(cause) ?? Infinity);
-    this.end({ kind: 'failed', error, retryFrom });
+    this.end({ kind: 'failed', error, retryFrom: this.#survivedOrder + 1 });
   }
 
   end(ending: Ending): void {

@@ -27,14 +27,14 @@ export class Inbox {
     this.#add(journal.messages, journal.revision);
   }
 
-  /** Removes and returns the oldest event with one of these names. */
-  takeEvent(names: readonly string[]): Entry<Message> | undefined {
+  /** Removes and returns the oldest event with one of these names, unless it was sent after `latestMs`. */
+  takeEvent(names: readonly string[], latestMs: number): Entry<Message> | undefined {
     let oldest: Received[] | undefined;
     for (const name of names) {
       const events = this.#events.get(name);
       if ((events?.[0]?.number ?? Infinity) < (oldest?.[0]!.number ?? Infinity)) oldest = events;
     }
-    return oldest?.shift();
+    return oldest !== undefined && oldest[0]!.value.sentMs <= latestMs ? oldest.shift() : undefined;
   }
 
   takeChild(place: string): Entry<Message> | undefined {

@@ -1,17 +1,28 @@
+import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import type { Decode } from '../../../client/calls/call.ts';
+import type { QueryOptions } from '../../../client/options.ts';
 import { call } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { movableClocks } from '../../../util/movable-timer.ts';
 import { pause } from '../../../util/runtime.ts';
+import { writeKeyOp } from '../../maps/client/map-codec.ts';
+import { MapOp, Maps } from '../../maps/operations.ts';
 import { isOutage } from '../../queues/client/failure.ts';
 import { hasCode, PAUSE_MS } from '../../queues/client/insist.ts';
 import type { Job } from '../../queues/client/job.ts';
-import { Queues } from '../../queues/operations.ts';
+import { QueueOp, Queues } from '../../queues/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
+import { readRefusal } from '../../transactions/client/steps.ts';
+import { TransactionOp } from '../../transactions/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
-import type { Entry, RunStore } from '../client/run-store.ts';
+import type { Entry, Page, RunStore } from '../client/run-store.ts';
 import { type Head, type Message, type RunJob, RunKeys, type StepRecord } from '../layout.ts';
+
+const LOCAL = { level: 'local' } as const;
+const FIRST_PAGE = 200;
 
 /** The worker no longer has the job of a run. For the queue this is an outage, so it costs no attempt. */
 export class RunLost extends CordwoodError {
@@ -43,6 +54,7 @@ export class Journal {
   /** The children that it has not heard from. */
   openChildren = 0;
   #offsetMs = 0;
+  #condition: Uint8Array | undefined;
 
   constructor(store: RunStore, job: Job<RunJob>) {
     this.id = job.value.run;
@@ -60,10 +72,7 @@ export class Journal {
 
   async load(): Promise<void> {
     const { keys, records } = this;
-    // The time comes first, so that no event is missing which was sent before it.
-    const [reachedMs, { entries, revision, bytes }] = await this.insist(() =>
-      Promise.all([this.askTime(), this.store.range(keys.range)]),
-    );
+    const [reachedMs, { entries, revision, bytes }] = await this.insist(() => this.#read());
     this.reachedMs = reachedMs;
     records.clear();
     this.head = this.input = undefined;
@@ -83,12 +92,26 @@ export class Journal {
     this.bytes = this.messages.reduce((rest, { value }) => rest - encodeValue(value).length, bytes);
   }
 
+  /** The time comes first, so that no event is missing which was sent before it. */
+  async #read(): Promise<[number, Page]> {
+    const { job, keys, store } = this;
+    // The token is the revision of the take. A node that has come so far has all that earlier holders of the job wrote,
+    // and each later message brings another job. So no leader need confirm the first read.
+    if (this.revision === 0) {
+      const read = await Promise.all([this.askTime(LOCAL), store.page(keys.range, undefined, FIRST_PAGE, LOCAL)]).catch(
+        () => null,
+      );
+      if (read !== null && !read[1].more && read[1].revision >= job.token) return read;
+    }
+    return Promise.all([this.askTime(), store.range(keys.range)]);
+  }
+
   /** Resolves to the cluster's time. */
-  async askTime(): Promise<number> {
+  async askTime(options?: QueryOptions): Promise<number> {
     const { calls } = this.store;
     const { queueName: name, id, token } = this.job;
     const askedAt = calls.runtime.now();
-    const nowMs = await call<number>(calls, Queues.expectJob, { name, id, token }, undefined);
+    const nowMs = await call<number>(calls, Queues.expectJob, { name, id, token }, options);
     this.#offsetMs = nowMs - askedAt;
     return nowMs;
   }
@@ -103,6 +126,25 @@ export class Journal {
   /** Commits changes, for which a repeat after an unknown outcome must be harmless. */
   commit<Result>(work: (edit: RunEdit, attempt: Attempt) => Result | Promise<Result>): Promise<Result> {
     return this.insist(() => this.store.commit((attempt) => work(this.editIn(attempt), attempt)));
+  }
+
+  /** Like a `commit` of one put. It is written by hand, because every step takes this path. */
+  put(key: string, value: Uint8Array): Promise<void> {
+    const { job, store } = this;
+    const { name } = store;
+    const decode: Decode<void> = (status, bytes, start, end) => {
+      if (status === Status.ok) return;
+      const steps = [Queues.expectJob, Maps.put].map((operation) => ({ operation, fields: { name } }));
+      throw readRefusal(status, bytes, start, end, steps).error;
+    };
+    const writeBody = (out: ByteWriter): void => {
+      // `[commit, [condition], [change]]`
+      out.u8(0x93).u8(TransactionOp.commit).u8(0x91);
+      out.bytes((this.#condition ??= encodeValue([QueueOp.expect, name, 0, job.id, job.token])));
+      writeKeyOp(out.u8(0x91), MapOp.put, name, key, 4);
+      out.bytes(value);
+    };
+    return this.insist(() => store.calls.write(undefined, decode, writeBody));
   }
 
   /**

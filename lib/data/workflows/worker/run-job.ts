@@ -9,7 +9,7 @@ import { Queues } from '../../queues/operations.ts';
 import { cancelChildren, clearInPieces } from '../client/run-changes.ts';
 import type { RunEdit } from '../client/run-edit.ts';
 import { describeFailure, failureOf, StepError } from '../errors.ts';
-import { FORMAT, type Head, parsePlace, type RunJob, type StepRecord, VERSIONS } from '../layout.ts';
+import { FORMAT, hasFailed, type Head, parsePlace, type RunJob, type StepRecord, VERSIONS } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
 import { retryChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
@@ -81,7 +81,8 @@ async function isForNewerCode({ definition, store }: WorkerContext, journal: Jou
 /** Makes the changes that must come before the code runs. Resolves to whether there were any. */
 async function prepare({ definition, store }: WorkerContext, journal: Journal, head: Head): Promise<boolean> {
   const { id, job, keys, records } = journal;
-  const { retryFrom, round = 0 } = head;
+  const { round = 0 } = head;
+  const isRetry = head.retryFrom !== undefined || head.retrySteps !== undefined;
   const earlier =
     round === 0 ? undefined : [...records.keys()].find((place) => !place.startsWith(`${round}/`));
   if (earlier !== undefined) {
@@ -89,16 +90,16 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
     await journal.insist(() => clearInPieces(store, id, prefix, (edit) => edit.requireJob(job)));
     return true;
   }
-  if (retryFrom === undefined && (head.version ?? 0) >= definition.version) return false;
-  if (retryFrom !== undefined) await resetFailed(journal, retryFrom);
+  if (!isRetry && (head.version ?? 0) >= definition.version) return false;
+  if (isRetry) await resetFailed(journal, head);
   const version = Math.max(head.version ?? 0, definition.version) || undefined;
-  await changeHead(journal, (edit) => edit.replaceHead(head, { ...head, version, retryFrom: undefined }));
+  await changeHead(journal, (edit) => edit.replaceHead(head, { ...head, version, retryFrom: undefined, retrySteps: undefined }));
   return true;
 }
 
-async function resetFailed(journal: Journal, retryFrom: number): Promise<void> {
-  const isReset = ([, { state, order = 0 }]: [string, StepRecord]): boolean =>
-    order >= retryFrom && (state === 'failed' || state === 'timedOut');
+async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps = [] }: Head): Promise<void> {
+  const isReset = ([place, record]: [string, StepRecord]): boolean =>
+    hasFailed(record) && (record.order! >= retryFrom || retrySteps.includes(parsePlace(place).name));
   const all = [...journal.records].filter(isReset);
   for (let at = 0; at < all.length; at += RESET_AT_ONCE)
     await Promise.all(

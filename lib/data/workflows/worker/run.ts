@@ -10,13 +10,14 @@ import {
 } from '../../../util/check-options.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { asSchema } from '../../../util/standard-schema.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
 import { MAX_DELAY_MS, MAX_LEASE_MS } from '../../queues/limits.ts';
 import { checkStart, Definition, START_RULES } from '../client/definition.ts';
 import { StepError } from '../errors.ts';
 import type { StepKind, StepRecord } from '../layout.ts';
 import { checkName } from '../limits.ts';
 import type { ChildOptions, EventOptions, StepOptions } from '../types.ts';
-import { Attempts } from './attempts.ts';
+import { Attempts, NestedStep } from './attempts.ts';
 import { awaitChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
@@ -200,10 +201,19 @@ export class Run {
     if (kind !== 'step') checkName('the name of a step', name);
     // A replay skips the outer step, so the steps after it would be counted differently.
     if (this.#execution.isInStep)
-      throw badArgument(
-        new TypeError(`the step ${JSON.stringify(name)} is inside another step: call it from the code`),
-      );
+      throw badArgument(new NestedStep(`the step ${JSON.stringify(name)} is inside another step: call it from the code`));
+    if (!this.#execution.isInTurn) this.#complain(name);
     return this.#execution.begin(kind, name, outcomeOf, resume);
+  }
+
+  #complain(step: string): void {
+    const what = 'the code of a workflow has awaited something that is no step, or has called run from within a step';
+    if (!this.#execution.isParked)
+      warnOnce('CORDWOOD_WORKFLOW_AWAIT', `${what} (${JSON.stringify(step)}), so a replay may take another course`);
+    else {
+      const message = `${what}. The run was parked meanwhile, and this step does not run: move what was awaited into a step`;
+      this.#context.onError(badArgument(new TypeError(message)), { id: this.id, step });
+    }
   }
 }
 

@@ -40,8 +40,9 @@ export class Waits {
   }
 
   /**
-   * Ends the waits that can end. Messages come first: if the workers were away while an event came and then its timeout
-   * passed, the event must win. The inbox must have been read after the clock showed `reachedMs`.
+   * Ends the waits that can end, in the order in which that became possible: workers may have been away for both an event
+   * and its timeout. Only then does the clock of the sender count. The inbox must have been read after the cluster's clock
+   * showed `reachedMs`.
    */
   poll(reachedMs: number): void {
     if (!this.#hasNews) return;
@@ -51,22 +52,31 @@ export class Waits {
     const received: [Step, Waiter, Entry<Message>][] = [];
     for (const [step, waiter] of this.#all) {
       const { events, child, untilMs = Infinity } = step.record!;
-      const message = events ? this.#inbox.takeEvent(events) : child && this.#inbox.takeChild(step.place);
+      const isDue = untilMs <= reachedMs;
+      const message = events
+        ? this.#inbox.takeEvent(events, isDue ? untilMs : Infinity)
+        : child && this.#inbox.takeChild(step.place);
       if (message !== undefined) received.push([step, waiter, message]);
-      else if (untilMs <= reachedMs) due.push([step, waiter]);
+      else if (isDue) due.push([step, waiter]);
       else {
         this.dueMs = Math.min(this.dueMs, untilMs);
         this.wantsMessages ||= waiter.onMessage !== undefined;
       }
     }
+    due.sort(([a], [b]) => a.record!.untilMs! - b.record!.untilMs!).reverse();
+    const endDue = (beforeMs: number): void => {
+      while (due.length > 0 && due.at(-1)![0].record!.untilMs! < beforeMs) {
+        const [step, { onDue }] = due.pop()!;
+        this.#remove(step);
+        onDue!();
+      }
+    };
     for (const [step, { onMessage }, message] of received.sort((a, b) => a[2].revision - b[2].revision)) {
+      endDue(message.value.sentMs);
       this.#remove(step);
       onMessage!(message);
     }
-    for (const [step, { onDue }] of due.sort(([a], [b]) => a.record!.untilMs! - b.record!.untilMs!)) {
-      this.#remove(step);
-      onDue!();
-    }
+    endDue(Infinity);
   }
 
   #remove(step: Step): void {
