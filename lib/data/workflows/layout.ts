@@ -77,7 +77,13 @@ export function idInList(key: string): string {
   return key.slice(key.indexOf('/', 'list/'.length) + 15);
 }
 
-/** The hash of the code that the last worker has started with. */
+/** The code that the last worker has started with. */
+export interface Deployed {
+  readonly hash: string;
+  readonly sinceMs: number;
+}
+
+/** The key of a `Deployed`. */
 export const CODE_KEY = 'code';
 /** Followed by a version: an entry that lasts while workers of that version live. */
 export const VERSIONS = 'version/';
@@ -171,12 +177,14 @@ export type UpkeepJob =
   | { readonly task: 'expire'; readonly run: string }
   | { readonly task: 'start'; readonly schedule: string; readonly input?: unknown }
   /** Wakes all runs, because new code may not wait for what they do. */
-  | { readonly task: 'wake'; readonly key: string; readonly after?: string | undefined };
+  | { readonly task: 'wake'; readonly after?: string | undefined };
 
 /** The key of a run's `close` or `expire`. */
 export function upkeepKey(id: string): string {
   return `run/${id}`;
 }
+
+export const WAKE_KEY = 'wake';
 
 /** The name that a schedule has in the queue, and so the key of its jobs. */
 export const SCHEDULES = 'schedule/';

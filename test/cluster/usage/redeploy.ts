@@ -10,7 +10,7 @@ import { retry } from '../../../lib/client/retry.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { type Running, start } from '../../support/run-program.ts';
-import { pause } from '../../support/until.ts';
+import { pause, until } from '../../support/until.ts';
 
 const WORKER = fileURLToPath(new URL('support/order-worker.js', import.meta.url));
 /** Orders between two events. */
@@ -59,8 +59,12 @@ t.test('every order ends, and each of its transactions has happened once', async
   /** Lets an event happen while steps are running. */
   const amid = async (event: () => Promise<unknown>): Promise<void> => {
     const [first] = await Promise.all(Array.from({ length: ORDERS }, place));
-    while ((await insist(() => order.inspect(first!)))!.steps.length === 0) await pause(5);
+    await until(
+      () => `a step of ${first}; the workers say: ${started.map((worker) => worker.stderr()).join()}`,
+      async () => (await insist(() => order.inspect(first!)))!.steps.length > 0,
+    );
     await Promise.all([event(), ...Array.from({ length: ORDERS }, place)]);
+    t.pass(`${ids.length} orders are placed`);
   };
 
   await amid(() => replace(0, 'SIGKILL', 1));

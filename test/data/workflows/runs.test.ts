@@ -118,7 +118,10 @@ t.test('a retry repeats no step that a refund has followed, unless it is named',
   await flow.retry(id);
   await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
   t.strictSame(calls, ['ship', 'refund']);
-  await t.rejects(flow.retry(id, { steps: ['refund'] }), { code: 'NOT_FOUND', message: /no failed step "refund"/ });
+  await t.rejects(flow.retry(id, { steps: ['refund'] }), {
+    code: 'NOT_FOUND',
+    message: /no failed step "refund"/,
+  });
   await flow.retry(id, { steps: ['ship'] });
   await flow.result(id);
   t.strictSame(calls, ['ship', 'refund', 'ship']);
@@ -140,6 +143,14 @@ t.test('retrying the failed job of a run retries the run', async (t) => {
   }
   await until('it is done', async () => (await flow.get(id))!.state === 'done');
   t.equal(calls, 3);
+});
+
+t.test('a retry gives a run its job back', async (t) => {
+  const flow = client.workflow('jobless', () => 'done');
+  const id = await flow.start(null);
+  await flow.queue.drop();
+  working(t, flow);
+  t.strictSame([await flow.retry(id), await flow.result(id)], [false, 'done']);
 });
 
 t.test('a run whose workers keep dying fails, and one that moves on does not', async (t) => {
@@ -229,6 +240,24 @@ t.test('new code may add, remove and reorder steps, also the wait at which a run
   working(t, after);
   t.strictSame(await after.result(id), ['c', 'new', 'a']);
   t.strictSame(calls, ['a', 'b', 'c', 'new']);
+});
+
+t.test('a run that old code has parked during a rollout reaches the new code', async (t) => {
+  const before = client.workflow('rollout', (run) => run.waitFor('approval'));
+  const after = client.workflow('rollout', () => 'no approval needed');
+  const deployed = (): Promise<unknown> => client.map('workflow:rollout').get('code');
+  const old = working(t, before);
+  const first = JSON.stringify(await until('the old code is there', deployed));
+  const canary = working(t, after);
+  await until('the new code is there', async () => JSON.stringify(await deployed()) !== first);
+  await parked({ queue: client.queue('workflow:rollout/upkeep') });
+  await canary.stop();
+  const id = await before.start(null);
+  await parked(before);
+  await old.stop();
+  working(t, after);
+  await clock.advance(60_000);
+  t.match(await after.get(id), { state: 'done', result: 'no approval needed' });
 });
 
 t.test('older code leaves a run alone while newer code lives, and takes it after a rollback', async (t) => {

@@ -220,13 +220,22 @@ t.test('if the workers were away for an event and its timeout, the earlier one w
   await clock.advance(120_000);
   await flow.send('late', 'accept', 'yes');
   await flow.queue.resume();
-  t.strictSame([await flow.result('early'), await flow.result('late')], [['yes', null], [null, 'yes']]);
+  t.strictSame(
+    [await flow.result('early'), await flow.result('late')],
+    [
+      ['yes', null],
+      [null, 'yes'],
+    ],
+  );
 });
 
 t.test('a step that comes too late, because the code has awaited something else, is reported', async (t) => {
   const foreign = gate();
   const flow = client.workflow('foreign', (run) =>
-    Promise.all([run.waitFor('never'), foreign.opened.then(() => run.step('mail', () => t.fail('it has run')))]),
+    Promise.all([
+      run.waitFor('never'),
+      foreign.opened.then(() => run.step('mail', () => t.fail('it has run'))),
+    ]),
   );
   const { errors } = working(t, flow);
   await flow.start(null);

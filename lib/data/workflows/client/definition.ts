@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { badArgument } from '../../../../protocol/errors.ts';
 import { checkOptions, filledText, object, type Rules, wholeNumber } from '../../../util/check-options.ts';
 import { asSchema, type StandardSchema } from '../../../util/standard-schema.ts';
@@ -33,6 +34,7 @@ export class Definition {
   /** Names the workflow in the errors of its schemas. */
   readonly label: string;
   readonly #events: ReadonlyMap<string, StandardSchema> | undefined;
+  #hash: string | undefined;
 
   /** `rest`: the further arguments of `client.workflow`. */
   constructor(name: string, rest: readonly unknown[] = []) {
@@ -63,6 +65,13 @@ export class Definition {
     throw badArgument(
       new TypeError('a workflow is given by its name, or by what client.workflow has returned'),
     );
+  }
+
+  /** Tells this code from that of other deployments. */
+  get hash(): string {
+    return (this.#hash ??= createHash('sha256')
+      .update(`${this.version} ${String(this.code)}`)
+      .digest('base64url'));
   }
 
   /** Checks the name of an event, and returns the schema of its value. */

@@ -205,7 +205,11 @@ export class RunEdit {
   async retry(steps?: readonly string[]): Promise<boolean> {
     const head = await this.readHead();
     if (head === undefined) throw noRun(this.#workflow, this.#id);
-    if (head.state === 'running') return false;
+    if (head.state === 'running') {
+      // Somebody may have removed its job from the queue.
+      this.wake(head);
+      return false;
+    }
     if (head.state !== 'failed')
       throw new CordwoodError('CONFLICT', `${this.#run} cannot be retried: it is ${head.state}`);
     this.cancelJobs(head);

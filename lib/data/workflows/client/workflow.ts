@@ -43,7 +43,10 @@ import { RunStore } from './run-store.ts';
 const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };
 const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText };
 const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES };
-const RETRY_RULES: Rules<RunRetryOptions> = { ...CALL_RULES, steps: filledTexts('a list of the names of steps') };
+const RETRY_RULES: Rules<RunRetryOptions> = {
+  ...CALL_RULES,
+  steps: filledTexts('a list of the names of steps'),
+};
 const RESULT_RULES: Rules<RunCallOptions> = {
   signal: abortSignal,
   timeoutMs: { form: 'a number of at least 0', fits: (value) => typeof value === 'number' && value >= 0 },

@@ -222,7 +222,13 @@ export class Attempts {
     const error = failureOf(thrown instanceof Unfit ? thrown.error : thrown);
     const counts = !isOutage(thrown);
     const tries = this.#tries - Number(!counts);
-    if (counts && (tries >= maxTries || thrown instanceof Unfit || thrown instanceof NestedStep || isUnrecoverable(thrown)))
+    if (
+      counts &&
+      (tries >= maxTries ||
+        thrown instanceof Unfit ||
+        thrown instanceof NestedStep ||
+        isUnrecoverable(thrown))
+    )
       return { ...this.#record('failed', tries, reserve().order), error };
     const pauseMs = counts
       ? Math.min(backoffMs * 2 ** Math.min(tries - 1, 40), maxBackoffMs)

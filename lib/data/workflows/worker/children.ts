@@ -72,7 +72,12 @@ async function startChild(
       if (stored !== undefined) return stored as StepRecord;
       if (head !== undefined && options.id === undefined) continue;
       if (head !== undefined)
-        return failureOf(new CordwoodError('CONFLICT', `${describeRun(workflow, id)} exists already`));
+        return failureOf(
+          new CordwoodError(
+            'CONFLICT',
+            `${describeRun(workflow, id)} exists already: delete it, or give the child another id`,
+          ),
+        );
       const record: StepRecord = { state: 'waiting', startedMs: journal.nowMs, child: { workflow, id } };
       child.create(input, record.startedMs, { ...options, version }, parentAt(journal, place));
       edit.map.put(key, record);

@@ -98,9 +98,10 @@ export class Journal {
     // The token is the revision of the take. A node that has come so far has all that earlier holders of the job wrote,
     // and each later message brings another job. So no leader need confirm the first read.
     if (this.revision === 0) {
-      const read = await Promise.all([this.askTime(LOCAL), store.page(keys.range, undefined, FIRST_PAGE, LOCAL)]).catch(
-        () => null,
-      );
+      const read = await Promise.all([
+        this.askTime(LOCAL),
+        store.page(keys.range, undefined, FIRST_PAGE, LOCAL),
+      ]).catch(() => null);
       if (read !== null && !read[1].more && read[1].revision >= job.token) return read;
     }
     return Promise.all([this.askTime(), store.range(keys.range)]);

@@ -9,10 +9,11 @@ import { Queues } from '../../queues/operations.ts';
 import { cancelChildren, clearInPieces } from '../client/run-changes.ts';
 import type { RunEdit } from '../client/run-edit.ts';
 import { describeFailure, failureOf, StepError } from '../errors.ts';
-import { FORMAT, hasFailed, type Head, parsePlace, type RunJob, type StepRecord, VERSIONS } from '../layout.ts';
+import { FORMAT, hasFailed, type Head, parsePlace, type RunJob, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
 import { retryChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
+import { isForNewerCode, wakeTime } from './deployments.ts';
 import { type Ending, Execution } from './execution.ts';
 import { Journal, RunLost } from './journal.ts';
 import { Run } from './run.ts';
@@ -71,13 +72,6 @@ async function bury(job: Job<RunJob>, { error }: Head): Promise<void> {
   });
 }
 
-/** After a rollback, no worker with the newer code is left, and the run must not wait for one. */
-async function isForNewerCode({ definition, store }: WorkerContext, journal: Journal): Promise<boolean> {
-  if ((journal.head!.version ?? 0) <= definition.version) return false;
-  const { entries } = await journal.insist(() => store.range(VERSIONS));
-  return entries.some(({ key }) => Number(key.slice(VERSIONS.length)) > definition.version);
-}
-
 /** Makes the changes that must come before the code runs. Resolves to whether there were any. */
 async function prepare({ definition, store }: WorkerContext, journal: Journal, head: Head): Promise<boolean> {
   const { id, job, keys, records } = journal;
@@ -93,7 +87,9 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
   if (!isRetry && (head.version ?? 0) >= definition.version) return false;
   if (isRetry) await resetFailed(journal, head);
   const version = Math.max(head.version ?? 0, definition.version) || undefined;
-  await changeHead(journal, (edit) => edit.replaceHead(head, { ...head, version, retryFrom: undefined, retrySteps: undefined }));
+  await changeHead(journal, (edit) =>
+    edit.replaceHead(head, { ...head, version, retryFrom: undefined, retrySteps: undefined }),
+  );
   return true;
 }
 
@@ -128,6 +124,7 @@ async function conclude(context: WorkerContext, journal: Journal, ending: Ending
     case 'broken':
       throw ending.error;
     case 'parked': {
+      const runAt = await wakeTime(context, journal, ending.runAt);
       const abandoned = [...journal.records]
         .filter(([, { state }]) => state === 'waiting')
         .slice(0, MAX_ABANDONED);
@@ -135,7 +132,7 @@ async function conclude(context: WorkerContext, journal: Journal, ending: Ending
         for (const { place, record } of ending.unsaved) edit.map.put(keys.steps + place, record);
         for (const [place, record] of abandoned)
           edit.map.put(keys.steps + place, { ...record, state: 'abandoned' });
-        edit.park(job, head, ending.runAt);
+        edit.park(job, head, runAt);
       });
     }
     case 'failed': {

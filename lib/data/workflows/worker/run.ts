@@ -201,15 +201,21 @@ export class Run {
     if (kind !== 'step') checkName('the name of a step', name);
     // A replay skips the outer step, so the steps after it would be counted differently.
     if (this.#execution.isInStep)
-      throw badArgument(new NestedStep(`the step ${JSON.stringify(name)} is inside another step: call it from the code`));
+      throw badArgument(
+        new NestedStep(`the step ${JSON.stringify(name)} is inside another step: call it from the code`),
+      );
     if (!this.#execution.isInTurn) this.#complain(name);
     return this.#execution.begin(kind, name, outcomeOf, resume);
   }
 
   #complain(step: string): void {
-    const what = 'the code of a workflow has awaited something that is no step, or has called run from within a step';
+    const what =
+      'the code of a workflow has awaited something that is no step, or has called run from within a step';
     if (!this.#execution.isParked)
-      warnOnce('CORDWOOD_WORKFLOW_AWAIT', `${what} (${JSON.stringify(step)}), so a replay may take another course`);
+      warnOnce(
+        'CORDWOOD_WORKFLOW_AWAIT',
+        `${what} (${JSON.stringify(step)}), so a replay may take another course`,
+      );
     else {
       const message = `${what}. The run was parked meanwhile, and this step does not run: move what was awaited into a step`;
       this.#context.onError(badArgument(new TypeError(message)), { id: this.id, step });

@@ -7,6 +7,7 @@ import {
   wholeNumber,
 } from '../../../util/check-options.ts';
 import { describeFailure } from '../../queues/client/failure.ts';
+import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Job } from '../../queues/client/job.ts';
 import { MAX_LEASE_MS } from '../../queues/limits.ts';
@@ -16,9 +17,10 @@ import { describeRun } from '../errors.ts';
 import { type RunJob, type UpkeepJob, upkeepName } from '../layout.ts';
 import type { WorkflowWorkOptions } from '../types.ts';
 import type { Transact, WorkerContext } from './context.ts';
+import { announceCode } from './deployments.ts';
 import { RunLost } from './journal.ts';
 import { handleRunJob } from './run-job.ts';
-import { announceCode, handleUpkeep, onFailedJob } from './upkeep.ts';
+import { handleUpkeep, onFailedJob } from './upkeep.ts';
 
 const CONCURRENCY = 16;
 const RULES: Rules<WorkflowWorkOptions> = {
@@ -65,7 +67,9 @@ export async function workOnRuns(
     },
   };
   const onJobError = (error: unknown, { value }: Job): void => {
-    if (!(error instanceof RunLost)) context.onError(error, { id: (value as Partial<RunJob> | null)?.run });
+    // These only say that the job is another worker's by now, or is gone.
+    if (!(error instanceof RunLost) && !hasCode(error, 'CONFLICT', 'NOT_FOUND'))
+      context.onError(error, { id: (value as Partial<RunJob> | null)?.run });
   };
   const common = { leaseMs, closeGraceMs, signal, onError: onJobError };
   const endAnnouncing = announceCode(context);
