@@ -100,6 +100,8 @@ t.test('a run of a later format is left to workers that know it', async (t) => {
   working(t, flow);
   await until('it is given back', async () => (await flow.queue.status())!.delayed === 1);
   t.match(await all(flow.queue.list('delayed')), [{ tries: 0 }]);
-  for (const call of [() => flow.get('1'), () => flow.cancel('1'), () => flow.send('1', 'event')])
-    await t.rejects(call() as Promise<unknown>, { code: 'UNSUPPORTED', message: /format 2/ });
+  const refused = { code: 'UNSUPPORTED', message: /format 2/ };
+  await t.rejects(flow.get('1'), refused);
+  await t.rejects(flow.cancel('1'), refused);
+  await t.rejects(flow.send('1', 'event'), refused);
 });

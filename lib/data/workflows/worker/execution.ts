@@ -139,7 +139,7 @@ export class Execution {
         } catch (error) {
           // The code may be awaiting another step first, and an unhandled rejection would end each worker in turn.
           promise.catch(() => undefined);
-          reject(error);
+          reject(error instanceof Error ? error : new Error(String(error)));
         }
       };
       const step = { place, name, record, saving: undefined, handOver };
