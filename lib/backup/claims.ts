@@ -61,6 +61,12 @@ export class Claims {
     return this.#repository.put(`${nameOf(number)}.released`, NOTHING);
   }
 
+  /** Whether any holder has ever released its claim, and so has shipped a base. */
+  async wasEverReleased(): Promise<boolean> {
+    for await (const name of this.#repository.names(FOLDER)) if (name.endsWith('.released')) return true;
+    return false;
+  }
+
   async isReleased({ number }: Pick<Claim, 'number'>): Promise<boolean> {
     return (await this.#repository.find(`${nameOf(number)}.released`)) !== null;
   }

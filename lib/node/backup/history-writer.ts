@@ -26,6 +26,8 @@ const MAX_PIECE_BYTES = 8 << 20;
 /** A leader that has shipped nothing for this long says so, once. Otherwise its silence would pass for its end. */
 export const REST_MS = 15_000;
 const HOUR_MS = 3_600_000;
+/** How often a busy leader looks whether its base is there. It costs one request; the whole check is hourly. */
+export const LOOK_MS = 60_000;
 /** Longest pauses between attempts. A base costs much more than a piece. */
 const PIECE_RETRY_MS = 1_000;
 const BASE_RETRY_MS = 60_000;
@@ -70,6 +72,8 @@ export class HistoryWriter {
   #weight = 0;
   #isUpkeepDue = false;
   #upkeepMs = -Infinity;
+  #isLookDue = false;
+  #lookMs = -Infinity;
 
   /** `behindSinceMs`: see the getter. */
   constructor(leader: LeaderTerm, { history, head, claim }: Destination, behindSinceMs: number) {
@@ -120,9 +124,34 @@ export class HistoryWriter {
     ];
     // They repeat whatever fails, and reject only when they are stopped.
     await Promise.allSettled(loops);
+    if (this.#leader.settings.restoreIfEmpty && this.#hasBase && !this.#left.signal.aborted)
+      await this.#leaveRestorable().catch(() => undefined);
     ended.removeEventListener('abort', end);
     signal.removeEventListener('abort', leave);
     return this.#whyLeft;
+  }
+
+  /** A node without a lasting disk takes the only other copy with it, so no later leader could make up for lost objects. */
+  async #leaveRestorable(): Promise<void> {
+    const base = (await Bases.all(this.#repository, this.history)).at(-1);
+    const why =
+      base === undefined
+        ? 'the store has none'
+        : await checkRestorable(this.#repository, this.history, base, this.head!.index);
+    if (typeof why !== 'string') return;
+    this.#hasBase = false;
+    await this.#shipBase(why, this.#left.signal);
+  }
+
+  /** Uploads succeed in a folder or a bucket that somebody has emptied, and are of no use there. */
+  async #lacksBase(repository: Repository): Promise<boolean> {
+    const newest = this.base?.index ?? 0;
+    return !(await Bases.all(repository, this.history)).some(({ index }) => index >= newest);
+  }
+
+  #askForLook(): void {
+    this.#isLookDue = true;
+    this.#upkeepBell.ring();
   }
 
   #end(): void {
@@ -168,6 +197,7 @@ export class HistoryWriter {
         signMs = clock.read();
         await leader.persist('shipping the log', PIECE_RETRY_MS, signal, () => sign(1));
         isResting = true;
+        this.#askForLook();
       } else {
         // An idle cluster learns from this entry that the store still works, and a restore that the cluster still lives.
         leader.proposeEmpty();
@@ -214,7 +244,7 @@ export class HistoryWriter {
     if (this.#whyBase() !== null || runtime.now() - this.#upkeepMs >= Math.min(HOUR_MS, this.#periodMs)) {
       this.#isUpkeepDue = true;
       this.#upkeepBell.ring();
-    }
+    } else if (runtime.now() - this.#lookMs >= LOOK_MS) this.#askForLook();
     return isFull;
   }
 
@@ -231,7 +261,7 @@ export class HistoryWriter {
     return this.#leader.node.clock.read() - base.takenMs >= this.#periodMs ? 'the last one is old' : null;
   }
 
-  /** It runs only after a piece, so an idle cluster makes no requests. */
+  /** It runs only after a piece and when the cluster falls idle, so one that stays idle makes no requests. */
   async #keepUp(): Promise<void> {
     const leader = this.#leader;
     const { clock, runtime } = leader.node;
@@ -240,11 +270,15 @@ export class HistoryWriter {
     const { signal } = this.#ended;
     const repository = leader.repository.with({ signal });
     while (!signal.aborted) {
-      if (!this.#isUpkeepDue) {
+      if (!this.#isUpkeepDue && !this.#isLookDue) {
         await this.#upkeepBell.wait(DAY_MS);
         continue;
       }
-      const why = await leader.persist('checking the backup', BASE_RETRY_MS, signal, () =>
+      this.#isLookDue = false;
+      this.#lookMs = runtime.now();
+      const look = (): Promise<boolean> => this.#lacksBase(repository);
+      if (!this.#isUpkeepDue && !(await leader.persist(CHECKING, BASE_RETRY_MS, signal, look))) continue;
+      const why = await leader.persist(CHECKING, BASE_RETRY_MS, signal, () =>
         this.#check(repository),
       );
       if (why !== null) await this.#shipBase(why, signal);
@@ -312,4 +346,5 @@ export class HistoryWriter {
 
 /** The one reason for leaving a history after which that goes on. */
 export const SHARED = 'a copy of this cluster writes to it';
+const CHECKING = 'checking the backup';
 const DELETING = 'deleting old objects';

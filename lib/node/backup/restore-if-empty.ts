@@ -5,8 +5,7 @@ import { chooseHistory, listExtents, severalHistories } from '../../backup/choos
 import { type Claim, Claims } from '../../backup/claims.ts';
 import { listHistories, Pieces } from '../../backup/object-names.ts';
 import { Repository } from '../../backup/repository.ts';
-import { checkEncryption, findRestorePoint, type RestorePoint } from '../../backup/restore-point.ts';
-import { readBase } from '../../backup/images.ts';
+import { findRestorePoint, type RestorePoint } from '../../backup/restore-point.ts';
 import type { Config } from '../../core/types.ts';
 import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
 import { identityIn } from '../../log/directory/data-directory.ts';
@@ -26,6 +25,8 @@ import { beginningAt, firstConfig } from './restored-log.ts';
 /** A predecessor that is alive needs one poll to notice the new claim, and a moment to ship the rest. */
 const HAND_OVER_MS = 4 * CLAIM_POLL_MS;
 const RELEASE_POLL_MS = 200;
+const STOP_PREDECESSOR = 'If the node before this one is still running, stop it in an orderly way, which ships a new base';
+const ADVISES_COMMAND = /--history|The last state before|is not encrypted/;
 
 /**
  * Fills the empty directory of a single node with the latest state in its backup. The node keeps the cluster's id and
@@ -51,9 +52,9 @@ export async function restoreIfEmpty(
     const machine = options.machine.name;
     const whose = { nodeId, members, machine, incarnation: randomUUID() };
     const check = (config: Config): void => checkConfig(config, resolved);
-    await checkBeforeClaim(repository, machine, check);
+    await checkBeforeClaim(repository, machine, check).catch(withAdvice);
     await claim(repository, whose.incarnation, resolved);
-    const point = await latestPoint(repository);
+    const point = await latestPoint(repository).catch(withAdvice);
     if (point === null) {
       logger.info({ from: repository.shown }, 'there is no backup yet, so this node begins empty');
       const empty = { hardState: { term: 0, vote: 0 }, snapshot: null, entries: () => [] };
@@ -81,19 +82,18 @@ export async function restoreIfEmpty(
   }
 }
 
-/** A node that could not restore, because of a wrong key for example, must not stop the one that is serving. */
+/** A node that could not restore, because of a wrong key or a missing object, must not stop the one that is serving. */
 async function checkBeforeClaim(
   repository: Repository,
   machine: string,
   check: (config: Config) => void,
 ): Promise<void> {
   const extents = await listExtents(repository);
-  if (extents.length === 0) return;
+  if (extents.length === 0) return checkNeverShipped(repository);
   const { chosen, passedOver } = chooseHistory(extents, {}, repository.shown);
   // Nobody is there to read a warning.
   if (passedOver.length > 0) throw severalHistories(repository.shown, [chosen, ...passedOver]);
-  checkEncryption(repository, chosen.history);
-  const { about } = await readBase(repository, chosen.history, chosen.bases.at(-1)!);
+  const { about } = (await findRestorePoint(repository, {})).base;
   if (about.machine !== machine)
     throw new CordwoodError(
       'INCOMPATIBLE_VERSION',
@@ -130,11 +130,27 @@ async function claim(
 /** Resolves to null only if nothing has ever been shipped. */
 async function latestPoint(repository: Repository): Promise<RestorePoint | null> {
   if ((await listExtents(repository)).length > 0) return findRestorePoint(repository, {});
-  for (const history of await listHistories(repository))
-    if ((await Pieces.list(repository, history).next()).done !== true)
-      throw new CordwoodError(
-        'BACKUP_DAMAGED',
-        `the history ${history.name} has entries, but no base to restore them on`,
-      );
+  await checkNeverShipped(repository);
   return null;
+}
+
+/** A place without a base is new only if nothing shows that it has had one. */
+async function checkNeverShipped(repository: Repository): Promise<void> {
+  let isUsed = await new Claims(repository).wasEverReleased();
+  for (const history of await listHistories(repository))
+    isUsed ||= (await Pieces.list(repository, history).next()).done !== true;
+  // A predecessor may have completed its first base meanwhile.
+  if (!isUsed || (await listExtents(repository)).length > 0) return;
+  throw new CordwoodError(
+    'BACKUP_DAMAGED',
+    `${repository.shown} has been shipped to, but has no base to restore. ${STOP_PREDECESSOR}. To begin without the data, give another path`,
+  );
+}
+
+/** The advice of these errors is for the command, whose options a node does not have. */
+function withAdvice(error: unknown): never {
+  if (!CordwoodError.is(error) || !ADVISES_COMMAND.test(error.message)) throw error;
+  const repair = error.code === 'BACKUP_DAMAGED' ? `${STOP_PREDECESSOR}. Otherwise` : 'A node does not choose, so';
+  const advice = `${repair} write this node's directory with cordwood restore --id, and start it with the same settings`;
+  throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
 }

@@ -187,7 +187,8 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (backup?.restoreIfEmpty === true && (joins || addresses.length > 1 || options.slot !== undefined))
     throw badOption(
       'backupTo.restoreIfEmpty',
-      'is for a single node: one of several cannot know that all have lost their disks',
+      "is for a single node with a fixed id and without autopilot, such as { id: 1, cluster: ['127.0.0.1:0'] }: " +
+        'one of several cannot know that all have lost their disks',
     );
   const log = loggerOf(options.logger, id);
   return {

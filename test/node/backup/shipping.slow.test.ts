@@ -1,7 +1,7 @@
 import t from 'tap';
 import { type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
-import { REST_MS } from '../../../lib/node/backup/history-writer.ts';
+import { LOOK_MS, REST_MS } from '../../../lib/node/backup/history-writer.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { KEY, MemoryStore, stateAt } from '../../backup/support/memory-store.ts';
 import { ShippingCluster } from '../../backup/support/shipping-cluster.ts';
@@ -139,6 +139,29 @@ await t.test('an idle cluster makes no requests', async (t) => {
   await cluster.simulation.run(1000);
   t.match(await extent(), { isResting: false, toMs: resting.toMs });
   t.ok((await extent()).seenMs >= resting.seenMs + 120_000, 'and says when it stops');
+});
+
+await t.test('a store that is emptied gets a new base, whether the cluster stays busy or not', async (t) => {
+  const cluster = new ShippingCluster({
+    nodes: 1,
+    options: { restMs: 60_000, electionTimeoutMs: 10_000, heartbeatMs: 5000 },
+  });
+  const { simulation, store } = cluster;
+  await cluster.write(1);
+  await cluster.shipped();
+  await cluster.write(1);
+  await simulation.run(2000);
+  store.objects.clear();
+  for (let ms = 0; ms <= LOOK_MS; ms += 10_000) {
+    await cluster.write(1);
+    await simulation.run(10_000);
+  }
+  t.equal(store.namesIn('bases').length, 1, 'within a minute');
+  store.objects.clear();
+  await cluster.write(1);
+  const last = await cluster.shipped();
+  await simulation.run(REST_MS + 1000);
+  t.ok((await findRestorePoint(store.repository(), {})).end.index >= last, 'or when it falls idle');
 });
 
 await t.test('what is older than keepMs goes, and every time since can be restored', async (t) => {
