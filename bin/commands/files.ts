@@ -57,9 +57,10 @@ function registerRestore(program: Command): void {
   command.option(
     '--namespace <name>',
     'restore this namespace into a running cluster; with the next options, look in it',
+    once('--namespace'),
   );
   for (const kind of Object.keys(COPY_IMPORTS))
-    command.option(`--${kind} <name>`, `restore only the ${kind} data of this name`);
+    command.option(`--${kind} <name>`, `restore only the ${kind} data of this name`, once(`--${kind}`));
   const parts = command.options.slice(before);
   command
     .option('--as <name>', 'give it this name')
@@ -92,6 +93,14 @@ function registerRestore(program: Command): void {
       ? import('../files/restore-into.ts').then(({ restoreInto }) => restoreInto(source, options))
       : import('../files/restore.ts').then(({ restore }) => restore(source, options)));
   });
+}
+
+/** By default the last value would win, and the other data would stay lost without a word. */
+function once(flag: string): (name: string, before: string | undefined) => string {
+  return (name, before) => {
+    if (before !== undefined) throw new UsageError(`${flag} takes one name: run the command once for each`);
+    return name;
+  };
 }
 
 function registerInspect(program: Command): void {

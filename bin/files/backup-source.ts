@@ -16,12 +16,24 @@ export interface SourceOptions {
   readonly backupKeyFile?: string;
 }
 
-/** Whether `given` names a continuous backup, and not a backup file or a data directory. */
+/**
+ * Whether `given` names a continuous backup, and not a backup file or a data directory.
+ *
+ * @throws UsageError for a folder within one
+ */
 export function isContinuous(given: string): boolean {
   if (isUrl(given)) return true;
   const isFolder = (folder: string): boolean =>
     statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true;
-  return isFolder(given) && isFolder(path.join(given, 'histories'));
+  if (!isFolder(given)) return false;
+  if (isFolder(path.join(given, 'histories'))) return true;
+  // A history would pass for a damaged data directory.
+  const folder = path.resolve(given);
+  const histories = isFolder(path.join(folder, 'sources')) ? path.dirname(folder) : folder;
+  if (path.basename(histories) !== 'histories') return false;
+  throw new UsageError(
+    `${given} is a part of a backup: give ${path.dirname(histories)}, where --history chooses among histories`,
+  );
 }
 
 export function openRepository(url: string, { backupKeyFile }: SourceOptions): Repository {

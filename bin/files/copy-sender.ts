@@ -49,6 +49,10 @@ export class CopySender {
 
   async add(item: Item, step: CopyStep): Promise<void> {
     const { length } = step.body;
+    if (step.waits === true) {
+      this.#sendBatch();
+      await this.#settle();
+    }
     if (step.isLast === true) this.#last.push([item, step]);
     else if (step.adds !== true) {
       this.#sendBatch();

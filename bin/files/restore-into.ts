@@ -11,6 +11,7 @@ import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { toStderr } from '../../lib/command-line/numbers.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 import { whileConnected } from '../../lib/command-line/with-client.ts';
+import { workflowCopy } from '../../lib/data/workflows/copy.ts';
 import type { CopyOptions, CopySource } from '../../lib/operations/data-copy.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
@@ -78,6 +79,8 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
         );
       });
       report(origin.text, to, items, options.json === true);
+      if (isContinuous(given) && options.to === undefined && items.every(({ written }) => written === 0))
+        toStderr('nothing was added from the latest state. For the state before a mistake, give --to: inspect shows it');
     } finally {
       forget();
       await past.close();
@@ -146,13 +149,15 @@ async function itemsOf(
   for (const kind of only === undefined ? Object.keys(COPY_IMPORTS) : [only]) {
     const { copy } = await COPY_IMPORTS[kind]!();
     const wanted = Reflect.get(options, kind) as string | undefined;
-    for (const name of copy.names(source))
-      if (name === (wanted ?? name))
-        items.push({ kind, copy, name, as: (wanted && options.as) ?? name, written: 0, kept: 0 });
+    for (const name of copy.names(source)) {
+      if (name !== (wanted ?? name)) continue;
+      const as = (wanted && options.as) ?? name;
+      items.push({ kind, copy: workflowCopy(kind, name) ?? copy, name, as, written: 0, kept: 0 });
+    }
     if (wanted !== undefined && items.length === 0)
       throw new CordwoodError(
         'NOT_FOUND',
-        `the backup has no ${copy.noun} ${wanted} at that time: choose an earlier one`,
+        `the backup has no ${copy.noun} ${wanted} at that time: check the name and --namespace, or choose an earlier time (--to)`,
       );
   }
   return items;

@@ -42,6 +42,8 @@ export interface CopyStep {
   readonly adds?: boolean;
   /** It is sent when everything else has been copied, as what lets workers begin must be. */
   readonly isLast?: boolean;
+  /** It is sent only when all steps before it have succeeded. */
+  readonly waits?: boolean;
   /** Returns how many of them were not written, because the cluster has newer ones. Default: a refusal is an error. */
   readonly kept?: (answer: Answer) => number;
 }

@@ -21,9 +21,9 @@ const STATES = ['failed', 'taken', 'waiting', 'delayed'];
 
 /**
  * Jobs get new ids. Those that workers had wait again, and only failed ones keep their count of attempts. Settings,
- * schedules and limits of groups that the running queue has are newer, and stay.
+ * schedules and limits of groups that the running queue has are newer, and stay. `changed` returns the push of a job.
  */
-export const copy: DataCopy = {
+export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
   noun: 'queue',
   item: 'job',
   names: (source) => namesIn(source, Queues.queues),
@@ -62,7 +62,7 @@ export const copy: DataCopy = {
     for (const state of STATES)
       for (const { id } of itemsIn(source, Queues.jobs, { name, state })) {
         const push = part.pushOf(name, id as number);
-        if (push !== null) yield { body: encoded(Queues.push, { ...push, name: as }), items: 1, adds: true };
+        if (push !== null) yield { body: encoded(Queues.push, { ...changed(push), name: as }), items: 1, adds: true };
       }
     if (unset['maxJobs'])
       yield {
@@ -83,7 +83,9 @@ export const copy: DataCopy = {
     if (op === QueueOp.unschedule) return `queue unschedule ${String(name)} ${String(which)}`;
     return which || from ? null : `queue discard ${String(name)}`;
   },
-};
+});
+
+export const copy: DataCopy = queueCopy((push) => push);
 
 function setup(operation: Parameters<typeof encoded>[0], fields: Fields): CopyStep {
   return { body: encoded(operation, fields), items: 0 };

@@ -181,6 +181,64 @@ await t.test('a namespace comes back under another name', async (t) => {
   );
 });
 
+await t.test('a second name, a folder within the backup, and a forgotten --to get advice', async (t) => {
+  t.match(await into('--map', 'orders', '--map', 'other'), { code: 2, stderr: /--map takes one name/ });
+  const [history] = readdirSync(`${backup}/histories`);
+  for (const folder of ['histories', `histories/${history!}`])
+    t.match(await cordwood(['inspect', `${backup}/${folder}`]), { code: 2, stderr: `give ${backup},` });
+  t.match(await into('--map', 'other', '--merge'), { code: 0, stderr: /nothing was added.*give --to/ });
+});
+
+await t.test('a merge restores the runs of a workflow whole, and leaves live ones alone', async (t) => {
+  const flows = Client.local(node, { namespace: 'flows' });
+  t.teardown(() => flows.close());
+  let isBroken = true;
+  const workflow = flows.workflow('echo', async (run, input: string) => {
+    await run.waitFor('go');
+    const stored = await run.step('store', () => input);
+    if (input === 'fails' && isBroken) throw new Error('broken');
+    const events = [];
+    for (let event; (event = await run.waitFor('say')) !== 'end'; ) events.push(event);
+    return [stored, ...events];
+  });
+  const workUntil = async (what: string, isReached: () => Promise<boolean>): Promise<void> => {
+    const stopping = new AbortController();
+    const working = workflow.work({ signal: stopping.signal, onError: () => undefined });
+    await until(what, isReached).finally(() => stopping.abort());
+    await working;
+  };
+  const ids = ['reused', 'live', 'lost', 'fails'];
+  for (const id of ids) {
+    await workflow.start(id, { id });
+    await workflow.send(id, 'go');
+  }
+  await workUntil('the steps', async () => {
+    const { failed, waiting, taken } = (await workflow.queue.status())!;
+    return failed === 1 && waiting + taken === 0;
+  });
+  const words = Array.from({ length: 8 }, (_, i) => `word ${i}`);
+  for (const word of words) await workflow.send('lost', 'say', word, { idempotencyKey: word });
+  await workflow.send('live', 'say', 'once');
+  const to = node.status().commitIndex;
+
+  await workflow.delete('lost');
+  await workflow.delete('reused');
+  await workflow.start('new', { id: 'reused' });
+  isBroken = false;
+  await workflow.retry('fails');
+  await workUntil('the event', async () => (await workflow.inspect('live'))!.events.length === 0);
+  await until('the backup', () => node.metrics().backup!.shippedIndex >= to);
+  t.match(await into('--to', String(to), '--namespace', 'flows', '--merge'), { code: 0 });
+  t.match(await workflow.queue.status(), { failed: 0 }, 'which would fail the run that was retried');
+
+  await workflow.send('reused', 'go');
+  await workflow.send('lost', 'say', words[0], { idempotencyKey: words[0] });
+  for (const id of ids) await workflow.send(id, 'say', 'end');
+  const results = Promise.all(ids.map((id) => workflow.result(id)));
+  await workUntil('the results', () => results.then(() => true));
+  t.strictSame(await results, [['new'], ['live', 'once'], ['lost', ...words], ['fails']]);
+});
+
 await t.test('a backup of one namespace holds no other', async (t) => {
   const file = `${dir}/copy.backup`;
   t.match(await cordwood(['backup', file, '--namespace', 'copy', '--addr', server.address]), {

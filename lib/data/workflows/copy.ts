@@ -1,0 +1,93 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { decodeValue, encodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import type { Result } from '../../../protocol/operations/operation.ts';
+import { writeArrayHeader } from '../../bytes/msgpack-in-place.ts';
+import { type CopySource, type CopyStep, type DataCopy, itemsIn, runOn } from '../../operations/data-copy.ts';
+import { copy as mapCopy } from '../maps/copy.ts';
+import { MapOp, Maps } from '../maps/operations.ts';
+import { queueCopy } from '../queues/copy.ts';
+import { type Head, idInList, listPrefix, RUN_STATES, RunKeys, storeName } from './layout.ts';
+
+/** Returns how a map or a queue with the runs of a workflow is copied; undefined for any other. */
+export function workflowCopy(kind: string, name: string): DataCopy | undefined {
+  if (!name.startsWith(storeName('')) || name.includes('/')) return undefined;
+  return kind === 'map' ? runs : kind === 'queue' ? jobs : undefined;
+}
+
+/**
+ * A run is copied whole, or not at all if the cluster has one with its id. Key by key, a live run would get back the events
+ * that it has received, and the steps of an earlier run with its id. So each key is written only while the run has no head, and
+ * the heads come last: until then, no worker sees the run.
+ */
+const runs: DataCopy = {
+  ...mapCopy,
+  *steps(source, name, { as }) {
+    function* put({ key, value, endMs }: Result): Generator<CopyStep> {
+      const ttlMs = typeof endMs === 'number' ? endMs - source.nowMs : undefined;
+      if (ttlMs !== undefined && ttlMs <= 0) return;
+      const body = putUnlessLive(as, key as string, value as Uint8Array, ttlMs);
+      yield { body, items: 1, kept: ({ status }) => Number(status === Status.conflict) };
+    }
+    for (const entry of inOrderOfArrival(source, name)) if (!isHead(entry)) yield* put(entry);
+    let waits = true;
+    for (const entry of itemsIn(source, Maps.list, { name, withValues: true })) {
+      if (!isHead(entry)) continue;
+      for (const step of put({ ...entry, value: withoutJob(entry['value'] as Uint8Array) }))
+        yield { ...step, waits };
+      waits = false;
+    }
+  },
+};
+
+/**
+ * A failed job stands for the run that has its id, and it gets a new one. Workers would take it for a job that has crashed
+ * them, and fail a run that has been retried since. One that waits only makes them look at the run.
+ */
+const jobs: DataCopy = queueCopy(({ failedTries: _tries, reason: _reason, ...push }) => push);
+
+/** Returns the keys of the run to which a key belongs; undefined for those of the workflow itself. */
+function keysOf(key: string): RunKeys | undefined {
+  if (RUN_STATES.some((state) => key.startsWith(listPrefix(state)))) return new RunKeys(idInList(key));
+  // An id has no control characters, and one ends it.
+  const [, id] = /^\w+\/(\P{Cc}+)\p{Cc}/u.exec(key) ?? [];
+  return id === undefined ? undefined : new RunKeys(id);
+}
+
+function isHead({ key }: Result): boolean {
+  return key === keysOf(key as string)?.head;
+}
+
+/** Yields the entries by their keys, but the events of a run by their revisions, since that is how they are received. */
+function* inOrderOfArrival(source: CopySource, name: string): Generator<Result> {
+  for (const entry of itemsIn(source, Maps.list, { name, withValues: true })) {
+    const key = entry['key'] as string;
+    const keys = keysOf(key);
+    if (keys === undefined || !key.startsWith(keys.inbox)) yield entry;
+    if (key !== keys?.head) continue;
+    const inbox = [...itemsIn(source, Maps.list, { name, prefix: keys.inbox, withValues: false })];
+    for (const event of inbox.sort((a, b) => (a['revision'] as number) - (b['revision'] as number)))
+      yield { ...runOn(source, Maps.get, { name, key: event['key'] }), key: event['key'] };
+  }
+}
+
+/** In another cluster, that id may be the job of another run, which a retry of this one would cancel. */
+function withoutJob(bytes: Uint8Array): Uint8Array {
+  const { failedJob, ...head } = decodeValue(bytes) as Head;
+  return failedJob === undefined ? bytes : encodeValue(head);
+}
+
+/** Encodes a `transact` that puts a key unless the map has that, or the head of its run. */
+function putUnlessLive(map: string, key: string, value: Uint8Array, ttlMs: number | undefined): Uint8Array {
+  const out = new ByteWriter(256 + value.length);
+  writeArrayHeader(out, 3);
+  const absent = [...new Set([key, keysOf(key)?.head ?? key])].map((each) => [map, each, 0]);
+  writeValue(out.u8(MapOp.transact), absent);
+  writeArrayHeader(out, 1);
+  writeArrayHeader(out, ttlMs === undefined ? 3 : 4);
+  writeValue(out, map);
+  writeValue(out, key);
+  out.bytes(value);
+  if (ttlMs !== undefined) writeValue(out, ttlMs);
+  return out.take();
+}
