@@ -80,7 +80,9 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
       });
       report(origin.text, to, items, options.json === true);
       if (isContinuous(given) && options.to === undefined && items.every(({ written }) => written === 0))
-        toStderr('nothing was added from the latest state. For the state before a mistake, give --to: inspect shows it');
+        toStderr(
+          'nothing was added from the latest state. For the state before a mistake, give --to: inspect shows it',
+        );
     } finally {
       forget();
       await past.close();

@@ -62,7 +62,8 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     for (const state of STATES)
       for (const { id } of itemsIn(source, Queues.jobs, { name, state })) {
         const push = part.pushOf(name, id as number);
-        if (push !== null) yield { body: encoded(Queues.push, { ...changed(push), name: as }), items: 1, adds: true };
+        if (push !== null)
+          yield { body: encoded(Queues.push, { ...changed(push), name: as }), items: 1, adds: true };
       }
     if (unset['maxJobs'])
       yield {

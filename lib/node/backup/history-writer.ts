@@ -278,9 +278,7 @@ export class HistoryWriter {
       this.#lookMs = runtime.now();
       const look = (): Promise<boolean> => this.#lacksBase(repository);
       if (!this.#isUpkeepDue && !(await leader.persist(CHECKING, BASE_RETRY_MS, signal, look))) continue;
-      const why = await leader.persist(CHECKING, BASE_RETRY_MS, signal, () =>
-        this.#check(repository),
-      );
+      const why = await leader.persist(CHECKING, BASE_RETRY_MS, signal, () => this.#check(repository));
       if (why !== null) await this.#shipBase(why, signal);
       this.#upkeepMs = runtime.now();
       // The log may have outgrown this base during its upload, and no further piece may come to notice that.

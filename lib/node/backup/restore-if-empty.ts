@@ -25,8 +25,18 @@ import { beginningAt, firstConfig } from './restored-log.ts';
 /** A predecessor that is alive needs one poll to notice the new claim, and a moment to ship the rest. */
 const HAND_OVER_MS = 4 * CLAIM_POLL_MS;
 const RELEASE_POLL_MS = 200;
-const STOP_PREDECESSOR = 'If the node before this one is still running, stop it in an orderly way, which ships a new base';
-const ADVISES_COMMAND = /--history|The last state before|is not encrypted/;
+const STOP_PREDECESSOR =
+  'If the node before this one is still running, stop it in an orderly way, which ships a new base';
+const BY_HAND = "write this node's directory with cordwood restore --id, and start it with the same settings";
+/** These errors speak of the command's options, which a node does not have. */
+const ADVICE: readonly (readonly [RegExp, string])[] = [
+  [
+    /^several clusters/,
+    'A node has no such option: move the folders of the other histories out of the backup',
+  ],
+  [/The last state before/, `${STOP_PREDECESSOR}. Otherwise ${BY_HAND}`],
+  [/^two copies|is not encrypted/, `To go on, ${BY_HAND}`],
+];
 
 /**
  * Fills the empty directory of a single node with the latest state in its backup. The node keeps the cluster's id and
@@ -147,10 +157,9 @@ async function checkNeverShipped(repository: Repository): Promise<void> {
   );
 }
 
-/** The advice of these errors is for the command, whose options a node does not have. */
 function withAdvice(error: unknown): never {
-  if (!CordwoodError.is(error) || !ADVISES_COMMAND.test(error.message)) throw error;
-  const repair = error.code === 'BACKUP_DAMAGED' ? `${STOP_PREDECESSOR}. Otherwise` : 'A node does not choose, so';
-  const advice = `${repair} write this node's directory with cordwood restore --id, and start it with the same settings`;
+  if (!CordwoodError.is(error)) throw error;
+  const [, advice] = ADVICE.find(([pattern]) => pattern.test(error.message)) ?? [];
+  if (advice === undefined) throw error;
   throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
 }

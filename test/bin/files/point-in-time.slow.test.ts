@@ -198,7 +198,7 @@ await t.test('a merge restores the runs of a workflow whole, and leaves live one
     const stored = await run.step('store', () => input);
     if (input === 'fails' && isBroken) throw new Error('broken');
     const events = [];
-    for (let event; (event = await run.waitFor('say')) !== 'end'; ) events.push(event);
+    for (let event; (event = await run.waitFor('say')) !== 'end';) events.push(event);
     return [stored, ...events];
   });
   const workUntil = async (what: string, isReached: () => Promise<boolean>): Promise<void> => {

@@ -120,38 +120,41 @@ await t.test(
   },
 );
 
-await t.test('objects that are deleted neither make a node begin empty, nor stop the one with the data', async (t) => {
-  const dir = testDir(t);
-  const store = new MemoryStore();
-  const settings = { store, restoreIfEmpty: true };
-  const remove = (names: string[]): void => names.forEach((name) => store.objects.delete(name));
-  const first = await start(t, `${dir}/1`, settings);
-  await shipped(first);
-  for (const value of [1, 2, 3]) {
-    await first.client.map('orders').put('a', value);
+await t.test(
+  'objects that are deleted neither make a node begin empty, nor stop the one with the data',
+  async (t) => {
+    const dir = testDir(t);
+    const store = new MemoryStore();
+    const settings = { store, restoreIfEmpty: true };
+    const remove = (names: string[]): void => names.forEach((name) => store.objects.delete(name));
+    const first = await start(t, `${dir}/1`, settings);
     await shipped(first);
-  }
-  remove([store.namesIn('log').at(-2)!]);
-  await t.rejects(start(t, `${dir}/2`, settings), {
-    code: 'BACKUP_DAMAGED',
-    message: /are missing.*cordwood restore --id/,
-  });
-  remove(store.namesIn('bases'));
-  await t.rejects(start(t, `${dir}/2`, settings), { code: 'BACKUP_DAMAGED', message: /no base/ });
-  t.equal(first.node.failure, null);
-  await first.close();
-  const second = await start(t, `${dir}/2`, settings);
-  t.equal(await second.client.map('orders').get('a'), 3, 'close has shipped a new base');
-  for (const value of [4, 5]) {
-    await second.client.map('orders').put('a', value);
-    await shipped(second);
-  }
-  remove([store.namesIn('log').at(-2)!]);
-  await second.close();
-  t.ok(await findRestorePoint(store.repository(), {}), 'also for a hole in the log');
-  remove([...store.namesIn('bases'), ...store.namesIn('log')]);
-  await t.rejects(start(t, `${dir}/3`, settings), { code: 'BACKUP_DAMAGED', message: /no base/ });
-});
+    for (const value of [1, 2, 3]) {
+      await first.client.map('orders').put('a', value);
+      await shipped(first);
+    }
+    remove([store.namesIn('log').at(-2)!]);
+    await t.rejects(start(t, `${dir}/2`, settings), {
+      code: 'BACKUP_DAMAGED',
+      message: /are missing.*cordwood restore --id/,
+    });
+    remove(store.namesIn('bases'));
+    await t.rejects(start(t, `${dir}/2`, settings), { code: 'BACKUP_DAMAGED', message: /no base/ });
+    t.equal(first.node.failure, null);
+    await first.close();
+    const second = await start(t, `${dir}/2`, settings);
+    t.equal(await second.client.map('orders').get('a'), 3, 'close has shipped a new base');
+    for (const value of [4, 5]) {
+      await second.client.map('orders').put('a', value);
+      await shipped(second);
+    }
+    remove([store.namesIn('log').at(-2)!]);
+    await second.close();
+    t.ok(await findRestorePoint(store.repository(), {}), 'also for a hole in the log');
+    remove([...store.namesIn('bases'), ...store.namesIn('log')]);
+    await t.rejects(start(t, `${dir}/3`, settings), { code: 'BACKUP_DAMAGED', message: /no base/ });
+  },
+);
 
 await t.test('a copy of the directory that starts first does not take over the history', async (t) => {
   const dir = testDir(t);
@@ -169,6 +172,12 @@ await t.test('a copy of the directory that starts first does not take over the h
   const point = await findRestorePoint(store.repository(), {});
   t.equal(point.history.name, again.node.metrics().backup!.history);
   t.equal(point.passedOver.length, 1);
+  await again.close();
+  const diskless = { store, restoreIfEmpty: true };
+  await t.rejects(start(t, `${dir}/empty`, diskless), { code: 'CONFLICT', message: /move the folders/ });
+  for (const name of store.objects.keys())
+    if (name.startsWith(point.passedOver[0]!.history.folder)) store.objects.delete(name);
+  t.equal(await (await start(t, `${dir}/empty`, diskless)).client.map('orders').get('a'), 2);
 });
 
 await t.test('wrong settings are refused, and repeat no secret', async (t) => {
