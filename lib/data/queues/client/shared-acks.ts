@@ -44,6 +44,10 @@ export class SharedAcks {
     this.#queue = queue;
   }
 
+  get isEmpty(): boolean {
+    return this.#jobs.length === 0;
+  }
+
   /**
    * Sends the ack in a microtask, or with `mayWait` before the client's next call or at `flush`. `note` is passed on to the
    * listener.

@@ -90,7 +90,9 @@ for (const end of ['stop', 'close'] as const)
 
 t.test('acks stop waiting when a job has had to wait for one', async (t) => {
   const { stream, waitsMs } = await start(t, { maxTaken: 1 });
-  await stream(50);
-  t.equal(waitsMs.length, 70);
-  t.ok(Math.max(...waitsMs.slice(20)) < GAP_MS, `${Math.max(...waitsMs.slice(20))} ms`);
+  await stream(80);
+  t.equal(waitsMs.length, 100);
+  const longestMs = Math.max(...waitsMs.slice(50));
+  t.ok(Math.max(...waitsMs) > GAP_MS, 'it has happened');
+  t.ok(longestMs < GAP_MS, `${longestMs} ms`);
 });

@@ -6,8 +6,13 @@ const NEEDED_CREDIT = 8;
 /** So one ack in 32 leaves at once, and its take shows whether the others may still wait. */
 const DELAY_COST = 1 / 32;
 const FOUND_COST = 3;
-/** Where a job has had to wait for an ack, as under `maxTaken`, that happens to one in a thousand at most. */
-const HARM_COST = 1000;
+/**
+ * After a job has had to wait for an ack, this many acks leave at once. A push that comes at the wrong moment looks the
+ * same, so the cost grows only if it keeps happening, as under `maxTaken`.
+ */
+const FIRST_HARM_COST = 16;
+const HARM_GROWTH = 4;
+const MAX_HARM_COST = 1024;
 
 /**
  * Decides whether the ack of a worker with idle slots waits for its next take. At moderate rates, an ack with a take that
@@ -16,6 +21,7 @@ const HARM_COST = 1000;
  */
 export class AckDelay {
   #credit = 0;
+  #harmCost = FIRST_HARM_COST;
   #lastMs = -Infinity;
 
   /** Called when a job has succeeded. Returns whether its ack waits. */
@@ -24,6 +30,7 @@ export class AckDelay {
     this.#lastMs = nowMs;
     if (!isFrequent || this.#credit < NEEDED_CREDIT) return false;
     this.#credit -= DELAY_COST;
+    this.#harmCost = Math.max(this.#harmCost - 1, FIRST_HARM_COST);
     return true;
   }
 
@@ -35,6 +42,7 @@ export class AckDelay {
 
   /** Called when a late ack has set a job free: the take behind it has found one for which the leader had called nobody. */
   harmed(): void {
-    this.#credit = -HARM_COST;
+    this.#credit = -this.#harmCost;
+    this.#harmCost = Math.min(HARM_GROWTH * this.#harmCost, MAX_HARM_COST);
   }
 }

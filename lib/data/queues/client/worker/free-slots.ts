@@ -121,7 +121,10 @@ export class FreeSlots<Value> {
     return slots;
   }
 
-  readonly #fillOverdue = (): void => this.#refill(this.#endDelay(), 'overdue');
+  readonly #fillOverdue = (): void => {
+    // If the acks have left with another call, the take may find what that call has pushed.
+    this.#refill(this.#endDelay(), this.#deps.source.acks.isEmpty ? 'other' : 'overdue');
+  };
 
   readonly #fillFresh = (): void => {
     const slots = this.#fresh + this.#endDelay();
