@@ -55,7 +55,9 @@ export class Rewind {
     if (!this.isWanted || this.#isRunning || now < this.#retryMs || snapshots.counts.running) return;
     if (this.reach === Infinity) this.end();
     else if (core.role === 'leader') {
-      if (hasSuccessor && now - this.#wantedSinceMs < options.electionTimeoutMs) return;
+      // If all nodes have damage, none is fit to take over, and each wait would add to the outage.
+      const patienceMs = core.transferring ? options.electionTimeoutMs : options.heartbeatMs;
+      if (hasSuccessor && now - this.#wantedSinceMs < patienceMs) return;
       core.stepDown();
       wake();
     } else {
