@@ -133,3 +133,25 @@ t.test('a cache that is refused its marks says so', async (t) => {
   t.equal(await client.cache('pages', { ttlMs: 60_000 }).fetch('home', () => 'text'), 'text');
   t.match((await warned).message, /may store a value that was deleted.*"cache:pages\/loading"/);
 });
+
+t.test('a workflow in a full namespace keeps its results, and its runs can be deleted', async (t) => {
+  const client = await (await shared.user('tight', { namespace: 'tight' })).connect();
+  let calls = 0;
+  const flow = client.workflow('report', (run) => run.step('a', () => ++calls, { maxTries: 1 }));
+  await flow.start(undefined, { id: 'empty' });
+  await flow.start(null, { id: 'small' });
+  await flow.start('x'.repeat(20_000), { id: 'large' });
+  shared.file.namespaces = { tight: { maxBytes: 10_000 } };
+  await shared.reload();
+  await t.rejects(flow.start(null), { code: 'MEMORY_FULL' });
+  t.equal(await flow.start(null, { id: 'small' }), 'small', 'a repeat needs no room');
+  t.ok(await flow.delete('empty'));
+  const stop = new AbortController();
+  const working = flow.work({ signal: stop.signal });
+  await until('both steps have run', () => calls === 2);
+  t.ok(await flow.delete('large'));
+  t.ok((await flow.result('small')) <= 2);
+  stop.abort();
+  await working;
+  t.equal(calls, 2);
+});
