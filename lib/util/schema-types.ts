@@ -17,10 +17,30 @@ type Holder = Record<PropertyKey, unknown>;
 
 /** Reading must not start their work, which may be a query of a database. */
 const asynchronous = new WeakSet<StandardSchema>();
+/** Those that have accepted a value at once. */
+const synchronous = new WeakSet<StandardSchema>();
 const examined = new WeakSet<StandardSchema>();
 
-export function noteAsynchronous(schema: StandardSchema): void {
-  asynchronous.add(schema);
+/**
+ * Validates a value, and learns whether the schema is asynchronous. A promise does not prove that: Zod also returns one, which
+ * rejects, if a transformation throws. One such value must not cost all later ones their types.
+ */
+export function validate(
+  schema: StandardSchema,
+  value: unknown,
+): SchemaResult<unknown> | Promise<SchemaResult<unknown>> {
+  const result = schema['~standard'].validate(value);
+  if (!isPending(result)) {
+    if (!result.issues) synchronous.add(schema);
+    return result;
+  }
+  const isPresumed = !synchronous.has(schema) && !asynchronous.has(schema);
+  if (isPresumed) asynchronous.add(schema);
+  result.then(
+    () => asynchronous.add(schema),
+    () => isPresumed && asynchronous.delete(schema),
+  );
+  return result;
 }
 
 /** Returns a stored value with the types of the schema's output. One that does not fit the schema is returned as it is. */
@@ -31,12 +51,8 @@ export function typed(schema: StandardSchema | undefined, stored: unknown): unkn
   const tried = new Map<string, number>();
   try {
     for (let round = 0; round < MAX_ROUNDS; round++) {
-      const result = schema['~standard'].validate(input.value);
-      if (isPending(result)) {
-        noteAsynchronous(schema);
-        result.then(undefined, () => undefined);
-        break;
-      }
+      const result = validate(schema, input.value);
+      if (isPending(result)) break;
       if (!result.issues) return graft(stored, result.value);
       const paths = new Map(
         Array.from(result.issues, keysOf).map((keys) => [keys.map(String).join('\0'), keys]),

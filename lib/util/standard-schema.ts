@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../protocol/errors.ts';
-import { isPending, noteAsynchronous, warnOfLostTypes } from './schema-types.ts';
+import { isPending, validate, warnOfLostTypes } from './schema-types.ts';
 import { warnOnce } from './warn-once.ts';
 import type { SchemaIssue, SchemaResult, StandardSchema } from './schema-interface.ts';
 
@@ -49,8 +49,7 @@ export async function sendChecked<T>(
   send: (outputs: unknown[]) => Promise<T>,
   isReadBack = true,
 ): Promise<T> {
-  const pending = Array.from(values, (value) => schema['~standard'].validate(value));
-  if (pending.some(isPending)) noteAsynchronous(schema);
+  const pending = Array.from(values, (value) => validate(schema, value));
   const results = pending.some(isPending)
     ? await Promise.all(pending.map(async (result) => result))
     : (pending as SchemaResult<unknown>[]);
@@ -64,13 +63,12 @@ export async function sendChecked<T>(
 /** Like `sendChecked`, for calls that return no promise. */
 export function checkNow(schema: StandardSchema | undefined, value: unknown, what: string): unknown {
   if (schema === undefined) return value;
-  const result = schema['~standard'].validate(value);
+  const result = validate(schema, value);
   if (!isPending(result)) {
     const output = outputOf(result, 'the value', what);
     warnOfLostTypes(schema, output, what, true);
     return output;
   }
-  result.then(undefined, () => undefined);
   const message = `the schema of ${what} is asynchronous, and changes in a transaction are not: check the value first`;
   throw new CordwoodError('BAD_OPTION', message);
 }

@@ -91,3 +91,30 @@ t.test('a schema that cannot restore its types causes a warning', async (t) => {
   await client.map('flags', { schema: schemaOf({ n: only('boolean', BigInt) }) }).put('a', { n: true });
   t.match(warn(), [{ args: [/^value\.n of the map "flags" will be read as a number/] }]);
 });
+
+t.test('a value on which the schema throws costs no other value its types', async (t) => {
+  /** Like Zod, which turns what a transformation throws into a rejected promise. */
+  const throwing = (): StandardSchema<Fields, Fields> => {
+    const inner = schemaOf({ n: only('bigint') })['~standard'];
+    const validate: typeof inner.validate = (value) =>
+      (value as Fields)['odd'] === true ? Promise.reject(new Error('odd')) : inner.validate(value);
+    return { '~standard': { ...inner, validate } };
+  };
+  const queue = client.queue('odd', { schema: throwing() });
+  await t.rejects(queue.push({ n: 1n, odd: true }), /odd/);
+  await queue.push({ n: 2n });
+  await client.queue('odd').pushMany([{ n: 3, odd: true }, { n: 4 }]);
+  t.strictSame(
+    (await queue.takeMany(3)).map(({ value }) => value),
+    [{ n: 2n }, { n: 3, odd: true }, { n: 4n }],
+  );
+});
+
+t.test('reads start the checks of an asynchronous schema only once', async (t) => {
+  let checks = 0;
+  const validate = async (value: unknown): Promise<{ value: unknown }> => (checks++, { value });
+  const slow: StandardSchema = { '~standard': { ...schema['~standard'], validate } };
+  for (const value of [1, 2]) t.equal(typed(slow, value), value);
+  await Promise.resolve();
+  t.strictSame([typed(slow, 3), checks], [3, 1]);
+});
