@@ -9,6 +9,9 @@ const ANY = '…';
 /** A quoted text belongs to its word, with its spaces. The apostrophe of "can't" opens no quote. */
 const WORD = /(?:(?<![A-Za-z])'[^'\n]{0,200}'|"[^"\n]{0,200}"|[^ \t\r\n])+/g;
 const VARIES = /[0-9@/"<]|(?<![A-Za-z])'/;
+/** What can be an address, a number or a path inside a word. */
+const TOKEN = /[A-Za-z0-9_.+%@/-]+/g;
+const TOKEN_VARIES = /[0-9@/]/;
 /** 429 and 500 are different troubles, unlike the users 429 and 500. */
 const STATUS = /^[1-5][0-9][0-9][:,.)]?$/;
 const BEFORE_STATUS = /^\(?(?:[Ss]tatus|[Cc]ode|HTTP|SMTP|[Ee]rror):?$/;
@@ -24,14 +27,22 @@ export function patternOf(reason: string): string {
   const words = wordsOf(reason);
   const isStatus = (word: string, i: number): boolean =>
     STATUS.test(word) && (i === 0 || BEFORE_STATUS.test(words[i - 1]!));
-  return words.map((word, i) => (VARIES.test(word) && !isStatus(word, i) ? ANY : word)).join(' ');
+  const kept = words.map((word, i) => (VARIES.test(word) && !isStatus(word, i) ? ANY : word));
+  if (!saysNothing(kept)) return kept.join(' ');
+  // JSON, or a language without spaces. `{"code":"declined"}` and `{"code":"busy"}` must not be discarded as one row.
+  return words.join(' ').replace(TOKEN, (token) => (TOKEN_VARIES.test(token) ? ANY : token));
 }
 
 /** Returns a text that is true of two reasons with this pattern: it keeps only the words in which they agree. */
 export function commonReason(a: string, b: string, pattern: string): string {
   if (a === b) return a;
   const [ofA, ofB] = [wordsOf(a), wordsOf(b)];
-  return ofA.length === ofB.length ? ofA.map((word, i) => (word === ofB[i] ? word : ANY)).join(' ') : pattern;
+  const shared = ofA.map((word, i) => (word === ofB[i] ? word : ANY));
+  return ofA.length !== ofB.length || saysNothing(shared) ? pattern : shared.join(' ');
+}
+
+function saysNothing(words: readonly string[]): boolean {
+  return words.every((word) => word === ANY);
 }
 
 function wordsOf(reason: string): string[] {

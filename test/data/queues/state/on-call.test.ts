@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { FailureSummary } from '../../../../lib/data/queues/client/job-types.ts';
 import { Queues as Table } from '../../../../lib/data/queues/operations.ts';
-import { patternOf } from '../../../../lib/data/queues/reason-pattern.ts';
+import { commonReason, patternOf } from '../../../../lib/data/queues/reason-pattern.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { RecordedJobs } from '../support/attempts.ts';
 
@@ -86,9 +86,13 @@ t.test('patterns never change, because commands in the log choose jobs by them',
     ["can't find 'Ann Lee' in \"a b\"", "can't find … in …"],
     ['GET https://example.org/ann failed:\n  ann@example.org', 'GET … failed: …'],
     ['a '.repeat(50), `${'a '.repeat(40)}…`],
+    ['{"code":"declined","to":"ann@example.org"}', '{"code":"declined","to":"…"}'],
+    ['邮箱ann@example.org不存在', '邮箱…不存在'],
+    ['ann@example.org 17', '… …'],
     ['', ''],
   ] as const)
     t.equal(patternOf(reason), pattern);
+  t.equal(commonReason('{"id":1}', '{"id":2}', patternOf('{"id":1}')), '{"id":…}');
 });
 
 t.test('delayed jobs can be run now', async (t) => {
