@@ -37,6 +37,7 @@ for (const [kind, refusal] of Object.entries(KINDS))
     const [before, client] = [clientOf(), clientOf(kind === 'quota' ? 100 : undefined)];
     await before.queue('q').pushMany([text(500), text(500), text(500), text(500)]);
     await before.queue('q').schedule('old', { everyMs: 3_600_000 }, null);
+    const keyed = await before.queue('keyed').push(text(200), { key: 'k' });
     await before.counter('c').add(1);
     await before.map('m').put('a', text(200));
     await before.push('s', text(300));
@@ -90,6 +91,18 @@ for (const [kind, refusal] of Object.entries(KINDS))
         client.map('m').transact({ changes: [deletion, deletion, { key: 'b', value: text(bytes) }] });
       await t.rejects(move(300), full);
       await t.resolves(move(200));
+    });
+
+    t.test('a push passes if it only finds or replaces the job with its key', async (t) => {
+      const push = (bytes: number, key: string, debounce = false): Promise<number> =>
+        client.queue('keyed').push(text(bytes), { key, debounce });
+      t.strictSame([await push(300, 'k'), await push(200, 'k', true)], [keyed, keyed]);
+      await t.rejects(push(201, 'k', true), full);
+      await t.rejects(push(1, 'other'), full);
+      await client.queue('keyed').take();
+      await t.rejects(push(1, 'k', true), full, 'a successor is a new job');
+      await client.queue('keyed').cancel('k');
+      await t.rejects(push(1, 'k'), full, 'so is the next after a cancelled one');
     });
 
     t.test('an app can start, also with a queue that is new', async (t) => {

@@ -3,6 +3,7 @@ import { QueueOp } from '../operations.ts';
 import type { JobCursor } from './job-cursor.ts';
 import { JOB_BYTES, type JobStore } from './job-store.ts';
 import type { QueueCommand } from './queue-command.ts';
+import { State } from './queue-head.ts';
 
 /* What a command that has been read does to the size of the queues. The cursor is only read into. */
 
@@ -15,12 +16,25 @@ export function spaceUseOf(op: number, command: QueueCommand, jobs: JobStore, jo
       return jobs.findQueue(job, command.name) && jobs.scheduleIds.idOf(job.key.queue, command.schedule) > 0
         ? 'replaces'
         : 'supports';
+    case QueueOp.push:
+      return addsNoData(command, jobs, job) ? 'replaces' : 'adds';
     case QueueOp.setGroup:
     case QueueOp.pause:
       return 'supports';
     default:
       return 'adds';
   }
+}
+
+/** Whether a push only finds the job that has its key, or gives it a value that is no longer. */
+function addsNoData({ name, key, debounce, value }: QueueCommand, jobs: JobStore, job: JobCursor): boolean {
+  if (!key.isGiven || !jobs.findQueue(job, name)) return false;
+  job.key.id = jobs.keys.idOf(job.key.queue, key);
+  if (!jobs.readAny(job) || job.extras.isCancelled) return false;
+  if (debounce.number === 0) return true;
+  jobs.readBody(job);
+  // A job that a worker has is not replaced, but gets a successor.
+  return job.state !== State.taken && value.end - value.start <= job.body.position - job.valueAt;
 }
 
 /** See `GROWTH`. */
