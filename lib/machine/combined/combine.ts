@@ -195,8 +195,9 @@ class CombinedMachine implements StateMachine {
     Object.assign(this, { nested: this[NESTED], versions: this[VERSIONS] });
     const names = new Set([name]);
     for (const part of parts) {
-      if (names.has(part.name) || part.name.includes('.'))
-        throw badOption(`the name of the part "${part.name}" is taken or has a dot`);
+      if (part.name.includes('.')) throw badOption(`the name of the part "${part.name}" has a dot`);
+      if (names.has(part.name))
+        throw badOption(`the name "${part.name}" is taken: give the part none of ${[...names].join(', ')}`);
       names.add(part.name);
       this.#assign(part);
     }
