@@ -14,7 +14,12 @@ export interface Footprint {
   readonly ticket?: number;
   /** Whether it has conditions. Its client may then have to send it anew, so later writes cannot count on coming after it. */
   readonly isConditional?: boolean;
+  /** Whether it only renews a lease, and so may overtake the writes of its client. Behind them, a short lease would end. */
+  readonly isRenewal?: boolean;
 }
+
+export const NO_FOOTPRINT: Footprint = { spans: [] };
+export const RENEWAL_FOOTPRINT: Footprint = { spans: [], isRenewal: true };
 
 /** Returns the footprint of a request `[op, name, …]` that concerns all that has this name. */
 export function footprintOfName(part: object, bytes: Uint8Array, start: number, end: number): Footprint {

@@ -3,12 +3,12 @@ import { frameSession } from '../../../protocol/client/client-codec.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { FOOTPRINT } from '../../machine/abilities.ts';
 import { ask } from '../../machine/router.ts';
-import type { Footprint } from '../../machine/write-holds.ts';
+import { type Footprint, NO_FOOTPRINT } from '../../machine/write-holds.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 
-/** A write waits this long at most, unless it meets a longer hold itself. It may be one that renews a lease. */
+/** A write waits this long at most, unless it meets a longer hold itself. It may be one that keeps an entry from expiring. */
 const MAX_WAIT_MS = 2000;
 /** A hold may end this much later than it said when a write met it, because a slow transaction asks for it twice. */
 const SLACK_MS = 250;
@@ -16,7 +16,6 @@ const SLACK_MS = 250;
 const MAX_BYTES = 16 << 20;
 /** Memory of a held write, besides its bytes. */
 const OVERHEAD_BYTES = 512;
-const NO_FOOTPRINT: Footprint = { spans: [] };
 
 interface HeldWrite {
   readonly frame: Uint8Array;
@@ -155,9 +154,9 @@ export class HeldRivals {
     return untilMs === 0 ? 0 : Math.max(1, untilMs - this.#clusterMs);
   }
 
-  /** Whether an earlier write of the sender waits. The commit for which the others wait overtakes those, too. */
-  #mustFollow(sender: unknown, { ticket = 0 }: Footprint): boolean {
-    return this.#senders.has(sender) && !this.#deps.state.holds.has(ticket);
+  /** Whether an earlier write of the sender waits. Renewals overtake those, as does the commit for which the others wait. */
+  #mustFollow(sender: unknown, { ticket = 0, isRenewal = false }: Footprint): boolean {
+    return !isRenewal && this.#senders.has(sender) && !this.#deps.state.holds.has(ticket);
   }
 
   #footprintOf(bytes: Uint8Array, at: number, next: number): Footprint {

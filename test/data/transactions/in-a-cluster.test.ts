@@ -2,6 +2,7 @@
 import t from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { Client, Transaction } from '../../../lib/client/index.ts';
+import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { MAX_STEPS } from '../../../lib/data/transactions/operations.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
@@ -321,6 +322,32 @@ t.test(
     );
   },
 );
+
+t.test('renewals overtake a write of their client that a hold delays', async (t) => {
+  const bank = await new Bank().open();
+  const [client, rival] = [bank.simulation.client(), bank.simulation.client()];
+  await bank.done(rival.queue('jobs').push(1));
+  const job = (await bank.done(rival.queue('jobs').take()))!;
+  await bank.done(rival.send([LockOp.acquire, 'import', 'me', 60_000]));
+  void bank.sleep(100).then(() => rival.counter('hot').add());
+  const slow = client.transaction(async (tx) => {
+    bank.runs++;
+    tx.counter('copy').add(await tx.counter('hot').get());
+    await bank.sleep(1500);
+  });
+  await bank.simulation.until('a hold', () => bank.runs === 2, 9000);
+  const order: string[] = [];
+  const calls = Object.entries({
+    hot: rival.counter('hot').add(),
+    cold: rival.counter('cold').add(),
+    job: job.extend(),
+    lock: rival.send([LockOp.renew, 'import', 'me', 60_000]),
+  }).map(([name, call]) => call.then(() => order.push(name)));
+  await bank.simulation.run(500);
+  t.strictSame(order.toSorted(), ['job', 'lock']);
+  await bank.done(Promise.all([slow, ...calls]));
+  t.strictSame([order.slice(2), bank.runs], [['hot', 'cold'], 2]);
+});
 
 t.test('without the new levels, transactions have views and ask for nothing new by themselves', async (t) => {
   const bank = await new Bank({ features: () => RELEASE_0_2.features }).open();

@@ -2,7 +2,7 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
-  CLASSIFY,
+  CLASSIFY, FOOTPRINT,
   PAUSE_COMMANDS,
   PREFETCH,
   type SpaceUse,
@@ -10,6 +10,7 @@ import {
   TOPIC_OF,
   WORK,
 } from '../../../machine/abilities.ts';
+import { type Footprint, NO_FOOTPRINT, RENEWAL_FOOTPRINT } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CollectionPart, commandName } from '../../../machine/combined/define-part.ts';
 import type { CollectionDefinition } from '../../../machine/defined/collection-machine.ts';
@@ -183,6 +184,11 @@ export class RulesPart extends CollectionPart {
   /** @internal */
   [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
     return spaceUseOf(commandName(bytes, start, end), end - start);
+  }
+
+  /** @internal */
+  [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
+    return commandName(bytes, start, end) === 'extendLocks' ? RENEWAL_FOOTPRINT : NO_FOOTPRINT;
   }
 
   /** @internal */

@@ -20,7 +20,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
-import { ATTACH, CLASSIFY, type SpaceUse, TOPIC_OF } from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, FOOTPRINT, type SpaceUse, TOPIC_OF } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -34,6 +34,7 @@ import type {
   MachineContext,
 } from '../../../machine/state-machine.ts';
 import { topicOf, type Topics } from '../../../machine/topics.ts';
+import { type Footprint, NO_FOOTPRINT, RENEWAL_FOOTPRINT } from '../../../machine/write-holds.ts';
 import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { ClaimKey, TIME_BYTES, ZERO_IN_NAME } from './claim.ts';
 import { LockTable } from './lock-table.ts';
@@ -148,6 +149,11 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     if (this.makesRoom(bytes, start, end)) return 'frees';
     // An app may need a lock to start, or to work off a job, and the claim ends by itself.
     return opOf(bytes, start, end) === LockOp.acquire ? 'supports' : 'adds';
+  }
+
+  /** @internal */
+  [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
+    return opOf(bytes, start, end) === LockOp.renew ? RENEWAL_FOOTPRINT : NO_FOOTPRINT;
   }
 
   levelOf(bytes: Uint8Array, start: number, end: number): number {

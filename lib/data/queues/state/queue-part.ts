@@ -23,7 +23,7 @@ import {
   WORK,
 } from '../../../machine/abilities.ts';
 import type { PartView } from '../../../machine/read-views.ts';
-import { type Footprint, footprintOfName } from '../../../machine/write-holds.ts';
+import { type Footprint, footprintOfName, RENEWAL_FOOTPRINT } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -194,7 +194,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   /** @internal */
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
     // A lease that is renewed late may end, and renewing changes no size.
-    if (opOf(bytes, start, end) === QueueOp.extend) return { spans: [] };
+    if (opOf(bytes, start, end) === QueueOp.extend) return RENEWAL_FOOTPRINT;
     return footprintOfName(this, bytes, start, end);
   }
 
