@@ -71,6 +71,8 @@ export interface PartCalls {
 export interface PinningCalls extends PartCalls {
   /** The client's limit for one call. */
   readonly timeoutMs: number;
+  /** Whether the rate of the client's token holds calls back. */
+  readonly isHeldBack: () => boolean;
   /** Called while an answer is decoded: keeps the connection that has brought it open, also if the client moves on. */
   readonly pin: () => PinnedConnection;
   /** Sends a query of the level `lease`. Without options, such calls share their bookkeeping. */

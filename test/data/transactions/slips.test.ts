@@ -219,6 +219,15 @@ t.test('a key that is used for another transaction is refused where that can be 
   await t.rejects(client.transaction(refund, { fingerprint: 1 }), { code: 'BAD_OPTION' });
 });
 
+t.test('the order of properties is no part of a fingerprint', async (t) => {
+  const pay = (fingerprint: object): Promise<void> =>
+    client.transaction((tx) => tx.counter('reordered').add(), { idempotencyKey: 'reordered', fingerprint });
+  await pay({ cents: 5, via: { from: 'ann', to: 'bob' } });
+  await pay({ via: { to: 'bob', from: 'ann' }, cents: 5 });
+  await t.rejects(pay({ cents: 5, via: { from: 'bob', to: 'ann' } }), { code: 'KEY_REUSED' });
+  t.equal(await client.counter('reordered').get(), 1);
+});
+
 t.test('a job is acknowledged also when its transaction is a repeat', async (t) => {
   const queue = client.queue('payments');
   await queue.pushMany(['order-9', 'order-9']);

@@ -41,6 +41,21 @@ t.test('calls outlast their timeout, in order, and renewals overtake them', asyn
   t.ok((await sizes).every((size, i) => size === i + 1));
 });
 
+t.test('a transaction outlasts its timeout, unless its own function uses it up', async (t) => {
+  const app = await (await shared.user('reporter', { requestsPerSecond: 50 })).connect();
+  await operator.create('ahead');
+  const pushes = Promise.all(upTo(5_000).map((i) => app.push('ahead', i)));
+  await until('the rate holds calls back', async () => (await operator.size('ahead')) > 60);
+  const patient = app.transaction(
+    async (tx) => (await Promise.all(upTo(1_000).map((i) => tx.counter(`c${i}`).get()))).length,
+    { timeoutMs: 2_000 },
+  );
+  await t.rejects(app.transaction(() => new Promise(() => undefined), { timeoutMs: 2_500 }), { code: 'TIMEOUT' });
+  await liftRate('reporter');
+  t.equal(await patient, 1_000);
+  await pushes;
+});
+
 t.test('a call that is aborted while it is held back has not run, and never will', async (t) => {
   const app = await (await shared.user('patient', { bytesPerSecond: 1_000 })).connect();
   await app.push('large', 'first');

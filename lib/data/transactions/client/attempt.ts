@@ -193,6 +193,11 @@ export class Attempt {
     return this.#phase === Phase.running;
   }
 
+  /** @internal Whether the function runs, or waits for something else than a read. */
+  get isInFunction(): boolean {
+    return this.isRunning && this.#readsUnderWay === 0;
+  }
+
   /** @internal */
   conditionsSoFar(): readonly Step[] | null {
     return this.isOverflowing || this.unchecked > 0 ? null : this.observed;

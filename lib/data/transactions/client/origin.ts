@@ -1,5 +1,7 @@
 import { createHash } from 'node:crypto';
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { unorderedChecksum } from '../../../bytes/unordered-checksum.ts';
 import type { Runtime } from '../../../util/runtime.ts';
 import type { Step } from './steps.ts';
 
@@ -30,6 +32,12 @@ export function nonceOf(runtime: Runtime): number {
 
 export function hashOf(content: string | Uint8Array): number {
   return createHash('sha256').update(content).digest().readUIntBE(0, 6);
+}
+
+/** A request that is sent again may have its properties in another order. Told to use a new key, its sender would pay twice. */
+export function fingerprintOf(value: unknown): number {
+  const bytes = encodeValue(value);
+  return unorderedChecksum(bytes, 0, bytes.length);
 }
 
 export function targetsOf(steps: readonly Step[]): number[] {

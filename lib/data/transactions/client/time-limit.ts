@@ -11,7 +11,8 @@ const LATE_MS = 5;
 /**
  * Ends the waits of a transaction at its time limit or its signal. No commit is under way during any of them.
  *
- * Like the timeout of a call, it nearly stands still while others block the event loop. Time in the function always counts.
+ * Like the timeout of a call, it nearly stands still while others block the event loop, or while a rate holds calls back.
+ * Time in the function always counts.
  */
 export class TimeLimit {
   untilMs: number;
@@ -22,6 +23,8 @@ export class TimeLimit {
   error: CordwoodError | null = null;
   /** Ends the present wait. */
   onOver: ((error: CordwoodError) => void) | null = null;
+  /** The latest attempt. */
+  attempt: { readonly isInFunction: boolean } | null = null;
   /** Ends the sentence of a timeout. */
   advice = '';
   /** Where `TimeLimits` has it. */
@@ -87,12 +90,15 @@ export class TimeLimit {
 /** The time limits of one client. They share a timer. */
 export class TimeLimits {
   readonly #runtime: Runtime;
+  readonly #isHeldBack: () => boolean;
   /** No `Set`: its outgrown tables would keep ended transactions alive until the next full collection. */
   readonly #running: TimeLimit[] = [];
   #dueMs = Infinity;
+  #tickedMs = -Infinity;
   #cancel: (() => void) | null = null;
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, isHeldBack: () => boolean) {
+    this.#isHeldBack = isHeldBack;
     this.#runtime = runtime;
   }
 
@@ -120,11 +126,15 @@ export class TimeLimits {
   readonly #expire = (): void => {
     const nowMs = this.#runtime.now();
     let dueMs = Infinity;
+    const isHeldBack = this.#isHeldBack();
     for (const limit of this.#running) {
-      limit.untilMs += Math.max(0, nowMs - Math.max(this.#dueMs + LATE_MS, limit.beganMs));
+      const isPaused = isHeldBack && limit.attempt?.isInFunction !== true;
+      const countedUntilMs = isPaused ? this.#tickedMs : this.#dueMs + LATE_MS;
+      limit.untilMs += Math.max(0, nowMs - Math.max(countedUntilMs, limit.beganMs));
       if (limit.untilMs <= nowMs) limit.expire();
       else dueMs = Math.min(dueMs, limit.untilMs, nowMs + limit.stepMs);
     }
+    this.#tickedMs = nowMs;
     this.#arm(dueMs, nowMs);
   };
 }

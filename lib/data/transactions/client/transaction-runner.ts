@@ -1,5 +1,4 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
-import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { PinningCalls } from '../../../client/part-calls.ts';
 import {
   callback,
@@ -16,7 +15,7 @@ import { HOLDS_LEVEL, ORIGIN_LEVEL } from '../operations.ts';
 import { Attempt } from './attempt.ts';
 import { type Ending, endHold, submit } from './commit.ts';
 import { holdMsFor, SLOW_MS, tooSlowAdvice } from './hold-time.ts';
-import { hashOf, nonceOf, type Origin, targetsOf } from './origin.ts';
+import { fingerprintOf, hashOf, nonceOf, type Origin, targetsOf } from './origin.ts';
 import { SideEffects } from './side-effects.ts';
 import { describe } from './steps.ts';
 import { type TimeLimit, TimeLimits } from './time-limit.ts';
@@ -76,7 +75,7 @@ export class TransactionRunner<Handle> {
     this.#calls = calls;
     this.#handleOf = handleOf;
     this.#readers = new ViewReaders(calls);
-    this.#limits = new TimeLimits(calls.runtime);
+    this.#limits = new TimeLimits(calls.runtime, calls.isHeldBack);
   }
 
   async run<Result>(
@@ -103,6 +102,7 @@ export class TransactionRunner<Handle> {
       for (let attempts = 1; ; attempts++, beganMs = runtime.now()) {
         limit.assertNotOver();
         const attempt = new Attempt(this.#readers, limit, idempotencyKey !== undefined, beganMs);
+        limit.attempt = attempt;
         const ending = await this.#try(work, attempt, limit, effects);
         const mayHaveNested = this.#begun !== begun;
         const endedMs = runtime.now();
@@ -232,7 +232,7 @@ export class TransactionRunner<Handle> {
     if (fingerprint === undefined && level('transaction') < ORIGIN_LEVEL) return undefined;
     return [
       nonceOf(runtime),
-      fingerprint === undefined ? null : hashOf(encodeValue(fingerprint)),
+      fingerprint === undefined ? null : fingerprintOf(fingerprint),
       sourceHashOf(work),
       null,
       targetsOf([...attempt.observed, ...attempt.changes]),
