@@ -14,14 +14,18 @@ export class FairShares {
     this.#little = little;
   }
 
+  heldBy(owner: string): number {
+    return this.#held.get(owner) ?? 0;
+  }
+
   hasRoomFor(owner: string): boolean {
     if (this.total < this.#max) return true;
-    return this.total < 2 * this.#max && (this.#held.get(owner) ?? 0) < this.#little;
+    return this.total < 2 * this.#max && this.heldBy(owner) < this.#little;
   }
 
   /** A negative amount is given back. */
   add(owner: string, amount: number): void {
-    const held = (this.#held.get(owner) ?? 0) + amount;
+    const held = this.heldBy(owner) + amount;
     this.total += amount;
     if (held === 0) this.#held.delete(owner);
     else this.#held.set(owner, held);

@@ -5,7 +5,6 @@ import { clearInterval, setInterval } from 'node:timers';
 import type { WebSocket, WebSocketServer } from 'ws';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { Requests } from '../../../node/api/requests.ts';
-import { FairShares } from '../../../util/fair-shares.ts';
 import type { AuthContext } from '../../access/auth-context.ts';
 import type { ServerState } from '../../connections/server-state.ts';
 import type { HttpExtension } from '../data-routes.ts';
@@ -18,6 +17,7 @@ import { connectionOf } from './http-connection.ts';
 import { refuseConfined } from '../../access/http-access.ts';
 import type { SharedClients } from '../../shared-clients.ts';
 import { type Caller, reachesAllOf } from '../../access/caller.ts';
+import { WatcherPlaces } from './watcher-places.ts';
 
 export const loadWebSockets: () => Promise<typeof import('ws')> = loadOnce(() => import('ws'));
 
@@ -34,8 +34,6 @@ export const LIVE_ROUTE: Route = {
 const DEFAULT_INTERVAL_MS = 1_000;
 const MIN_INTERVAL_MS = 100;
 const MAX_INTERVAL_MS = 60_000;
-/** Maximum number of watchers at a time. Beyond it, only apps that have fewer than the second number get further ones. */
-const [MAX_WATCHERS, FEW_WATCHERS] = [256, 32];
 /** A watcher with this much unsent data gets no more until it has read it. */
 const MAX_UNSENT_BYTES = 256 << 10;
 /** Messages from watchers are ignored, so only short ones are accepted. */
@@ -75,7 +73,7 @@ export class LiveStream {
   readonly #sources: readonly LiveSource[];
   readonly #status: StatusFeed;
   readonly #watchers = new Set<WebSocket>();
-  readonly #places = new FairShares(MAX_WATCHERS, FEW_WATCHERS);
+  readonly #places = new WatcherPlaces();
   #webSockets: Promise<WebSocketServer> | null = null;
   #closed = false;
 
@@ -109,14 +107,14 @@ export class LiveStream {
       connectionOf(socket).fail(begin);
       return;
     }
-    const owner = ownerOf(incoming, caller);
-    if (!this.#places.hasRoomFor(owner)) {
+    if (socket.destroyed) return;
+    const isAdminDashboard = queryOf(incoming).get('show') === 'overview' && (auth?.may('admin') ?? true);
+    const leave = this.#places.take(ownerOf(incoming, caller), isAdminDashboard);
+    if (leave === null) {
       connectionOf(socket).fail(errorReply(503, 'BUSY', 'too many clients are watching already'));
       return;
     }
-    if (socket.destroyed) return;
-    this.#places.add(owner, 1);
-    socket.once('close', () => this.#places.add(owner, -1));
+    socket.once('close', leave);
     this.#open().then(
       (server) =>
         server.handleUpgrade(incoming, socket, head, (watcher) => this.#watch(watcher, begin, auth, caller)),
