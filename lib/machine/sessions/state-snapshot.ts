@@ -180,7 +180,9 @@ function mustFit(head: StateHead, { name, version, oldestVersion = version }: St
   throw new CordwoodError(
     'INCOMPATIBLE_VERSION',
     `The snapshot is of machine "${head.machine}" version ${head.version}, this node knows "${name}" ${known}. ` +
-      'Start the node with the code that wrote it, or with later code.',
+      (head.machine === name && head.version < oldestVersion
+        ? `Start the node with the code that wrote it, or with later code whose oldestVersion is at most ${head.version}.`
+        : 'Start the node with the code that wrote it, or with later code.'),
   );
 }
 

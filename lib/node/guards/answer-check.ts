@@ -55,6 +55,8 @@ interface Dispute {
   isUnanswered?: boolean;
   /** What the other voters have done differently from this node. Undefined until they are asked, null until they have said. */
   others?: readonly Difference[] | null;
+  /** No two nodes agree, so the machine is at fault and not a node. */
+  isOfMachine?: boolean;
 }
 
 /**
@@ -214,8 +216,9 @@ export class AnswerCheck {
     if (this.isWrong) return this.#hasStopped ? [] : [problem('node', 'ANSWERS_DIFFER', FETCHING)];
     const members = this.#deps.core.config.members.filter(({ id }) => this.#differing.has(id));
     return members.map(({ id }) => {
-      const { report, difference } = this.#differing.get(id)!;
-      const text = `the answers of this node and of node ${id} differ at entry ${report.checkIndex}: one of the two is faulty`;
+      const { report, difference, isOfMachine = false } = this.#differing.get(id)!;
+      const cause = isOfMachine ? advice.allDiffer() : 'one of the two is faulty';
+      const text = `the answers of this node and of node ${id} differ at entry ${report.checkIndex}: ${cause}`;
       return warning('peer', 'ANSWERS_DIFFER', text + detailOf(difference), { peer: id });
     });
   }
@@ -324,12 +327,17 @@ export class AnswerCheck {
       ? hasMajority(against)
       : hasMajority(this.#votesAgainst(dispute)) && !(isBacked && this.isOfUser);
     const isFound = difference !== null && difference.index > 0;
+    const allDiffer = !isOutvoted && others.length > alike.length;
+    if (allDiffer && runsSameVersion && dispute.isOfMachine !== true) {
+      dispute.isOfMachine = true;
+      this.#deps.logger.error({ peer }, advice.allDiffer() + detailOf(difference));
+    }
     const verdict = verdictOf({
       answeredBy,
       runsSameVersion,
       isAheadAlone: this.#isAhead && !(isBacked && this.#runsSameVersion(core.leader)),
       isOutvoted,
-      allDiffer: !isOutvoted && others.length > alike.length,
+      allDiffer,
       wasMissed: this.#isCatchingUp && (isFound ? difference.index > this.#startIndex : this.#isAhead),
       isLeader: isLeader && !this.#takeOver.isPending,
     });

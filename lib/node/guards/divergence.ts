@@ -47,6 +47,12 @@ export function verdictOf(facts: DisputeFacts): Verdict {
 
 /** The sentences of `STATE_DIVERGED`. `file` holds the verdict, and `directory` that file and the digests of the answers. */
 export const advice = {
+  /** No node stops for this, so it is only logged and explained. */
+  allDiffer: (): string =>
+    'no two nodes agree, so the machine does not do the same on every node. Each node keeps and serves data of its own, and ' +
+    'a new leader would contradict what clients were told. Make a backup at the leader now. Let commands use meta.timeMs ' +
+    'in place of a clock, and take random values as input. Then restore that backup with the new code',
+
   betweenVersions: (peer: NodeId): string =>
     `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +
     `begun. Start this node with the code of node ${peer}. Then let the new code do as the old one did while meta.version ` +
@@ -55,7 +61,7 @@ export const advice = {
   outvoted: (against: number, index: number): string =>
     `the answers of this node differ from those of ${against} others at entry ${index}: its memory is faulty, or ` +
     'its machine does not do the same on every node; start it again, and if it stops again, fix the machine, or replace ' +
-    'the member with a new one',
+    'the member with a new one. If it has new code, start it with that of the others, then raise version and roll it out again',
 
   contradicted: (peer: NodeId): string =>
     `node ${peer} has told a client something else than this node has done: the two run different code under one version, ` +

@@ -104,7 +104,7 @@ t.test('three replicas that all differ keep running, and say so after a single c
     defineMachine({
       name: 'ids',
       collections: { all: collection() },
-      commands: { put: ({ all }) => void all.set('k', id) },
+      commands: { put: ({ all }) => void all.set('k', `of node ${id}`) },
     });
   const { simulation, client, outcome } = await cluster(storing);
   await outcome(client.send('put'));
@@ -114,6 +114,16 @@ t.test('three replicas that all differ keep running, and say so after a single c
       raft!.explain().findings.find(({ code }) => code === 'ANSWERS_DIFFER'),
       { message: /"put".*key "k"/ },
     );
+  for (const { raft } of simulation.nodes.filter((node) => node !== simulation.leader))
+    t.match(JSON.stringify(raft!.explain().findings), /no two nodes agree.*backup at the leader/);
+
+  const leader = simulation.leader!;
+  const backUp = async (): Promise<string> => {
+    const pieces: Uint8Array[] = [];
+    for await (const piece of await leader.raft!.backup()) pieces.push(piece);
+    return Buffer.concat(pieces).toString('latin1');
+  };
+  t.match(await outcome(backUp()), `of node ${leader.id}`, 'that backup has what the leader has answered');
 });
 
 t.test('replicas that store different values name the command and the key', async (t) => {
