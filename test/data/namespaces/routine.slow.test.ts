@@ -137,7 +137,9 @@ t.test("one app's WebSockets lock out neither another app nor the dashboard", as
   await t.resolves(open(operator, 'show=overview'));
 
   for (let app = 0; app < 8; app++)
-    await Promise.allSettled(Array.from({ length: 32 }, () => open(operator, `map=prices&namespace=greedy${app}`)));
+    await Promise.allSettled(
+      Array.from({ length: 32 }, () => open(operator, `map=prices&namespace=greedy${app}`)),
+    );
   await t.rejects(open(operator, 'map=prices&namespace=greedy7'), /503/, 'the reserve is used up');
   await t.resolves(open(operator, 'map=prices&namespace=late'));
   for (let tab = 0; tab < 3; tab++) await t.resolves(open(operator, 'show=overview'));

@@ -50,7 +50,10 @@ t.test('a transaction outlasts its timeout, unless its own function uses it up',
     async (tx) => (await Promise.all(upTo(1_000).map((i) => tx.counter(`c${i}`).get()))).length,
     { timeoutMs: 2_000 },
   );
-  await t.rejects(app.transaction(() => new Promise(() => undefined), { timeoutMs: 2_500 }), { code: 'TIMEOUT' });
+  await t.rejects(
+    app.transaction(() => new Promise(() => undefined), { timeoutMs: 2_500 }),
+    { code: 'TIMEOUT' },
+  );
   await liftRate('reporter');
   t.equal(await patient, 1_000);
   await pushes;

@@ -2,7 +2,8 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
-  CLASSIFY, FOOTPRINT,
+  CLASSIFY,
+  FOOTPRINT,
   PAUSE_COMMANDS,
   PREFETCH,
   type SpaceUse,

@@ -16,7 +16,7 @@ export class WatcherPlaces {
   take(owner: string, isAdminDashboard: boolean): (() => void) | null {
     if (isAdminDashboard && this.#ofAdmins < FOR_ADMINS) {
       this.#ofAdmins++;
-      return () => void this.#ofAdmins--;
+      return () => this.#ofAdmins--;
     }
     const shares = this.#shares;
     const isOwed = shares.heldBy(owner) < LEAST_WATCHERS && shares.total < MAX_WITH_LEAST;
