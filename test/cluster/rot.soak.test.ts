@@ -78,9 +78,10 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
     await cluster.converged();
   }
 
-  let [added, isLoaded] = [0, true];
+  const stop = new AbortController();
+  let added = 0;
   const load = (async () => {
-    for (; isLoaded as boolean; added++) await client.counter('load').add();
+    for (; !stop.signal.aborted; added++) await client.counter('load').add();
   })();
   // Each of three values is left on one node. They are too far from either end to be in a cache.
   const doomed = nodes.map((_, i) => Math.floor(COUNT * (0.4 + 0.05 * i)));
@@ -101,7 +102,7 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
       t.equal(await metric(node, 'page_repaired_bytes_total'), 2 * (BYTES + 3));
     }),
   );
-  isLoaded = false;
+  stop.abort();
   await load;
   t.equal(await client.counter('load').get(), added);
   t.notMatch(cluster.logs(), /installing a snapshot/);
