@@ -20,6 +20,35 @@ const asynchronous = new WeakSet<StandardSchema>();
 /** Those that have accepted a value at once. */
 const synchronous = new WeakSet<StandardSchema>();
 const examined = new WeakSet<StandardSchema>();
+const jsonOnly = new WeakMap<StandardSchema, boolean>();
+
+/** The part of Standard JSON Schema that is used here. */
+interface Described {
+  readonly jsonSchema?: { output(options: { target: string }): unknown };
+}
+
+/**
+ * Whether a schema says that its output is plain JSON. Reads then need not run it: the first one would start the checks of an
+ * asynchronous schema, and Zod leaves their errors unhandled.
+ */
+function givesOnlyJson(schema: StandardSchema): boolean {
+  let isJson = jsonOnly.get(schema);
+  if (isJson !== undefined) return isJson;
+  try {
+    isJson = (schema['~standard'] as Described).jsonSchema?.output({ target: 'draft-2020-12' }) !== undefined;
+  } catch {
+    // As for a bigint, a class or a transformation.
+    isJson = false;
+  }
+  jsonOnly.set(schema, isJson);
+  return isJson;
+}
+
+/** Whether an array in it may have had `undefined`, which is stored as null. JSON Schema does not tell them apart. */
+function hasGap(stored: unknown): boolean {
+  if (!isContainer(stored)) return false;
+  return (Array.isArray(stored) && stored.includes(null)) || Object.values(stored).some(hasGap);
+}
 
 /**
  * Validates a value, and learns whether the schema is asynchronous. A promise does not prove that: Zod also returns one, which
@@ -46,6 +75,7 @@ export function validate(
 /** Returns a stored value with the types of the schema's output. One that does not fit the schema is returned as it is. */
 export function typed(schema: StandardSchema | undefined, stored: unknown): unknown {
   if (schema === undefined || stored === undefined || asynchronous.has(schema)) return stored;
+  if (givesOnlyJson(schema) && !hasGap(stored)) return stored;
   const input = { value: mapLeaves(stored, (leaf) => leaf) };
   /** By path: how many forms of the stored value have been tried there. */
   const tried = new Map<string, number>();

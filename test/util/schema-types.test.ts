@@ -118,3 +118,15 @@ t.test('reads start the checks of an asynchronous schema only once', async (t) =
   await Promise.resolve();
   t.strictSame([typed(slow, 3), checks], [3, 1]);
 });
+
+t.test('and not at all if the schema says that its output is JSON', async (t) => {
+  const inner = schemaOf({ n: only('bigint') })['~standard'];
+  const described = (output: () => unknown): StandardSchema => ({
+    '~standard': Object.assign({ jsonSchema: { output } }, inner),
+  });
+  const refuse = (): never => {
+    throw new Error('JSON has no bigint');
+  };
+  t.strictSame(typed(described(Object), { n: 1 }), { n: 1 });
+  t.strictSame(typed(described(refuse), { n: 1 }), { n: 1n });
+});
