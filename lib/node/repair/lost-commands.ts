@@ -1,5 +1,8 @@
 import { createHash } from 'node:crypto';
 import { Status } from '../../../protocol/constants.ts';
+import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
+import { TOPIC_OF } from '../../machine/abilities.ts';
+import { descend } from '../../machine/router.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
 /** In election timeouts: how long commands like one that was refused are kept out of the log. */
@@ -20,7 +23,7 @@ const REFUSAL: { readonly status: Status; readonly code: 'DATA_LOST'; readonly m
 export class LostCommands {
   readonly #deps: Pick<CommonDeps, 'options' | 'state'>;
   /** Until when each kind is kept out, the earliest first. */
-  readonly #kinds = new Map<string | number, number>();
+  readonly #kinds = new Map<string, number>();
   /** How many pages were bad at the last refusal. If one has gone since, the commands may run now. */
   #badPages = 0;
 
@@ -50,11 +53,22 @@ export class LostCommands {
     return this.#kinds.size > 0 && this.#kinds.has(this.#kindOf(bytes, start, end)) ? REFUSAL : null;
   }
 
-  /** Takes from one queue differ in their bytes, but have one topic. */
-  #kindOf(bytes: Uint8Array, start: number, end: number): string | number {
-    return (
-      this.#deps.state.topicOf(bytes, start, end) ??
-      createHash('sha256').update(bytes.subarray(start, end)).digest('base64')
-    );
+  /**
+   * Takes from one queue differ in their bytes, but have one topic. So have its acks, pushes and its drop, which must go on:
+   * the first two elements of a command tell them apart. BullMQ has the operation in the second.
+   */
+  #kindOf(bytes: Uint8Array, start: number, end: number): string {
+    const { state } = this.#deps;
+    const topic = state.topicOf(bytes, start, end);
+    if (topic === null) return hashOf(bytes.subarray(start, end));
+    const own = descend(state.machine, TOPIC_OF, bytes, start, end).start;
+    const first = own + headerBytes(bytes[own]!);
+    const second = msgpackEnd(bytes, first, end, 0);
+    const after = second < 0 ? first : Math.max(second, msgpackEnd(bytes, second, end, 0));
+    return `${topic} ${hashOf(bytes.subarray(first, after))}`;
   }
+}
+
+function hashOf(bytes: Uint8Array): string {
+  return createHash('sha256').update(bytes).digest('base64');
 }
