@@ -143,6 +143,8 @@ export interface StepRecord {
   readonly untilMs?: number | undefined;
   /** The attempts that count. Absent: one. */
   readonly tries?: number | undefined;
+  /** The attempts that a lost lock or the time limit of a transaction has ended. */
+  readonly lapses?: number | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
   readonly isTransaction?: true | undefined;

@@ -146,6 +146,25 @@ t.test('steps have attempts, pauses and time limits of their own', async (t) => 
   );
 });
 
+t.test('a step whose transaction is always too slow fails in the end', async (t) => {
+  let calls = 0;
+  const flow = client.workflow('too-slow', (run) =>
+    run.step(
+      'slow',
+      () => {
+        calls++;
+        return client.transaction(() => gate().opened, { timeoutMs: 5 });
+      },
+      { maxTries: 1 },
+    ),
+  );
+  working(t, flow);
+  const id = await flow.start(null);
+  await clock.advance(60_000);
+  await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
+  t.equal(calls, 4);
+});
+
 t.test('a transaction that fails changes nothing, and its attempts count', async (t) => {
   let calls = 0;
   const flow = client.workflow('books', (run) =>

@@ -3,7 +3,7 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
 import { isTracing, Trace } from '../../../util/open-telemetry.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
-import { isOutage, isUnrecoverable, jobTimeout } from '../../queues/client/failure.ts';
+import { isOutage, isUnclear, isUnrecoverable, jobTimeout } from '../../queues/client/failure.ts';
 import { failureOf } from '../errors.ts';
 import { parsePlace, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
@@ -15,6 +15,8 @@ import type { Step, Turn } from './step.ts';
 const DEFAULTS = { maxTries: 5, backoffMs: 1000, maxBackoffMs: 3_600_000 };
 /** The pause after an error of Cordwood that passes. */
 const OUTAGE_PAUSE_MS = 1000;
+/** A step that is too slow for its lock or its transaction would be tried forever, so further lapses are its fault. */
+const FREE_LAPSES = 3;
 /** The longest idempotency key that payment services take. */
 const MAX_KEY_LENGTH = 255;
 const INTERNAL_SPAN = 0;
@@ -181,7 +183,7 @@ export class Attempts {
         edit.map.put(key, failed);
         return failed;
       });
-      if (record.state !== 'done' && !isOutage(error))
+      if (record.state !== 'done' && this.#counts(error))
         this.#context.onError(error, { id: journal.id, step: step.name });
     }
     step.record = record;
@@ -215,12 +217,21 @@ export class Attempts {
     this.#context.onError(error, { id: execution.journal.id, step: step.name });
   }
 
+  get #lapses(): number {
+    return this.#step.record?.lapses ?? 0;
+  }
+
+  /** Whether the attempt that has thrown this counts. */
+  #counts(thrown: unknown): boolean {
+    return !isOutage(thrown) || (isUnclear(thrown) && this.#lapses >= FREE_LAPSES);
+  }
+
   /** Returns the record after a failed attempt. */
   #failed(thrown: unknown, reserve: () => Turn): StepRecord {
     const { maxTries = DEFAULTS.maxTries, backoffMs = DEFAULTS.backoffMs } = this.#options;
     const { maxBackoffMs = Math.max(DEFAULTS.maxBackoffMs, backoffMs) } = this.#options;
     const error = failureOf(thrown instanceof Unfit ? thrown.error : thrown);
-    const counts = !isOutage(thrown);
+    const counts = this.#counts(thrown);
     const tries = this.#tries - Number(!counts);
     if (
       counts &&
@@ -234,7 +245,8 @@ export class Attempts {
       ? Math.min(backoffMs * 2 ** Math.min(tries - 1, 40), maxBackoffMs)
       : OUTAGE_PAUSE_MS;
     const untilMs = Math.ceil(this.#execution.journal.nowMs + pauseMs);
-    return { ...this.#record('waiting', tries), endedMs: undefined, untilMs, error };
+    const lapses = this.#lapses + Number(isUnclear(thrown)) || undefined;
+    return { ...this.#record('waiting', tries), endedMs: undefined, untilMs, error, lapses };
   }
 
   #record(state: StepRecord['state'], tries: number, order?: number, value?: unknown): StepRecord {
