@@ -12,7 +12,7 @@ const rounds: readonly { readonly nodes: number; readonly seed: number; readonly
 
 for (const { nodes, seed, deeds } of rounds) {
   t.test(`${nodes} nodes`, async (t) => {
-    const round = await runRound({ seed, nodes, durationMs: 9_000, deeds });
+    const round = await runRound({ seed, nodes, durationMs: 9_000, minDone: 300, deeds });
     t.strictSame(round.wrong, []);
     t.ok(round.done >= 300, `${round.done} operations done`);
     t.ok(round.elections >= 1, `${round.elections} terms went by`);

@@ -55,7 +55,7 @@ function run(serve: (request: Request) => Promise<Result | null>, action?: strin
       if (action === 'send' && idempotencyKey !== undefined) checkName('the idempotency key', idempotencyKey);
     });
     if (action !== undefined) call.onCommand?.({ action: `workflow.${action}`, target: name });
-    const fingerprint = idempotencyKey === undefined ? undefined : [action, name, id, value];
+    const fingerprint = idempotencyKey === undefined ? undefined : [action, name, id, fields['event'], value];
     const command = { timeoutMs, signal, idempotencyKey, fingerprint };
     return serve({ store: new RunStore(callsOf(client), name), id, fields, query: queryOf(call), command });
   };
@@ -175,7 +175,7 @@ export const RUNS: Readonly<Record<string, Run>> = {
 
   send: run(async ({ store, id, fields, command }) => {
     const value = valueIn(fields, 'the value of an event', MAX_EVENT_BYTES);
-    await sendEvent(store, id, fields['event'] as string, value, { ...command, fingerprint: undefined });
+    await sendEvent(store, id, fields['event'] as string, value, command);
     return { sent: true };
   }, 'send'),
 

@@ -13,6 +13,8 @@ export interface RoundOptions {
   readonly seed: number;
   readonly nodes: number;
   readonly durationMs: number;
+  /** The storm goes on until so many operations were answered: on a slow host, restarts take most of its time. */
+  readonly minDone?: number;
   /** Default: all that can be done to processes. */
   readonly deeds?: readonly Deed[];
   /** Links break too. */
@@ -50,6 +52,8 @@ function nodeArgs(electionTimeoutMs: number): string[] {
   const timing = ['--election-timeout-ms', `${electionTimeoutMs}`, '--heartbeat-ms', `${heartbeatMs}`];
   return [...timing, '--snapshot-log-mb', '1', '--log-level', 'info'];
 }
+
+const MAX_EXTENSIONS = 10;
 
 /** Deeds after which every call can still be answered, and every change made, in time. */
 const BRIEF_DEEDS: readonly Deed[] = ['kill', 'kill-leader', 'stop'];
@@ -111,6 +115,8 @@ export async function runRound(options: RoundOptions): Promise<Round> {
     await operator?.start();
     if (changesTls) await changeTls(cluster, nemesis, args, (ms) => nemesis.rage(ms, deeds), durationMs);
     else await nemesis.rage(durationMs, deeds);
+    for (let more = 0; more < MAX_EXTENSIONS && workload.history.count('ok') < (options.minDone ?? 0); more++)
+      await nemesis.rage(durationMs / 3, deeds);
     await operator?.finish();
     const history = await workload.finish();
     const statuses = await cluster.converged();

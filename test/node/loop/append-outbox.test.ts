@@ -78,7 +78,7 @@ t.test('a former leader does not send entries that it was still reading from dis
     admin: { relay: { endWaits: () => undefined } },
     options: { id: 1 },
     admission: { passOnHeld: () => undefined },
-    transfers: { stop: () => undefined },
+    transfers: { stop: () => undefined, resign: () => undefined },
     forwarder: { lost: () => undefined },
     catchUp: { doubt: () => undefined },
     leaderWatch: { follow: () => undefined },

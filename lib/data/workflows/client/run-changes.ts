@@ -45,7 +45,10 @@ export async function startRun(
   }
 }
 
-/** Resolves to false for a repeat. */
+/**
+ * Resolves to false for a repeat. The run keeps the key, so a program may use it for other runs, too. With a `fingerprint`, it is
+ * also the key of the command, as over HTTP, where a key serves one request.
+ */
 export function sendEvent(
   store: RunStore,
   id: string,
@@ -57,7 +60,7 @@ export function sendEvent(
   return store.edit(
     id,
     (edit) => edit.send(message, idempotencyKey, () => store.count(edit.keys.inbox)),
-    call,
+    call.fingerprint === undefined ? call : { ...call, idempotencyKey },
   );
 }
 
