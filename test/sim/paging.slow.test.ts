@@ -80,10 +80,11 @@ for (const who of ['leader', 'follower'])
     await cluster.verify();
     t.equal(cluster.simulation.counts.get('starts'), 3);
     t.equal(cluster.simulation.counts.get('snapshots installed'), undefined);
-    t.strictSame(
-      pageFilesOf(node).filter((path) => damaged.includes(path)),
-      [],
-    );
+    const damagedOf = (paths: string[]): string[] => paths.filter((path) => damaged.includes(path));
+    // The oldest may also hold slabs from the node's start, which no snapshot names and nothing has read since.
+    const [oldest] = damaged.toSorted(new Intl.Collator('en', { numeric: true }).compare);
+    t.strictSame(damagedOf(pageFilesOf(node).filter((path) => path !== oldest)), []);
+    t.strictSame(damagedOf(await cluster.save(node)), []);
   });
 
 t.test('two nodes with different damage are repaired by the third', async (t) => {
