@@ -187,18 +187,28 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /** Advanced: how a server hands request frames to the node. Programs use `Client.local`. */
-  submit(bytes: Uint8Array, start: number, end: number, sink: Sink | Sink<boolean>): void {
-    this.#driver.admission.submit(bytes, start, end, sink as Sink);
+  submit(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>,
+  ): void {
+    this.#driver.admission.submit(bytes, start, end, sink);
   }
 
   /** Advanced: like `submit`, for a frame that only reads. */
-  query(bytes: Uint8Array, start: number, end: number, sink: Sink | Sink<boolean>): void {
-    this.#driver.requests.query(bytes, start, end, sink as Sink);
+  query(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>,
+  ): void {
+    this.#driver.requests.query(bytes, start, end, sink);
   }
 
   /** Advanced: tells the node that the connection behind `sink` has ended. */
-  detach(sink: Sink | Sink<boolean>): void {
-    this.#driver.requests.detach(sink as Sink);
+  detach(sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>): void {
+    this.#driver.requests.detach(sink);
   }
 
   /** Advanced: backpressure for `submit`. Calls `callback` when the node is no longer `saturated`. */

@@ -342,8 +342,8 @@ function refusalFrom(run: () => Refusal | null): Refusal | null {
 export function nodeWithin(node: Requests, scope: Scope): Requests {
   const view = new NamespaceView(node, scope, false);
   return {
-    submit: (bytes, start, end, sink) => view.submit(bytes, start, end, sink as Sink),
-    query: (bytes, start, end, sink) => view.query(bytes, start, end, sink as Sink),
+    submit: (bytes, start, end, sink) => view.submit(bytes, start, end, sink),
+    query: (bytes, start, end, sink) => view.query(bytes, start, end, sink),
     detach: (sink) => node.detach(sink),
     onRoom: (callback) => node.onRoom(callback),
     onLeader: (listener) => node.onLeader(listener),

@@ -24,14 +24,24 @@ export interface Requests {
    * are copied before the call returns. Each frame is answered with one response frame through `sink`: in order within
    * one run, in any order among different runs.
    */
-  submit(bytes: Uint8Array, start: number, end: number, sink: Sink | Sink<boolean>): void;
+  submit(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>,
+  ): void;
   /**
    * Takes one whole frame that is not a write: a query, ping, status or admin request. It is copied and answered as
    * above.
    */
-  query(bytes: Uint8Array, start: number, end: number, sink: Sink | Sink<boolean>): void;
+  query(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>,
+  ): void;
   /** Called when the sink is gone: its outstanding answers are dropped. What was submitted may still be applied. */
-  detach(sink: Sink | Sink<boolean>): void;
+  detach(sink: Sink | Omit<Sink, 'mayRead' | 'recipient'>): void;
   /** Whether too much is in flight: read no more requests until `onRoom` calls. */
   readonly saturated: boolean;
   /**

@@ -13,16 +13,17 @@ import { refusedChannel } from '../../util/diagnostics.ts';
  * The destination of the answers to some requests: a client connection, a peer that forwarded them, or an in-process
  * client. The node writes response frames into `out`, and calls `flush` once at the end of a turn in which it wrote
  * any.
- *
- * A `Sink<boolean>` has one `mayRead` for all its queries.
  */
-export interface Sink<MayRead = (frame: Uint8Array) => boolean> {
+export interface Sink {
   readonly out: ByteWriter;
   flush(): void;
   /** Whether too many answers wait to be sent. Answers that can be given later are then given later. */
   readonly full?: boolean;
-  /** Whether the client still has the permission for a query that has waited. Otherwise the query is refused. */
-  mayRead?: MayRead;
+  /**
+   * Whether the client still has the permission for a query that has waited. Otherwise the query is refused. The node also
+   * takes a sink that has a boolean here, as in 0.1.0.
+   */
+  mayRead?(frame: Uint8Array): boolean;
   /**
    * Set if the requests come from another node, which took this one for the leader. They are not passed on a second
    * time: two nodes that take each other for the leader would pass them back and forth forever.
@@ -35,7 +36,7 @@ export interface Sink<MayRead = (frame: Uint8Array) => boolean> {
   /**
    * The recipient of the answers to the sink's requests, see `Recipient`. Like `awaitsFlush`, this belongs to the node.
    */
-  recipient?: { sink: Sink<MayRead> | null } | undefined;
+  recipient?: { sink: Sink | null } | undefined;
   /** Closes the client's connection, because too many answers wait for it to read them. */
   cutOff?(why: string): void;
 }

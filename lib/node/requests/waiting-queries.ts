@@ -122,7 +122,7 @@ export class WaitingQueries {
     const { frame, recipient, dueMs, checked } = query;
     const { sink } = recipient;
     if (sink === null) return 0;
-    const given = sink as Sink | Sink<boolean>;
+    const given = sink as { mayRead?: boolean | Sink['mayRead'] };
     if ((typeof given.mayRead === 'function' ? given.mayRead(frame) : given.mayRead) === false) {
       const message = 'permission to read was taken away while this query waited';
       replies.refuseRun(frame, 0, frame.length, sink, Status.unauthorized, message);

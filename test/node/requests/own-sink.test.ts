@@ -2,7 +2,6 @@
 import t from 'tap';
 import { Client } from '../../../lib/client/index.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
-import type { Sink } from '../../../lib/node/loop/replies.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Kind, ReadLevel, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -26,7 +25,7 @@ t.test('mayRead is a boolean or a function, and decides about a query that has w
     ]);
     frame.writeUInt32LE(frame.length - 4, 0);
     frame.set([Kind.query, ReadLevel.local], 4);
-    const sink = { out: new ByteWriter(), mayRead, flush: () => undefined } as Sink | Sink<boolean>;
+    const sink = { out: new ByteWriter(), mayRead, flush: () => undefined };
     node.query(frame, 0, frame.length, sink);
     await map.get('color');
     t.equal(sink.out.position, 0, 'it waits');
