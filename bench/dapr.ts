@@ -77,7 +77,8 @@ async function ours(): Promise<StateSystem> {
     directory: path.join(directory, 'cordwood'),
     logAheadMb: args.number('log-ahead'),
   });
-  const socket = path.join(directory, 'cordwood.sock');
+  // Not under `--data`, whose path may be too long for a socket.
+  const socket = path.join(scratchDirectory(''), 'cordwood.sock');
   const component = new PeerProcess(
     process.execPath,
     [COMMAND, 'dapr', '--addr', cluster.addresses.join(','), '--socket', socket],

@@ -82,6 +82,8 @@ export async function serveDapr({ grpc, client, socket, mode, log }: DaprOptions
   };
 }
 
+const MAX_SOCKET_PATH_BYTES = process.platform === 'linux' ? 107 : 103;
+
 /**
  * Listens on a Unix socket, and creates its folder if necessary. A socket that a dead process has left is replaced.
  *
@@ -99,6 +101,9 @@ async function listenOnSocket(
       'Dapr needs a Unix socket, which Node lacks on Windows: run this in WSL',
     );
   try {
+    // Node 20 cuts a longer path short without an error, and listens where nobody will look.
+    if (Buffer.byteLength(file) > MAX_SOCKET_PATH_BYTES)
+      throw new Error(`the path of a socket can have at most ${MAX_SOCKET_PATH_BYTES} bytes`);
     await mkdir(path.dirname(file), { recursive: true });
     await removeStale(file);
     const server = await listenOnFile(file, onConnection);

@@ -130,6 +130,10 @@ t.test('the error says why the command cannot listen', async (t) => {
     stderr: /cannot listen on .*file\.sock \(there is another file/,
   });
   t.ok(existsSync(file), 'a file that is no socket stays');
+  t.match(await dapr('--socket', path.join(directory, `${'long'.repeat(30)}.sock`)), {
+    code: 2,
+    stderr: /the path of a socket can have at most 10\d bytes/,
+  });
   t.match(await dapr('--socket-mode', '999'), { code: 2, stderr: /--socket-mode must be octal/ });
   const closed = path.join(directory, 'closed');
   mkdirSync(closed);
