@@ -51,7 +51,8 @@ function registerRestore(program: Command): void {
         'id, so nodes and clients of the old cluster cannot connect to it. With --namespace, --map, --queue or the like, it copies only that into a running cluster instead.',
     )
     .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
-    .option('--to <time>', 'a time with its zone, or the index of an entry (default: the latest state)');
+    .option('--to <time>', 'a time with its zone, or the index of an entry (default: the latest state)')
+    .option('--accept-gaps', 'begin with the newest base, also if it lacks data that an older one has');
   newClusterOptions(sourceOptions(command), 'backup');
   const before = command.options.length;
   command.option(

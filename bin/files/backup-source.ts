@@ -13,6 +13,7 @@ import { isoTime } from '../../lib/command-line/print.ts';
 export interface SourceOptions {
   readonly to?: string;
   readonly history?: string;
+  readonly acceptGaps?: boolean;
   readonly backupKeyFile?: string;
 }
 
@@ -64,14 +65,14 @@ export function timeIn(text: string, flag: string, forms = ''): number {
   return timeMs;
 }
 
-export function targetOf({ to, history }: SourceOptions): Target {
-  if (to === undefined) return { history };
-  if (/^\d{1,15}$/.test(to)) return { index: Number(to), history };
+export function targetOf({ to, history, acceptGaps: acceptsGaps }: SourceOptions): Target {
+  if (to === undefined) return { history, acceptsGaps };
+  if (/^\d{1,15}$/.test(to)) return { index: Number(to), history, acceptsGaps };
   const timeMs = timeIn(to, '--to', ', or the index of an entry');
   // With a wrong zone, the mistake that was to be taken back would be restored.
   if (timeMs > Date.now() + 60_000)
     throw new UsageError(`--to ${to} is in the future: check its zone, or leave it out for the latest state`);
-  return { timeMs, history };
+  return { timeMs, history, acceptsGaps };
 }
 
 export function describePoint({ base, end }: RestorePoint): string {

@@ -28,7 +28,7 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
   const { keep } = options;
   // Each namespace has a series of its own, or its backups would push out those of everything.
   const ending = options.namespace === undefined ? '.backup' : `.${options.namespace}.backup`;
-  const file = placeOf(keep === undefined ? given : nextInSeries(given, ending), options.force === true);
+  let file = placeOf(keep === undefined ? given : nextInSeries(given, ending), options.force === true);
   // The backup gets its name only after it has been read again and verified. Until then, the file name is unique to
   // this process. If two processes that back up to one file shared the name, the one that is refused would remove the
   // other's file.
@@ -39,13 +39,13 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
     fs.closeSync(fs.openSync(unfinished, 'w', 0o600));
     const lost = await fetchBackup(unfinished, options);
     const checked = await checkBackup(unfinished);
+    if (keep !== undefined && lost.length > 0) file += GAPS;
     await renameWhenUnshared(unfinished, file);
     new NodeDisk().syncDirectory(path.dirname(file));
-    // Older backups may have the only copy of what this one lacks.
-    if (keep !== undefined && lost.length === 0) pruneSeries(file, ending, keep);
+    if (keep !== undefined) pruneSeries(file, ending, keep);
     printFacts(file, checked, options.json === true, lost);
     if (lost.length > 0) {
-      const kept = keep === undefined ? '' : ', so --keep has removed no older one';
+      const kept = keep === undefined ? '' : ', so --keep also keeps the last whole one';
       toStderr(`the backup has everything but data that no node can read${kept}:`);
       for (const text of lost) toStderr(oneLine(text));
     }
@@ -86,6 +86,8 @@ export function removeOnSignal(remove: () => void): () => void {
 
 /** Only files with such a name and the ending of the series are ever removed. Sorted by name, they are in the order of their time. */
 const NAME = /^cordwood-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z/;
+/** Follows the ending of a backup in a series that lacks data. */
+const GAPS = '.gaps';
 
 /**
  * Returns the file for a backup at this moment. The directory must exist already, because otherwise its disk may not be
@@ -98,7 +100,8 @@ function nextInSeries(directory: string, ending: string): string {
 }
 
 /**
- * Removes the oldest backups of a series until `keep` are left.
+ * Removes the oldest backups of a series until `keep` are left. If the newest has gaps, the last whole one stays as well: it
+ * may have the only copy of that data.
  *
  * @param newest a file that is kept even if the clock has gone back and others have later names
  */
@@ -106,10 +109,12 @@ function pruneSeries(newest: string, ending: string, keep: number): void {
   const directory = path.dirname(newest);
   const others = fs
     .readdirSync(directory)
-    .filter((name) => NAME.test(name) && name.replace(NAME, '') === ending && name !== path.basename(newest))
+    .filter((name) => NAME.test(name) && [ending, ending + GAPS].includes(name.replace(NAME, '')))
+    .filter((name) => name !== path.basename(newest))
     .sort();
   const removed = others.slice(0, Math.max(0, others.length - (keep - 1)));
-  for (const name of removed) fs.rmSync(path.join(directory, name), { force: true });
+  const whole = newest.endsWith(GAPS) ? others.findLast((name) => !name.endsWith(GAPS)) : undefined;
+  for (const name of removed) if (name !== whole) fs.rmSync(path.join(directory, name), { force: true });
 }
 
 /** Fetches a backup from the first node that can make one. It is durable under the name `file`. Resolves to what it lacks. */

@@ -29,6 +29,8 @@ interface HistoryReport {
   readonly history: string;
   readonly encrypted: boolean;
   readonly bases: number;
+  /** How many of them lack data that the cluster had lost. */
+  readonly basesWithGaps: number;
   readonly baseBytes: number;
   readonly logBytes: number;
   readonly ranges: readonly Range[];
@@ -96,6 +98,7 @@ async function reportOf(
       history: history.name,
       encrypted: history.isEncrypted,
       bases: bases.length,
+      basesWithGaps: bases.filter(({ gaps }) => gaps).length,
       baseBytes: bases.at(-1)!.bytes,
       logBytes,
       ranges,
@@ -175,6 +178,13 @@ function print(report: HistoryReport, isOneOfSeveral: boolean): void {
   printLine(
     `            ${counted(report.bases, 'base')}, the newest of ${report.baseBytes} bytes; ${report.logBytes} bytes of log`,
   );
+  if (report.basesWithGaps > 0) {
+    const remedy =
+      report.basesWithGaps < report.bases ? '; a restore begins with an older one where it can' : '';
+    printLine(
+      `gaps        in ${counted(report.basesWithGaps, 'base')}, where the cluster had lost data${remedy}`,
+    );
+  }
   for (const { fromMs, toMs, firstIndex, lastIndex } of report.ranges)
     printLine(`restores    ${isoTime(fromMs)} to ${isoTime(toMs)}, entries ${firstIndex} to ${lastIndex}`);
   for (const { index, timeMs, namespace, command } of destructive ?? []) {

@@ -120,7 +120,7 @@ async function withContent(
     });
     return { text: describePoint(point), clusterId: base.about.clusterId, index: point.end.index };
   }
-  refuseContinuousOptions(given, options, ['to', 'history', 'backupKeyFile']);
+  refuseContinuousOptions(given, options, ['to', 'history', 'acceptGaps', 'backupKeyFile']);
   const { backup } = await openBackup(new ProgressDisk(), path.resolve(given));
   try {
     const { fileBytes: bytes, meta, origin } = backup;

@@ -47,7 +47,7 @@ export async function restore(given: string, options: RestoreOptions): Promise<n
 }
 
 async function restoreFile(given: string, options: RestoreOptions): Promise<void> {
-  refuseContinuousOptions(given, options, ['to', 'history', 'backupKeyFile']);
+  refuseContinuousOptions(given, options, ['to', 'history', 'acceptGaps', 'backupKeyFile']);
   const disk = new ProgressDisk();
   const { backup: source, state } = await openBackup(disk, path.resolve(given));
   try {
@@ -94,6 +94,10 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
   warnOfOthers(point);
   const shortfall = shortfallOf(point, target);
   if (shortfall !== null) toStderr(shortfall);
+  if (point.gaps > 0)
+    toStderr(
+      'this state lacks data that the old cluster had lost: the new one will name it in cordwood explain',
+    );
   const { base, end, history } = point;
   const { clusterId, machine, meta } = base.about;
   const cluster = planCluster(options, ['restore', history.name, String(end.index), String(end.crc)]);

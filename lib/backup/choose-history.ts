@@ -12,6 +12,8 @@ export interface Target {
   readonly history?: string | undefined;
   /** The `clusterTagOf` a cluster that is known to be running. For a time, its own histories go first. */
   readonly cluster?: string | undefined;
+  /** Begin with the newest base, also if it has gaps that an older one has not. */
+  readonly acceptsGaps?: boolean | undefined;
 }
 
 /** A history with at least one base, and how far it reaches. */

@@ -55,16 +55,17 @@ export function partsOfJournal({ takenMs, writer }: JournalCopy): PartsId {
   return { takenMs, writer, kind: 2 };
 }
 
-/** Writes a base. Each chunk is copied before the next is taken. */
+/** Writes a base. Each chunk is copied before the next is taken. `lost` names its gaps once all have been. */
 export async function writeBase(
   repository: Repository,
   history: History,
   unsized: Omit<Base, 'bytes'>,
   { meta, ...about }: AboutBase,
   chunks: Chunks,
+  lost: readonly string[] = [],
 ): Promise<Base> {
   const { parts, rest } = await writeParts(repository, history, partsOfBase(unsized), chunks);
-  const base = { ...unsized, bytes: parts * PART_BYTES + rest.length };
+  const base = { ...unsized, bytes: parts * PART_BYTES + rest.length, gaps: lost.length };
   const config = Buffer.from(encodeConfig(meta.config)).toString('base64');
   const stored = { parts, ...about, configIndex: meta.configIndex, config };
   await repository.put(Bases.nameOf(history, base), manifestOf(stored, rest));

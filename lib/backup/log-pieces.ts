@@ -1,4 +1,6 @@
+import { ByteWriter, readU32, readU64 } from '../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../protocol/constants.ts';
+import type { LoggedCommand } from '../../protocol/peer/peer-repair.ts';
 import { recordBodyBytes, recordBytes, recordIndex } from '../../protocol/record.ts';
 import type { Index } from '../core/types.ts';
 import type { LogSlice } from '../log/log-store.ts';
@@ -24,6 +26,16 @@ export function lastMarkIn(bytes: Uint8Array): Mark {
   let last = 0;
   for (const at of recordsIn(bytes)) last = at;
   return markAt(bytes, last);
+}
+
+const REFUSAL_BYTES = 12;
+
+/** The refusals are in the same object as their entries, so neither can be there without the other. */
+export function contentOfPiece(records: Uint8Array, refused: readonly LoggedCommand[]): Uint8Array {
+  if (refused.length === 0) return records;
+  const out = new ByteWriter(records.length + REFUSAL_BYTES * refused.length).bytes(records);
+  for (const { index, offset } of refused) out.u64(index).u32(offset);
+  return out.take();
 }
 
 /** Whether a piece has more than the empty entries of new leaders and timers. */
@@ -67,7 +79,7 @@ export class PieceReader {
   /** Resolves to the records of a piece, verified. */
   async read(piece: Piece): Promise<Uint8Array> {
     const name = Pieces.nameOf(this.#history, piece);
-    const bytes = await this.#repository.get(name);
+    const bytes = (await this.#contentOf(piece)).subarray(0, piece.bytes);
     let next = piece.first;
     for (let at = 0, size = 0; at < bytes.length; at += size) {
       size = verifyRecord(bytes, at, bytes.length);
@@ -75,6 +87,29 @@ export class PieceReader {
     }
     if (next !== piece.index + 1) throw damaged(name, 'has other entries than its name says');
     return bytes;
+  }
+
+  /** Resolves to the commands in these pieces that the cluster has refused. */
+  async refusalsIn(pieces: readonly Piece[]): Promise<LoggedCommand[]> {
+    const refused: LoggedCommand[] = [];
+    const read = async (piece: Piece): Promise<Uint8Array> =>
+      (await this.#contentOf(piece)).subarray(piece.bytes);
+    for await (const bytes of pipelined(
+      pieces.filter(({ refusals }) => refusals),
+      downloadsLike,
+      read,
+    ))
+      for (let at = 0; at < bytes.length; at += REFUSAL_BYTES)
+        refused.push({ index: readU64(bytes, at), offset: readU32(bytes, at + 8) });
+    return refused;
+  }
+
+  async #contentOf(piece: Piece): Promise<Uint8Array> {
+    const name = Pieces.nameOf(this.#history, piece);
+    const content = await this.#repository.get(name);
+    if (content.length !== piece.bytes + REFUSAL_BYTES * (piece.refusals ?? 0))
+      throw damaged(name, 'has another size than its name says');
+    return content;
   }
 
   async marksOf(piece: Piece): Promise<Mark[]> {

@@ -31,13 +31,26 @@ export interface Writer {
 export interface Piece extends Mark, Writer {
   readonly first: Index;
   readonly crcBefore: number;
+  /** Of its records. */
   readonly bytes: number;
+  /** How many of its commands the cluster has refused for lost data. Default: 0. */
+  readonly refusals?: number;
 }
 
 /** The state after the marked entry, as it was at `takenMs` on the cluster's clock. */
 export interface Base extends Mark, Writer {
   readonly takenMs: number;
   readonly bytes: number;
+  /** How many pages it lacks, because no node could read them. Default: 0. */
+  readonly gaps?: number;
+}
+
+/** Returns the bases that lack less than every later one, the oldest first. So the first of them lacks least. */
+export function fullestOf(bases: readonly Base[]): Base[] {
+  const fullest: Base[] = [];
+  for (const base of bases.toReversed())
+    if ((base.gaps ?? 0) < (fullest.length === 0 ? Infinity : (fullest[0]!.gaps ?? 0))) fullest.unshift(base);
+  return fullest;
 }
 
 /** A copy of the data that is not in the log. */
@@ -120,20 +133,29 @@ export async function listHistories(repository: Repository): Promise<History[]> 
 }
 
 /** One kind of object in a history. Its name is its numbers, joined by hyphens, and sorts by the first of them. */
-export class ObjectKind<Fields extends Record<keyof Fields, number>> {
+export class ObjectKind<Fields extends Partial<Record<keyof Fields, number>>> {
   readonly #folder: string;
   readonly #fields: readonly (keyof Fields)[];
   /** Leading digits of the first number name folders, so that a directory never has very many files. */
   readonly #digits: readonly number[];
+  /** A further number at the end, which is left out if it is 0. */
+  readonly #rare: keyof Fields | undefined;
 
-  constructor(folder: string, fields: readonly (keyof Fields)[], digits: readonly number[]) {
+  constructor(
+    folder: string,
+    fields: readonly (keyof Fields)[],
+    digits: readonly number[],
+    rare?: keyof Fields,
+  ) {
+    this.#rare = rare;
     this.#folder = folder;
     this.#fields = fields;
     this.#digits = digits;
   }
 
   nameOf(history: History, object: Fields): string {
-    const [first, ...rest] = this.#fields.map((field): number => object[field]);
+    const [first, ...rest] = this.#fields.map((field): number => object[field]!);
+    if (this.#rare !== undefined && object[this.#rare]) rest.push(object[this.#rare]!);
     return [this.#start(history, first!), ...rest].join('-');
   }
 
@@ -142,8 +164,12 @@ export class ObjectKind<Fields extends Record<keyof Fields, number>> {
     const prefix = `${history.folder}${this.#folder}/`;
     for await (const name of repository.names(prefix, from > 0 ? this.#start(history, from) : '')) {
       const numbers = name.slice(name.lastIndexOf('/') + 1).split('-');
+      const hasRare = this.#rare !== undefined && numbers.length > this.#fields.length;
       const object = Object.fromEntries(
-        this.#fields.map((field, i) => [field, Number(numbers[i])]),
+        (hasRare ? [...this.#fields, this.#rare] : this.#fields).map((field, i) => [
+          field,
+          Number(numbers[i]),
+        ]),
       ) as Fields;
       // Desktops and tools that copy leave files of their own.
       if (this.nameOf(history, object) === name && !name.includes('NaN')) yield object;
@@ -170,11 +196,13 @@ export const Pieces: ObjectKind<Piece> = new ObjectKind<Piece>(
   'log',
   [...MARK, 'first', 'crcBefore', 'bytes', ...WRITER],
   [8, 12],
+  'refusals',
 );
 export const Bases: ObjectKind<Base> = new ObjectKind<Base>(
   'bases',
   [...MARK, 'takenMs', 'bytes', ...WRITER],
   [],
+  'gaps',
 );
 export const Journals: ObjectKind<JournalCopy> = new ObjectKind<JournalCopy>(
   'journals',

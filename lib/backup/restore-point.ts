@@ -1,11 +1,13 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { LogSlice } from '../log/log-store.ts';
+import { withRefusals } from '../machine/sessions/state-snapshot.ts';
 import { chooseHistory, type Extent, listExtents, type Target, timeText } from './choose-history.ts';
 import { type AboutBase, type Image, readBase, readJournal } from './images.ts';
 import { type Chain, chainsOf, PieceReader } from './log-pieces.ts';
 import {
   type Base,
   Bases,
+  fullestOf,
   type History,
   type JournalCopy,
   Journals,
@@ -21,7 +23,10 @@ export interface RestorePoint {
   /** See `chooseHistory`. */
   readonly extent: Extent;
   readonly passedOver: readonly Extent[];
+  /** Its state knows which commands of `entries` to refuse. */
   readonly base: Image<AboutBase>;
+  /** See `Base.gaps`. */
+  readonly gaps: number;
   readonly end: Mark;
   /** About how much `base` and `entries` yield. */
   readonly bytes: number;
@@ -47,11 +52,13 @@ export async function findRestorePoint(repository: Repository, target: Target): 
   const { history } = chosen;
   checkEncryption(repository, history);
   const reader = new PieceReader(repository, history);
-  const route = await findRoute(repository, reader, chosen, target).catch((error: unknown) => {
+  const shortest = await findRoute(repository, reader, chosen, target).catch((error: unknown) => {
     // Branches are named by their last writers, which only the whole list shows.
     if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
     return findRoute(repository, reader, chosen, target, true);
   });
+  const route =
+    target.acceptsGaps === true ? shortest : await fullestRoute(repository, reader, chosen, target, shortest);
   const { base, chain, end } = route;
   const image = await readBase(repository, history, base);
   // An entry's state lasts until the next entry, and CRDTs change meanwhile.
@@ -66,15 +73,26 @@ export async function findRestorePoint(repository: Repository, target: Target): 
     } catch (error) {
       if (!CordwoodError.is(error) || error.code !== 'BACKUP_DAMAGED') throw error;
       const [oldest] = await Bases.all(repository, history);
-      throw oldest !== undefined && oldest.index > base.index ? expired(oldest) : error;
+      if (oldest !== undefined && oldest.index > base.index) throw expired(oldest);
+      if (route === shortest) throw error;
+      const advice =
+        'A later base lacks data that the cluster had lost: cordwood restore --accept-gaps begins with that';
+      throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
     }
+  }
+  async function* content(): AsyncGenerator<Uint8Array, void, undefined> {
+    const refused = (await reader.refusalsIn(used)).filter(
+      ({ index }) => index > base.index && index <= end.index,
+    );
+    yield* refused.length === 0 ? image.content() : withRefusals(image.content(), refused);
   }
   const journal = copy && { ...copy, ...(await readJournal(repository, history, copy)) };
   return {
     history,
     extent: chosen,
     passedOver,
-    base: { ...image, content: () => unlessExpired(image.content()) },
+    base: { ...image, content: () => unlessExpired(content()) },
+    gaps: base.gaps ?? 0,
     end,
     bytes: used.reduce((sum, { bytes }) => sum + bytes, base.bytes),
     journal: journal && { ...journal, content: () => unlessExpired(journal.content()) },
@@ -90,12 +108,35 @@ export function checkEncryption({ keyId, shown }: Repository, { isEncrypted, nam
   throw new CordwoodError('WRONG_KEY', `the history ${name} in ${shown} ${fault}`);
 }
 
+/** An older base and its log lead to the same state as one with gaps, but with the data that the cluster has lost since. */
+async function fullestRoute(
+  repository: Repository,
+  reader: PieceReader,
+  extent: Extent,
+  target: Target,
+  shortest: Route,
+): Promise<Route> {
+  const { bases } = extent;
+  for (const base of fullestOf(bases.slice(0, bases.indexOf(shortest.base) + 1)).slice(0, -1)) {
+    const route = await findRoute(repository, reader, extent, target, undefined, base).catch(
+      (error: unknown) => {
+        if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return null;
+        throw error;
+      },
+    );
+    // The cluster may have written more between the two lists.
+    if (route !== null && route.end.index >= shortest.end.index) return route;
+  }
+  return shortest;
+}
+
 async function findRoute(
   repository: Repository,
   reader: PieceReader,
   { history, bases }: Extent,
   target: Target,
   listsAll = target.history?.includes('/') === true,
+  only?: Base,
 ): Promise<Route> {
   const { timeMs = Infinity, index = Infinity } = target;
   const branch = target.history?.split('/')[1];
@@ -103,7 +144,7 @@ async function findRoute(
   // A busy week has 800,000 pieces. Those after the second base beyond the target say nothing about it.
   const lastIndex = listsAll ? Infinity : (bases.filter(isLater)[1]?.index ?? Infinity);
   for (const [i, base] of [...bases.entries()].reverse()) {
-    if (base.takenMs > timeMs || base.index > index) continue;
+    if (base.takenMs > timeMs || base.index > index || base !== (only ?? base)) continue;
     // From the base before, to see whether a later claim has voided this one.
     const pieces: Piece[] = [];
     for await (const piece of Pieces.list(repository, history, (bases[i - 1] ?? base).index)) {

@@ -3,6 +3,7 @@ import { partsOfBase, partsOfJournal, type PartsId } from './images.ts';
 import {
   type Base,
   Bases,
+  fullestOf,
   type History,
   type JournalCopy,
   Journals,
@@ -23,6 +24,7 @@ const DELETIONS = 8;
 /**
  * Deletes what no restore to a time in the last `keepMs` needs, in `history` and in the earlier ones of its line. However
  * wrong the clock is, the two newest bases stay, with all entries after them. Other lines belong to other clusters.
+ * A base that has data which all later ones lack stays, too, with all entries after it: it is the only way to get that back.
  *
  * A call deletes the manifests that have expired, and only the next call what they need. So a crash leaves no base that lacks
  * its parts or the entries after it, and a restore that has begun has time to end.
@@ -44,9 +46,11 @@ export async function deleteExpired(
     );
   const bases = await Bases.all(repository, history);
   const needed = bases.findLastIndex(({ takenMs }) => takenMs <= sinceMs);
-  const expired = bases.slice(0, Math.max(0, Math.min(needed, bases.length - 2)));
   const [oldest] = bases;
   if (oldest === undefined) return;
+  const first = Math.max(0, Math.min(needed, bases.length - 2));
+  const [fullest] = fullestOf(bases.slice(0, first + 1));
+  const expired = bases.slice(0, first).filter((base) => base !== fullest);
   const thinnedMs = nowMs - THINNED_MS;
   /** The number of parts of each large copy of the journal from before then. */
   const large = new Map<string, number>();
@@ -83,7 +87,8 @@ export async function deleteExpired(
     if (earlier.line !== history.line || earlier.generation >= history.generation) continue;
     // One that is still written to belongs to the cluster of which this one is a copy. That may be idle for a day,
     // however short the copy's own `keepMs` is.
-    const seenMs = (await extentOf(repository, earlier))?.seenMs ?? 0;
+    const { seenMs = 0, bases: older = [] } = (await extentOf(repository, earlier)) ?? {};
+    if (older.includes(fullestOf([...older, ...bases])[0]!)) continue;
     if (seenMs > Math.min(sinceMs, oldest.takenMs, nowMs - ENDED_AFTER_MS)) continue;
     await remove((await Bases.all(repository, earlier)).map((base) => Bases.nameOf(earlier, base)));
     await remove(repository.names(earlier.folder));

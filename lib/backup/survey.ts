@@ -59,7 +59,12 @@ export class Problems {
   }
 
   /** Resolves to what `reading` does; to null if the base or piece is damaged, or has expired. */
-  of<T>({ index }: { readonly index: Index }, reading: Promise<T>): Promise<T | null> {
+  of<T>({ index, gaps }: Pick<Base, 'index' | 'gaps'>, reading: Promise<T>): Promise<T | null> {
+    // Such a base expires before an older one without gaps.
+    if (gaps)
+      return this.unless(reading, async () =>
+        (await Bases.all(this.#repository, this.#history)).every((base) => base.index !== index),
+      );
     const isExpired = (): boolean => index < (this.#oldest?.index ?? 0);
     return this.unless(reading, async () => {
       if (!isExpired()) [this.#oldest] = await Bases.all(this.#repository, this.#history);

@@ -10,7 +10,13 @@ import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import { Pager } from '../../bytes/paging/pager.ts';
 import { LastView } from '../../bytes/short-copy.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
-import { EFFECTS_LEVEL, MANY_FILES_LEVEL, PAGE_FILES_LEVEL, SESSION_GRACE_LEVEL } from '../engine-levels.ts';
+import {
+  EFFECTS_LEVEL,
+  MANY_FILES_LEVEL,
+  PAGE_FILES_LEVEL,
+  REFUSALS_LEVEL,
+  SESSION_GRACE_LEVEL,
+} from '../engine-levels.ts';
 import { SUPPLIES } from '../abilities.ts';
 import { topicIn } from '../questions.ts';
 import { ask } from '../router.ts';
@@ -27,6 +33,7 @@ import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
 import { BatchRunner, isListed } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import { PlainBytes } from './plain-bytes.ts';
+import { afterRefusal, NO_REFUSALS, type Refusals, unionOf } from './refusals.ts';
 import { answerRest, type ReplyRun } from './response-frame.ts';
 import { runQuery } from './run-query.ts';
 import { ReadViews } from '../read-views.ts';
@@ -69,6 +76,10 @@ export class ReplicatedState {
   readonly views: ReadViews = new ReadViews();
   /** @internal Commands that are answered with `DATA_LOST` and not run. All replicas must have the same. */
   refused: readonly LoggedCommand[] = [];
+  /** @internal */
+  refusals: Refusals = NO_REFUSALS;
+  /** What is refused of the entry that is being applied; null if nothing is. */
+  #refusedNow: readonly LoggedCommand[] | null = null;
   readonly #runner: CommandRunner;
   #appliedIndex = 0;
   readonly #failure = new StateFailure();
@@ -94,7 +105,10 @@ export class ReplicatedState {
 
   /** @internal Calls `listener` with each command that is `refused`. The bytes are valid during the call. */
   whenRefused(listener: (command: Uint8Array) => void): void {
-    this.#changes.onRefused = listener;
+    // A restored cluster repeats old refusals, although it may have the data.
+    this.#changes.onRefused = (command) => {
+      if (this.refused[0]?.index === this.#appliedIndex) listener(command);
+    };
   }
 
   /** @internal See `MachineChanges.pausedUntilMs`. */
@@ -232,8 +246,7 @@ export class ReplicatedState {
       answerRest(view, start, start, runs);
       throw error;
     }
-    const refused = this.refused[0]?.index === meta.index ? this.refused : null;
-    this.#batches.run(bytes, view, start, end, meta, runs, refused);
+    this.#batches.run(bytes, view, start, end, meta, runs, this.#refusedNow);
     this.#leave(runs.length > 0);
   }
 
@@ -419,6 +432,7 @@ export class ReplicatedState {
         features: this.features,
         restored: { idFloor, restoredRevision, pending },
         pausedUntilMs: this.#changes.pausedUntilMs,
+        refusals: this.refusals,
       },
       sessions,
       keyed,
@@ -455,6 +469,7 @@ export class ReplicatedState {
     this.#appliedIndex = head.appliedIndex;
     this.#batches.answersHash = head.answersHash;
     this.#changes.pausedUntilMs = head.pausedUntilMs ?? 0;
+    this.refusals = head.refusals ?? NO_REFUSALS;
     this.#changes.restore(head.revision, head.features, head.restored);
     this.#failure.clear();
     pager.isChanging = false;
@@ -486,7 +501,7 @@ export class ReplicatedState {
 
   #tick(meta: ApplyMeta, newLeader: boolean): void {
     const { timeMs } = this.#runner;
-    if (this.refused[0]?.index === meta.index && isListed(this.refused, TICK_OFFSET))
+    if (this.#refusedNow !== null && isListed(this.#refusedNow, TICK_OFFSET))
       this.#changes.pausedUntilMs = timeMs + TIMER_PAUSE_MS;
     try {
       this.#changes.tick(meta.index, timeMs, newLeader);
@@ -505,12 +520,25 @@ export class ReplicatedState {
     this.#appliedIndex = meta.index;
     this.pager.isChanging = true;
     this.#changes.refuses = false;
+    this.#refusedNow = this.#refusedIn(meta.index);
     this.#batches.failedOffset = -1;
     this.#runner.enter(meta.timeMs, renewsSessions);
     this.effects?.beginEntry(meta.index);
   }
 
+  #refusedIn(index: number): readonly LoggedCommand[] | null {
+    const { commands } = this.refusals;
+    const isAgreed = this.refused[0]?.index === index;
+    if (!isAgreed && (commands.length === 0 || commands.at(-1)!.index < index)) return null;
+    const recorded = commands.filter((command) => command.index === index);
+    return isAgreed ? unionOf(recorded, this.refused) : recorded.length > 0 ? recorded : null;
+  }
+
   #leave(isAnswered: boolean): void {
+    if (this.#refusedNow !== null) {
+      const keeps = this.engineLevel >= REFUSALS_LEVEL;
+      this.refusals = afterRefusal(this.refusals, this.#appliedIndex, this.#refusedNow, keeps);
+    }
     this.pager.isChanging = false;
     const { effects, timeMs } = this;
     this.views.review(timeMs);

@@ -1,15 +1,17 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import type { LiveView } from '../shared/live-views.ts';
+import { NO_REFUSALS, type Refusals, unionOf } from './refusals.ts';
 import { NEVER_RESTORED, type Restored } from './restoration.ts';
 import { FieldReader, readKeyedAnswer, readSession } from './session-codec.ts';
 import { SessionTable } from './session-table.ts';
 import type { Session } from './session.ts';
-import { readBlocks, readRecord, writeBlocks } from '../shared/snapshot-stream.ts';
+import { blocksOf, readBlocks, readRecord, writeBlocks } from '../shared/snapshot-stream.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
 
 /**
@@ -23,14 +25,16 @@ import type { SnapshotView, StateMachine } from '../state-machine.ts';
  * Format 2 is used as soon as a feature is active. Its head continues with `| revision u64 | features u8 |` and `|
  * nameBytes u8 | name … |` for each feature. Format 3 is that of a cluster that was restored, and adds
  * `| idFloor u64 | restoredRevision u64 | pending u8 |`. Format 4 adds `| pausedUntilMs u64 |` to that, while timers
- * stand still for lost data.
+ * stand still for lost data. Format 5 adds `| forgottenIndex u64 | refusals u32 |`, and `| index u64 | offset u32 |` for each.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;
 const FORMAT_WITH_FEATURES = 2;
 const FORMAT_RESTORED = 3;
 const FORMAT_PAUSED = 4;
-const MAX_HEAD_BYTES = 8192;
+const FORMAT_REFUSALS = 5;
+/** A restore may add a refusal for each second of a month. */
+const MAX_HEAD_BYTES = 32 << 20;
 /** Far above what the limits allow for one session; a longer record is damage. */
 const MAX_RECORD_BYTES = 1 << 30;
 const PIECE_BYTES = 64 * 1024;
@@ -45,6 +49,7 @@ export interface StateHead {
   readonly features: readonly string[];
   readonly restored?: Restored;
   readonly pausedUntilMs?: number;
+  readonly refusals?: Refusals;
 }
 
 /** The head also says how many records follow, and how the tables continue their numbers. */
@@ -63,25 +68,14 @@ export class StateSnapshot implements SnapshotView {
   readonly #machine: SnapshotView;
 
   constructor(head: StateHead, sessions: SessionTable, keyed: KeyedAnswers, machine: SnapshotView) {
-    const name = Buffer.from(head.machine, 'utf8');
-    const out = new ByteWriter(MAX_HEAD_BYTES);
-    const { features, restored = NEVER_RESTORED, pausedUntilMs = 0 } = head;
-    const isRestored = restored.idFloor > 0 || restored.pending > 0;
-    const usual = isRestored ? FORMAT_RESTORED : features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
-    const format = pausedUntilMs > 0 ? FORMAT_PAUSED : usual;
-    out.u32(0).u32(MAGIC).u32(format).u64(head.appliedIndex).u64(head.timeMs);
-    out.u64(sessions.count).u64(sessions.nextId).u64(sessions.useOrder).u64(keyed.count).u64(keyed.nextId);
-    out.u32(head.answersHash).u32(head.version).u8(name.length).bytes(name);
-    if (format !== FORMAT) out.u64(head.revision).u8(features.length);
-    for (const feature of features) {
-      const bytes = Buffer.from(feature, 'utf8');
-      out.u8(bytes.length).bytes(bytes);
-    }
-    if (format >= FORMAT_RESTORED)
-      out.u64(restored.idFloor).u64(restored.restoredRevision).u8(restored.pending);
-    if (format === FORMAT_PAUSED) out.u64(pausedUntilMs);
-    out.patchU32(0, out.position - 4);
-    this.#head = out.take();
+    this.#head = encodeHead({
+      ...head,
+      sessions: sessions.count,
+      nextSession: sessions.nextId,
+      useOrder: sessions.useOrder,
+      keyed: keyed.count,
+      nextKeyed: keyed.nextId,
+    });
     this.#sessions = sessions.view();
     this.#keyed = keyed.view();
     this.#machine = machine;
@@ -115,6 +109,51 @@ export class StateSnapshot implements SnapshotView {
     if (out.position > 0) yield flush(out);
     yield* this.#machine.chunks();
   }
+}
+
+function encodeHead(head: StoredHead): Uint8Array {
+  const name = Buffer.from(head.machine, 'utf8');
+  const out = new ByteWriter(1024);
+  const { features, restored = NEVER_RESTORED, pausedUntilMs = 0, refusals = NO_REFUSALS } = head;
+  const isRestored = restored.idFloor > 0 || restored.pending > 0;
+  const usual = isRestored ? FORMAT_RESTORED : features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
+  const format = refusals.commands.length > 0 ? FORMAT_REFUSALS : pausedUntilMs > 0 ? FORMAT_PAUSED : usual;
+  out.u32(0).u32(MAGIC).u32(format).u64(head.appliedIndex).u64(head.timeMs);
+  out.u64(head.sessions).u64(head.nextSession).u64(head.useOrder).u64(head.keyed).u64(head.nextKeyed);
+  out.u32(head.answersHash).u32(head.version).u8(name.length).bytes(name);
+  if (format !== FORMAT) out.u64(head.revision).u8(features.length);
+  for (const feature of features) {
+    const bytes = Buffer.from(feature, 'utf8');
+    out.u8(bytes.length).bytes(bytes);
+  }
+  if (format >= FORMAT_RESTORED)
+    out.u64(restored.idFloor).u64(restored.restoredRevision).u8(restored.pending);
+  if (format >= FORMAT_PAUSED) out.u64(pausedUntilMs);
+  if (format >= FORMAT_REFUSALS) out.u64(refusals.forgottenIndex).u32(refusals.commands.length);
+  for (const { index, offset } of refusals.commands) out.u64(index).u32(offset);
+  out.patchU32(0, out.position - 4);
+  return out.take();
+}
+
+/** Yields a snapshot whose state will refuse `commands` when it comes to their entries. */
+export function withRefusals(
+  chunks: AsyncIterable<Uint8Array>,
+  commands: readonly LoggedCommand[],
+): AsyncGenerator<Uint8Array, void, undefined> {
+  async function* pieces(): AsyncGenerator<Uint8Array> {
+    const reader = new ChunkReader(readBlocks(chunks));
+    try {
+      const { refusals = NO_REFUSALS, ...head } = await readHead(reader);
+      yield encodeHead({
+        ...head,
+        refusals: { ...refusals, commands: unionOf(refusals.commands, commands) },
+      });
+      yield* rest(reader);
+    } finally {
+      await reader.close();
+    }
+  }
+  return blocksOf(pieces());
 }
 
 /** Returns the written bytes, which are valid until the next write. */
@@ -224,7 +263,7 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const fields = await readFields(reader, MAX_HEAD_BYTES);
   if (fields.u32() !== MAGIC) throw damaged('it does not begin like a snapshot');
   const format = fields.u32();
-  if (format < FORMAT || format > FORMAT_PAUSED) throw damaged(`format ${format} is unknown`);
+  if (format < FORMAT || format > FORMAT_REFUSALS) throw damaged(`format ${format} is unknown`);
   const numbers = {
     appliedIndex: fields.u64(),
     timeMs: fields.u64(),
@@ -245,9 +284,18 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
     format >= FORMAT_RESTORED
       ? { idFloor: fields.u64(), restoredRevision: fields.u64(), pending: fields.u8() }
       : NEVER_RESTORED;
-  const pausedUntilMs = format === FORMAT_PAUSED ? fields.u64() : 0;
+  const pausedUntilMs = format >= FORMAT_PAUSED ? fields.u64() : 0;
+  const refusals = format >= FORMAT_REFUSALS ? readRefusals(fields) : NO_REFUSALS;
   fields.done();
-  return { ...numbers, machine, revision, features, restored, pausedUntilMs };
+  return { ...numbers, machine, revision, features, restored, pausedUntilMs, refusals };
+}
+
+function readRefusals(fields: FieldReader): Refusals {
+  const forgottenIndex = fields.u64();
+  const commands: LoggedCommand[] = [];
+  for (let left = fields.u32(); left > 0; left--)
+    commands.push({ index: fields.u64(), offset: fields.u32() });
+  return { commands, forgottenIndex };
 }
 
 async function readSessions(

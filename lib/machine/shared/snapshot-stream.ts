@@ -94,3 +94,20 @@ export function hashSnapshot(view: SnapshotView): string {
     view.release();
   }
 }
+
+/** Like `writeBlocks`, but no block is filled up with the next piece. The caller owns each block. */
+export async function* blocksOf(
+  pieces: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  let crc = 0;
+  const seal = (payload: Uint8Array): Uint8Array => {
+    const block = Buffer.concat([new Uint8Array(BLOCK_HEADER_BYTES), payload]);
+    writeU32(block, 0, payload.length);
+    writeU32(block, 4, (crc = crc32(payload, crc)));
+    return block;
+  };
+  for await (const piece of pieces)
+    for (let at = 0; at < piece.length; at += PAYLOAD_BYTES)
+      yield seal(piece.subarray(at, at + PAYLOAD_BYTES));
+  yield seal(new Uint8Array(0));
+}

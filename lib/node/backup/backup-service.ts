@@ -119,7 +119,13 @@ class BackupService implements NodeService {
     } else if (trouble !== null) yield warning('backup', 'BACKUP_FAILING', `backup: ${trouble}`, { data });
     else if (isShipping && shippedIndex > 0)
       yield info('backup', 'BACKUP_CURRENT', `${shown} has a backup up to entry ${shippedIndex}`, { data });
-    const { history, strangers = [] } = this.#writer ?? {};
+    const { base, history, strangers = [] } = this.#writer ?? {};
+    if (base?.gaps) {
+      const message =
+        'the newest base of the backup lacks data that no node can read. Until that is restored, overwritten or removed, ' +
+        'the last base that had it does not expire, nor does the log since';
+      yield warning('backup', 'DATA_LOST', message);
+    }
     if (strangers.length === 0) return;
     const message =
       `${shown} also holds the backup of a copy or of another cluster (${strangers.at(-1)}), so a restore of this one ` +

@@ -1,5 +1,5 @@
 import { PART_BYTES } from '../../backup/images.ts';
-import { lastMarkIn } from '../../backup/log-pieces.ts';
+import { contentOfPiece, lastMarkIn } from '../../backup/log-pieces.ts';
 import {
   type Base,
   Bases,
@@ -214,8 +214,12 @@ export class HistoryWriter {
       const records = await leader.log.read(first, last, MAX_PIECE_BYTES);
       if (records === null) return null;
       const mark = lastMarkIn(records);
-      const piece = { ...mark, first, crcBefore: before.crc, bytes: records.length, ...this.#writer };
-      const sealed = await this.#repository.seal(Pieces.nameOf(this.history, piece), records);
+      const refused = leader.refusalsIn(first, mark.index);
+      if (refused === null) return null;
+      const sizes = { bytes: records.length, refusals: refused.length };
+      const piece = { ...mark, first, crcBefore: before.crc, ...sizes, ...this.#writer };
+      const content = contentOfPiece(records, refused);
+      const sealed = await this.#repository.seal(Pieces.nameOf(this.history, piece), content);
       return { mark, piece, sealed, last, cutMs };
     });
   }
@@ -257,6 +261,8 @@ export class HistoryWriter {
     const { base } = this;
     // Copies of the journal count as changes, because only a newer base lets them expire.
     if (base === null || (this.#weight === 0 && this.#images.lastTakenMs <= base.takenMs)) return null;
+    if (base.gaps && this.#leader.node.state.pager.bad.isEmpty)
+      return 'the last one has gaps, and no data is lost now';
     if (this.#isOutgrown) return 'the log has outgrown the last one';
     return this.#leader.node.clock.read() - base.takenMs >= this.#periodMs ? 'the last one is old' : null;
   }
@@ -307,7 +313,7 @@ export class HistoryWriter {
       this.#leave(SHARED);
       return null;
     }
-    const base = bases.findLast(({ index }) => index <= leader.lastIndex);
+    const base = bases.findLast(({ index }) => index <= leader.node.core.commitIndex);
     if (base === undefined) return 'the store has none';
     const weight = await checkRestorable(repository, history, base, shipped);
     if (typeof weight === 'string') return weight;

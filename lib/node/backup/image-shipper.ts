@@ -45,6 +45,9 @@ export class ImageShipper {
       throw new CordwoodError('BUSY', "this node's state may differ from the cluster's");
     const repository = leader.repository.with({ signal });
     const index = state.appliedIndex;
+    // They would also hit other commands, in a cluster that is restored to a time before them.
+    if (state.refusals.commands.some((command) => command.index > index))
+      throw new CordwoodError('BUSY', 'this node is still replaying the backup that it was restored from');
     if (index <= core.prevIndex || core.installing) {
       leader.proposeEmpty();
       throw new CordwoodError('BUSY', 'a base needs an entry that is still in the log');
@@ -67,8 +70,9 @@ export class ImageShipper {
         await writeJournal(repository, this.#history, copy, this.#chunks(journal, signal));
       const { keyId } = repository;
       const about = { clusterId, machine: state.machine.name, meta, keyId, hasJournal: journal !== null };
-      const chunks = this.#chunks(view, signal, events.read);
-      const base = await writeBase(repository, this.#history, { ...mark, ...copy }, about, chunks);
+      const lost: string[] = [];
+      const chunks = this.#chunks(view, signal, events.read, lost);
+      const base = await writeBase(repository, this.#history, { ...mark, ...copy }, about, chunks, lost);
       this.#shippedVersion ??= version;
       return base;
     } finally {
@@ -120,6 +124,7 @@ export class ImageShipper {
     view: SnapshotView,
     signal: AbortSignal,
     onRead?: BaseEvents['read'],
+    lost?: string[],
   ): AsyncGenerator<Uint8Array> {
     const { node } = this.#leader;
     const wasLow = node.space.low;
@@ -130,7 +135,7 @@ export class ImageShipper {
         throw new CordwoodError('DISK_FULL', 'the disk is filling up while it is read');
     };
     let bytes = 0;
-    for await (const chunk of viewChunks(node, view, check)) {
+    for await (const chunk of viewChunks(node, view, check, lost)) {
       yield chunk;
       bytes += chunk.length;
       onRead?.(bytes);

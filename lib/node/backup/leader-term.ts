@@ -1,6 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import type { Repository } from '../../backup/repository.ts';
 import type { Index, Term } from '../../core/types.ts';
+import { unionOf } from '../../machine/sessions/refusals.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
 import { readBarrier } from '../requests/catch-up.ts';
 import type { ServiceDeps } from '../services/node-service.ts';
@@ -28,7 +30,7 @@ export class LeaderTerm {
   readonly ended: AbortSignal;
   readonly #stop = new AbortController();
   readonly #end = new AbortController();
-  #finalIndex = Infinity;
+  #finalIndex: Index | null = null;
 
   constructor(node: ServiceDeps, settings: ResolvedBackup, repository: Repository, troubles: Troubles) {
     this.node = node;
@@ -42,14 +44,22 @@ export class LeaderTerm {
     this.writer = node.runtime.random();
   }
 
-  /** The last entry that this leader has to ship. */
+  /** The last entry that this leader has to ship. Until one has been applied, a command in it may yet be refused. */
   get lastIndex(): Index {
-    return Math.min(this.#finalIndex, this.node.core.commitIndex);
+    return this.#finalIndex ?? this.node.applier.applied;
+  }
+
+  /** Returns the refusals among entries that have been applied; null if they are no longer known. */
+  refusalsIn(first: Index, last: Index): LoggedCommand[] | null {
+    // The state forgets the latest ones at a rewind, until a snapshot has them.
+    const { refusals, refused } = this.node.state;
+    if (first <= refusals.forgottenIndex) return null;
+    return unionOf(refusals.commands, refused).filter(({ index }) => first <= index && index <= last);
   }
 
   end(): void {
     if (this.ended.aborted) return;
-    this.#finalIndex = this.node.core.commitIndex;
+    this.#finalIndex = this.lastIndex;
     this.#end.abort();
     void pause(this.node.runtime, FINISH_MS, this.signal).then(() => this.stop());
   }

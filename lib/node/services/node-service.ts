@@ -61,6 +61,7 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly membership: Membership;
   readonly joiningNodes: JoiningNodes;
   readonly space: SpaceGuard;
+  readonly applier: { readonly applied: Index };
   readonly waiters: Pick<Waiters, 'waiting'>;
   readonly memory: MemoryGuard;
   /** A state that is wrong, or may be, must not be saved anywhere. */

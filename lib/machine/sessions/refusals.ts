@@ -1,0 +1,42 @@
+import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
+
+/**
+ * The commands and ticks that the cluster has refused because their data was lost. The log does not say so, and a replay on a
+ * state that still has the data would run them. So the state remembers them for a continuous backup, which a later leader
+ * may have to ship. A restore adds those of the entries that it is about to replay.
+ */
+export interface Refusals {
+  /** In the order of the log. */
+  readonly commands: readonly LoggedCommand[];
+  /** Refusals up to this entry may be missing from the list. */
+  readonly forgottenIndex: number;
+}
+
+export const NO_REFUSALS: Refusals = { commands: [], forgottenIndex: 0 };
+
+/** It affects the state, so it must never change. */
+const REMEMBERED = 1024;
+
+/** Returns the commands of both lists in the order of the log, each once. */
+export function unionOf(some: readonly LoggedCommand[], others: readonly LoggedCommand[]): LoggedCommand[] {
+  return [...some, ...others]
+    .sort((a, b) => a.index - b.index || a.offset - b.offset)
+    .filter(({ index, offset }, i, all) => index !== all[i - 1]?.index || offset !== all[i - 1]!.offset);
+}
+
+/** Returns what is remembered after the entry `index`, of which `refused` did not run. `keeps`: see `REFUSALS_LEVEL`. */
+export function afterRefusal(
+  before: Refusals,
+  index: number,
+  refused: readonly LoggedCommand[],
+  keeps: boolean,
+): Refusals {
+  const commands = unionOf(before.commands, refused);
+  const past = commands.findLastIndex((command) => command.index <= index) + 1;
+  if (!keeps) return { ...before, commands: commands.slice(past) };
+  if (past <= REMEMBERED) return { ...before, commands };
+  return {
+    commands: commands.slice(past - REMEMBERED),
+    forgottenIndex: commands[past - REMEMBERED - 1]!.index,
+  };
+}
