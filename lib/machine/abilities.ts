@@ -110,8 +110,24 @@ export interface BackupAbilities {
   [PAUSE_COMMANDS]?(): readonly Uint8Array[];
 }
 
+export const IDS: unique symbol = Symbol.for('cordwood.ids');
+
+/** The ids that a part counts itself. Revisions, and so fencing tokens, are counted for the whole cluster. */
+export interface CountedIds {
+  /** Returns the highest id that it has given. */
+  last(): number;
+  /** Makes it give only higher ids. The caller stores this, and repeats the call after `restore`. */
+  setFloor(id: number): void;
+}
+
+export interface NamespaceAbilities {
+  /** @internal Lets a namespace that was dropped continue its ids: a stale id must not mean another job. */
+  readonly [IDS]?: CountedIds;
+}
+
 export interface Abilities
   extends
+    NamespaceAbilities,
     BackupAbilities,
     UpgradeAbilities,
     WaitingAbilities,

@@ -3,7 +3,9 @@ import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-
 import {
   ATTACH,
   CLASSIFY,
+  type CountedIds,
   FOOTPRINT,
+  IDS,
   PAUSE_COMMANDS,
   PREFETCH,
   type SpaceUse,
@@ -104,7 +106,7 @@ export class RulesPart extends CollectionPart {
   override readonly versions: readonly never[] = [];
   override readonly features: readonly string[];
   readonly #level: Level;
-  readonly #node: { context: MachineContext | null; readonly idFloor: number };
+  readonly #node: { context: MachineContext | null; ownFloor: number; readonly idFloor: number };
   /** For each level, all commands that exist at it. */
   readonly #commandsAt: readonly Rules[];
   readonly #idle: IdleWorkers;
@@ -114,8 +116,9 @@ export class RulesPart extends CollectionPart {
     const level = new Level(byRules.length);
     const node = {
       context: null as MachineContext | null,
+      ownFloor: 0,
       get idFloor() {
-        return this.context?.idFloor ?? 0;
+        return Math.max(this.ownFloor, this.context?.idFloor ?? 0);
       },
     };
     const idle = new IdleWorkers();
@@ -230,6 +233,20 @@ export class RulesPart extends CollectionPart {
       const store = new Store(tables as unknown as Tables, NO_TIME, this.#level.inForce);
       return look(store, store.queue(name));
     });
+  }
+
+  /** @internal */
+  get [IDS](): CountedIds {
+    const last = (): number =>
+      this.read((tables) => {
+        let id = this.#node.idFloor;
+        for (const name of (tables as unknown as Tables).queues.keys()) {
+          const store = new Store(tables as unknown as Tables, NO_TIME, this.#level.inForce);
+          id = Math.max(id, store.queue(name).lastId);
+        }
+        return id;
+      });
+    return { last, setFloor: (id) => void (this.#node.ownFloor = id) };
   }
 
   /** @internal */

@@ -10,9 +10,9 @@ import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
 import { writeArrayHeader, writeNil, writeText, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../../bytes/namespace-reader.ts';
 import { poolsOf, SlabPool } from '../../../bytes/slab-pool.ts';
-import { NESTED, type NamespaceUsage, type NestedMachines } from '../../../machine/abilities.ts';
+import { IDS, NESTED, type NamespaceUsage, type NestedMachines } from '../../../machine/abilities.ts';
 import { attach } from '../../../machine/questions.ts';
-import { CONTENTS, type Askable, type Child, type Contents, type Route } from '../../../machine/router.ts';
+import { CONTENTS, type Askable, type Child, type Contents, holdersOf, type Route } from '../../../machine/router.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CombinedSnapshot, readSections, type Section } from '../../../machine/combined/combined-snapshot.ts';
 import { isOfEngine } from '../../../machine/features.ts';
@@ -28,17 +28,20 @@ import {
 } from '../../../machine/state-machine.ts';
 import { topicOf, Topics } from '../../../machine/topics.ts';
 import { NamespaceOp, Namespaces } from '../operations.ts';
+import { Drops, withId } from './drops.ts';
 import { Tenant, Tenants } from './tenants.ts';
 
 /** The objects of an empty machine. */
 const HEAP_BYTES_PER_MACHINE = 256 << 10;
+/** From this level on, a namespace that is made again continues the job ids of the one that was dropped. */
+const KEPT_IDS_LEVEL = 3;
 
 /**
  * Holds one whole machine for each namespace, and passes requests on to it. No data type knows of namespaces, so none can
  * forget to keep them apart.
  *
  * A snapshot is a `CombinedSnapshot` with a section for each namespace. Its list of names has the lines
- * `+NAME COMMANDS` for each namespace, and `-NAME REVISION` for those that were dropped.
+ * `+NAME COMMANDS [ID_FLOOR]` for each namespace, and those of `Drops`.
  */
 export class NamespacePart extends LeveledMachine implements MachinePart {
   readonly name = 'namespace';
@@ -58,8 +61,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   readonly #reader = new CommandReader(Namespaces, this.level);
   readonly #wrapper = new NamespaceReader();
   #tenants = new Tenants();
-  /** The revisions of the latest drops, by name, the oldest first. */
-  #drops = new Map<string, number>();
+  #drops = new Drops();
   /** The active features of the machine around this part, in their order. */
   #features: readonly string[] = [];
   /** It answers for namespaces that do not exist, and is never changed. */
@@ -74,11 +76,11 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
 
   constructor(newMachine: () => StateMachine) {
     // A numbered level activates all parts at once, and the inner machines need them.
-    super(new Level(2));
+    super(new Level(KEPT_IDS_LEVEL));
     this.#newMachine = newMachine;
     this[NESTED] = {
       usage: () => [...this.#tenants.byName.values()].map(usageOf),
-      snapshotOf: (name) => snapshotOf([this.#tenants.byName.get(name) ?? []].flat(), new Map()),
+      snapshotOf: (name) => snapshotOf([this.#tenants.byName.get(name) ?? []].flat(), new Drops()),
       bytesOf: (name) => bytesOf(this.#tenants.byName.get(name)),
       featureOf: (bytes, start, end) => {
         const inner = this.#wrapper.read(bytes, start, end);
@@ -162,7 +164,8 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
       if (tenants.byName.size >= MAX_NAMESPACES)
         return refuseWith(out, Status.limit, 'tooManyNamespaces', MAX_NAMESPACES);
       tenants.add((tenant = new Tenant(name, this.#paged(this.#make()))));
-      tenant.machine.beginAt?.(this.#drops.get(name) ?? 0);
+      tenant.idFloor = this.#drops.idFloorOf(name);
+      this.#continue(name, tenant.machine);
       this.#drops.delete(name);
     }
     tenants.touch(tenant);
@@ -224,11 +227,16 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
       return sectionOf(tenant);
     });
     this.#tenants = new Tenants();
-    this.#drops = new Map();
+    this.#drops = new Drops();
     for (const line of lines) {
-      const [name, number] = line.slice(1).split(' ') as [string, string];
-      if (line.startsWith('-')) this.#drops.set(name, Number(number));
-      else restored.get(name)!.commands = Number(number);
+      if (!line.startsWith('+')) {
+        this.#drops.load(line);
+        continue;
+      }
+      const [name, commands, idFloor = 0] = line.slice(1).split(' ');
+      const tenant = restored.get(name!)!;
+      tenant.commands = Number(commands);
+      setIdFloor(tenant.machine, (tenant.idFloor = Number(idFloor)));
     }
     for (const tenant of restored.values()) {
       for (const feature of this.#features) tenant.machine.activate?.(feature);
@@ -262,20 +270,26 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     const tenant = this.#tenants.find(bytes, this.#wrapper.nameAt, inner);
     if (tenant !== undefined) return tenant.machine;
     this.#empty ??= this.#make();
-    this.#empty.beginAt?.(this.#drops.get(this.#wrapper.name(bytes, inner)) ?? 0);
+    this.#continue(this.#wrapper.name(bytes, inner), this.#empty);
     return this.#empty;
+  }
+
+  /** Lets an empty machine follow the namespace of this name that was dropped, if there was one. */
+  #continue(name: string, machine: StateMachine): void {
+    machine.beginAt?.(this.#drops.revisionOf(name));
+    setIdFloor(machine, this.#drops.idFloorOf(name));
   }
 
   #drop(out: ByteWriter, { revision }: ChangeMeta): number {
     const tenant = this.#tenants.byName.get(this.#reader.slot('name').text.toString());
     writeNil(out);
     if (tenant === undefined) return Status.notFound;
+    const lastId = this.level.inForce >= KEPT_IDS_LEVEL ? lastIdOf(tenant) : 0;
     this.#tenants.delete(tenant);
     this.#topics.touchAll();
     this.#onDropped(tenant.name);
     for (const pool of poolsOf(tenant.machine)) pool.retire();
-    this.#drops.set(tenant.name, revision);
-    if (this.#drops.size > MAX_NAMESPACES) this.#drops.delete(this.#drops.keys().next().value!);
+    this.#drops.add(tenant.name, { revision, lastId });
     return Status.ok;
   }
 
@@ -297,6 +311,14 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   }
 }
 
+function lastIdOf({ machine, idFloor }: Tenant): number {
+  return Math.max(idFloor, ...Array.from(holdersOf(machine, IDS), (holder) => holder.machine[IDS].last()));
+}
+
+function setIdFloor(machine: StateMachine, id: number): void {
+  for (const holder of holdersOf(machine, IDS)) holder.machine[IDS].setFloor(id);
+}
+
 function bytesOf(tenant: Tenant | undefined): number {
   if (tenant === undefined) return 0;
   if (tenant.bytes < 0) tenant.bytes = tenant.machine.storedBytes ?? 0;
@@ -308,10 +330,10 @@ function usageOf(tenant: Tenant): NamespaceUsage {
   return { name, bytes: bytesOf(tenant), commands, queries };
 }
 
-function snapshotOf(tenants: readonly Tenant[], drops: ReadonlyMap<string, number>): SnapshotView {
+function snapshotOf(tenants: readonly Tenant[], drops: Drops): SnapshotView {
   return new CombinedSnapshot(tenants.map(sectionOf), [
-    ...tenants.map(({ name, commands }) => `+${name} ${commands}`),
-    ...[...drops].map(([name, revision]) => `-${name} ${revision}`),
+    ...tenants.map(({ name, commands, idFloor }) => withId(`+${name} ${commands}`, idFloor)),
+    ...drops.lines(),
   ]);
 }
 

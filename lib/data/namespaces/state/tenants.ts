@@ -8,6 +8,8 @@ export class Tenant {
   readonly machine: StateMachine;
   commands = 0;
   queries = 0;
+  /** See `CountedIds`. */
+  idFloor = 0;
   /** Whether the machine has changed since `dueMs` was read. */
   isChanged = false;
   dueMs: number = Infinity;

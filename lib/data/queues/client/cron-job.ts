@@ -1,4 +1,4 @@
-import { clearInterval, setInterval } from 'node:timers';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
@@ -10,6 +10,8 @@ import type { Job } from './job.ts';
 
 const WEEK_MS = 7 * 86_400_000;
 const LONGEST_CHECK_MS = 3_600_000;
+/** How long after its time a schedule is looked at. */
+const CHECK_AFTER_MS = 5000;
 
 /** What a cron job does. `job.dueMs` is the time that it runs for. The `signal` of `job` aborts if another program may have taken over. */
 export type CronWork = (job: Job<null>) => unknown;
@@ -33,7 +35,7 @@ export interface CronOptions {
   readonly closeGraceMs?: number | undefined;
   /** Does the same as `stop`. */
   readonly signal?: AbortSignal | undefined;
-  /** Called with errors that the work throws, and with an error that ends this program's turns. Default: a warning. */
+  /** Called with errors that the work throws, with an error that ends this program's turns, and if the schedule is removed. Default: a warning. */
   readonly onError?: ((error: unknown) => void) | undefined;
   /** Called in one of the programs for each run that fails permanently, also if its program has died. */
   readonly onFailed?: OnFailed<null> | undefined;
@@ -96,7 +98,12 @@ export async function startCron(
     throw error;
   });
   const stopped = new AbortController();
-  const checks = restoreAfterAbsence(queue, maxIdleMs, setSchedule);
+  const stopChecks = watchSchedule(queue, { maxIdleMs, nextMs }, setSchedule, () => {
+    const message =
+      `the cron job ${JSON.stringify(name)} no longer runs: its schedule, its queue or its namespace was removed. ` +
+      'To run it again, stop it and call cron again, or restart the program';
+    onError(new CordwoodError('NOT_FOUND', message));
+  });
   const ended = queue
     .work(work, {
       leaseMs,
@@ -109,7 +116,7 @@ export async function startCron(
       if (!CordwoodError.is(error) || error.code !== 'CLOSED') onError(error);
     })
     .finally(() => {
-      clearInterval(checks);
+      stopChecks();
       running.delete(name);
     });
   const stop = (): Promise<void> => {
@@ -120,28 +127,45 @@ export async function startCron(
 }
 
 /**
- * A program that was suspended or cut off for `maxIdleMs` looks like one that is gone, so it sets its schedule again if
- * that has been removed. At other times it must not, because dropping the queue ends the job for all programs.
+ * Looks at the schedule after each of its times, until the returned function is called. A program that was suspended or cut
+ * off for `maxIdleMs` looks like one that is gone, so it sets its schedule again if that has been removed. At other times
+ * it must not, because dropping the queue ends the job for all programs. But nobody may have meant that, as when a whole
+ * namespace is dropped, so `onGone` is told.
  */
-function restoreAfterAbsence(
+function watchSchedule(
   queue: JobQueue<null>,
-  maxIdleMs: number,
-  set: () => Promise<unknown>,
-): NodeJS.Timeout {
+  { maxIdleMs, nextMs }: { readonly maxIdleMs: number; nextMs: number },
+  set: () => Promise<number>,
+  onGone: () => void,
+): () => void {
+  const longestMs = Math.min(Math.max(maxIdleMs / 4, 1000), LONGEST_CHECK_MS);
   let seenMs = Date.now();
+  let wasThere = true;
+  let timer: NodeJS.Timeout | null;
   const check = async (): Promise<void> => {
-    const schedules = await queue.schedules();
-    if (schedules.length === 0 && Date.now() - seenMs > maxIdleMs / 2) await set();
+    const [schedule] = await queue.schedules();
+    if (timer === null) return;
+    const isGone = schedule === undefined && Date.now() - seenMs <= maxIdleMs / 2;
+    nextMs = isGone ? Infinity : schedule === undefined ? await set() : schedule.nextMs;
     seenMs = Date.now();
+    const isNews = isGone && wasThere;
+    wasThere = !isGone;
+    if (isNews) onGone();
   };
   // The next check repeats one that has failed.
   const warnIfRefused = (error: unknown): void => {
-    if (CordwoodError.is(error) && error.code === 'UNAUTHORIZED')
-      warnOnce(
-        'CORDWOOD_CRON_CHECK',
-        `a cron job cannot restore its schedule after an absence: ${error.message}`,
-      );
+    if (!CordwoodError.is(error) || error.code !== 'UNAUTHORIZED') return;
+    nextMs = Infinity;
+    warnOnce('CORDWOOD_CRON_CHECK', `a cron job cannot restore its schedule after an absence: ${error.message}`);
   };
-  const everyMs = Math.min(Math.max(maxIdleMs / 4, 1000), LONGEST_CHECK_MS);
-  return setInterval(() => void check().catch(warnIfRefused), everyMs).unref();
+  const plan = (): void => {
+    const delayMs = Math.min(Math.max(nextMs - Date.now(), 0) + CHECK_AFTER_MS, longestMs);
+    const run = (): Promise<unknown> => check().catch(warnIfRefused).then(() => timer !== null && plan());
+    timer = setTimeout(() => void run(), delayMs).unref();
+  };
+  plan();
+  return () => {
+    if (timer !== null) clearTimeout(timer);
+    timer = null;
+  };
 }

@@ -25,6 +25,8 @@ const BATCH_PAUSE_MS = 1000;
 /** Decides where a job goes when it is pushed, taken or fails, and when its lease ends. */
 export class JobMoves {
   #lastId = 0;
+  /** See `CountedIds`. */
+  idFloor = 0;
   /** When the last leader took over. */
   leaderMs = 0;
   readonly pushTimes: PushTimes = new PushTimes();
@@ -46,7 +48,7 @@ export class JobMoves {
 
   /** The last job id that was assigned, or may have been in a history that was lost. */
   get lastId(): number {
-    return Math.max(this.#lastId, this.#jobs.holders.context?.idFloor ?? 0);
+    return Math.max(this.#lastId, this.idFloor, this.#jobs.holders.context?.idFloor ?? 0);
   }
 
   set lastId(id: number) {

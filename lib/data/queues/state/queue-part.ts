@@ -13,8 +13,10 @@ import {
 import {
   ATTACH,
   CLASSIFY,
+  type CountedIds,
   FOOTPRINT,
   GROWTH,
+  IDS,
   PAUSE_COMMANDS,
   OPEN_VIEW,
   type SpaceUse,
@@ -153,6 +155,12 @@ export class QueuePart extends LeveledMachine implements MachinePart {
       queue_allocated_bytes: store.allocatedBytes,
       ...this.#changes.moves.totals,
     };
+  }
+
+  /** @internal */
+  get [IDS](): CountedIds {
+    const { moves } = this.#changes;
+    return { last: () => moves.lastId, setFloor: (id) => void (moves.idFloor = id) };
   }
 
   /** @internal */

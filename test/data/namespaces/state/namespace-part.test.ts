@@ -1,5 +1,6 @@
 import t from 'tap';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
+import { BULL_OP } from '../../../../lib/data/bullmq/state/calls.ts';
 import { CounterOp } from '../../../../lib/data/counters/operations.ts';
 import { LockOp } from '../../../../lib/data/locks/operations.ts';
 import { MapOp } from '../../../../lib/data/maps/operations.ts';
@@ -120,6 +121,43 @@ t.test('a watcher hears that its namespace was dropped, and no other does', asyn
     replica.send(within('a', [MapOp.put, 'm', 'other', 1]));
     t.equal(replica.ask(changes('a'))[0], Status.compacted);
   }
+});
+
+t.test('no job id is given twice, however often its namespace is dropped', async (t) => {
+  const push = (run: Run, name: string): unknown => run.send(within(name, [QueueOp.push, 'q', 0]))[1];
+  const add = (run: Run, name: string): unknown =>
+    run.send(within(name, [BULL_OP, 'add', ['bull:q', [[null, 'job', '{}', '{}', 1000, null]]]]))[1];
+  let run = new Run();
+  t.strictSame([push(run, 'a'), push(run, 'a'), add(run, 'a')], [1, 2, ['1']]);
+  run.send([NamespaceOp.drop, 'a']);
+  run = await run.restored();
+  const wait = (name: string): unknown => {
+    const bytes = encodeValue(within(name, [QueueOp.job, 'q', 2, 500]));
+    return run.machine.waitMs!(bytes, 0, bytes.length, 0);
+  };
+  t.strictSame([wait('a'), wait('b')], [0, 500], 'whoever waits for a result hears that the job is gone');
+  t.strictSame([push(run, 'a'), push(run, 'b')], [3, 1]);
+  const other = await run.restored();
+  for (const replica of [run, other]) {
+    t.strictSame([add(replica, 'a'), add(replica, 'a')], [['3'], ['4']]);
+    replica.send([NamespaceOp.drop, 'a']);
+    replica.send(within('a', [CounterOp.add, 'c', 1]));
+    replica.send([NamespaceOp.drop, 'a']);
+  }
+  t.equal(other.hash, run.hash);
+  for (let i = 0; i < MAX_NAMESPACES; i++) {
+    run.send(within(`n${i}`, [CounterOp.add, 'c', 1]));
+    run.send([NamespaceOp.drop, `n${i}`]);
+  }
+  t.equal(push(await run.restored(), 'a'), 5, 'also when its name is forgotten');
+
+  const earlier = new Run(
+    builtInMachine(),
+    run.features.filter((feature) => feature !== 'namespace.level:3'),
+  );
+  push(earlier, 'a');
+  earlier.send([NamespaceOp.drop, 'a']);
+  t.equal(push(earlier, 'a'), 1, 'entries of earlier levels replay as they did');
 });
 
 t.test('cron schedules of each namespace reach the leader', async (t) => {

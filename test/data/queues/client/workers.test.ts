@@ -289,6 +289,16 @@ t.test('a cron job has seconds, its due time and a time limit', async (t) => {
   t.match(errors[0], { code: 'TIMEOUT' });
 });
 
+t.test('a cron job says that its schedule is gone, and does not set it again', async (t) => {
+  const errors: unknown[] = [];
+  const options = { name: 'dropped', maxIdleMs: 8000, onError: (error: unknown) => errors.push(error) };
+  await using job = await client.cron('@yearly', options, never);
+  await job.queue.drop();
+  await until('the report', () => errors.length > 0);
+  t.match(errors, [{ code: 'NOT_FOUND', message: /"dropped" no longer runs/ }]);
+  t.strictSame(await job.queue.schedules(), []);
+});
+
 t.test('a cron job asks to be removed after a week without a program', async (t) => {
   const schedule = t.capture(JobQueue.prototype, 'schedule', JobQueue.prototype.schedule);
   await (await client.cron('@yearly', never)).stop();
