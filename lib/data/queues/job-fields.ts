@@ -186,6 +186,7 @@ export const takenJob: readonly Field[] = [
   optional(integer('dueMs')),
   optional(text('traceparent')),
   optional(integer('atOnce')),
+  optional(flag('hasKey')),
 ];
 export const result: Field = optional(
   value({ since: QueueLevel.groups, word: 'result', json: 'result', help: 'the result of the job' }),

@@ -182,7 +182,7 @@ export const Queues: Operations<
         shows: 'ids',
       },
     ),
-    take: write([name, takenFor, worker], {
+    take: write([name, takenFor, worker, optional(flag('byHand', { since }))], {
       summary: 'take the next job',
       help: 'Takes the next job, and prints its id, token, attempts and value.',
       makesRoom: true,

@@ -12,7 +12,14 @@ import { NamespaceReader } from '../../../bytes/namespace-reader.ts';
 import { poolsOf, SlabPool } from '../../../bytes/slab-pool.ts';
 import { IDS, NESTED, type NamespaceUsage, type NestedMachines } from '../../../machine/abilities.ts';
 import { attach } from '../../../machine/questions.ts';
-import { CONTENTS, type Askable, type Child, type Contents, holdersOf, type Route } from '../../../machine/router.ts';
+import {
+  CONTENTS,
+  type Askable,
+  type Child,
+  type Contents,
+  holdersOf,
+  type Route,
+} from '../../../machine/router.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CombinedSnapshot, readSections, type Section } from '../../../machine/combined/combined-snapshot.ts';
 import { isOfEngine } from '../../../machine/features.ts';

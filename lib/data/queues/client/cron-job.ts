@@ -156,11 +156,17 @@ function watchSchedule(
   const warnIfRefused = (error: unknown): void => {
     if (!CordwoodError.is(error) || error.code !== 'UNAUTHORIZED') return;
     nextMs = Infinity;
-    warnOnce('CORDWOOD_CRON_CHECK', `a cron job cannot restore its schedule after an absence: ${error.message}`);
+    warnOnce(
+      'CORDWOOD_CRON_CHECK',
+      `a cron job cannot restore its schedule after an absence: ${error.message}`,
+    );
   };
   const plan = (): void => {
     const delayMs = Math.min(Math.max(nextMs - Date.now(), 0) + CHECK_AFTER_MS, longestMs);
-    const run = (): Promise<unknown> => check().catch(warnIfRefused).then(() => timer !== null && plan());
+    const run = (): Promise<unknown> =>
+      check()
+        .catch(warnIfRefused)
+        .then(() => timer !== null && plan());
     timer = setTimeout(() => void run(), delayMs).unref();
   };
   plan();

@@ -21,6 +21,13 @@ const WAIT_MS = 60_000;
 /** Gives a stored value the types of a schema. */
 export type Typed = (value: unknown) => unknown;
 
+/** A worker that renews its leases, and lets a job that is suspected of crashes run alone. */
+export interface Taker {
+  readonly name: string;
+  /** Whether the program settles the jobs, one to a take. The cluster then keeps their time limits, from the take on. */
+  readonly byHand: boolean;
+}
+
 /** Takes the jobs of one queue. Its commands are written by hand, because every job takes this path. */
 export class JobSource<Value> implements JobOrigin {
   readonly calls: PartCalls;
@@ -59,16 +66,15 @@ export class JobSource<Value> implements JobOrigin {
    *
    * @param renewsLate whether leases are renewed first if the answer comes late, as after a failover. It then does not
    *   show how much of them is left.
-   * @param worker the name of a worker that keeps time limits and isolates suspects by itself
    */
   async take(
     count: number | undefined,
     options: TakeJobOptions | undefined,
     renewsLate: boolean = options?.waitMs !== undefined,
-    worker?: string,
+    taker?: Taker,
   ): Promise<Job<Value>[]> {
     assertOptions(options);
-    const name = worker !== undefined && this.level >= QueueLevel.attempts ? worker : undefined;
+    const named = taker !== undefined && this.level >= QueueLevel.attempts ? taker : undefined;
     let sentMs = performance.now();
     const jobs = await this.calls.write(
       withoutFields(options, OF_TAKE),
@@ -79,7 +85,7 @@ export class JobSource<Value> implements JobOrigin {
         if (status !== Status.ok) throw machineError(status, bytes, start, end);
         const all: Job<Value>[] = [];
         const add = (from: number, to: number): number =>
-          all.push(new Job(this, decodeOrKeep(bytes, from, to) as TakenJob, sentMs, name !== undefined));
+          all.push(new Job(this, decodeOrKeep(bytes, from, to) as TakenJob, sentMs, named));
         // One by one, so that the deepest value that can be pushed can also be taken.
         if (count === undefined) add(start, end);
         else eachElement(bytes, start, end, add);
@@ -87,7 +93,7 @@ export class JobSource<Value> implements JobOrigin {
         this.#fitting = Math.max(1, Math.min(fitting, MAX_JOBS_AT_ONCE));
         return all;
       },
-      (out) => this.#writeTake(out, count, options, name),
+      (out) => this.#writeTake(out, count, options, named),
     );
     // Not while the answer is decoded, because a schema is code of the program.
     if (this.typed !== undefined)
@@ -109,18 +115,19 @@ export class JobSource<Value> implements JobOrigin {
     );
   }
 
-  #writeTake(out: ByteWriter, count?: number, options?: TakeJobOptions, worker?: string): void {
+  #writeTake(out: ByteWriter, count?: number, options?: TakeJobOptions, taker?: Taker): void {
     if (typeof this.queue !== 'string') throw new TypeError('the name of a queue must be a string');
     const leaseMs = options?.leaseMs;
-    const length =
-      2 + Number(count !== undefined) + (worker === undefined ? Number(leaseMs !== undefined) : 2);
+    const ofTaker = taker === undefined ? Number(leaseMs !== undefined) : 2 + Number(taker.byHand);
+    const length = 2 + Number(count !== undefined) + ofTaker;
     // A repeat is recognized by its bytes, so with a key they stay those of earlier versions and of other APIs.
     if (count !== undefined || (options as CommandOptions | undefined)?.idempotencyKey !== undefined)
       out.u8(0x90 | length);
     else out.u8(DETAILED_TAKE).u8(0).u8(length);
     writeValue(out.u8(count === undefined ? QueueOp.take : QueueOp.takeMany), this.queue);
     if (count !== undefined) writeValue(out, count);
-    if (leaseMs !== undefined || worker !== undefined) writeValue(out, leaseMs);
-    if (worker !== undefined) writeValue(out, worker);
+    if (leaseMs !== undefined || taker !== undefined) writeValue(out, leaseMs);
+    if (taker !== undefined) writeValue(out, taker.name);
+    if (taker?.byHand === true) writeValue(out, true);
   }
 }

@@ -47,6 +47,7 @@ export type TakenJob = readonly [
   dueMs?: number | null,
   traceparent?: string | null,
   atOnce?: number | null,
+  hasKey?: boolean,
 ];
 
 /** What the jobs of one queue have in common. */
@@ -100,6 +101,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
   readonly keepsResult: boolean;
   /** @internal How long its handler may take; 0: there is no limit. */
   readonly timeLimitMs: number;
+  /** @internal Whether it has a key. Only known if its worker keeps a time limit for it. */
+  readonly hasKey: boolean;
   /** @internal Set while the job is suspected of having crashed a worker: see `Suspects`. */
   atOnce: number | undefined;
   /** @internal Set once its handler has ended: whether the attempt counts. */
@@ -114,7 +117,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   #chosenMs: number | undefined;
   /** When this worker must stop unless it renews the lease, and when the cluster ends it anyway, by this process's clock. */
   #endMs: number;
-  readonly #limitMs: number;
+  #limitMs: number;
   #state: JobEnd | null = null;
   /** Why the program should stop. It is told through `signal` or `isOver`, if it reads them. */
   #stopReason: CordwoodError | null = null;
@@ -130,10 +133,9 @@ export class Job<Value = unknown> implements AsyncDisposable {
   #log: JobLog | undefined;
 
   /**
-   * @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. `isNamed`: the take has named its worker, so the
-   * cluster leaves the time limit to that.
+   * @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. `taker`: see `Taker`.
    */
-  constructor(origin: JobOrigin, taken: TakenJob, sentMs: number, isNamed = false) {
+  constructor(origin: JobOrigin, taken: TakenJob, sentMs: number, taker?: { readonly byHand: boolean }) {
     // An array pattern would go through an iterator.
     const {
       0: id,
@@ -148,7 +150,9 @@ export class Job<Value = unknown> implements AsyncDisposable {
       9: dueMs,
       10: traceparent,
       11: atOnce,
+      12: hasKey,
     } = taken;
+    const keepsTime = taker !== undefined && (!taker.byHand || atOnce === 0);
     this.#origin = origin;
     this.value = value as Value;
     this.id = id;
@@ -161,9 +165,10 @@ export class Job<Value = unknown> implements AsyncDisposable {
     this.keepsResult = typeof keepResultMs === 'number';
     this.timeLimitMs = timeLimitMs ?? 0;
     this.atOnce = atOnce ?? undefined;
+    this.hasKey = hasKey === true;
     this.#leaseMs = leaseMs;
-    this.#limitMs = isNamed ? Infinity : sentMs + (timeLimitMs ?? Infinity);
-    this.#endMs = !isNamed && leaseMs === timeLimitMs ? Infinity : sentMs + leaseMs * (1 - SAFETY);
+    this.#limitMs = keepsTime ? Infinity : sentMs + (timeLimitMs ?? Infinity);
+    this.#endMs = !keepsTime && leaseMs === timeLimitMs ? Infinity : sentMs + leaseMs * (1 - SAFETY);
   }
 
   /** Whether the job fails permanently if this attempt fails. In `onError`, it is false if the attempt does not count. */
@@ -358,6 +363,15 @@ export class Job<Value = unknown> implements AsyncDisposable {
     const sentMs = performance.now();
     const extendedMs = (await this.#send(undefined, QueueOp.extend, [null, true]))!;
     this.#endMs = sentMs + extendedMs * (1 - SAFETY);
+  }
+
+  /** @internal Lets the time limit of a suspect from `consume` count from now. Its renewals end with it. */
+  startTimeLimit(): void {
+    if (this.timeLimitMs === 0) return;
+    this.#limitMs = performance.now() + this.timeLimitMs;
+    clearTimeout(this.#leaseTimer);
+    this.#leaseTimer = undefined;
+    this.#watch();
   }
 
   /** @internal How long until a third of the lease is over; negative if the answer to the take came later than that. */

@@ -43,6 +43,7 @@ export class QueueCommand extends CommandReader {
   readonly jitterPercent: Slot = this.slot('jitterPercent');
   readonly maxWaitMs: Slot = this.slot('maxWaitMs');
   readonly worker: Slot = this.slot('worker');
+  readonly byHand: Slot = this.slot('byHand');
   readonly begins: Slot = this.slot('begins');
   readonly together: Slot = this.slot('together');
   readonly lines: Slot = this.slot('lines');

@@ -16,6 +16,7 @@ import {
 import { copyWords } from '../../../bytes/short-copy.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta } from '../../../machine/state-machine.ts';
+import { ALONE } from './attempts/blame.ts';
 import { Note, NOTHING } from './attempts/job-record.ts';
 import { Sign } from './attempts/takes.ts';
 import type { JobCursor } from './job-cursor.ts';
@@ -27,6 +28,7 @@ import type { QueueCommand } from './queue-command.ts';
 import { DEFAULTS, Head, State } from './queue-head.ts';
 
 const NIL = Uint8Array.of(0xc0);
+const TRUE = 0xc3;
 
 /** Carries out the commands of workers. Each method takes a cursor that points to the queue. */
 export class WorkerCommands {
@@ -41,22 +43,25 @@ export class WorkerCommands {
   /** Gives the job of `readNext` to a worker, and writes it. */
   #lease(
     job: JobCursor,
-    { leaseMs, worker }: QueueCommand,
+    { byHand, leaseMs, worker }: QueueCommand,
     out: ByteWriter,
     { revision, timeMs }: ChangeMeta,
     withDetails: boolean,
   ): void {
     const jobs = this.#jobs;
     const { body, extras } = job;
-    this.#moves.lease(job, timeMs, revision, leaseMs.number || job.queue.get(Head.leaseMs), worker.isGiven);
+    const atOnce = worker.isGiven && job.hasRecord ? job.record.get(Note.atOnce) : null;
+    // A job that must run alone first waits for others, and that is not its own time.
+    const keepsTime = worker.isGiven && (byHand.number !== 1 || atOnce === ALONE);
+    this.#moves.lease(job, timeMs, revision, leaseMs.number || job.queue.get(Head.leaseMs), keepsTime);
     const timeLimitMs = jobs.timeLimitMsOf(job);
     const keepResultMs = jobs.keepResultMsOf(job);
     const hasMaxTries = withDetails && jobs.level >= QueueLevel.debounce;
     const dueMs = jobs.dueMsOf(job);
-    const atOnce = worker.isGiven && job.hasRecord ? job.record.get(Note.atOnce) : null;
+    const tellsOfKey = keepsTime && timeLimitMs > 0 && job.isKeyed;
     const isPlain = !hasMaxTries && extras.group === UNGROUPED && timeLimitMs === 0 && keepResultMs === 0;
     const trace = extras.isStored ? extras.notes().trace : NOTHING;
-    const details = atOnce !== null ? 3 : trace.length > 0 ? 2 : dueMs !== null ? 1 : 0;
+    const details = tellsOfKey ? 4 : atOnce !== null ? 3 : trace.length > 0 ? 2 : dueMs !== null ? 1 : 0;
     writeArrayHeader(out, isPlain ? 5 : hasMaxTries ? 9 + details : 8);
     writeUint(out, job.key.id);
     writeUint(out, revision);
@@ -75,7 +80,8 @@ export class WorkerCommands {
     writeUint(out, maxTriesOf(job));
     if (details >= 1) writeUintOrNil(out, dueMs);
     if (details >= 2) writeTextOrNil(out, trace);
-    if (atOnce !== null) writeUint(out, atOnce);
+    if (details >= 3) writeUintOrNil(out, atOnce);
+    if (tellsOfKey) out.u8(TRUE);
   }
 
   /** Takes up to `count` jobs, and fewer if one of them is suspected. Returns false if none can be taken. */

@@ -71,7 +71,30 @@ t.test('and beside the job of another client in its process', async (t) => {
   t.strictSame(failed, ['poison']);
 });
 
-t.test('so does one of a batch', async (t) => {
+t.test('and in a loop of `consume`', async (t) => {
+  const failed = await failedWith([12, 4], (client, handle) => {
+    const consume = async (name: string, concurrency: number): Promise<void> => {
+      for await (const job of client.queue(name).consume({ concurrency }))
+        void handle(job).then(() => job.ack());
+    };
+    void consume('a', 6);
+    void consume('b', 1);
+  });
+  t.strictSame(failed, ['poison']);
+});
+
+t.test('a loop that collects its jobs cannot run one alone, and still gets to its end', async (t) => {
+  const failed = await failedWith([5, 0], (client, handle) => {
+    void (async () => {
+      const jobs: Job[] = [];
+      for await (const job of client.queue('a').consume({ concurrency: 5 }))
+        if (jobs.push(job) === 5) await Promise.all(jobs.map(handle));
+    })();
+  });
+  t.equal(failed.length, 5);
+});
+
+t.test('a job of a batch that kills its worker fails alone', async (t) => {
   const failed = await failedWith([60, 0], (client, handle) => {
     void client
       .queue('a')

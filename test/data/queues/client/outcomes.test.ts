@@ -310,6 +310,17 @@ t.test('onFailed hears of a job whose worker is gone, in one worker, until it ha
   t.hasStrict(await queue.status(), { failed: 1 });
 });
 
+t.test('a handler that hangs keeps its key only for a while', async (t) => {
+  const queue = client.queue('hangs with a key');
+  const id = await queue.push(0, { ...ONCE, key: 'k', timeLimitMs: 50 });
+  const { options, errors } = during(t);
+  void queue.work(never, options);
+  await until('the time limit', () => errors.length > 0);
+  t.equal((await queue.job(id))!.state, 'taken');
+  await clock.advance(5000);
+  await t.rejects(queue.result(id), { message: /time limit/ });
+});
+
 t.test('the test clock reaches a time limit that is longer than the lease', async (t) => {
   const queue = client.queue('clock');
   const id = await queue.push(0, { ...ONCE, timeLimitMs: HOUR_MS });

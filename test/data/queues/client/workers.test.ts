@@ -51,6 +51,37 @@ t.test('a handler that hangs past its time limit frees its slot, and is reported
   t.match(errors, [{ code: 'TIMEOUT' }]);
 });
 
+t.test('the next job of a key waits for a handler that is past its time limit, in all workers', async (t) => {
+  const queue = client.queue('overdue');
+  const options = { key: 'page', debounce: true, timeLimitMs: 500 };
+  const seen: unknown[] = [];
+  let finish!: () => void;
+  await queue.push('old', options);
+  const handler = async ({ value }: Job): Promise<void> => {
+    if (value === 'old') await new Promise<void>((resolve) => (finish = resolve));
+    seen.push(value);
+  };
+  const errors = working(t, queue, handler);
+  await until('the time limit', () => errors.length > 0);
+  await queue.push('new', options);
+  await queue.run('without a key');
+  t.equal(await queue.take(), undefined);
+  finish();
+  await until('the queue to be idle', () => isIdle(queue));
+  t.strictSame(seen, ['without a key', 'old', 'new']);
+  t.hasStrict(await queue.stats(), { totals: { done: 2, failedTries: 1 } });
+});
+
+t.test('the time limit of a job from consume counts from its take', async (t) => {
+  const queue = client.queue('by hand');
+  const id = await queue.push(0, { timeLimitMs: 50, maxTries: 1 });
+  for await (const job of queue.consume()) {
+    t.equal(job.leaseMs, 50);
+    break;
+  }
+  await t.rejects(queue.result(id), { code: 'JOB_FAILED', message: /time limit/ });
+});
+
 t.test('work never runs again because of what it returned', async (t) => {
   const queue = client.queue('results');
   const getter = Object.defineProperty({}, 'x', { enumerable: true, get: () => JSON.parse('{') as unknown });

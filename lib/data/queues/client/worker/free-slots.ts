@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRetryable } from '../../../../client/retry.ts';
 import { soon } from '../../../../util/runtime.ts';
 import { PAUSE_MS } from '../insist.ts';
-import type { JobSource } from '../job-source.ts';
+import type { JobSource, Taker } from '../job-source.ts';
 import type { TakeJobOptions } from '../job-types.ts';
 import type { Job } from '../job.ts';
 import { ACK_DELAY_MS, AckDelay } from './ack-delay.ts';
@@ -21,8 +21,7 @@ type Occasion = 'freed' | 'overdue' | 'other';
 export interface SlotListener<Value> {
   /** Each slot gets up to this many jobs. Default: one. */
   readonly batchSize?: number | undefined;
-  /** The name of a worker that settles every job, keeps time limits, and isolates suspects. */
-  readonly worker?: string | undefined;
+  readonly taker?: Taker | undefined;
   readonly onJobs: (jobs: Job<Value>[], slots: number) => void;
   readonly onStopped: (slots: number) => void;
   /** Another attempt would not help. */
@@ -153,14 +152,14 @@ export class FreeSlots<Value> {
   }
 
   async #take(slots: number, occasion: Occasion): Promise<void> {
-    const { source, batchSize, worker, onJobs, onLateJobs, onAnswer } = this.#deps;
+    const { source, batchSize, taker, onJobs, onLateJobs, onAnswer } = this.#deps;
     const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
     const endedWaits = this.#endedWaits;
     let jobs: Job<Value>[];
     this.takes++;
     this.#asking! += slots;
     try {
-      jobs = await source.take(count, this.#takeOptions, true, worker);
+      jobs = await source.take(count, this.#takeOptions, true, taker);
     } catch (error) {
       this.takes--;
       onAnswer();

@@ -148,7 +148,7 @@ export class JobFeed<Value> {
       this.#checkIdle();
     };
     const keeper: JobKeeper = {
-      alwaysSettles: this.#listener.worker !== undefined,
+      alwaysSettles: this.#listener.taker?.byHand === false,
       stopped: this.stopped,
       onOver,
     };

@@ -93,6 +93,14 @@ export class Reporter<Value> {
     }
   }
 
+  /**
+   * Renews a job that stays taken past its time limit. Resolves to whether the cluster is down, in which case that limit
+   * does not count, also if the job is reported only after the outage.
+   */
+  isDown(job: Job<Value>): Promise<boolean> {
+    return job.extend(undefined, { timeoutMs: OUTAGE_MS }).then(() => false, isRetryable);
+  }
+
   /** Whether jobs that have failed together are tried again in smaller batches, at no cost. */
   sharesBlame(together: number): boolean {
     return together > 1 && this.#has(QueueLevel.attempts);

@@ -11,7 +11,7 @@ export const LOOK_MS = 20;
  * For how long a suspect keeps other jobs out. A neighbour may run for hours, or wait for a job that this process would
  * have to take.
  */
-const EXCLUSIVE_MS = 30_000;
+export const EXCLUSIVE_MS = 30_000;
 /** How long it waits for other suspects. One of them may wait for its result. */
 const LONGEST_WAIT_MS = 600_000;
 

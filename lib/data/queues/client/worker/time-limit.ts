@@ -12,6 +12,8 @@ const LATE_MS = 10;
  * because one of those may be what blocks it.
  */
 export class TimeLimit extends MovableTimer {
+  /** Called when the handler ends, also after the limit. */
+  onStop: (() => void) | undefined;
   readonly #stepMs: number;
   readonly #hasCompany: () => boolean;
   #hasExpired = false;
@@ -52,6 +54,7 @@ export class TimeLimit extends MovableTimer {
   stop(): boolean {
     this.cancel();
     clearTimeout(this.#step);
+    this.onStop?.();
     return !this.#hasExpired;
   }
 }

@@ -9,6 +9,7 @@ import { JobFeed } from './job-feed.ts';
 import type { JobSource } from '../job-source.ts';
 import type { JobsOptions } from '../job-types.ts';
 import { type Job, timeLimitError } from '../job.ts';
+import { holdKeys } from './key-hold.ts';
 import { type Ending, endingOf, isError, OUTCOMES, type Report, type Standing } from './outcomes.ts';
 import { type OnError, Reporter } from './report-outcome.ts';
 import type { AckListener } from '../shared-acks.ts';
@@ -66,7 +67,7 @@ export class Worker<Value> {
     this.#routine = routine;
     this.#feed = new JobFeed(source, options, {
       batchSize: routine.batchSize,
-      worker: suspectsOf(source.calls).workerName,
+      taker: { name: suspectsOf(source.calls).workerName, byHand: false },
       onJobs: (jobs) => this.#queue(jobs),
       onStopped: (slots) => this.#count(-slots),
       onError: (error, slots) => {
@@ -166,10 +167,11 @@ export class Worker<Value> {
     for (const { timeLimitMs } of jobs) if (timeLimitMs > 0) limitMs = Math.min(limitMs, timeLimitMs);
     if (limitMs === Infinity) return null;
     const hasCompany = (): boolean => this.#feed.suspects.held > jobs.length;
-    const limit = new TimeLimit(this.#source.calls.clusterId?.(), limitMs, hasCompany, () => {
+    const clusterId = this.#source.calls.clusterId?.();
+    const limit: TimeLimit = new TimeLimit(clusterId, limitMs, hasCompany, () => {
       const error = timeLimitError();
       for (const job of jobs) job.lose('timedOut', error);
-      this.#report(jobs, 'threw', error, trace);
+      this.#report(jobs, 'threw', error, trace, holdKeys(jobs, limit, clusterId, this.#feed.stopped));
     });
     // Renewals go by real time, so under a test's clock the lease would end first.
     limit.beforeMove = () =>
@@ -190,8 +192,17 @@ export class Worker<Value> {
     if (limit === null || limit.stop()) this.#report(jobs, ending, value, trace);
   }
 
-  /** Reports on all jobs of a slot, and fills it again. `value` is what the handler has returned or thrown. */
-  #report(jobs: Batch<Value>, ending: Ending, value: unknown, trace: Trace | null): void {
+  /**
+   * Reports on all jobs of a slot, and fills it again. `value` is what the handler has returned or thrown. Jobs with a key
+   * are reported only after `hold`.
+   */
+  #report(
+    jobs: Batch<Value>,
+    ending: Ending,
+    value: unknown,
+    trace: Trace | null,
+    hold?: Promise<void>,
+  ): void {
     const standings = jobs.length === 1 ? null : standingsOf(jobs);
     const acksLater = ending === 'returned' && jobs.every(mayAckLater) && this.#feed.fillLater();
     let others: [Job<Value>, Report][] | undefined;
@@ -209,7 +220,8 @@ export class Worker<Value> {
     // A handler that has returned was stopped by its signal, if anything is wrong.
     const error = others !== undefined && ending === 'returned' ? stopReasonOf(jobs) : value;
     if (trace !== null) trace.end(others === undefined ? failureIn(jobs) : { error });
-    if (others !== undefined) void this.#reportOthers(others, ending, error).then(() => this.#feed.fill(1));
+    if (others !== undefined)
+      void this.#reportOthers(others, ending, error, hold).then(() => this.#feed.fill(1));
     else {
       this.#restMs = FIRST_REST_MS;
       if (!acksLater) this.#feed.fill(1);
@@ -243,24 +255,34 @@ export class Worker<Value> {
   };
 
   /** Resolves when the slot may take its next job. */
-  async #reportOthers(all: readonly [Job<Value>, Report][], ending: Ending, error: unknown): Promise<void> {
+  async #reportOthers(
+    all: readonly [Job<Value>, Report][],
+    ending: Ending,
+    error: unknown,
+    hold?: Promise<void>,
+  ): Promise<void> {
     const reporter = this.#reporter;
     // The error may also be that of a job which was cancelled meanwhile, or which the handler has failed before it threw.
     const together = all.length;
     const rests = all.some(([, report]) => report === 'postpone');
     const restMs = this.#restMs;
     if (rests) this.#restMs = Math.min(2 * restMs, LONGEST_REST_MS);
+    const isHeld = (job: Job<Value>): boolean => hold !== undefined && job.hasKey;
     const send = async ([job, report]: readonly [Job<Value>, Report]): Promise<void> => {
       job.counts = report === 'nothing' || (report === 'fail' && !reporter.sharesBlame(together));
       try {
         if (isError(report, ending)) this.#routine.onError(error, job);
       } finally {
-        if (report === 'fail') await reporter.fail(job, error, together);
+        const [wasDown] =
+          isHeld(job) && report !== 'nothing' ? await Promise.all([reporter.isDown(job), hold]) : [false];
+        if (report === 'fail' && wasDown) await reporter.postpone(job, error, 0);
+        else if (report === 'fail') await reporter.fail(job, error, together);
         else if (report === 'postpone') await reporter.postpone(job, error, 2 * restMs);
         else if (report === 'giveBack') await reporter.giveBack(job);
       }
     };
-    await Promise.all(all.map((one) => this.#track(send(one))));
+    const reports = all.map((one) => this.#track(send(one)));
+    await Promise.all(reports.filter((_, i) => !isHeld(all[i]![0])));
     // Without a rest, the worker would run the handlers of the whole queue in vain, as fast as it can.
     if (rests) await pause(this.#source.calls.runtime, restMs, this.#feed.stopped);
   }
