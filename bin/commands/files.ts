@@ -1,5 +1,5 @@
 import type { Command, Option } from 'commander';
-import { COPY_IMPORTS } from '../../lib/built-in/copy-imports.ts';
+import { PART_OPTIONS } from '../../lib/built-in/copy-imports.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import type { RestoreIntoOptions } from '../files/restore-into.ts';
 import { clusterOptions, connectionOptions } from '../../lib/command-line/cluster-options.ts';
@@ -60,7 +60,7 @@ function registerRestore(program: Command): void {
     'restore this namespace into a running cluster; with the next options, look in it',
     once('--namespace'),
   );
-  for (const kind of Object.keys(COPY_IMPORTS))
+  for (const kind of PART_OPTIONS)
     command.option(`--${kind} <name>`, `restore only the ${kind} data of this name`, once(`--${kind}`));
   const parts = command.options.slice(before);
   command

@@ -12,6 +12,8 @@ import type { Result } from '../../protocol/operations/operation.ts';
 export interface Origin {
   readonly clusterId: string;
   readonly index: number;
+  /** See `Base.gaps`. With other gaps, the same entry gives other steps. */
+  readonly gaps?: number;
 }
 
 /**
@@ -26,10 +28,10 @@ export class CopyProgress {
   readonly #prefix: string;
 
   /** `target` says what is restored, and under which name. */
-  constructor(client: Client, target: readonly unknown[], { clusterId, index }: Origin) {
+  constructor(client: Client, target: readonly unknown[], { clusterId, index, gaps }: Origin) {
     this.#client = client;
     this.#prefix = `${PROGRESS_PREFIX}${hashOf(target)}:`;
-    this.name = `${this.#prefix}${hashOf(clusterId)}:${index}`;
+    this.name = `${this.#prefix}${hashOf(gaps ? [clusterId, gaps] : clusterId)}:${index}`;
   }
 
   /**

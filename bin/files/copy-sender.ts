@@ -20,6 +20,8 @@ export interface Item {
   readonly as: string;
   written: number;
   kept: number;
+  /** What the backup lacks of it, in words for people. */
+  readonly lost: string[];
 }
 
 type ItemStep = readonly [Item, CopyStep];

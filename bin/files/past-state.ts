@@ -79,15 +79,16 @@ export class PastState {
     const run: CopySource['run'] = (body, right) => {
       const bytes = Buffer.concat([prefix, body]);
       const out = new ByteWriter(256);
-      const status =
+      const status = pager.bad.strictly(() =>
         right === 'read'
           ? askMachine(machine, bytes, 0, bytes.length, out, meta)
-          : machine.apply(bytes, 0, bytes.length, out, meta);
+          : machine.apply(bytes, 0, bytes.length, out, meta),
+      );
       pager.maintain();
       if (pager.failure !== null) throw pager.failure;
       return { status, body: out.take() };
     };
-    return { parts, run, timeMs, nowMs };
+    return { parts, hasGaps: pager.files!.void.liveBytes > 0, run, timeMs, nowMs };
   }
 
   async close(): Promise<void> {

@@ -3,7 +3,8 @@ import { Readable } from 'node:stream';
 import { severalHistories } from '../../lib/backup/choose-history.ts';
 import { clusterTagOf } from '../../lib/backup/object-names.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
-import { COPY_IMPORTS } from '../../lib/built-in/copy-imports.ts';
+import { UnreadablePage } from '../../lib/bytes/paging/bad-pages.ts';
+import { COPY_IMPORTS, PART_OPTIONS } from '../../lib/built-in/copy-imports.ts';
 import type { Client } from '../../lib/client/client.ts';
 import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { connectOptions } from '../../lib/command-line/connect-options.ts';
@@ -12,7 +13,8 @@ import { toStderr } from '../../lib/command-line/numbers.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 import { whileConnected } from '../../lib/command-line/with-client.ts';
 import { workflowCopy } from '../../lib/data/workflows/copy.ts';
-import type { CopyOptions, CopySource } from '../../lib/operations/data-copy.ts';
+import { storeName, upkeepName } from '../../lib/data/workflows/layout.ts';
+import { type CopyOptions, type CopySource, unlessLost } from '../../lib/operations/data-copy.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
@@ -45,11 +47,33 @@ interface Read extends Origin {
 
 /** `cordwood restore SOURCE --map NAME` and the like. Resolves to the exit status. */
 export async function restoreInto(given: string, options: RestoreIntoOptions): Promise<number> {
-  const [kind, second] = Object.keys(COPY_IMPORTS).filter((each) => each in options);
+  const [kind, second] = PART_OPTIONS.filter((each) => each in options);
   if (second !== undefined) throw new UsageError(`give --${kind} or --${second}, not both`);
   if (options.replace === true && options.merge === true)
     throw new UsageError('give --replace or --merge, not both');
-  const from = connectOptions(options).namespace ?? DEFAULT_NAMESPACE;
+  const named = connectOptions(options).namespace;
+  try {
+    await restorePart(given, kind, named ?? DEFAULT_NAMESPACE, options);
+  } catch (error) {
+    // Only the refusal of a login tells the namespace of a token or a certificate.
+    const [, own] =
+      /refuses the login: .* is confined to the namespace ([\w.-]*\w)/.exec(messageOf(error)) ?? [];
+    if (own === undefined || !CordwoodError.is(error) || error.outcome === 'unknown') throw error;
+    if (named !== undefined) {
+      const advice = kind === undefined ? `--as ${own} restores into that one` : `give --namespace ${own}`;
+      throw new CordwoodError(error.code, `${error.message}: ${advice}`, { cause: error });
+    }
+    await restorePart(given, kind, own, options);
+  }
+  return ExitCode.ok;
+}
+
+async function restorePart(
+  given: string,
+  kind: string | undefined,
+  from: string,
+  options: RestoreIntoOptions,
+): Promise<void> {
   const to = kind === undefined ? (options.as ?? from) : from;
   if (!isNamespace(to)) throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
   // Connected first, so that a wrong address is not found out after an hour of reading.
@@ -59,7 +83,8 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
     try {
       const origin = await withContent(given, options, { from, client }, (content) => past.load(content));
       const source = past.source(from, Date.now());
-      const items = await itemsOf(source, kind, options);
+      const lost: string[] = [];
+      const items = await itemsOf(source, kind, options, (what) => lost.push(what));
       const target = [from, ...(kind === undefined ? [] : [kind, items[0]!.name, items[0]!.as])];
       const progress = new CopyProgress(client, target, origin);
       const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
@@ -78,7 +103,7 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
           `${messageOf(error)}. All was restored, but do this: cordwood counter delete ${progress.name}`,
         );
       });
-      report(origin.text, to, items, options.json === true);
+      report(origin.text, to, items, lost, options.json === true);
       if (isContinuous(given) && options.to === undefined && items.every(({ written }) => written === 0))
         toStderr(
           'nothing was added from the latest state. For the state before a mistake, give --to: inspect shows it',
@@ -88,7 +113,6 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
       await past.close();
     }
   });
-  return ExitCode.ok;
 }
 
 async function withContent(
@@ -118,7 +142,12 @@ async function withContent(
       content: () => base.content(),
       entries: () => point.entries(),
     });
-    return { text: describePoint(point), clusterId: base.about.clusterId, index: point.end.index };
+    return {
+      text: describePoint(point),
+      clusterId: base.about.clusterId,
+      index: point.end.index,
+      gaps: point.gaps,
+    };
   }
   refuseContinuousOptions(given, options, ['to', 'history', 'acceptGaps', 'backupKeyFile']);
   const { backup } = await openBackup(new ProgressDisk(), path.resolve(given));
@@ -142,26 +171,54 @@ async function withContent(
   }
 }
 
+/** Finds what is to be copied. `onGap` is told if the backup lacks the names of some. */
 async function itemsOf(
   source: CopySource,
   only: string | undefined,
   options: RestoreIntoOptions,
+  onGap: (what: string) => void,
 ): Promise<Item[]> {
+  const wanted = only && (Reflect.get(options, only) as string);
+  const as = options.as ?? wanted!;
+  const chosen =
+    only === 'workflow'
+      ? [
+          { kind: 'map', name: storeName(wanted!), as: storeName(as) },
+          { kind: 'queue', name: storeName(wanted!), as: storeName(as) },
+          { kind: 'queue', name: upkeepName(wanted!), as: upkeepName(as) },
+        ]
+      : only && [{ kind: only, name: wanted!, as }];
   const items: Item[] = [];
-  for (const kind of only === undefined ? Object.keys(COPY_IMPORTS) : [only]) {
-    const { copy } = await COPY_IMPORTS[kind]!();
-    const wanted = Reflect.get(options, kind) as string | undefined;
-    for (const name of copy.names(source)) {
-      if (name !== (wanted ?? name)) continue;
-      const as = (wanted && options.as) ?? name;
-      items.push({ kind, copy: workflowCopy(kind, name) ?? copy, name, as, written: 0, kept: 0 });
-    }
-    if (wanted !== undefined && items.length === 0)
-      throw new CordwoodError(
-        'NOT_FOUND',
-        `the backup has no ${copy.noun} ${wanted} at that time: check the name and --namespace, or choose an earlier time (--to)`,
-      );
+  let noun = only;
+  for (const [kind, load] of Object.entries(COPY_IMPORTS)) {
+    const ofKind = chosen ? chosen.filter((each) => each.kind === kind) : null;
+    if (ofKind?.length === 0) continue;
+    const { copy } = await load();
+    if (kind === only) ({ noun } = copy);
+    const names = new Set<string>();
+    const isCut = unlessLost(() => {
+      for (const name of copy.names(source)) names.add(name);
+    });
+    if (isCut && ofKind === null)
+      onGap(`the list of each ${copy.noun}: name those that are missing with --${kind}`);
+    const found =
+      ofKind?.filter(({ name }) => isCut || names.has(name)) ??
+      Array.from(names, (name) => ({ name, as: name }));
+    for (const each of found)
+      items.push({
+        ...each,
+        kind,
+        copy: workflowCopy(kind, each.name) ?? copy,
+        written: 0,
+        kept: 0,
+        lost: [],
+      });
   }
+  if (chosen && items.length === 0)
+    throw new CordwoodError(
+      'NOT_FOUND',
+      `the backup has no ${noun!} ${wanted!} at that time: check the name and --namespace, or choose an earlier time (--to)`,
+    );
   return items;
 }
 
@@ -203,16 +260,23 @@ async function makeRoom(
 async function copyAll(
   source: CopySource,
   items: readonly Item[],
-  options: Omit<CopyOptions, 'as'>,
+  options: Omit<CopyOptions, 'as' | 'onGap'>,
   progress: CopyProgress,
   done: number,
 ): Promise<void> {
   const shown = new StepProgress('writing to the cluster', null);
   const sender = new CopySender(options.client, progress, done, (bytes) => shown.add(bytes));
   try {
-    for (const item of items)
-      for await (const step of item.copy.steps(source, item.name, { ...options, as: item.as }))
-        await sender.add(item, step);
+    for (const item of items) {
+      const onGap = (what: string): void => void item.lost.push(what);
+      try {
+        for await (const step of item.copy.steps(source, item.name, { ...options, as: item.as, onGap }))
+          await sender.add(item, step);
+      } catch (error) {
+        if (!(error instanceof UnreadablePage)) throw error;
+        onGap('all that follows a gap');
+      }
+    }
     await sender.end();
   } finally {
     shown.end();
@@ -223,10 +287,10 @@ async function copyAll(
 function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreIntoOptions): never {
   const pinned = origin === null || to !== undefined ? '' : ` with --to ${origin.index}`;
   const effect = replace === true ? 'begins anew' : 'continues, and adds nothing twice';
-  // A repeat would stop at the same place.
+  // The running cluster has lost data under that name, so a repeat would stop at the same place.
   const isLost = CordwoodError.is(error) && error.code === 'DATA_LOST';
   const advice = isLost
-    ? 'restore a state from before the data was lost, with another name (--as)'
+    ? 'remove the lost data and repeat the command, or restore under another name (--as)'
     : `repeat the command${pinned}, which ${effect}`;
   const message = `${messageOf(error)}. A part may have been restored: ${advice}`;
   throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
@@ -235,10 +299,23 @@ function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreI
   });
 }
 
-function report(origin: string, namespace: string, items: readonly Item[], json: boolean): void {
+function report(
+  origin: string,
+  namespace: string,
+  items: readonly Item[],
+  unlisted: readonly string[],
+  json: boolean,
+): void {
+  const lost = [
+    ...unlisted,
+    ...items.flatMap((item) => item.lost.map((what) => `${item.copy.noun} ${item.name}: ${what}`)),
+  ];
+  if (lost.length > 0)
+    toStderr('all was restored but this, which the cluster had lost when the backup was made:');
+  for (const text of lost) toStderr(oneLine(text));
   if (json) {
     const restored = items.map(({ kind, name, as, written, kept }) => ({ kind, name, as, written, kept }));
-    printLine(JSON.stringify({ origin, namespace, restored }));
+    printLine(JSON.stringify({ origin, namespace, restored, ...(lost.length > 0 && { lost }) }));
     return;
   }
   printLine(`restored from ${oneLine(origin)}, into the namespace ${namespace}:`);

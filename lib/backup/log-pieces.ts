@@ -7,14 +7,14 @@ import type { LogSlice } from '../log/log-store.ts';
 import { verifyRecord } from '../log/segments/log-record.ts';
 import { damaged } from './envelope.ts';
 import { type History, type Mark, markAt, type Piece, Pieces } from './object-names.ts';
-import { pipelined, type Repository } from './repository.ts';
+import { pipelined, type Repository, type Sealed } from './repository.ts';
 
 /** Pieces that follow each other, each after the very entry with which the one before ends. Never empty. */
 export type Chain = readonly Piece[];
 
 /** Small pieces are fetched many at a time, because each takes a round trip. */
 export function downloadsLike({ bytes }: Piece): number {
-  return bytes > 1 << 20 ? 4 : 32;
+  return bytes > WHOLE_BYTES ? 2 : bytes > 1 << 20 ? 4 : 32;
 }
 
 /** Yields where each record begins. */
@@ -30,7 +30,39 @@ export function lastMarkIn(bytes: Uint8Array): Mark {
 
 const REFUSAL_BYTES = 12;
 
-/** The refusals are in the same object as their entries, so neither can be there without the other. */
+/** A piece with more content is uploaded as parts, all at once: one stream to a bucket is slower than a bulk load. */
+const WHOLE_BYTES = 4 << 20;
+const PART_BYTES = 2 << 20;
+
+function sizeOf({ bytes, refusals = 0 }: Piece): number {
+  return bytes + REFUSAL_BYTES * refusals;
+}
+
+/** Returns the names of the parts of a piece; none if its own object has its content. */
+export function partsOfPiece(history: History, piece: Piece): string[] {
+  const length = sizeOf(piece) > WHOLE_BYTES ? Math.ceil(sizeOf(piece) / PART_BYTES) : 0;
+  return Array.from({ length }, (_, i) => `${Pieces.nameOf(history, piece)}.part${i}`);
+}
+
+/** Resolves to the objects of a piece. Its `own` must be written last, so that a piece which is listed is whole. */
+export async function sealPiece(
+  repository: Repository,
+  history: History,
+  piece: Piece,
+  content: Uint8Array,
+): Promise<{ parts: Sealed[]; own: Sealed }> {
+  const parts: Sealed[] = [];
+  // One at a time: the log and the pages need the same threads.
+  for (const [i, name] of partsOfPiece(history, piece).entries())
+    parts.push(await repository.seal(name, content.subarray(i * PART_BYTES, (i + 1) * PART_BYTES)));
+  const own = await repository.seal(
+    Pieces.nameOf(history, piece),
+    parts.length > 0 ? new Uint8Array(0) : content,
+  );
+  return { parts, own };
+}
+
+/** The refusals are in the same piece as their entries, so neither can be there without the other. */
 export function contentOfPiece(records: Uint8Array, refused: readonly LoggedCommand[]): Uint8Array {
   if (refused.length === 0) return records;
   const out = new ByteWriter(records.length + REFUSAL_BYTES * refused.length).bytes(records);
@@ -106,9 +138,11 @@ export class PieceReader {
 
   async #contentOf(piece: Piece): Promise<Uint8Array> {
     const name = Pieces.nameOf(this.#history, piece);
-    const content = await this.#repository.get(name);
-    if (content.length !== piece.bytes + REFUSAL_BYTES * (piece.refusals ?? 0))
-      throw damaged(name, 'has another size than its name says');
+    const [own, ...parts] = await Promise.all(
+      [name, ...partsOfPiece(this.#history, piece)].map((each) => this.#repository.get(each)),
+    );
+    const content = parts.length === 0 ? own! : Buffer.concat(parts);
+    if (content.length !== sizeOf(piece)) throw damaged(name, 'has another size than its name says');
     return content;
   }
 

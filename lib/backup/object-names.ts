@@ -176,6 +176,23 @@ export class ObjectKind<Fields extends Partial<Record<keyof Fields, number>>> {
     }
   }
 
+  /** Yields the names of all objects in the folder, also of the parts of pieces, whose first numbers are in this range. */
+  async *names(
+    repository: Repository,
+    history: History,
+    from: number,
+    before: number,
+  ): AsyncGenerator<string, void, undefined> {
+    const end = this.#start(history, before);
+    for await (const name of repository.names(
+      `${history.folder}${this.#folder}/`,
+      from > 0 ? this.#start(history, from) : '',
+    )) {
+      if (name >= end) return;
+      yield name;
+    }
+  }
+
   async all(repository: Repository, history: History, from = 0): Promise<Fields[]> {
     const objects: Fields[] = [];
     for await (const object of this.list(repository, history, from)) objects.push(object);

@@ -66,8 +66,9 @@ export class Repository {
     return { name, object: await this.#envelope.seal(name, content) };
   }
 
-  async putSealed({ name, object }: Sealed): Promise<void> {
-    const limitMs = ANSWER_MS + object.length / MIN_BYTES_PER_MS;
+  /** `streams`: how many uploads share the line. */
+  async putSealed({ name, object }: Sealed, streams = 1): Promise<void> {
+    const limitMs = ANSWER_MS + (streams * object.length) / MIN_BYTES_PER_MS;
     await this.#call('written to', limitMs, (signal) => this.#options.store.put(name, object, signal));
   }
 

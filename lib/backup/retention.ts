@@ -56,10 +56,7 @@ export async function deleteExpired(
   const large = new Map<string, number>();
 
   async function* unneeded(): AsyncGenerator<string> {
-    for await (const piece of Pieces.list(repository, history)) {
-      if (piece.index >= oldest!.index) break;
-      yield Pieces.nameOf(history, piece);
-    }
+    yield* Pieces.names(repository, history, 0, oldest!.index);
     for await (const copy of Journals.list(repository, history)) {
       if (copy.takenMs >= oldest!.takenMs) break;
       yield Journals.nameOf(history, copy);

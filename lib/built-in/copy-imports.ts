@@ -8,3 +8,6 @@ export const COPY_IMPORTS: Readonly<Record<string, () => Promise<{ copy: DataCop
   queue: () => import('../data/queues/copy.ts'),
   bullmq: () => import('../data/bullmq/copy.ts'),
 };
+
+/** The options of `cordwood restore` that choose a part. A workflow is a map and two queues. */
+export const PART_OPTIONS: readonly string[] = [...Object.keys(COPY_IMPORTS), 'workflow'];

@@ -1,6 +1,7 @@
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
 import { afterOf, type Fields, type Operation, type Result } from '../../protocol/operations/operation.ts';
+import { UnreadablePage } from '../bytes/paging/bad-pages.ts';
 import type { Answer } from '../client/client-core.ts';
 import type { Client } from '../client/client.ts';
 import type { Askable } from '../machine/router.ts';
@@ -11,7 +12,9 @@ import { MAX_PAGE_LENGTH, resultOf } from './run-operation.ts';
 export interface CopySource {
   /** The parts of its machine. */
   readonly parts: readonly Askable[];
-  /** Runs a command or a query, at the time of the backup. */
+  /** Whether the cluster had lost data when the backup was made. */
+  readonly hasGaps: boolean;
+  /** Runs a command or a query, at the time of the backup. Throws `UnreadablePage` if it needs lost data. */
   run(body: Uint8Array, right: 'read' | 'write'): Answer;
   /** The time of the backup, and the present time. */
   readonly timeMs: number;
@@ -29,6 +32,8 @@ export interface CopyOptions {
   readonly isPaused: boolean;
   /** Whether the namespace may have been dropped, and so has forgotten the ids that it gave. */
   readonly skipsIds: boolean;
+  /** Is told of what is left out because the backup lacks it, in words for people. */
+  readonly onGap: (what: string) => void;
 }
 
 /** A command of a copy, and how many keys, jobs or values it holds. */
@@ -82,6 +87,16 @@ export function runOn(source: CopySource, operation: Operation, fields: Fields):
     fields,
     source.run(encoded(operation, fields), operation.right === 'read' ? 'read' : 'write'),
   );
+}
+
+/** Returns what `read` returns, or the error if it has needed lost data. */
+export function unlessLost<T>(read: () => T): T | UnreadablePage {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof UnreadablePage) return error;
+    throw error;
+  }
 }
 
 /** Yields the items of all pages of a list. */

@@ -1,7 +1,8 @@
 import { Status } from '../../../protocol/constants.ts';
-import { type DataCopy, encoded, itemsIn, namesIn, tryOn } from '../../operations/data-copy.ts';
+import { type DataCopy, encoded, namesIn, tryOn } from '../../operations/data-copy.ts';
 import { runOperation } from '../../operations/run-operation.ts';
 import { MapOp, Maps } from './operations.ts';
+import { readableEntries } from './readable-entries.ts';
 
 /** For all pieces of a map together. */
 const CLEAR_MS = 3_600_000;
@@ -11,8 +12,8 @@ export const copy: DataCopy = {
   noun: 'map',
   item: 'key',
   names: (source) => namesIn(source, Maps.maps),
-  *steps(source, name, { as }) {
-    for (const { key, value, endMs } of itemsIn(source, Maps.list, { name, withValues: true })) {
+  *steps(source, name, { as, onGap }) {
+    for (const { key, value, endMs } of readableEntries(source, name, '', onGap)) {
       const ttlMs = typeof endMs === 'number' ? endMs - source.nowMs : undefined;
       if (ttlMs !== undefined && ttlMs <= 0) continue;
       const body = encoded(Maps.put, { name: as, key, value, ifRevision: 0, ttlMs });

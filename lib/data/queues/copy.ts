@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Client } from '../../client/client.ts';
 import {
   type CopySource,
@@ -10,14 +11,17 @@ import {
   namesIn,
   runOn,
   tryOn,
+  unlessLost,
 } from '../../operations/data-copy.ts';
 import { MAX_PAGE_LENGTH } from '../../operations/run-operation.ts';
 import { EARLIER_SETTINGS } from './job-fields.ts';
 import { QUEUE_SETTINGS, QueueOp, Queues } from './operations.ts';
+import { JOB_IDS_END } from './state/job-key.ts';
 import { QueuePart } from './state/queue-part.ts';
 
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
 const STATES = ['failed', 'taken', 'waiting', 'delayed'];
+const LAST_ID = JOB_IDS_END - 1;
 
 /**
  * Jobs get new ids. Those that workers had wait again, and only failed ones keep their count of attempts. Settings,
@@ -27,7 +31,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
   noun: 'queue',
   item: 'job',
   names: (source) => namesIn(source, Queues.queues),
-  async *steps(source, name, { as, client, isPaused, skipsIds }) {
+  async *steps(source, name, { as, client, isPaused, onGap, skipsIds }) {
     const part = source.parts.find((each) => each instanceof QueuePart)!;
     const [details] = runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })![
       'queues'
@@ -60,9 +64,10 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
       if (group['paused'] === true) yield setup(Queues.pause, which);
     }
     for (const state of STATES)
-      for (const { id } of itemsIn(source, Queues.jobs, { name, state })) {
-        const push = part.pushOf(name, id as number);
-        if (push !== null)
+      for (const id of readableIds(source, name, state, onGap)) {
+        const push = unlessLost(() => part.pushOf(name, id));
+        if (push instanceof UnreadablePage) onGap(`the job ${id}`);
+        else if (push !== null)
           yield { body: encoded(Queues.push, { ...changed(push), name: as }), items: 1, adds: true };
       }
     if (unset['maxJobs'])
@@ -87,6 +92,40 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
 });
 
 export const copy: DataCopy = queueCopy((push) => push);
+
+/** Yields the ids of the jobs in a state. A list that meets lost data does not say where that ends, so this searches. */
+function* readableIds(
+  source: CopySource,
+  name: string,
+  state: string,
+  onGap: (what: string) => void,
+): Generator<number> {
+  const idsAfter = (after: number, limit: number): number[] | UnreadablePage =>
+    unlessLost(() =>
+      (runOn(source, Queues.jobs, { name, state, after, limit })!['jobs'] as Result[]).map(
+        ({ id }) => id as number,
+      ),
+    );
+  for (let last = 0; last < LAST_ID;) {
+    const ids = idsAfter(last, source.hasGaps ? 1 : MAX_PAGE_LENGTH);
+    if (!(ids instanceof UnreadablePage)) {
+      if (ids.length === 0) return;
+      yield* ids;
+      last = ids.at(-1)!;
+      continue;
+    }
+    let end = LAST_ID;
+    for (let blocked = last; end - blocked > 1;) {
+      const middle = Math.floor((blocked + end) / 2);
+      const next = idsAfter(middle, 1);
+      if (next instanceof UnreadablePage && next.page.address === ids.page.address) blocked = middle;
+      else end = middle;
+    }
+    const range = `from the id ${last + 1} ${end === LAST_ID ? 'on' : `to ${end}`}`;
+    onGap(ids.page.key === null ? `the ${state} jobs ${range}` : `the job ${end}`);
+    last = end;
+  }
+}
 
 function setup(operation: Parameters<typeof encoded>[0], fields: Fields): CopyStep {
   return { body: encoded(operation, fields), items: 0 };

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { arrayLength } from '../../bytes/msgpack-in-place.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { Status } from '../../../protocol/constants.ts';
 import {
   type CopySource,
@@ -8,7 +9,9 @@ import {
   namesIn,
   runOn,
   tryOn,
+  unlessLost,
 } from '../../operations/data-copy.ts';
+import { counted } from '../../util/text.ts';
 import { StackOp, Stacks } from './operations.ts';
 
 const AT_ONCE = 1000;
@@ -18,12 +21,20 @@ export const copy: DataCopy = {
   noun: 'stack',
   item: 'value',
   names: (source) => namesIn(source, Stacks.list),
-  *steps(source, name, { as }) {
+  *steps(source, name, { as, onGap }) {
     yield { body: encoded(Stacks.create, { name: as }), items: 0 };
     // A stack can be read only from its top, so it is turned over first.
     const turned = randomUUID();
-    for (const values of popAll(source, name)) runOn(source, Stacks.pushMany, { name: turned, values });
-    for (const values of popAll(source, turned))
+    let left = runOn(source, Stacks.size, { name })!['size'] as number;
+    const turn = (): void => {
+      // A pop that meets a gap takes the values above it along.
+      for (const values of popAll(source, name, source.hasGaps ? 1 : AT_ONCE)) {
+        runOn(source, Stacks.pushMany, { name: turned, values });
+        left -= arrayLength(values, 0, values.length);
+      }
+    };
+    if (unlessLost(turn) instanceof UnreadablePage) onGap(`the lowest ${counted(left, 'value')}`);
+    for (const values of popAll(source, turned, AT_ONCE))
       yield {
         body: encoded(Stacks.pushMany, { name: as, values }),
         items: arrayLength(values, 0, values.length),
@@ -37,9 +48,9 @@ export const copy: DataCopy = {
 };
 
 /** Yields msgpack arrays of values, from the top down. */
-function* popAll(source: CopySource, name: string): Generator<Uint8Array> {
+function* popAll(source: CopySource, name: string, count: number): Generator<Uint8Array> {
   for (;;) {
-    const { status, body } = source.run(encoded(Stacks.popMany, { name, count: AT_ONCE }), 'write');
+    const { status, body } = source.run(encoded(Stacks.popMany, { name, count }), 'write');
     if (status !== Status.ok || arrayLength(body, 0, body.length) <= 0) return;
     yield body;
   }

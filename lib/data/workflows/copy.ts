@@ -3,9 +3,10 @@ import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import { writeArrayHeader } from '../../bytes/msgpack-in-place.ts';
-import { type CopySource, type CopyStep, type DataCopy, itemsIn, runOn } from '../../operations/data-copy.ts';
+import { type CopySource, type CopyStep, type DataCopy, runOn } from '../../operations/data-copy.ts';
 import { copy as mapCopy } from '../maps/copy.ts';
 import { MapOp, Maps } from '../maps/operations.ts';
+import { readableEntries } from '../maps/readable-entries.ts';
 import { queueCopy } from '../queues/copy.ts';
 import { type Head, idInList, listPrefix, RUN_STATES, RunKeys, storeName } from './layout.ts';
 
@@ -22,16 +23,32 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
  */
 const runs: DataCopy = {
   ...mapCopy,
-  *steps(source, name, { as }) {
+  *steps(source, name, { as, onGap }) {
+    const ignore = (): void => undefined;
+    let last = { range: '', isWhole: true };
+    /** Without its input or a step, a run would do something else than it has done. */
+    const isOfWholeRun = ({ key }: Result): boolean => {
+      const keys = source.hasGaps ? keysOf(key as string) : undefined;
+      if (keys === undefined) return true;
+      if (keys.range !== last.range) {
+        last = { range: keys.range, isWhole: true };
+        Array.from(readableEntries(source, name, keys.range, () => (last.isWhole = false)));
+      }
+      return last.isWhole;
+    };
+    const entries = function* (onLost: typeof onGap): Generator<Result> {
+      for (const entry of readableEntries(source, name, '', onLost)) if (isOfWholeRun(entry)) yield entry;
+    };
     function* put({ key, value, endMs }: Result): Generator<CopyStep> {
       const ttlMs = typeof endMs === 'number' ? endMs - source.nowMs : undefined;
       if (ttlMs !== undefined && ttlMs <= 0) return;
       const body = putUnlessLive(as, key as string, value as Uint8Array, ttlMs);
       yield { body, items: 1, kept: ({ status }) => Number(status === Status.conflict) };
     }
-    for (const entry of inOrderOfArrival(source, name)) if (!isHead(entry)) yield* put(entry);
+    const all = entries((what) => onGap(`${what}, and with that the whole run`));
+    for (const entry of inOrderOfArrival(source, name, all)) if (!isHead(entry)) yield* put(entry);
     let waits = true;
-    for (const entry of itemsIn(source, Maps.list, { name, withValues: true })) {
+    for (const entry of entries(ignore)) {
       if (!isHead(entry)) continue;
       for (const step of put({ ...entry, value: withoutJob(entry['value'] as Uint8Array) }))
         yield { ...step, waits };
@@ -42,7 +59,8 @@ const runs: DataCopy = {
 
 /**
  * A failed job stands for the run that has its id, and it gets a new one. Workers would take it for a job that has crashed
- * them, and fail a run that has been retried since. One that waits only makes them look at the run.
+ * them, and fail a run that has been retried since. One that waits makes them look at the run, and fails
+ * again if that is still failed.
  */
 const jobs: DataCopy = queueCopy(({ failedTries: _tries, reason: _reason, ...push }) => push);
 
@@ -59,13 +77,16 @@ function isHead({ key }: Result): boolean {
 }
 
 /** Yields the entries by their keys, but the events of a run by their revisions, since that is how they are received. */
-function* inOrderOfArrival(source: CopySource, name: string): Generator<Result> {
-  for (const entry of itemsIn(source, Maps.list, { name, withValues: true })) {
+function* inOrderOfArrival(source: CopySource, name: string, entries: Iterable<Result>): Generator<Result> {
+  for (const entry of entries) {
     const key = entry['key'] as string;
     const keys = keysOf(key);
     if (keys === undefined || !key.startsWith(keys.inbox)) yield entry;
     if (key !== keys?.head) continue;
-    const inbox = [...itemsIn(source, Maps.list, { name, prefix: keys.inbox, withValues: false })];
+    const inbox = Array.from(
+      readableEntries(source, name, keys.inbox, () => undefined),
+      (event) => ({ key: event['key'], revision: event['revision'] }),
+    );
     for (const event of inbox.sort((a, b) => (a['revision'] as number) - (b['revision'] as number)))
       yield { ...runOn(source, Maps.get, { name, key: event['key'] }), key: event['key'] };
   }

@@ -49,6 +49,7 @@ class BackupService implements NodeService {
   /** The history that is known to have this node's `Source`. */
   #marked: string | null = null;
   #earlierBytes = 0;
+  #isBesideData = false;
 
   constructor(node: ServiceDeps, settings: ResolvedBackup) {
     this.#node = node;
@@ -65,6 +66,7 @@ class BackupService implements NodeService {
   async start(): Promise<void> {
     // Not awaited: a network file system may hang.
     void this.#settings.isBesideData().then((isBeside) => {
+      this.#isBesideData = isBeside;
       if (isBeside && !this.#stopped.signal.aborted)
         this.#node.logger.warn({ to: this.#settings.shown }, BESIDE_DATA);
     });
@@ -110,6 +112,7 @@ class BackupService implements NodeService {
     const { intervalMs, shown } = this.#settings;
     const { isShipping, lagMs, shippedIndex } = this.backupStatus();
     const trouble = this.#troubles.first;
+    const where = this.#isBesideData ? ', but on the same file system as the data' : '';
     const data = { lagMs, shippedIndex };
     if (lagMs > intervalMs + LATE_MS) {
       const slow = shippedIndex === 0 ? 'the first base is not complete yet' : 'the store is slow';
@@ -118,7 +121,9 @@ class BackupService implements NodeService {
       yield (lagMs > STOPPED_MS ? problem : warning)('backup', 'BACKUP_BEHIND', message, { data });
     } else if (trouble !== null) yield warning('backup', 'BACKUP_FAILING', `backup: ${trouble}`, { data });
     else if (isShipping && shippedIndex > 0)
-      yield info('backup', 'BACKUP_CURRENT', `${shown} has a backup up to entry ${shippedIndex}`, { data });
+      yield info('backup', 'BACKUP_CURRENT', `${shown} has a backup up to entry ${shippedIndex}${where}`, {
+        data,
+      });
     const { base, history, strangers = [] } = this.#writer ?? {};
     if (base?.gaps) {
       const message =

@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { partsOfBase, readBase } from '../../backup/images.ts';
-import { hasCommands } from '../../backup/log-pieces.ts';
+import { hasCommands, partsOfPiece } from '../../backup/log-pieces.ts';
 import { type Base, type History, Parts, type Piece, Pieces } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 import type { Index } from '../../core/types.ts';
@@ -48,9 +48,15 @@ export async function checkRestorable(
   }
   let reached = base.index;
   let weight = 0;
+  const unseen = new Set<string>();
   for await (const piece of Pieces.list(repository, history, base.index + 1)) {
     if (piece.first <= reached + 1) reached = piece.index;
     weight += weightOf(piece);
+    if (piece.index <= lastIndex) for (const name of partsOfPiece(history, piece)) unseen.add(name);
   }
+  if (unseen.size > 0)
+    for await (const name of Pieces.names(repository, history, base.index + 1, lastIndex + 1))
+      unseen.delete(name);
+  if (unseen.size > 0) return 'parts of the log are missing';
   return reached < lastIndex ? `entry ${reached + 1} is missing` : weight;
 }

@@ -1,5 +1,5 @@
 import { PART_BYTES } from '../../backup/images.ts';
-import { contentOfPiece, lastMarkIn } from '../../backup/log-pieces.ts';
+import { contentOfPiece, lastMarkIn, sealPiece } from '../../backup/log-pieces.ts';
 import {
   type Base,
   Bases,
@@ -7,7 +7,6 @@ import {
   listHistories,
   type Mark,
   type Piece,
-  Pieces,
   type Writer,
   writeSign,
 } from '../../backup/object-names.ts';
@@ -22,7 +21,9 @@ import { checkRestorable, MIN_WEIGHT_FOR_BASE, weightOf } from './history-check.
 import { ImageShipper } from './image-shipper.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
-const MAX_PIECE_BYTES = 8 << 20;
+const MAX_PIECE_BYTES = 16 << 20;
+/** A piece of this size does not wait for the interval. The log gives less than is asked for at the end of a segment. */
+const FULL_PIECE_BYTES = 4 << 20;
 /** A leader that has shipped nothing for this long says so, once. Otherwise its silence would pass for its end. */
 export const REST_MS = 15_000;
 const HOUR_MS = 3_600_000;
@@ -36,7 +37,7 @@ const BASE_RETRY_MS = 60_000;
 interface Cut {
   readonly mark: Mark;
   readonly piece: Piece;
-  readonly sealed: Sealed;
+  readonly sealed: { readonly parts: readonly Sealed[]; readonly own: Sealed };
   readonly last: Index;
   readonly cutMs: number;
 }
@@ -219,7 +220,7 @@ export class HistoryWriter {
       const sizes = { bytes: records.length, refusals: refused.length };
       const piece = { ...mark, first, crcBefore: before.crc, ...sizes, ...this.#writer };
       const content = contentOfPiece(records, refused);
-      const sealed = await this.#repository.seal(Pieces.nameOf(this.history, piece), content);
+      const sealed = await sealPiece(this.#repository, this.history, piece, content);
       return { mark, piece, sealed, last, cutMs };
     });
   }
@@ -234,11 +235,19 @@ export class HistoryWriter {
       return false;
     }
     const { mark, piece, sealed, last, cutMs } = cut;
-    const isFull = mark.index < last && piece.bytes >= MAX_PIECE_BYTES / 2;
-    // Uploads stay in order: a crash between two that overtake each other would leave a hole.
+    const isFull = mark.index < last && piece.bytes >= FULL_PIECE_BYTES;
+    // Pieces stay in order: a crash between two that overtake each other would leave a hole.
     this.#next = isFull ? this.#cutAfter(mark) : null;
     this.#next?.catch(() => undefined);
-    const put = (): Promise<void> => this.#repository.putSealed(sealed);
+    const unsent = new Set(sealed.parts);
+    const put = async (): Promise<void> => {
+      const sending = Array.from(unsent, (part) =>
+        this.#repository.putSealed(part, unsent.size).then(() => unsent.delete(part)),
+      );
+      await Promise.allSettled(sending);
+      await Promise.all(sending);
+      await this.#repository.putSealed(sealed.own);
+    };
     await leader.persist('shipping the log', PIECE_RETRY_MS, this.#left.signal, put);
     this.head = mark;
     this.shippedBytes += piece.bytes;
@@ -267,7 +276,7 @@ export class HistoryWriter {
     return this.#leader.node.clock.read() - base.takenMs >= this.#periodMs ? 'the last one is old' : null;
   }
 
-  /** It runs only after a piece and when the cluster falls idle, so one that stays idle makes no requests. */
+  /** It runs only after a piece and when the cluster falls idle, and then makes one request an hour. */
   async #keepUp(): Promise<void> {
     const leader = this.#leader;
     const { clock, runtime } = leader.node;
@@ -277,7 +286,10 @@ export class HistoryWriter {
     const repository = leader.repository.with({ signal });
     while (!signal.aborted) {
       if (!this.#isUpkeepDue && !this.#isLookDue) {
-        await this.#upkeepBell.wait(DAY_MS);
+        const sinceMs = runtime.now();
+        await this.#upkeepBell.wait(HOUR_MS);
+        // A timer may end a moment early.
+        this.#isLookDue ||= runtime.now() - sinceMs > HOUR_MS - LOOK_MS;
         continue;
       }
       this.#isLookDue = false;

@@ -3,6 +3,7 @@ import { cpSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:f
 import path from 'node:path';
 import t from 'tap';
 import { Client, RaftNode } from '../../../lib/index.ts';
+import { digestOf, newToken } from '../../../lib/server/access/identities.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { KEY } from '../../backup/support/memory-store.ts';
 import { freePorts } from '../../support/free-ports.ts';
@@ -237,6 +238,31 @@ await t.test('a merge restores the runs of a workflow whole, and leaves live one
   const results = Promise.all(ids.map((id) => workflow.result(id)));
   await workUntil('the results', () => results.then(() => true));
   t.strictSame(await results, [['new'], ['live', 'once'], ['lost', ...words], ['fails']]);
+
+  t.match(await into('--to', String(to), '--namespace', 'flows', '--workflow', 'echo', '--replace'), {
+    code: 0,
+    stdout: /^map workflow:echo: .*\nqueue workflow:echo: .*\nqueue workflow:echo\/upkeep: /m,
+  });
+  await workUntil('the failed job', async () => (await workflow.queue.status())!.failed === 1);
+  t.match(await workflow.inspect('fails'), { state: 'failed' });
+  t.match(await into('--workflow', 'none'), { code: 1, stderr: /the backup has no workflow none/ });
+});
+
+await t.test('a token that is confined restores into its namespace', async (t) => {
+  const [auth, tokenFile, token] = [`${dir}/auth.json`, `${dir}/token`, newToken('app').token];
+  const tokens = [digestOf(token)];
+  const users = { app: { tokens, rights: ['read', 'write'], namespace: 'shop' } };
+  writeFileSync(auth, JSON.stringify({ users }), { mode: 0o600 });
+  writeFileSync(tokenFile, token, { mode: 0o600 });
+  const guarded = await startServer({ node, listen: { port: 0 }, auth });
+  t.teardown(() => guarded.close());
+  const args = ['restore', backup, '--addr', guarded.address, '--token-file', tokenFile, '--to', before];
+  t.match(await withKey(...args, '--map', 'carts', '--as', 'old'), {
+    code: 0,
+    stdout: /into the namespace shop:\nmap old: 1 key/,
+  });
+  t.match(await withKey(...args, '--namespace', 'default'), { stderr: /--as shop restores into that one/ });
+  await shop.map('old').clear();
 });
 
 await t.test('a backup of one namespace holds no other', async (t) => {

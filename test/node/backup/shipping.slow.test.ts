@@ -1,6 +1,7 @@
 import t from 'tap';
 import { type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
+import { checkRestorable } from '../../../lib/node/backup/history-check.ts';
 import { LOOK_MS, REST_MS } from '../../../lib/node/backup/history-writer.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { KEY, MemoryStore, stateAt } from '../../backup/support/memory-store.ts';
@@ -100,7 +101,7 @@ await t.test(
   },
 );
 
-await t.test('a log that is far ahead is shipped in order, one upload at a time', async (t) => {
+await t.test('a log that is far ahead is shipped in order, in parts that go up together', async (t) => {
   const cluster = new ShippingCluster({ nodes: 1, options: { snapshotLogBytes: 64 << 20 } });
   const { client, store } = cluster;
   await cluster.shipped();
@@ -109,17 +110,35 @@ await t.test('a log that is far ahead is shipped in order, one upload at a time'
   await cluster.simulation.run(500);
   for (let i = 0; i < 10; i++) await cluster.finish(client.map('blobs').put('k', new Uint8Array(1 << 20)));
   const uploaded: string[] = [];
+  let [running, most] = [0, 0];
   store.before = (method, name) => {
-    if (method === 'put' && name.includes('/log/')) uploaded.push(name);
+    if (method !== 'put' || !name.includes('/log/')) return;
+    most = Math.max(most, ++running);
+    if (!name.includes('.part')) uploaded.push(`${name} with ${running}`);
+  };
+  const { after } = store;
+  store.after = async (method, name) => {
+    await after(method, name);
+    if (method === 'put' && name.includes('/log/')) running--;
   };
   cluster.isStoreDown = false;
   const last = await cluster.shipped();
-  t.ok(uploaded.length >= 3);
+  t.ok(
+    uploaded.length >= 2 && uploaded.every((name) => name.endsWith('with 1')),
+    'a piece follows its parts',
+  );
+  t.ok(most >= 3);
   t.strictSame(uploaded, uploaded.toSorted());
   t.equal((await stateAt(await findRestorePoint(store.repository(), { index: last }))).appliedIndex, last);
+
+  store.objects.delete(store.namesIn('log').find((name) => name.endsWith('.part1'))!);
+  const repository = store.repository();
+  await t.rejects(findRestorePoint(repository, { index: last }).then(stateAt), { code: 'BACKUP_DAMAGED' });
+  const [{ history, bases }] = (await listExtents(repository)) as [Extent];
+  t.equal(await checkRestorable(repository, history, bases[0]!, last), 'parts of the log are missing');
 });
 
-await t.test('an idle cluster makes no requests', async (t) => {
+await t.test('an idle cluster makes no requests for an hour', async (t) => {
   const cluster = new ShippingCluster({
     nodes: 1,
     options: { restMs: 60_000, electionTimeoutMs: 10_000, heartbeatMs: 5000 },
@@ -162,6 +181,11 @@ await t.test('a store that is emptied gets a new base, whether the cluster stays
   const last = await cluster.shipped();
   await simulation.run(REST_MS + 1000);
   t.ok((await findRestorePoint(store.repository(), {})).end.index >= last, 'or when it falls idle');
+  await cluster.finish(cluster.client.close());
+  await simulation.run(2 * REST_MS);
+  store.objects.clear();
+  await simulation.run(3_600_000);
+  t.equal(store.namesIn('bases').length, 1, 'or within an hour, if it is idle already');
 });
 
 await t.test('what is older than keepMs goes, and every time since can be restored', async (t) => {

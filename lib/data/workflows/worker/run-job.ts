@@ -40,6 +40,11 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
     await journal.load();
     const { head } = journal;
     if (head !== undefined && head.format !== FORMAT) return job.giveBack(NEWER_FORMAT_MS);
+    if (head?.state === 'failed' && head.failedJob === undefined) {
+      // It has been restored from a backup, and no alert would know of it.
+      await changeHead(journal, (edit) => edit.replaceHead(head, { ...head, failedJob: job.id }));
+      return bury(job, head);
+    }
     if (head?.state === 'failed' && head.failedJob === job.id) {
       if (!(await wasRetried(journal))) return bury(job, head);
       await changeHead(journal, (edit) => edit.reopen(head));
