@@ -236,8 +236,11 @@ async function makeRoom(
 ): Promise<void> {
   if (merge === true) {
     for (const { copy, name, as } of items) {
-      const obstacle = (await copy.obstacle?.(source, name, client, as)) ?? null;
-      if (obstacle !== null)
+      const obstacle = await copy.obstacle?.(source, name, client, as).catch((error: unknown) => {
+        // The copy will end at the same gap.
+        if (!(error instanceof UnreadablePage)) throw error;
+      });
+      if (typeof obstacle === 'string')
         throw new CordwoodError(
           'CONFLICT',
           `the ${copy.noun} ${as} ${obstacle}, and nothing was changed: --as restores beside it`,

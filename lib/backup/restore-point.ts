@@ -118,14 +118,15 @@ async function fullestRoute(
 ): Promise<Route> {
   const { bases } = extent;
   for (const base of fullestOf(bases.slice(0, bases.indexOf(shortest.base) + 1)).slice(0, -1)) {
-    const route = await findRoute(repository, reader, extent, target, undefined, base).catch(
-      (error: unknown) => {
-        if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return null;
-        throw error;
-      },
-    );
-    // The cluster may have written more between the two lists.
-    if (route !== null && route.end.index >= shortest.end.index) return route;
+    try {
+      const route = await findRoute(repository, reader, extent, target, undefined, base);
+      // Its key may have been retired.
+      await readBase(repository, extent.history, base);
+      // The cluster may have written more between the two lists.
+      if (route.end.index >= shortest.end.index) return route;
+    } catch (error) {
+      if (!CordwoodError.is(error) || error.code === 'BACKUP_UNAVAILABLE') throw error;
+    }
   }
   return shortest;
 }
