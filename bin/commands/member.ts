@@ -193,7 +193,7 @@ interface ChangeCommandOptions extends ClusterOptions {
 }
 
 /** Connects, runs `work`, and closes the connection in any case. */
-function withAdmin<T>(options: ClusterOptions, work: (admin: ClusterAdmin) => Promise<T>): Promise<T> {
+export function withAdmin<T>(options: ClusterOptions, work: (admin: ClusterAdmin) => Promise<T>): Promise<T> {
   return whileConnected(options, (client) => work(client.admin), {
     connectTimeoutMs: Math.min(options.timeout, 5_000),
     session: false,

@@ -3,6 +3,7 @@ import type { ChunkReader } from './chunk-reader.ts';
 import type { SlabTable } from './paging/slab-table.ts';
 import { copyWords } from './short-copy.ts';
 import { MAX_SLAB_BYTES, type Slab, type SlabPool } from './slab-pool.ts';
+import type { SlabWiper } from './slab-wiper.ts';
 
 /**
  * Values with slabs of their own: one each, or several if the largest is too small. They never change after they are
@@ -57,6 +58,11 @@ export class LongValues {
     const slabs = [slab];
     for (; bytes > MAX_SLAB_BYTES; bytes -= MAX_SLAB_BYTES) slabs.push((slab = this.#next.get(slab)!));
     return slabs;
+  }
+
+  /** For the `Survey` of a vacuum. */
+  note(wiper: SlabWiper, slab: Slab, bytes: number): void {
+    wiper.noteValue(this.slabsOf(slab, bytes).at(-1)!, bytes % MAX_SLAB_BYTES);
   }
 
   /** Frees the memory as soon as no view refers to the value. */

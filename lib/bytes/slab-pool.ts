@@ -1,7 +1,7 @@
-import { copyBytes } from '../../protocol/byte-writer.ts';
+import { copyBytes, copyOf } from '../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
+import { HeldSlabs, type SlabViews } from './held-slabs.ts';
 import { allocate, Chunk, chunkBytesOf, NO_SLAB, OpenChunks, type SlabHolder } from './paging/chunk.ts';
-import { DeferredFrees } from './paging/deferred-frees.ts';
 import type { Checkpoint } from './paging/checkpoint.ts';
 import { type Address, recordBytes, UNIT_BYTES } from './paging/page-record.ts';
 import type { PagedPool } from './paging/paged-pool.ts';
@@ -18,8 +18,9 @@ import { PLACE_BYTES, type SizeClasses, SlabPlaces } from './paging/slab-places.
 import { SlabTable, type TabledPool } from './paging/slab-table.ts';
 import { SpilledAges } from './paging/spilled-ages.ts';
 import type { PoolContent } from './paging/pool-content.ts';
+import type { SlabWiper, Survey } from './slab-wiper.ts';
 
-export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder };
+export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder, type SlabViews };
 
 /** How many bytes of unused chunks are kept. */
 const IDLE_BYTES = 1024 * 1024;
@@ -35,21 +36,6 @@ type Frame = number;
 const USED = 1;
 const CHUNK_SHIFT = 9;
 const PLACE_MASK = 0xff;
-
-/** The pools without a pager that may have slabs to reclaim. */
-const unsettled = new Set<WeakRef<SlabPool>>();
-
-/** The open views that may refer to slabs. Views are numbered in the order in which they are opened. */
-export interface SlabViews {
-  /** Number of the newest view. */
-  readonly lastId: number;
-  /** Whether any view is open whose number is above `after` and not above `upTo`. */
-  anyOpen(after: number, upTo: number): boolean;
-  /** Returns the newest of these views, or 0. With this method, `freeDeferred` can be told which view was closed. */
-  newestOpen?(after: number, upTo: number): number;
-  /** Called between two commands, when slabs may have left their places in memory. */
-  slabsMoved?(): void;
-}
 
 /**
  * The shared memory of all stacks, or of all keyed maps of a machine. Slabs that are given back are reused, so that a
@@ -70,6 +56,10 @@ export class SlabPool implements PagedPool, TabledPool {
   content: PoolContent | null = null;
   /** Set by an owner that can move its data into fewer slabs. A step returns false if there is nothing to gain. */
   packer: { step(): boolean } | null = null;
+  /** Set by an owner whose slabs have parts that are not in use. */
+  survey: Survey | null = null;
+  /** Set during a vacuum. */
+  wiper: SlabWiper | null = null;
   /** The address of a number that is not in use is the next such number plus one. */
   readonly #places = new SlabPlaces();
   /** How many numbers have been given out, how many are in use, and the last one that came back, or −1. */
@@ -84,21 +74,14 @@ export class SlabPool implements PagedPool, TabledPool {
   #idleBytes = 0;
   readonly #views: SlabViews;
   readonly #spilledAges = new SpilledAges();
-  /**
-   * Slabs that were given up while a view may have referred to them, each with the newest view at that time. No later
-   * view refers to the slab. They are listed under the newest open view that may, so that thousands of short views do not
-   * each go through all that a backup holds.
-   */
-  readonly #deferred = new Map<number, DeferredFrees>();
-  /** Deferred slabs that may have become free since a view was closed. None of the lists is empty. */
-  readonly #due: DeferredFrees[] = [];
-  #weakly: WeakRef<SlabPool> | undefined;
+  readonly #held: HeldSlabs;
   #pager: Pager | null = null;
   #number = 0;
   #isRetired = false;
 
   constructor(views: SlabViews) {
     this.#views = views;
+    this.#held = new HeldSlabs(this, views);
   }
 
   get pager(): Pager | null {
@@ -126,7 +109,7 @@ export class SlabPool implements PagedPool, TabledPool {
   pageTo(pager: Pager | null): void {
     if (pager === null || this.#pager !== null) return;
     this.#pager = pager;
-    this.#number = pager.addPool(this);
+    this.#number = pager.pools.add(this);
     pager.tableBytes += PLACE_BYTES * this.#places.length;
     pager.slabBytes += this.slabBytes;
     for (const chunk of this.#chunks) if (chunk !== undefined) pager.addChunk(chunk, this);
@@ -134,7 +117,7 @@ export class SlabPool implements PagedPool, TabledPool {
 
   leavePager(): void {
     if (this.#pager === null) return;
-    this.#pager.removePool(this);
+    this.#pager.pools.remove(this);
     this.#pager.slabBytes -= this.slabBytes;
     this.#pager.tableBytes -= PLACE_BYTES * this.#places.length;
     this.#pager = null;
@@ -216,6 +199,7 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#places.setSizeClass(slab, sizeClassOf(bytes));
     this.#places.setFrame(slab, this.#place(slab, this.#views.lastId) | USED);
     this.#count(this.bytes(slab));
+    if (this.wiper !== null) this.wiper.clear(slab, this.bytesOf(slab, 0, MAX_SLAB_BYTES));
     return slab;
   }
 
@@ -239,7 +223,7 @@ export class SlabPool implements PagedPool, TabledPool {
     const frame = this.#places.frame(slab);
     if (frame !== 0 && takenAt > this.takenAt(slab))
       this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)] = takenAt;
-    this.#keepOrGive(slab, this.#views.lastId);
+    this.#held.keepOrGive(slab, this.#views.lastId);
   }
 
   /** See `Chunk.takenAt`. */
@@ -253,7 +237,7 @@ export class SlabPool implements PagedPool, TabledPool {
   /** Returns the size of the slabs that wait for a view to be closed: all of them, if the state has been replaced. */
   heldBy(view: number): number {
     if (this.#isRetired) return view === this.#views.newestOpen?.(0, Infinity) ? this.allocatedBytes : 0;
-    return this.#deferred.get(view)?.bytes ?? 0;
+    return this.#held.bytesOf(view);
   }
 
   /**
@@ -269,16 +253,12 @@ export class SlabPool implements PagedPool, TabledPool {
       this.retire();
       return;
     }
-    for (const closed of view === undefined ? [...this.#deferred.keys()] : [view]) {
-      const frees = this.#deferred.get(closed);
-      if (frees !== undefined) this.#due.push(frees);
-      this.#deferred.delete(closed);
-    }
+    this.#held.closed(view);
     const { newest } = this.#spilledAges;
     if (newest > 0 && !this.#views.anyOpen(0, newest)) this.#spilledAges.clear();
     if (!this.settleSome()) return;
     if (this.#pager !== null) this.#pager.settleLater(this);
-    else unsettled.add((this.#weakly ??= new WeakRef(this)));
+    else this.#held.settleLater();
   }
 
   /**
@@ -286,21 +266,28 @@ export class SlabPool implements PagedPool, TabledPool {
    * commands that would reclaim them in passing, so what was removed during a snapshot would stay forever.
    */
   static settleAll(): void {
-    for (const weakly of unsettled) {
-      const pool = weakly.deref();
-      if (pool !== undefined) pool.#settle(Infinity);
-    }
-    unsettled.clear();
+    HeldSlabs.settleAll();
   }
 
   /** Reclaims a few slabs of views that have been closed. Cheap if there are none. */
   settle(): void {
-    if (this.#due.length > 0) this.#settle(FREES_IN_PASSING);
+    if (this.#held.due.length > 0) this.#held.settle(FREES_IN_PASSING);
   }
 
   settleSome(): boolean {
-    this.#settle(FREES_AT_ONCE);
-    return this.#due.length > 0;
+    this.#held.settle(FREES_AT_ONCE);
+    return this.#held.due.length > 0;
+  }
+
+  /** Returns a function that says whether the views that are open now have been closed, and their slabs reclaimed. */
+  watchViews(): () => boolean {
+    const { lastId } = this.#views;
+    return () => !this.#views.anyOpen(0, lastId) && !this.settleSome();
+  }
+
+  /** Lets the `wiper` go through all memory, a chunk in each step. */
+  *wipeMemory(): Generator<void, void, undefined> {
+    for (const chunk of this.#chunks) if (chunk !== undefined) yield this.wiper!.wipeChunk(chunk);
   }
 
   retire(): void {
@@ -311,7 +298,7 @@ export class SlabPool implements PagedPool, TabledPool {
     for (let slab = 0; slab < this.#numbers; slab++)
       if (this.#places.sizeClass(slab) !== UNUSED_NUMBER && this.#places.address(slab) !== 0)
         this.#freeCopy(slab);
-    this.#due.length = 0;
+    this.#held.due.length = 0;
     this.leavePager();
   }
 
@@ -416,8 +403,7 @@ export class SlabPool implements PagedPool, TabledPool {
   /** Returns the size classes of the slabs that are in use now, without those that only views refer to. */
   inventory(): SizeClasses {
     const slabs = this.#places.copySizeClasses(this.#numbers);
-    for (const frees of [...this.#deferred.values(), ...this.#due])
-      frees.forEach((slab) => slabs.set(slab, UNUSED_NUMBER));
+    this.#held.forEach((slab) => slabs.set(slab, UNUSED_NUMBER));
     return slabs;
   }
 
@@ -444,8 +430,8 @@ export class SlabPool implements PagedPool, TabledPool {
 
   beginTable(number: number, count: number): void {
     if (this.#slabCount > 0) throw new Error('a table can be loaded only into an empty pool');
-    this.#pager!.removePool(this);
-    this.#number = this.#pager!.addPool(this, number);
+    this.#pager!.pools.remove(this);
+    this.#number = this.#pager!.pools.add(this, number);
     this.#numbers = 0;
     this.#freeNumber = -1;
     this.hasSpilled = true;
@@ -498,6 +484,7 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#places.setFrame(slab, frame);
     const { memory, slabBytes } = this.#chunks[frame >>> CHUNK_SHIFT]!;
     copyBytes(source, start, start + slabBytes, memory, placeOf(frame) * slabBytes);
+    this.wiper?.wipe(slab, this.bytesOf(slab, 0, slabBytes, true));
   }
 
   /** Finds a place in memory for a slab. */
@@ -545,7 +532,9 @@ export class SlabPool implements PagedPool, TabledPool {
 
   /** Replaces the copy on disk, if there is one. */
   #write(slab: Slab, source: Uint8Array, start: number): void {
-    const address = this.#pager!.write(this.#number, slab, source, start, this.bytes(slab));
+    const bytes = this.bytes(slab);
+    if (this.wiper !== null) [source, start] = [this.wiper.wipe(slab, copyOf(source, start, start + bytes)), 0];
+    const address = this.#pager!.write(this.#number, slab, source, start, bytes);
     if (this.#places.address(slab) !== 0) this.#freeCopy(slab);
     this.#places.setAddress(slab, address);
     this.hasSpilled = true;
@@ -566,27 +555,6 @@ export class SlabPool implements PagedPool, TabledPool {
     const { length } = this.#places;
     this.#places.grow();
     if (this.#pager !== null) this.#pager.tableBytes += PLACE_BYTES * (this.#places.length - length);
-  }
-
-  #settle(count: number): void {
-    for (let due = this.#due.at(-1); due !== undefined && count > 0; due = this.#due.at(-1), count--) {
-      const { slab, lastView } = due;
-      due.pop();
-      if (due.count === 0) this.#due.pop();
-      this.#keepOrGive(slab, lastView);
-    }
-  }
-
-  #keepOrGive(slab: Slab, lastView: number): void {
-    const takenAt = this.takenAt(slab);
-    if (!this.#views.anyOpen(takenAt, lastView)) {
-      this.give(slab);
-      return;
-    }
-    const view = this.#views.newestOpen?.(takenAt, lastView) ?? 0;
-    let frees = this.#deferred.get(view);
-    if (frees === undefined) this.#deferred.set(view, (frees = new DeferredFrees()));
-    frees.push(slab, lastView, this.bytes(slab));
   }
 }
 

@@ -5,6 +5,7 @@ import type { ChangeResult } from '../node/members/membership-change.ts';
 import type { MembershipTarget } from '../node/members/membership-plan.ts';
 import type { QuorumSettings } from '../node/members/quorum-settings.ts';
 import type { MembersView } from '../node/status/status.ts';
+import type { VacuumOptions, VacuumResult } from '../node/vacuum/cluster-vacuum.ts';
 import type { CallOptions, CommandOptions } from './options.ts';
 import type { AdminRoute } from './calls/routes.ts';
 import type { WorkFilter, WorkList } from '../../protocol/client/work-list.ts';
@@ -127,6 +128,14 @@ export class ClusterAdmin {
    */
   activateFeatures(options?: CommandOptions & Pick<ChangeCallOptions, 'dryRun'>): Promise<ActivationResult> {
     return this.#change({ op: 'activate' }, options);
+  }
+
+  /**
+   * Removes deleted data from the disks of all members now, by rewriting their files. The result says which members are
+   * done within the time limit. To wait for the others, call this again with the result's `index`.
+   */
+  vacuum({ index, ...options }: CommandOptions & Pick<VacuumOptions, 'index'> = {}): Promise<VacuumResult> {
+    return this.#change({ op: 'vacuum', index }, options);
   }
 
   /** Transfers leadership to `target`, or to the most up-to-date voter. Resolves to the id of the new leader. */

@@ -42,6 +42,12 @@ export interface LogStore {
   /** Entries up to `through` are covered by a durable snapshot: segments that hold nothing else may be removed. */
   compact(through: Index): void;
 
+  /**
+   * With `begins`, the log continues in a new file, and no earlier one is used again. Resolves to the entry through which
+   * it must be compacted for those to be gone; null if they are. Rejects with `DISK_FULL` or `LOG_DAMAGED`.
+   */
+  vacuum(begins: boolean): Promise<Index | null>;
+
   /** Reports to `onSpace` soon. From now on, the log prepares no files in `neededBytes` beyond its low mark. */
   checkSpace(neededBytes: number): void;
 
@@ -256,6 +262,8 @@ export interface IncomingPages {
 
 /** What a node with page files needs of its snapshots besides. */
 export interface PagedSnapshotStore extends SnapshotStore {
+  /** Whether a snapshot that has been replaced is still on the disk, because it is being read. */
+  readonly keepsOlder: boolean;
   /** From now on, pins the page files of every snapshot that is being read or written, or that a start might choose. */
   pinWith(pin: (numbers: readonly number[]) => () => void): void;
   /** Pins page files until the next snapshot is complete. */

@@ -20,6 +20,7 @@ import { Driver } from './driver/driver.ts';
 import { PeerEvents } from './driver/peer-events.ts';
 import { Turn } from './driver/turn.ts';
 import type { Sink } from './loop/replies.ts';
+import type { VacuumOptions, VacuumResult } from './vacuum/cluster-vacuum.ts';
 import type { ActivationOptions, ActivationResult } from './members/activation.ts';
 import type { LeaderInfo } from './members/leader-watch.ts';
 import type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
@@ -298,6 +299,16 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    */
   activateFeatures(options: ActivationOptions = {}): Promise<ActivationResult> {
     return this.#driver.activation.activateAll(options);
+  }
+
+  /**
+   * Removes deleted data from the disks of all members now, by rewriting their files. Any node can ask for it. The result
+   * says which members are done; the others go on, unless they have failed.
+   *
+   * @throws CordwoodError `NO_LEADER`, `TIMEOUT`, `SHUTTING_DOWN`, `ABORTED`
+   */
+  vacuum(options: VacuumOptions = {}): Promise<VacuumResult> {
+    return this.#driver.vacuum.run(options);
   }
 
   /** @internal The status of the service with this name; null if the node has none, or it can hold no data. */

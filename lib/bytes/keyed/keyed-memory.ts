@@ -26,7 +26,9 @@ export class KeyedMemory {
   names: readonly string[] = [];
 
   constructor() {
-    this.pool.content = new TreeContent(this);
+    const content = new TreeContent(this);
+    this.pool.content = content;
+    this.pool.survey = (wiper) => content.survey(wiper);
     this.pool.packer = new TreePacker(this);
   }
 

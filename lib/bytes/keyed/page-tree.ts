@@ -23,6 +23,7 @@ import {
   splitPoint,
   stampOf,
   usedBytes,
+  wipePage,
 } from './page.ts';
 
 /** Pages with fewer bytes in use are merged with a neighbour, if the result leaves some space for new entries. */
@@ -305,6 +306,8 @@ export class PageTree implements TreeRoot {
     const copy = pool.allocate(PAGE_BYTES);
     const page = pool.view(copy);
     copyPage(pool.view(slab), baseOf(pool, slab), page, baseOf(pool, copy));
+    // The survey of a vacuum knows only the original.
+    if (pool.wiper !== null) wipePage(pool.bytesOf(copy, 0, PAGE_BYTES));
     setStamp(page, baseOf(pool, copy), this.#views.lastId);
     pool.deferFree(slab, stampOf(pool.view(slab), baseOf(pool, slab)));
     return copy;

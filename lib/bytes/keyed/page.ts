@@ -1,3 +1,4 @@
+import { viewOf } from '../../../protocol/byte-writer.ts';
 import { copyWords } from '../short-copy.ts';
 
 /**
@@ -324,6 +325,18 @@ function middleOf(page: DataView, base: number): number {
 
 export function copyPage(from: DataView, fromBase: number, to: DataView, base: number): void {
   bytesOf(to, base).set(bytesOf(from, fromBase));
+}
+
+/** Zeroes all of a page but its header, slots and cells. */
+export function wipePage(bytes: Uint8Array): void {
+  const page = viewOf(bytes);
+  const cells = Uint16Array.from({ length: countOf(page, 0) }, (_, index) => cellAt(page, 0, index)).sort();
+  let end = SLOTS + cells.length * SLOT_BYTES;
+  for (const cell of cells) {
+    if (cell > end) bytes.fill(0, end, cell);
+    end = cell + cellBytesAt(page, cell);
+  }
+  bytes.fill(0, end);
 }
 
 function bytesOf(page: DataView, base: number): Uint8Array {

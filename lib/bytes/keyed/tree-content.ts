@@ -2,13 +2,14 @@ import { type ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.t
 import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
 import { KeyedEntry } from './keyed-entry.ts';
 import { type Branch, childrenOf, copyOfPage, keyAt, type Root, rootOf } from './branch.ts';
-import { cellAt, childAt, countOf, search } from './page.ts';
+import { cellAt, childAt, countOf, search, wipePage } from './page.ts';
 import { baseOf, childIndex } from './page-tree.ts';
 import type { LongValues } from '../long-values.ts';
 import { type BadPage, UnreadablePage } from '../paging/bad-pages.ts';
 import { UNUSED_NUMBER } from '../paging/slab-sizes.ts';
 import { MAX_SLAB_BYTES, type Slab, type SlabPool } from '../slab-pool.ts';
 import { type Copied, type Place, type PoolContent, quoted } from '../paging/pool-content.ts';
+import type { SlabWiper } from '../slab-wiper.ts';
 import { rebuildSubtree } from './subtree.ts';
 
 /** A step of a search ends after so many pages, or after so many that were not in memory. */
@@ -80,6 +81,28 @@ export class TreeContent implements PoolContent {
         if (slab % (STEP_PAGES * STEP_PAGES) === 0) yield;
       }
       return isWhole;
+    } finally {
+      views.close(view);
+      pool.freeDeferred(view);
+    }
+  }
+
+  /** See `Survey`. It reads the leaves, and no long value. */
+  *survey(wiper: SlabWiper): Generator<void, boolean, undefined> {
+    const { maps, pool, views } = this.#memory;
+    const view = views.open();
+    const visit = (slab: Slab, placeOf: () => Place): void => {
+      const { span } = placeOf();
+      if (span === null) wiper.notePage(slab, wipePage);
+      else wiper.noteValue(slab, span.bytes);
+    };
+    try {
+      for (const [owner, root] of maps.map(({ tree }) => rootOf(tree)).entries())
+        for (const isRead of this.#walk(owner, root, 0, visit)) {
+          if (!isRead) return false;
+          yield;
+        }
+      return true;
     } finally {
       views.close(view);
       pool.freeDeferred(view);

@@ -31,6 +31,8 @@ export class ChunkMemory {
   idleBytes = 0;
   /** Gives a buffer back to the system at once. Without it, no arenas are used. */
   discard: ((buffer: ArrayBuffer) => void) | undefined;
+  /** Whether memory is zeroed before it is used again, as it is from the first vacuum on. */
+  clears = false;
   readonly #spares = new Map<number, Uint8Array[]>();
   #spareBytes = 0;
   /** Size of the chunks outside of arenas. */
@@ -75,6 +77,10 @@ export class ChunkMemory {
   }
 
   take(bytes: number): Uint8Array {
+    return this.clears ? this.#take(bytes).fill(0) : this.#take(bytes);
+  }
+
+  #take(bytes: number): Uint8Array {
     const spare = this.#spares.get(bytes)?.pop();
     if (spare !== undefined) this.#spareBytes -= bytes;
     const isLarge = this.discard !== undefined && this.#looseBytes >= SMALL_CACHE_BYTES;

@@ -63,16 +63,17 @@ export class Cleaner {
     const hasGarbage =
       room.isUrgent || garbageBytes > share * (liveBytes + unsavedBytes) + 2 * files.sizes.minFileBytes;
     const isScattered = files.byNumber.size > SMALL_FILES + (4 * bytes) / maxFileBytes;
-    if (!hasGarbage && !isScattered) return null;
+    if (!hasGarbage && !isScattered && files.firstKept === 0) return null;
     // A file that a snapshot names is freed only by the next one, which needs space, too.
     const roomBytes = room.freeBytes - unsavedBytes - room.keptBytes;
     let best: PageFile | null = null;
-    let lowest = hasGarbage ? 1 / (1 + share) : 1 / 4;
+    let lowest = hasGarbage ? 1 / (1 + share) : isScattered ? 1 / 4 : 0;
     for (const file of files.byNumber.values()) {
       if (file.use !== 'live' || file.isDamaged || !files.isComplete(file) || file.liveBytes > roomBytes)
         continue;
       // A transfer keeps it, so its copy would only take more space.
       if (!isAmple && files.pinsOf(file.number) > 1) continue;
+      if (file.number < files.firstKept) return file;
       const fill = file.liveBytes / (hasGarbage ? file.bytes : maxFileBytes);
       if (fill < lowest) [best, lowest] = [file, fill];
     }

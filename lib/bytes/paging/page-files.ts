@@ -81,6 +81,8 @@ export class PageFiles {
   isFull = false;
   /** Whether a snapshot may name more files than earlier releases can read. */
   mayBeMany = false;
+  /** The cleaner empties all files with a lower number. */
+  firstKept = 0;
   /** After a `read` that returned null: whether the disk delivered all bytes. */
   wasReadWhole = false;
   readonly sizes: PageFileSizes;
@@ -157,6 +159,11 @@ export class PageFiles {
 
   pinsOf(number: number): number {
     return this.#pins.get(number) ?? 0;
+  }
+
+  /** Whether a file with a lower number may still be on the disk. */
+  hasBelow(number: number): boolean {
+    return this.isRemoving || [...this.byNumber.keys(), ...this.#pins.keys()].some((each) => each < number);
   }
 
   fileOf(address: Address): PageFile {

@@ -67,6 +67,8 @@ export function sealRecord(
   bytes: number,
   seed: number,
 ): void {
+  // The memory has held other records.
+  memory.fill(0, at + RECORD_HEADER_BYTES + bytes, at + recordBytes(bytes));
   writeU32(memory, at + 4, pool);
   writeU32(memory, at + 8, slab);
   writeU32(memory, at + 12, bytes);

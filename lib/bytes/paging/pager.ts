@@ -11,6 +11,7 @@ import type { PageDevice } from './page-device.ts';
 import { DEFAULT_SIZES, type PageFile, PageFiles, type PageFileSizes } from './page-files.ts';
 import type { Address, NamedPageFile } from './page-record.ts';
 import type { PagedPool } from './paged-pool.ts';
+import { PoolList } from './pool-list.ts';
 import { Prefetch } from './prefetch.ts';
 import type { Slab } from './slab-sizes.ts';
 
@@ -95,10 +96,8 @@ export class Pager {
   #misses = 0;
   #prefetchReads = 0;
   #cleaningDueBytes = 0;
-  readonly #pools = new Set<PagedPool>();
-  /** A restored pool keeps its number, which a pool of the old state may have, too. */
-  readonly #byNumber = new Map<number, PagedPool[]>();
-  #lastPool = 0;
+  /** @internal */
+  readonly pools: PoolList = new PoolList();
   /** During a restore, the pools that were there before. */
   #replaced = new Set<PagedPool>();
   readonly #unsettled = new Set<PagedPool>();
@@ -106,13 +105,8 @@ export class Pager {
   readonly #chunks = new Map<Chunk, PagedPool>();
   /** @internal */
   readonly memory: ChunkMemory = new ChunkMemory();
-  readonly bad: BadPages = new BadPages(this.#pools);
+  readonly bad: BadPages = new BadPages(this.pools.all);
   #jobWaiters: (() => void)[] = [];
-  /** After a rewind, the old state and the new one have the same records, for as long as views of the old one are open. */
-  readonly #ownersOf = (number: number, slab: Slab, address: Address): PagedPool[] | undefined => {
-    const owners = this.#byNumber.get(number)?.filter((pool) => pool.isAt(slab, address));
-    return owners?.length === 0 ? undefined : owners;
-  };
 
   /** @internal Null until it is connected. */
   get files(): PageFiles | null {
@@ -131,12 +125,12 @@ export class Pager {
         this.onDamage(file.number);
       },
     });
-    this.#cleaner = new Cleaner(this.#files, this.#ownersOf);
+    this.#cleaner = new Cleaner(this.#files, this.pools.ownersOf);
   }
 
   /** Lets go of all pools, so that another pager can have them. Nothing may have been evicted. */
   disconnect(): void {
-    for (const pool of this.#pools) pool.leavePager();
+    for (const pool of this.pools.all) pool.leavePager();
   }
 
   /** The memory for the cache and the slab tables. */
@@ -158,7 +152,7 @@ export class Pager {
   /** The part of that memory which the data needs, and which cannot be moved to disk. */
   get pinnedBytes(): number {
     let bytes = 0;
-    for (const pool of this.#pools) bytes += pool.usedTableBytes;
+    for (const pool of this.pools.all) bytes += pool.usedTableBytes;
     return bytes;
   }
 
@@ -238,7 +232,7 @@ export class Pager {
   keepOnly(pools: readonly (PagedPool & { pageTo(pager: Pager): void })[]): void {
     for (const pool of pools) pool.pageTo(this);
     const kept = new Set<PagedPool>(pools);
-    for (const pool of this.#pools) if (!kept.has(pool)) pool.retire();
+    for (const pool of this.pools.all) if (!kept.has(pool)) pool.retire();
   }
 
   /**
@@ -349,7 +343,7 @@ export class Pager {
     if (this.lost !== null) this.lost = this.failure = null;
     const { isChanging } = this;
     this.isChanging = true;
-    this.#replaced = new Set(this.#pools);
+    this.#replaced = new Set(this.pools.all);
     files.voids = 0;
     const loading = new Map<number, PageFile>();
     try {
@@ -423,22 +417,6 @@ export class Pager {
       if (this.#files!.isFull) throw new CordwoodError('DISK_FULL', 'the disk has no space for page files');
       await new Promise<void>((resume) => this.#jobWaiters.push(resume));
     }
-  }
-
-  /** @internal Returns the pool's number, which is new unless it is given. */
-  addPool(pool: PagedPool, number: number = this.#lastPool + 1): number {
-    this.#lastPool = Math.max(this.#lastPool, number);
-    this.#pools.add(pool);
-    this.#byNumber.set(number, [...(this.#byNumber.get(number) ?? []), pool]);
-    return number;
-  }
-
-  /** @internal */
-  removePool(pool: PagedPool): void {
-    const others = this.#byNumber.get(pool.number)!.filter((each) => each !== pool);
-    if (others.length > 0) this.#byNumber.set(pool.number, others);
-    else this.#byNumber.delete(pool.number);
-    this.#pools.delete(pool);
   }
 
   /** @internal Lets `work` reclaim the slabs of a pool's closed views. */
@@ -577,7 +555,7 @@ export class Pager {
     while (scans.at(-1)?.isOver === true) scans.pop();
     scans.at(-1)?.step({
       ownerOf: (number, slab, address) => {
-        const pool = this.#ownersOf(number, slab, address)?.at(-1);
+        const pool = this.pools.ownersOf(number, slab, address)?.at(-1);
         return pool?.isInMemory(slab) === false && !pool.isRetired ? pool : undefined;
       },
       visit: (pool, slab, bytes) => pool.load(slab, bytes),

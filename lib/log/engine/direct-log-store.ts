@@ -145,6 +145,10 @@ export class DirectLogStore implements LogStore {
     this.#kick();
   }
 
+  vacuum(begins: boolean): Promise<Index | null> {
+    return this.#request((answer) => this.#scheduler.vacuum(begins, answer));
+  }
+
   setQuarantine(reason: string | null): Promise<void> {
     return this.#request<undefined>((answer) => this.#scheduler.setQuarantine(reason, answer));
   }

@@ -40,6 +40,8 @@ export class LogEngine {
   #failure: Error | null = null;
   /** Segments that are no longer part of the log and still have to be removed. */
   #obsolete: string[];
+  /** The number of the segment with which the last vacuum began. */
+  #firstFresh = 0;
 
   /** Creates the first segment of a new directory. Only then does the log exist. */
   static format(disk: Disk, directory: string, options: EngineOptions): void {
@@ -195,9 +197,29 @@ export class LogEngine {
     return this.#run(() => {
       const { segments, current, lastIndex } = this.image;
       if (this.#damage !== null || !this.image.canDrop(Math.min(through, lastIndex))) return false;
-      if (!this.#preallocation.recycle(segments[0]!, current)) return false;
+      const mayKeep = segments[0]!.header.sequence >= this.#firstFresh;
+      if (!this.#preallocation.recycle(segments[0]!, current, mayKeep)) return false;
       this.image.drop();
       return true;
+    });
+  }
+
+  /** See `LogStore.vacuum`. It returns the refusal, because an error that is thrown ends the log. */
+  vacuum(begins: boolean): Index | null | CordwoodError {
+    return this.#run(() => {
+      const { segments, lastIndex, lastTerm } = this.image;
+      if (this.#damage !== null) return new CordwoodError('LOG_DAMAGED', 'its log is being repaired');
+      if (begins) {
+        // A spare holds the entries of its last use, and so does the rest of a segment that was made of one.
+        this.#preallocation.spares.giveUp();
+        this.#preallocation.check();
+        if (this.#preallocation.isScarce || this.#preallocation.spares.bytes > 0)
+          return new CordwoodError('DISK_FULL', 'its disk has no space for new files');
+        this.#tail.roll({ index: lastIndex, term: lastTerm }, false, null);
+        this.#firstFresh = this.image.current.header.sequence;
+      }
+      const successors = segments.slice(1).filter(({ header }) => header.sequence <= this.#firstFresh);
+      return successors.length === 0 ? null : Math.max(...successors.map(({ header }) => header.prevIndex));
     });
   }
 

@@ -9,7 +9,7 @@ import { bytesOfWrite } from './log-tail.ts';
 import type { DiskSpace } from '../disk/disk.ts';
 
 /** The kinds of step a scheduler can take. */
-export type LogStep = 'write' | 'sync' | 'read' | 'compact' | 'quarantine' | 'prepare';
+export type LogStep = 'write' | 'sync' | 'read' | 'compact' | 'vacuum' | 'quarantine' | 'prepare';
 
 /** Callbacks of a scheduler, called from within `step`. */
 export interface LogSchedulerEvents {
@@ -38,6 +38,7 @@ type QueuedWork =
   | { readonly kind: 'write'; readonly write: LogWrite; readonly bytes: number }
   | { readonly kind: 'read'; readonly range: ReadRange; readonly answer: OnResult<LogSlice> }
   | { readonly kind: 'compact'; readonly through: Index }
+  | { readonly kind: 'vacuum'; readonly begins: boolean; readonly answer: OnResult<Index | null> }
   | { readonly kind: 'quarantine'; readonly reason: string | null; readonly answer: OnResult<undefined> };
 
 /**
@@ -93,6 +94,10 @@ export class LogScheduler {
     this.#queue.push({ kind: 'compact', through });
   }
 
+  vacuum(begins: boolean, answer: OnResult<Index | null>): void {
+    this.#queue.push({ kind: 'vacuum', begins, answer });
+  }
+
   setQuarantine(reason: string | null, answer: OnResult<undefined>): void {
     this.#queue.push({ kind: 'quarantine', reason, answer });
   }
@@ -132,6 +137,7 @@ export class LogScheduler {
       else if (next === 'write') this.#write();
       else if (next === 'read') this.#read();
       else if (next === 'compact') this.#compact();
+      else if (next === 'vacuum') this.#vacuum();
       else if (next === 'quarantine') this.#setQuarantine();
       else this.#prepared = !this.#engine.prepare();
     } catch (error) {
@@ -251,6 +257,16 @@ export class LogScheduler {
       this.#compactThrough = operation.through;
       this.#queue.shift();
     }
+  }
+
+  #vacuum(): void {
+    const operation = this.#queue[0]!;
+    if (operation.kind !== 'vacuum') return;
+    // If this throws, the request stays, and is answered with the failure.
+    const result = this.#engine.vacuum(operation.begins);
+    this.#queue.shift();
+    this.#prepared &&= !operation.begins;
+    operation.answer(result);
   }
 
   #setQuarantine(): void {

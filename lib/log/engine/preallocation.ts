@@ -127,8 +127,8 @@ export class Preallocation {
    * Takes back the file of a segment that is no longer part of the log; `current` is the log's last segment. Returns
    * false if there is no space to record the removal; then nothing has changed.
    */
-  recycle(dropped: Segment, current: Segment): boolean {
-    const wantedBytes = this.#isScarce ? 0 : this.capacityAfter(current);
+  recycle(dropped: Segment, current: Segment, mayKeep = true): boolean {
+    const wantedBytes = this.#isScarce || !mayKeep ? 0 : this.capacityAfter(current);
     return this.spares.recycle(dropped.path, dropped.fileBytes, wantedBytes);
   }
 

@@ -45,10 +45,15 @@ export class RemoteSnapshots implements PagedSnapshotStore {
   #unpinLatest: () => void = () => undefined;
   /** The same for snapshots that do not count, but that a start may choose until one with that index or a later one exists. */
   #inDoubt: { readonly index: number; readonly unpin: () => void }[] = [];
+  readonly #reading = new Set<StoredSnapshot>();
 
   constructor(send: (call: SnapshotCall) => Promise<unknown>, onDamage: OnSnapshotDamage) {
     this.#send = send;
     this.#onDamage = onDamage;
+  }
+
+  get keepsOlder(): boolean {
+    return [...this.#reading].some(({ meta }) => meta.index < (this.latest?.meta.index ?? 0));
   }
 
   /** Takes note of a durable snapshot, which recovery has found or a writer has committed. */
@@ -107,6 +112,7 @@ export class RemoteSnapshots implements PagedSnapshotStore {
     );
     // Answers come in order, so a snapshot that replaces this one has not been adopted yet.
     const unpin = this.#pin(snapshot.pages);
+    this.#reading.add(snapshot);
     const { pages = [], sizeBytes } = snapshot;
     return {
       snapshot,
@@ -117,7 +123,10 @@ export class RemoteSnapshots implements PagedSnapshotStore {
             offset < sizeBytes ? undefined : placeOf(pages, offset - sizeBytes)?.file.number,
           ),
         ),
-      close: async () => await this.#call('release', handle).finally(unpin),
+      close: async () => await this.#call('release', handle).finally(() => {
+ this.#reading.delete(snapshot);
+ unpin();
+ }),
     };
   }
 

@@ -259,6 +259,9 @@ class LogThread {
       case 'compact':
         this.#scheduler.compact(message.through);
         break;
+      case 'vacuum':
+        this.#scheduler.vacuum(message.begins, (result) => this.#answer(message.id, result));
+        break;
       case 'checkSpace':
         this.#reportedBytes = Infinity;
         this.#neededBytes = message.neededBytes;
@@ -309,9 +312,9 @@ class LogThread {
     this.#done();
   }
 
-  #answer(id: number, result: LogSlice | Error | undefined): void {
+  #answer(id: number, result: LogSlice | Error | number | null | undefined): void {
     if (result instanceof Error) this.#send({ kind: 'answer', id, error: toPlainError(result) });
-    else if (result === undefined) this.#send({ kind: 'answer', id });
+    else if (typeof result !== 'object' || result === null) this.#send({ kind: 'answer', id, result });
     else {
       const { buffer } = result.bytes;
       const slice: PortSlice = { ...result, bytes: viewOf(result.bytes) };

@@ -208,6 +208,10 @@ class ThreadLogStore implements LogStore {
     if (this.#closing === null) this.#post({ kind: 'checkSpace', neededBytes });
   }
 
+  vacuum(begins: boolean): Promise<Index | null> {
+    return this.#request((id) => ({ kind: 'vacuum', id, begins })) as Promise<Index | null>;
+  }
+
   async setQuarantine(reason: string | null): Promise<void> {
     await this.#request((id) => ({ kind: 'quarantine', id, reason }));
   }

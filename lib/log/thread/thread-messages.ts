@@ -75,6 +75,7 @@ export type ToLogThread =
       readonly into: PortBytes | null;
     }
   | { readonly kind: 'compact'; readonly through: number }
+  | { readonly kind: 'vacuum'; readonly id: number; readonly begins: boolean }
   | { readonly kind: 'checkSpace'; readonly neededBytes: number }
   | { readonly kind: 'quarantine'; readonly id: number; readonly reason: string | null }
   | { readonly kind: 'close' };

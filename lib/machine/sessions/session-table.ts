@@ -94,6 +94,15 @@ export class SessionTable {
   /** No session ends before this time, so most commands need not search for expired ones. */
   #noneBeforeMs = 0;
 
+  constructor() {
+    const sessions = this.#byId;
+    this.pool.survey = function* (wiper) {
+      for (const session of sessions.values()) session.noteParked(wiper);
+      yield;
+      return true;
+    };
+  }
+
   get count(): number {
     return this.#byId.size;
   }

@@ -1,6 +1,7 @@
 import { ByteWriter, copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
 import type { LongValues } from '../../bytes/long-values.ts';
 import type { Slab } from '../../bytes/slab-pool.ts';
+import type { SlabWiper } from '../../bytes/slab-wiper.ts';
 import type { Tracked } from '../shared/live-views.ts';
 import { ShortCopy } from '../../bytes/short-copy.ts';
 
@@ -184,6 +185,10 @@ export class Session implements Tracked {
     if (this.#parked !== null) return;
     this.#parked = { values, slab: values.write(viewOf(this.#bytes), 0, this.#end) };
     this.#bytes = NO_BYTES;
+  }
+
+  noteParked(wiper: SlabWiper): void {
+    this.#parked?.values.note(wiper, this.#parked.slab, this.#end);
   }
 
   /** Frees the answers that are parked. */

@@ -22,6 +22,8 @@ import { endOfWait, stopWaiting, type WaitOpsDeps, waitToTake } from '../request
 import type { AdminCall, AdminOp } from '../services/node-service.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
+import type { ClusterVacuum } from '../vacuum/cluster-vacuum.ts';
+import type { NodeVacuum } from '../vacuum/node-vacuum.ts';
 
 /** The parts that carry out admin requests. */
 export interface AdminDeps
@@ -35,6 +37,8 @@ export interface AdminDeps
   readonly services: Pick<Services, 'adminOps'>;
   readonly activation: Activation;
   readonly view: NodeView;
+  readonly vacuum: Pick<ClusterVacuum, 'run'>;
+  readonly nodeVacuum: Pick<NodeVacuum, 'ask'>;
 }
 
 /** An operation that every node has. Unlike those of services, it is declared before there is a node. */
@@ -77,6 +81,16 @@ const OPS: Readonly<Record<string, EngineOp>> = {
     activates: true,
     run: (request, { activation }) =>
       activation.activateAll({ dryRun: request.flag('dryRun'), timeoutMs: timeoutOf(request) }),
+  },
+  vacuum: {
+    right: 'admin',
+    fields: ['index', 'timeoutMs'],
+    run: (request, { vacuum }) => vacuum.run({ index: optional(request, 'index'), timeoutMs: timeoutOf(request) }),
+  },
+  vacuumNode: {
+    right: 'admin',
+    fields: ['index', 'isNew'],
+    run: (request, { nodeVacuum }) => nodeVacuum.ask(request.integer('index'), request.flag('isNew')),
   },
   set: change(['voters', 'learners', 'members', 'copies', 'zones'], (request, config) => ({
     ...rolesOf(request, config),

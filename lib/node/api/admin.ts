@@ -208,7 +208,11 @@ class AdminRelay {
   }
 
   pass(frame: Uint8Array, client: Sink, respond: Respond, end: Uint8Array | null = null): void {
-    const { leader } = this.#deps.core;
+    this.ask(this.#deps.core.leader, frame, client, respond, end);
+  }
+
+  /** Like `pass`, to any node. Unless that leads, it must answer at once. */
+  ask(leader: NodeId, frame: Uint8Array, client: Sink, respond: Respond, end: Uint8Array | null = null): void {
     const token = this.#tokens.next();
     const requestId = frameRequestId(frame, 0);
     if (this.#send(leader, token, frame)) {

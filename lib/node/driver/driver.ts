@@ -75,6 +75,8 @@ import type { LogNews } from '../start/early-events.ts';
 import { NodeView } from '../status/node-view.ts';
 import type { Summaries } from '../telemetry/summaries.ts';
 import { Telemetry } from '../telemetry/telemetry.ts';
+import { ClusterVacuum } from '../vacuum/cluster-vacuum.ts';
+import { NodeVacuum } from '../vacuum/node-vacuum.ts';
 import { Components } from './components.ts';
 import { MachineTimer, WallTimer } from './machine-timer.ts';
 import { RoleWatcher } from './role-watcher.ts';
@@ -213,6 +215,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly admin: Admin = new Admin(this);
   readonly requests: ClientRequests = new ClientRequests(this);
   readonly backups: Backups = new Backups(this);
+  readonly nodeVacuum: NodeVacuum = new NodeVacuum(this);
+  readonly vacuum: ClusterVacuum = new ClusterVacuum(this);
 
   readonly components: Components = new Components(Object.values(this).filter((one) => !this.given.has(one)));
 

@@ -111,6 +111,11 @@ export class PageRepair {
     return isNeeded || (repair.isForPage && receiver.isReceiving);
   }
 
+  /** Whether this node has no bad page, and nothing is left to do after a repair. */
+  get isIdle(): boolean {
+    return !this.#isActive && this.#deps.state.pager.bad.isEmpty;
+  }
+
   /** See `OwnRepair`. */
   get isStuck(): boolean {
     return this.#isBlocked && (this.#culprit?.missing ?? null) !== null;

@@ -114,6 +114,8 @@ export interface NodeService {
   backupVersion?(): number | null;
   /** The service still needs the entries after this one. They are kept as far as there is room. Must be cheap. */
   keepsLogAfter?(): Index;
+  /** Resolves when no file of the service has data that was deleted before this call. */
+  vacuum?(): Promise<void>;
   /** For metrics, of the service that ships the continuous backup. */
   backupStatus?(): BackupStatus;
 

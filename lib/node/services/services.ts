@@ -146,6 +146,10 @@ export class Services {
     return this.#having('backupStatus')[0]?.backupStatus();
   }
 
+  async vacuum(): Promise<void> {
+    for (const service of this.#having('vacuum')) await service.vacuum();
+  }
+
   async leave(): Promise<void> {
     for (const service of this.#having('leave')) await service.leave();
   }

@@ -89,6 +89,21 @@ export class LogCompaction {
     log.compact(through);
   }
 
+  /**
+   * Drops the entries up to `index`, which the newest snapshot covers, even if a member that is down lacks them. Returns who
+   * needs them first; null if nobody does.
+   */
+  dropThrough(index: Index): string | null {
+    const { connected, core, log, services, transfers } = this.#deps;
+    if (services.keepsLogAfter() < index) return 'the continuous backup';
+    const lags = (id: NodeId): boolean => connected.has(id) && (core.progressOf(id)?.match ?? 0) < index;
+    if (transfers.pinned < index || (core.role === 'leader' && core.config.members.some(({ id }) => lags(id))))
+      return 'a member that is catching up';
+    if (index > core.prevIndex) core.compact(index);
+    log.compact(core.prevIndex);
+    return null;
+  }
+
   /** Returns the last entry that all members have. Only a leader knows; to others, a member is here or lacks everything. */
   #sharedIndex(): Index {
     const { connected, core, options } = this.#deps;

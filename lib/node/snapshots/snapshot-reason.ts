@@ -15,6 +15,8 @@ export type RequestReason =
   | 'measuring memory'
   /** A peer whose state is damaged or differs needs a newer snapshot than this node has. */
   | 'repair of a peer'
+  /** The newest snapshot may have deleted data, even if it is of the last entry. */
+  | 'vacuum'
   /** The disk has the space of removed data back only after the next snapshot. */
   | 'disk nearly full';
 
@@ -56,6 +58,7 @@ export interface SnapshotFacts {
 export function snapshotReason(facts: SnapshotFacts): SnapshotReason | null {
   const { index, storedIndex, renewal, request, costs } = facts;
   if (renewal !== null && index > 0 && index >= renewal.through) return renewal.reason;
+  if (request === 'vacuum' && index > 0 && index >= storedIndex) return request;
   if (request !== null && (index > storedIndex || freesPages(facts))) return request;
   if (hasNewEntries(facts) && costs.isStartSlow) return 'slow start';
   if (hasNewEntries(facts) && costs.isGrown) return 'long log';

@@ -99,6 +99,11 @@ export class Snapshots {
     this.#deps.wake();
   }
 
+  /** See `LogCompaction.dropThrough`. */
+  dropLogThrough(index: Index): string | null {
+    return this.#compaction.dropThrough(index);
+  }
+
   /** Replaces data that was found damaged on disk. A new snapshot makes the old files unnecessary. */
   renew(damage: LogDamage): void {
     const text = 'damage at rest: data on the disk is damaged, so a new snapshot is taken to replace it';

@@ -69,6 +69,7 @@ const ROUTES: Readonly<Record<string, Right | null>> = {
   'POST /v1/admin/set': 'admin',
   'POST /v1/admin/transfer': 'admin',
   'POST /v1/admin/activate': 'admin',
+  'POST /v1/admin/vacuum': 'admin',
 };
 /** The rights of which one is enough for each kind of frame. */
 const KINDS: Readonly<Record<keyof typeof RightsOfKind, readonly Right[]>> = {
@@ -100,6 +101,8 @@ const OPS: Readonly<Record<string, Right>> = {
   set: 'admin',
   transfer: 'admin',
   activate: 'admin',
+  vacuum: 'admin',
+  vacuumNode: 'admin',
   'not yet invented': 'admin',
 };
 

@@ -8,6 +8,7 @@ import { CrdtData, type CrdtView, replicaId } from '../state/index.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
 import { describeDamage } from '../../../node/guards/quarantine-guard.ts';
 import { readNewest, writeSnapshot } from '../../../node/snapshots/snapshot-content.ts';
+import { pause } from '../../../util/runtime.ts';
 import { type Journal, readJournal } from './journal.ts';
 import { RememberedKeys } from './remembered-keys.ts';
 
@@ -132,6 +133,7 @@ const SNAPSHOT_RATIO = 2;
  */
 const MAX_SEGMENTS = 2;
 const SEGMENT_BYTES: number = 4 << 20;
+const VACUUM_PAUSE_MS = 10;
 
 /** The CRDT data of a node, in memory and on its disk. */
 export interface StoredCrdts extends CrdtState {
@@ -178,6 +180,20 @@ export class JournalCompaction {
       this.#running = null;
     });
     return this.#running;
+  }
+
+  /** Replaces all files of the journal. */
+  async vacuum(): Promise<void> {
+    const { journal, store } = this.#stored;
+    if (journal.lastIndex === 0) return;
+    await store.vacuum(true);
+    await this.#running;
+    await this.compact();
+    if (this.failure !== null) throw this.failure;
+    while ((await store.vacuum(false)) !== null) {
+      store.compact(store.snapshots.latest?.meta.index ?? 0);
+      await pause(this.#deps.runtime, VACUUM_PAUSE_MS);
+    }
   }
 
   async close(): Promise<void> {

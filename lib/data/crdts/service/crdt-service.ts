@@ -154,6 +154,10 @@ class CrdtService implements NodeService {
     await this.#drain.collect(leaving, limits);
   }
 
+  async vacuum(): Promise<void> {
+    await this.#open?.compaction.vacuum();
+  }
+
   peerUp(peer: NodeId): void {
     // Now, because the peers may be gone again when the first request comes.
     this.#requests.checkAccepted();

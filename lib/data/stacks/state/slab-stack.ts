@@ -196,6 +196,14 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     this.#dropSlabs(count);
   }
 
+  /** Leaves behind what was popped from the top slab, which a capture may still have. All other slabs are full. */
+  renewTop(): void {
+    if (this.#used === this.#room) return;
+    this.#loadTop();
+    this.#replaceTop(this.#room);
+    this.#sharedTo = Math.min(this.#sharedTo, this.bytes - this.#used);
+  }
+
   slabMoved(slab: Slab): void {
     if (slab === this.#topSlab) this.#top = NO_MEMORY;
   }

@@ -32,6 +32,7 @@ export class StackTable {
 
   constructor() {
     this.pool.content = new StackContent(this);
+    this.pool.survey = () => this.#renewTops();
   }
 
   get count(): number {
@@ -131,6 +132,17 @@ export class StackTable {
   /** Returns a stack's name, without copying it. */
   nameOf(stack: SlabStack): Uint8Array {
     return this.#names.of(stack.nameAt, stack.nameBytes);
+  }
+
+  *#renewTops(): Generator<void, boolean, undefined> {
+    const nextId = this.#nextId;
+    for (const stack of this.#byId.values()) {
+      if (stack.id >= nextId) break;
+      this.touch(stack);
+      stack.renewTop();
+      yield;
+    }
+    return true;
   }
 }
 

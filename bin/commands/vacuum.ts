@@ -1,0 +1,39 @@
+import type { Command } from 'commander';
+import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
+import { ExitCode } from '../../lib/command-line/exit-codes.ts';
+import { integer } from '../../lib/command-line/numbers.ts';
+import { printLine } from '../../lib/command-line/print.ts';
+import { oneLine } from '../../lib/util/text.ts';
+import { withAdmin } from './member.ts';
+
+const TIMEOUT_MS = 600_000;
+
+export function register(program: Command): void {
+  const command = program
+    .command('vacuum')
+    .summary('remove deleted data from the disks of all members now')
+    .description(
+      'Makes all members rewrite their files, so that none has data that was deleted before. They keep serving ' +
+        'meanwhile, and go on after the time limit. Exit status 1 unless all members are done.',
+    )
+    .option(
+      '--index <n>',
+      'wait for the vacuum that has printed this index, and begin none',
+      integer('--index', 1, Number.MAX_SAFE_INTEGER),
+    );
+  clusterOptions(command, TIMEOUT_MS).action(vacuum);
+}
+
+async function vacuum(options: ClusterOptions & { readonly index?: number }): Promise<void> {
+  const result = await withAdmin(options, (admin) =>
+    admin.vacuum({ index: options.index, timeoutMs: options.timeout }),
+  );
+  if (!result.done) process.exitCode = ExitCode.negative;
+  if (options.json === true) {
+    printLine(JSON.stringify(result));
+    return;
+  }
+  for (const { id, state, reason } of result.members)
+    printLine(`node ${id}: ${state}${reason === null ? '' : `: ${oneLine(reason)}`}`);
+  if (!result.done) printLine(`not all members are done. To go on, run this again with --index ${result.index}`);
+}

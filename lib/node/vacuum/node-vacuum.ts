@@ -1,0 +1,177 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeCloseSession } from '../../../protocol/client/client-codec.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { Index } from '../../core/types.ts';
+import { pause, yieldToIo } from '../../util/runtime.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { Sink } from '../loop/replies.ts';
+import { STOPPING } from '../loop/turn-loop.ts';
+import { vacuumPages } from './page-vacuum.ts';
+
+/** How often a vacuum looks whether what it waits for has happened. */
+export const POLL_MS = 20;
+/** Clients wait for this many steps, or this many reads from the disk. */
+const STEPS_AT_ONCE = 16;
+const READS_AT_ONCE = 2;
+
+/** How far the vacuum of one node has come. */
+export interface VacuumProgress {
+  /** `running`: it goes on by itself. `failed`: it must be asked for again. */
+  readonly state: 'done' | 'running' | 'failed';
+  /** What the node is doing or waiting for, or why it has failed; null if it is done. */
+  readonly reason: string | null;
+}
+
+export interface NodeVacuumDeps extends Pick<CommonDeps, 'core' | 'electionTimeoutMs' | 'log' | 'logger' | 'loop' | 'runtime' | 'state'> {
+  readonly admission: { submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
+  readonly pageRepair: { readonly isIdle: boolean };
+  readonly receiver: { readonly isReceiving: boolean };
+  readonly services: { vacuum(): Promise<void> };
+  readonly snapshots: {
+    readonly counts: { readonly taken: number; readonly failed: number; readonly running: boolean };
+    ask(reason: 'vacuum'): void;
+    dropLogThrough(index: Index): string | null;
+  };
+}
+
+/** Ends an attempt whose state has been replaced or repaired. */
+const INTERRUPTED = new Error('the vacuum must begin again');
+
+/** Replaces all files of one node that may hold deleted data. Nothing of it is recorded: after a restart, it must be asked for again. */
+export class NodeVacuum {
+  readonly #deps: NodeVacuumDeps;
+  /** What was deleted up to this entry is gone. */
+  #doneIndex = -1;
+  /** The entry up to which the last request has asked for that. */
+  #wantedIndex = -1;
+  /** Whether a request has come that no attempt has begun after. */
+  #isDue = false;
+  #progress: VacuumProgress = { state: 'done', reason: null };
+  /** `BadPages.changes` at the start of the attempt. A restore changes it, too. */
+  #changes = 0;
+
+  constructor(deps: NodeVacuumDeps) {
+    this.#deps = deps;
+  }
+
+  /** Removes what was deleted up to the entry `index`. Unless the request `isNew`, an earlier vacuum may count for it. */
+  ask(index: Index, isNew: boolean): VacuumProgress {
+    const { core } = this.#deps;
+    // It would wait for that entry, and all later requests with it.
+    if (core.role === 'leader' && index > core.lastIndex)
+      throw new CordwoodError('BAD_OPTION', `the log has no entry ${index}`);
+    if (isNew || index > Math.max(this.#wantedIndex, this.#doneIndex)) {
+      this.#wantedIndex = Math.max(this.#wantedIndex, index);
+      this.#isDue = true;
+      if (this.#progress.state !== 'running') void this.#run();
+    }
+    return this.#progress;
+  }
+
+  async #run(): Promise<void> {
+    const { logger } = this.#deps;
+    try {
+      while (this.#isDue)
+        await this.#attempt().catch((error: unknown) => {
+          if (error !== INTERRUPTED && !(error instanceof UnreadablePage)) throw error;
+          this.#isDue = true;
+        });
+      this.#progress = { state: 'done', reason: null };
+      logger.info({ index: this.#doneIndex }, 'vacuum done: deleted data has been removed from the disk');
+    } catch (error) {
+      this.#progress = { state: 'failed', reason: messageOf(error) };
+      if (!this.#deps.loop.stopped) logger.warn({ err: error }, 'vacuum failed');
+    }
+  }
+
+  async #attempt(): Promise<void> {
+    const { core, log, pageRepair, receiver, services, snapshots, state } = this.#deps;
+    const { pager } = state;
+    do {
+      await this.#pause('it is catching up, or repairing its data');
+      if ([...pager.bad.all()].some(({ missing }) => missing?.isLost === true))
+        throw new CordwoodError('DATA_LOST', 'it keeps a damaged file for lost data: remove that data first');
+    } while (state.appliedIndex < this.#wantedIndex || core.installing || core.quarantined || !pageRepair.isIdle);
+    this.#isDue = false;
+    this.#changes = pager.bad.changes;
+    const index = state.appliedIndex;
+
+    const through = (await log.vacuum(true)) ?? 0;
+    const firstFile = await this.#rewritePages();
+    await this.#goBeyond(through);
+    while (snapshots.counts.running) await this.#wait('it is taking a snapshot');
+    const { taken, failed } = snapshots.counts;
+    while (snapshots.counts.taken === taken) {
+      if (snapshots.counts.failed > failed) throw new Error('its snapshot has failed: see its log');
+      if (!snapshots.counts.running) snapshots.ask('vacuum');
+      await this.#wait('it is taking a snapshot');
+    }
+    for (let last = await log.vacuum(false); last !== null; last = await log.vacuum(false)) {
+      this.#check();
+      const user = snapshots.dropLogThrough(Math.min(last, log.snapshots.latest!.meta.index));
+      await this.#wait(user === null ? 'it is removing its old log' : `${user} still needs its old log`);
+    }
+    while (pager.files?.hasBelow(firstFile) === true || log.snapshots.keepsOlder || receiver.isReceiving)
+      await this.#wait('its old files are still being sent or removed');
+    await services.vacuum();
+    this.#check();
+    this.#doneIndex = index;
+  }
+
+  async #rewritePages(): Promise<number> {
+    const { loop, runtime, state } = this.#deps;
+    const { pager } = state;
+    if (pager.files === null) return 0;
+    await this.#wait('it is reading its data');
+    const steps = vacuumPages(pager);
+    try {
+      for (let count = 1, { reads } = pager; ; count++) {
+        const { done, value } = steps.next();
+        if (done === true) {
+          if (value === null) throw INTERRUPTED;
+          return value;
+        }
+        if (value === null && count % STEPS_AT_ONCE > 0 && pager.reads < reads + READS_AT_ONCE) continue;
+        // Turns evict what has been loaded, and run the cleaner.
+        loop.wake();
+        await (value === null && !pager.isBehind ? yieldToIo(runtime) : this.#pause(value ?? 'it waits for its disk'));
+        this.#check();
+        ({ reads } = pager);
+      }
+    } finally {
+      steps.return(null);
+    }
+  }
+
+  /** A continuous backup keeps the last entry that it has shipped, so on an idle cluster, one more must follow. */
+  async #goBeyond(index: Index): Promise<void> {
+    const { admission, electionTimeoutMs, loop, state } = this.#deps;
+    for (let dueMs = 0; state.appliedIndex <= index; await this.#wait('it waits for a leader')) {
+      if (loop.now < dueMs) continue;
+      dueMs = loop.now + electionTimeoutMs;
+      const [frame, out] = [new ByteWriter(64), new ByteWriter(64)];
+      // No session has this number, so nothing changes.
+      encodeCloseSession(frame, 0, Number.MAX_SAFE_INTEGER);
+      admission.submit(frame.buffer, 0, frame.position, { out, flush: () => out.clear() });
+    }
+  }
+
+  async #wait(reason: string): Promise<void> {
+    await this.#pause(reason);
+    this.#check();
+  }
+
+  async #pause(reason: string): Promise<void> {
+    const { loop, runtime } = this.#deps;
+    this.#progress = { state: 'running', reason };
+    await pause(runtime, POLL_MS);
+    if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
+  }
+
+  #check(): void {
+    const { core, loop, state } = this.#deps;
+    const { bad, failure } = state.pager;
+    if (loop.stopped || core.installing || failure !== null || bad.changes !== this.#changes) throw INTERRUPTED;
+  }
+}
