@@ -35,5 +35,6 @@ async function vacuum(options: ClusterOptions & { readonly index?: number }): Pr
   }
   for (const { id, state, reason } of result.members)
     printLine(`node ${id}: ${state}${reason === null ? '' : `: ${oneLine(reason)}`}`);
-  if (!result.done) printLine(`not all members are done. To go on, run this again with --index ${result.index}`);
+  if (!result.done)
+    printLine(`not all members are done. To go on, run this again with --index ${result.index}`);
 }

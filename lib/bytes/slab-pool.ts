@@ -287,7 +287,10 @@ export class SlabPool implements PagedPool, TabledPool {
 
   /** Lets the `wiper` go through all memory, a chunk in each step. */
   *wipeMemory(): Generator<void, void, undefined> {
-    for (const chunk of this.#chunks) if (chunk !== undefined) yield this.wiper!.wipeChunk(chunk);
+    for (const chunk of this.#chunks) {
+      if (chunk !== undefined) this.wiper!.wipeChunk(chunk);
+      yield;
+    }
   }
 
   retire(): void {
@@ -533,7 +536,8 @@ export class SlabPool implements PagedPool, TabledPool {
   /** Replaces the copy on disk, if there is one. */
   #write(slab: Slab, source: Uint8Array, start: number): void {
     const bytes = this.bytes(slab);
-    if (this.wiper !== null) [source, start] = [this.wiper.wipe(slab, copyOf(source, start, start + bytes)), 0];
+    if (this.wiper !== null)
+      [source, start] = [this.wiper.wipe(slab, copyOf(source, start, start + bytes)), 0];
     const address = this.#pager!.write(this.#number, slab, source, start, bytes);
     if (this.#places.address(slab) !== 0) this.#freeCopy(slab);
     this.#places.setAddress(slab, address);

@@ -89,7 +89,10 @@ t.test('a member that is down is named, and a repeat with the index concerns onl
   await cluster.simulation.run(2000);
   t.match((await cluster.done([leader.raft!.vacuum({ index: first!.index })]))[0], ALL_DONE);
   t.strictSame(grep(away), []);
-  t.strictSame(leader.storage.disk.files().filter((path) => path.endsWith('.log')), files.filter((path) => path.endsWith('.log')));
+  t.strictSame(
+    leader.storage.disk.files().filter((path) => path.endsWith('.log')),
+    files.filter((path) => path.endsWith('.log')),
+  );
   await t.rejects(cluster.done([leader.raft!.vacuum({ index: 1e9 })]), { code: 'BAD_OPTION' });
 });
 

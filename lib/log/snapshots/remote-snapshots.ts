@@ -123,10 +123,11 @@ export class RemoteSnapshots implements PagedSnapshotStore {
             offset < sizeBytes ? undefined : placeOf(pages, offset - sizeBytes)?.file.number,
           ),
         ),
-      close: async () => await this.#call('release', handle).finally(() => {
- this.#reading.delete(snapshot);
- unpin();
- }),
+      close: async () =>
+        await this.#call('release', handle).finally(() => {
+          this.#reading.delete(snapshot);
+          unpin();
+        }),
     };
   }
 

@@ -85,7 +85,8 @@ const OPS: Readonly<Record<string, EngineOp>> = {
   vacuum: {
     right: 'admin',
     fields: ['index', 'timeoutMs'],
-    run: (request, { vacuum }) => vacuum.run({ index: optional(request, 'index'), timeoutMs: timeoutOf(request) }),
+    run: (request, { vacuum }) =>
+      vacuum.run({ index: optional(request, 'index'), timeoutMs: timeoutOf(request) }),
   },
   vacuumNode: {
     right: 'admin',

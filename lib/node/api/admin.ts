@@ -212,7 +212,13 @@ class AdminRelay {
   }
 
   /** Like `pass`, to any node. Unless that leads, it must answer at once. */
-  ask(leader: NodeId, frame: Uint8Array, client: Sink, respond: Respond, end: Uint8Array | null = null): void {
+  ask(
+    leader: NodeId,
+    frame: Uint8Array,
+    client: Sink,
+    respond: Respond,
+    end: Uint8Array | null = null,
+  ): void {
     const token = this.#tokens.next();
     const requestId = frameRequestId(frame, 0);
     if (this.#send(leader, token, frame)) {

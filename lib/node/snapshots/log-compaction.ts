@@ -97,7 +97,10 @@ export class LogCompaction {
     const { connected, core, log, services, transfers } = this.#deps;
     if (services.keepsLogAfter() < index) return 'the continuous backup';
     const lags = (id: NodeId): boolean => connected.has(id) && (core.progressOf(id)?.match ?? 0) < index;
-    if (transfers.pinned < index || (core.role === 'leader' && core.config.members.some(({ id }) => lags(id))))
+    if (
+      transfers.pinned < index ||
+      (core.role === 'leader' && core.config.members.some(({ id }) => lags(id)))
+    )
       return 'a member that is catching up';
     if (index > core.prevIndex) core.compact(index);
     log.compact(core.prevIndex);

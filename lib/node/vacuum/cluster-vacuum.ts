@@ -34,7 +34,9 @@ export interface VacuumResult {
 }
 
 export interface ClusterVacuumDeps
-  extends BarrierDeps, Pick<CommonDeps, 'connected' | 'core' | 'electionTimeoutMs' | 'id' | 'runtime' | 'state'> {
+  extends
+    BarrierDeps,
+    Pick<CommonDeps, 'connected' | 'core' | 'electionTimeoutMs' | 'id' | 'runtime' | 'state'> {
   readonly nodeVacuum: Pick<NodeVacuum, 'ask'>;
   readonly admin: {
     readonly relay: {
@@ -74,10 +76,15 @@ export class ClusterVacuum {
   async #follow(id: NodeId, index: Index, isNew: boolean, limits: WaitLimits): Promise<VacuumProgress> {
     const { connected, electionTimeoutMs, loop, nodeVacuum, runtime } = this.#deps;
     let last: VacuumProgress | null = null;
-    for (let heardMs = loop.now, pauseMs = POLL_MS; ; pauseMs = Math.min(2 * pauseMs, electionTimeoutMs / 2)) {
+    for (
+      let heardMs = loop.now, pauseMs = POLL_MS;
+      ;
+      pauseMs = Math.min(2 * pauseMs, electionTimeoutMs / 2)
+    ) {
       throwIfAborted(limits.signal);
       if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
-      const progress = id === this.#deps.id ? nodeVacuum.ask(index, isNew) : await this.#ask(id, index, isNew);
+      const progress =
+        id === this.#deps.id ? nodeVacuum.ask(index, isNew) : await this.#ask(id, index, isNew);
       if (progress !== null) {
         // An earlier attempt has failed, and its reason may be gone.
         isNew = progress.state === 'failed' && last === null && !isNew;

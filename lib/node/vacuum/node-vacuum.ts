@@ -23,7 +23,10 @@ export interface VacuumProgress {
   readonly reason: string | null;
 }
 
-export interface NodeVacuumDeps extends Pick<CommonDeps, 'core' | 'electionTimeoutMs' | 'log' | 'logger' | 'loop' | 'runtime' | 'state'> {
+export interface NodeVacuumDeps extends Pick<
+  CommonDeps,
+  'core' | 'electionTimeoutMs' | 'log' | 'logger' | 'loop' | 'runtime' | 'state'
+> {
   readonly admission: { submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
   readonly pageRepair: { readonly isIdle: boolean };
   readonly receiver: { readonly isReceiving: boolean };
@@ -92,7 +95,12 @@ export class NodeVacuum {
       await this.#pause('it is catching up, or repairing its data');
       if ([...pager.bad.all()].some(({ missing }) => missing?.isLost === true))
         throw new CordwoodError('DATA_LOST', 'it keeps a damaged file for lost data: remove that data first');
-    } while (state.appliedIndex < this.#wantedIndex || core.installing || core.quarantined || !pageRepair.isIdle);
+    } while (
+      state.appliedIndex < this.#wantedIndex ||
+      core.installing ||
+      core.quarantined ||
+      !pageRepair.isIdle
+    );
     this.#isDue = false;
     this.#changes = pager.bad.changes;
     const index = state.appliedIndex;
@@ -103,8 +111,9 @@ export class NodeVacuum {
     while (snapshots.counts.running) await this.#wait('it is taking a snapshot');
     const { taken, failed } = snapshots.counts;
     while (snapshots.counts.taken === taken) {
-      if (snapshots.counts.failed > failed) throw new Error('its snapshot has failed: see its log');
-      if (!snapshots.counts.running) snapshots.ask('vacuum');
+      const { counts } = snapshots;
+      if (counts.failed > failed) throw new Error('its snapshot has failed: see its log');
+      if (!counts.running) snapshots.ask('vacuum');
       await this.#wait('it is taking a snapshot');
     }
     for (let last = await log.vacuum(false); last !== null; last = await log.vacuum(false)) {
@@ -135,7 +144,9 @@ export class NodeVacuum {
         if (value === null && count % STEPS_AT_ONCE > 0 && pager.reads < reads + READS_AT_ONCE) continue;
         // Turns evict what has been loaded, and run the cleaner.
         loop.wake();
-        await (value === null && !pager.isBehind ? yieldToIo(runtime) : this.#pause(value ?? 'it waits for its disk'));
+        await (value === null && !pager.isBehind
+          ? yieldToIo(runtime)
+          : this.#pause(value ?? 'it waits for its disk'));
         this.#check();
         ({ reads } = pager);
       }
@@ -147,7 +158,8 @@ export class NodeVacuum {
   /** A continuous backup keeps the last entry that it has shipped, so on an idle cluster, one more must follow. */
   async #goBeyond(index: Index): Promise<void> {
     const { admission, electionTimeoutMs, loop, state } = this.#deps;
-    for (let dueMs = 0; state.appliedIndex <= index; await this.#wait('it waits for a leader')) {
+    for (let dueMs = 0; state.appliedIndex <= index;) {
+      await this.#wait('it waits for a leader');
       if (loop.now < dueMs) continue;
       dueMs = loop.now + electionTimeoutMs;
       const [frame, out] = [new ByteWriter(64), new ByteWriter(64)];
@@ -172,6 +184,7 @@ export class NodeVacuum {
   #check(): void {
     const { core, loop, state } = this.#deps;
     const { bad, failure } = state.pager;
-    if (loop.stopped || core.installing || failure !== null || bad.changes !== this.#changes) throw INTERRUPTED;
+    if (loop.stopped || core.installing || failure !== null || bad.changes !== this.#changes)
+      throw INTERRUPTED;
   }
 }

@@ -16,7 +16,8 @@ export function* vacuumPages(pager: Pager): Steps<number | null> {
   pager.memory.clears = true;
   try {
     for (const pool of pools) pool.wiper = new SlabWiper(pool.numbers);
-    for (const pool of pools) if (pool.survey !== null && !(yield* whileInUse(pool, pool.survey(pool.wiper!)))) return null;
+    for (const pool of pools)
+      if (pool.survey !== null && !(yield* whileInUse(pool, pool.survey(pool.wiper!)))) return null;
     // Views that are older than the survey have slabs that it has not seen.
     for (const isOver of pools.map((pool) => pool.watchViews()))
       while (!isOver()) yield 'it waits for the end of a backup, a snapshot or a transaction';
