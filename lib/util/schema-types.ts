@@ -1,6 +1,7 @@
 import { isBytes, isDate, isPlainObject } from '../../protocol/msgpack/encodable.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { SchemaIssue, SchemaResult, StandardSchema } from './schema-interface.ts';
+import { canCatchStrays, withoutStrayRejections } from './stray-promises.ts';
 import { warnOnce } from './warn-once.ts';
 
 /*
@@ -29,7 +30,7 @@ interface Described {
 
 /**
  * Whether a schema says that its output is plain JSON. Reads then need not run it: the first one would start the checks of an
- * asynchronous schema, and Zod leaves their errors unhandled.
+ * asynchronous schema.
  */
 function givesOnlyJson(schema: StandardSchema): boolean {
   let isJson = jsonOnly.get(schema);
@@ -76,6 +77,12 @@ export function validate(
 export function typed(schema: StandardSchema | undefined, stored: unknown): unknown {
   if (schema === undefined || stored === undefined || asynchronous.has(schema)) return stored;
   if (givesOnlyJson(schema) && !hasGap(stored)) return stored;
+  // Zod first tries a schema synchronously, and drops the promise of a check that turns out not to be.
+  if (!canCatchStrays() && schema['~standard'].vendor === 'zod' && !synchronous.has(schema)) return stored;
+  return withoutStrayRejections(() => withTypes(schema, stored));
+}
+
+function withTypes(schema: StandardSchema, stored: unknown): unknown {
   const input = { value: mapLeaves(stored, (leaf) => leaf) };
   /** By path: how many forms of the stored value have been tried there. */
   const tried = new Map<string, number>();

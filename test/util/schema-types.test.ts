@@ -1,7 +1,9 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 import { typed } from '../../lib/util/schema-types.ts';
 import type { StandardSchema } from '../../lib/util/standard-schema.ts';
+import { until } from '../support/until.ts';
 
 type Fields = Record<string, unknown>;
 /** Returns the output of a field, or throws. */
@@ -119,7 +121,20 @@ t.test('reads start the checks of an asynchronous schema only once', async (t) =
   t.strictSame([typed(slow, 3), checks], [3, 1]);
 });
 
-t.test('and not at all if the schema says that its output is JSON', async (t) => {
+t.test('a check that the schema drops, and that rejects, does not end the process of a reader', async (t) => {
+  let checks = 0;
+  const check = (): Promise<never> => sleep(1).then(() => Promise.reject(new Error(`down ${++checks}`)));
+  /** Like Zod, which starts over when it meets a promise. */
+  const validate = (): Promise<never> => (void check().then(Boolean), check());
+  const dropping: StandardSchema = { '~standard': { version: 1, vendor: 'zod', validate } };
+  await client.queue('dropping').push('a');
+  t.equal((await client.queue('dropping', { schema: dropping }).take())!.value, 'a');
+  await until('both checks have failed', () => checks === 2);
+  // An unhandled rejection would fail this test.
+  await sleep(1);
+});
+
+t.test('reads start no check if the schema says that its output is JSON', async (t) => {
   const inner = schemaOf({ n: only('bigint') })['~standard'];
   const described = (output: () => unknown): StandardSchema => ({
     '~standard': Object.assign({ jsonSchema: { output } }, inner),
