@@ -298,16 +298,17 @@ export class NamespaceView {
   }
 
   /** Names what the request that `permissions` have just refused would need. */
-  #lacking({ lacking }: Permissions): Refusal {
+  #lacking({ lacking, lackingRole: role }: Permissions): Refusal {
     if (lacking === null) return this.#denied('this request, which it cannot read');
     const { kind, name, prefix, operations: [operation = 'the use'] = [] } = lacking;
     const names = prefix === undefined ? '' : `the names that begin with ${JSON.stringify(prefix)} in `;
     const target = name === undefined ? names : `${JSON.stringify(name)} in `;
     const refusal = this.#denied(`${operation} of ${target}${kind}`);
-    return {
-      ...refusal,
-      message: `${refusal.message}: add ${JSON.stringify(lacking)} to it in the --auth file`,
-    };
+    const [entry, ofRole] = [JSON.stringify(lacking), JSON.stringify(role?.grant)];
+    const advice = role?.isOfHelper === true
+      ? `${ofRole} to it in the --auth file`
+      : `${entry} to it in the --auth file${role === null ? '' : `, or for the whole task ${ofRole}`}`;
+    return { ...refusal, message: `${refusal.message}: add ${advice}` };
   }
 
   #denied(what: string): Refusal {

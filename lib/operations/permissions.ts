@@ -6,7 +6,7 @@ import { type Holdings, holds } from '../machine/holdings.ts';
 import type { NamedCall } from '../machine/state-machine.ts';
 import type { DataType } from './data-type.ts';
 import { type Grant, listIn } from './grants.ts';
-import { grantsOfRole, READ_ONLY, roleNames } from './roles.ts';
+import { grantsOfRole, READ_ONLY, type RoleAdvice, roleFor, roleNames } from './roles.ts';
 
 interface NameRule {
   readonly bytes: Uint8Array;
@@ -56,6 +56,7 @@ export class Permissions {
   readonly rightsOfRoles: Set<Operation['right']> = new Set();
   /** What the last request that was refused has lacked, as an entry of `only`; null if it cannot be read or allowed. */
   lacking: Grant | null = null;
+  readonly #served: readonly DataType[];
   readonly #allCalls: readonly NamedCall[];
   /** The data types without a table. Their commands reach beyond the names that they give, so none can be allowed alone. */
   readonly #whole: ReadonlySet<string>;
@@ -76,6 +77,7 @@ export class Permissions {
   ) {
     this.#allCalls = machine.calls ?? [];
     const served = types.filter(({ name, send }) => send !== undefined || holds(machine, name) === true);
+    this.#served = served;
     this.#whole = new Set(served.flatMap(({ name, table }) => (table === undefined ? [name] : [])));
     for (const { table, send } of served)
       for (const operation of Object.values(table?.operations ?? {})) {
@@ -90,6 +92,11 @@ export class Permissions {
       else if (type?.table !== undefined) this.#grantOperations(grant, type.table, type.send !== undefined);
       else this.#grantCalls(grant);
     }
+  }
+
+  /** The role that would allow `lacking`. */
+  get lackingRole(): RoleAdvice | null {
+    return this.lacking && roleFor(this.lacking, this.#served);
   }
 
   /** Whether the command or query in `bytes[start, end)` is allowed. */

@@ -47,3 +47,38 @@ export function grantsOfRole(
       : { kind, operations, name: before + name + after };
   });
 }
+
+/** An entry with a role that would allow what a request has lacked. */
+export interface RoleAdvice {
+  readonly grant: Grant;
+  /** Whether the name is one that the role's helper makes up, so that more of its requests will be refused. */
+  readonly isOfHelper: boolean;
+}
+
+/** Returns the role for an entry that is lacking; null if there is none. */
+export function roleFor(lacking: Grant, types: readonly DataType[]): RoleAdvice | null {
+  const { roles = {}, table } = types.find(({ name }) => name === lacking.kind) ?? {};
+  const [wanted] = lacking.operations ?? [];
+  const text = lacking.name ?? lacking.prefix ?? '';
+  const covers = ({ name, variants = {}, includes = [] }: Operation): boolean =>
+    wanted === undefined || [name, ...Object.keys(variants), ...includes].includes(wanted);
+  let best: { readonly role: string; readonly name: string } | undefined;
+  for (const [role, { needs, names = ['{}'] }] of Object.entries(roles)) {
+    if (!Object.values(table?.operations ?? {}).some((one) => needs(one) && covers(one))) continue;
+    for (const pattern of names) {
+      const name = nameIn(text, pattern, lacking.name === undefined);
+      // `workflow:a/upkeep` belongs to the workflow `a`, rather than to `a/upkeep` or to a plain worker.
+      if (name !== '' && name.length < (best?.name.length ?? Infinity)) best = { role, name };
+    }
+  }
+  return best === undefined ? null : { grant: best, isOfHelper: best.name !== text };
+}
+
+/** Returns what `{}` stands for where one of `Role.names` matches a text; empty if it does not. */
+function nameIn(text: string, pattern: string, isPrefix: boolean): string {
+  const [before, after] = pattern.split('{}') as [string, string];
+  if (!text.startsWith(before)) return '';
+  const rest = text.slice(before.length);
+  if (after.endsWith('*')) return rest.slice(0, Math.max(0, rest.indexOf(after.slice(0, -1))));
+  return !isPrefix && rest.endsWith(after) ? rest.slice(0, rest.length - after.length) : '';
+}

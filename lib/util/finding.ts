@@ -74,6 +74,7 @@ export const FindingCodes = [
   'AUDIT_LOST',
   'QUOTA_LOW',
   'QUOTA_FULL',
+  'MANY_NAMESPACES',
   // backup
   'BACKUP_CURRENT',
   'BACKUP_BEHIND',

@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
+import { DEFAULT_NAMESPACE, isNamespace, MAX_NAMESPACES, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
 import { holdingsOf, type Requests } from '../../node/api/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import { Permissions } from '../../operations/permissions.ts';
@@ -70,6 +70,7 @@ export class Scopes {
     const machine = this.#node.replica?.machine;
     const nested = nestedIn(machine);
     const bytes = new Map(nested?.usage().map(({ name, bytes: own }) => [name, own]));
+    const count = bytes.size;
     bytes.set(DEFAULT_NAMESPACE, machine?.storedBytes ?? 0);
     const faults = [
       ...(this.#faults ??= this.#findFaults(nested !== undefined)),
@@ -89,6 +90,7 @@ export class Scopes {
         message,
       })),
       ...[...bytes].flatMap(([name, own]) => aboutQuota(name, own, quotas.get(name) ?? Infinity)),
+      ...aboutCount(count),
     ];
   }
 
@@ -133,6 +135,13 @@ export class Scopes {
     const { name, keeps } = holdingsOf(this.#node);
     return new Permissions(only!, this.#types, { name, keeps, calls: this.#node.replica?.machine.calls });
   }
+}
+
+function aboutCount(namespaces: number): Finding[] {
+  if (namespaces < NEARLY_FULL * MAX_NAMESPACES) return [];
+  const state = namespaces >= MAX_NAMESPACES ? ', and refuses new ones' : '';
+  const message = `the cluster has ${namespaces} of at most ${MAX_NAMESPACES} namespaces${state}: drop those that are no longer used`;
+  return [{ topic: 'clients', code: 'MANY_NAMESPACES', severity: 'warning', message }];
 }
 
 function aboutQuota(namespace: string, bytes: number, maxBytes: number): Finding[] {

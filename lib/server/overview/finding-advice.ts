@@ -139,6 +139,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   QUOTA_FULL: () => [
     'Remove data from the namespace, or raise its maxBytes in the --auth file of every node.',
   ],
+  MANY_NAMESPACES: () => ['Drop the namespaces that are no longer used, or move apps to another cluster.'],
   AUTH_FILE: ({ node }) => [`Fix the --auth file of node ${node} as the message says.`],
   AUTH_DIFFERS: () => ['Give all nodes the same --auth file.'],
   QUEUE_NO_WORKER: () => ['Start its workers, or check that they use this name and reach the cluster.'],

@@ -8,6 +8,8 @@ import { WebSocket } from 'ws';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
 import { errorOf } from '../../server/support/http.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
 import { until } from '../../support/until.ts';
 import { shareOneNode } from './support/tenants.ts';
 
@@ -121,6 +123,16 @@ t.test('a quota is reported before it is reached, and so is one that nobody has'
   t.strictSame(await findings(/^QUOTA/), []);
   await client.queue('invoices').push(1);
   t.match((await (await operator.connect()).admin.work()).queues, [{ name: 'invoices', namespace: 'shop' }]);
+});
+
+t.test('the limit on namespaces is reported before it is reached', async (t) => {
+  const client = await operator.connect();
+  const names = Array.from({ length: 205 }, (_, i) => `preview-${i}`);
+  t.strictSame(await findings(/^MANY_NAMESPACES/), []);
+  await Promise.all(names.map((name) => client.send([IN_NAMESPACE_OP, name, [StackOp.create, 's']])));
+  t.match(await findings(/^MANY_NAMESPACES/), [/has 2\d\d of at most 256 namespaces: drop/]);
+  await Promise.all(names.map((name) => client.send([NamespaceOp.drop, name])));
+  t.strictSame(await findings(/^MANY_NAMESPACES/), []);
 });
 
 t.test("one app's WebSockets lock out neither another app nor the dashboard", async (t) => {
