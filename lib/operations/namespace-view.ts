@@ -305,9 +305,10 @@ export class NamespaceView {
     const target = name === undefined ? names : `${JSON.stringify(name)} in `;
     const refusal = this.#denied(`${operation} of ${target}${kind}`);
     const [entry, ofRole] = [JSON.stringify(lacking), JSON.stringify(role?.grant)];
-    const advice = role?.isOfHelper === true
-      ? `${ofRole} to it in the --auth file`
-      : `${entry} to it in the --auth file${role === null ? '' : `, or for the whole task ${ofRole}`}`;
+    const advice =
+      role?.isOfHelper === true
+        ? `${ofRole} to it in the --auth file`
+        : `${entry} to it in the --auth file${role === null ? '' : `, or for the whole task ${ofRole}`}`;
     return { ...refusal, message: `${refusal.message}: add ${advice}` };
   }
 

@@ -1,5 +1,5 @@
 import { CordwoodError, type ErrorCode, knownCode } from '../../protocol/errors.ts';
-import type { Rule } from '../util/check-options.ts';
+import { type Rule, shown } from '../util/check-options.ts';
 
 /** The codes with which the simulator's faults can end any call, whatever the machine does. */
 export const faultErrors: readonly ErrorCode[] = [
@@ -20,6 +20,10 @@ export const faultErrors: readonly ErrorCode[] = [
 export const errorCodes: Rule = {
   form: 'a list of error codes',
   fits: (codes) => Array.isArray(codes) && codes.every((code) => knownCode(code) !== undefined),
+  describe: (codes) =>
+    Array.isArray(codes)
+      ? `one with ${shown(codes.find((code) => knownCode(code) === undefined))}`
+      : shown(codes),
 };
 
 /** Counts the errors with which the calls of simulated clients end, and tells which of them fail the run. */

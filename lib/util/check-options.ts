@@ -8,6 +8,8 @@ export interface Rule {
   readonly form: string;
   readonly fits: (value: unknown) => boolean;
   readonly required?: boolean;
+  /** Says what a value is that does not fit, where showing all of it would not help. */
+  readonly describe?: (value: unknown) => string;
 }
 
 /** One rule for each option. An option without a rule is a compile error. */
@@ -37,7 +39,10 @@ export function checkOptions<Options extends object>(
     const value: unknown = options[name as keyof Options];
     if (value === undefined && rule.required !== true) continue;
     if (!rule.fits(value))
-      throw badOption(prefix + name, `must be ${rule.form}, not ${shown(value)}${stepFor(value)}`);
+      throw badOption(
+        prefix + name,
+        `must be ${rule.form}, not ${(rule.describe ?? shown)(value)}${stepFor(value)}`,
+      );
   }
 }
 

@@ -113,7 +113,10 @@ t.test('options that would test nothing are refused', async (t) => {
   const options = { machine: () => counter(), step: ({ client }: Actor<number, number>) => client.send(1) };
   const wrong: [object, RegExp][] = [
     [{ faults: ['power los'] }, /faults must be .*power loss/],
-    [{ expectedErrors: ['TIME_OUT'] }, /expectedErrors must be a list of error codes/],
+    [
+      { expectedErrors: ['TIME_OUT'] },
+      /expectedErrors must be a list of error codes, not one with 'TIME_OUT'/,
+    ],
     [{ seeds: 0 }, /seeds must be a whole number from 1 up, not 0/],
     [{ seed: Number.NaN }, /seed must be/],
     [{ invariants: () => undefined }, /unknown option: invariants/],

@@ -87,11 +87,19 @@ const lines = text('lines', {
 const progress = value({ max: MAX_PROGRESS_BYTES, word: 'progress', json: 'progress' });
 const longer = lease('for this time from now; default: as long as before');
 const ofGroup = optional({ ...group, since, help: 'only this group' });
+const queuePage = [flag('more'), list('queues', [text('name'), ...counts, ...queueDetails])];
 /** APIs differ in what version 0.1.0 answered about a worker's job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
 
 export const Queues: Operations<
-  keyof typeof QueueOp | OnCallOperation | 'result' | 'log' | 'takeFailed' | 'ackFailed' | 'expectJob'
+  | keyof typeof QueueOp
+  | OnCallOperation
+  | 'result'
+  | 'log'
+  | 'takeFailed'
+  | 'ackFailed'
+  | 'expectJob'
+  | 'stats'
 > = operations(
   {
     name: 'queue',
@@ -408,7 +416,7 @@ export const Queues: Operations<
     queues: read([after, pageLimit, prefix, details], {
       summary: 'list the queues',
       help: 'Lists the queues, also those of BullMQ. The last four columns need --details, which with --json also adds totals and schedules.',
-      answers: [flag('more'), list('queues', [text('name'), ...counts, ...queueDetails])],
+      answers: queuePage,
       text: '{waiting}\t{delayed}\t{taken}\t{failed}\t{name}\t{oldestWaitingMs}\t{paused}\t{workers}\t{trouble}',
       http: 'GET /v1/queues',
       command: 'queue list [prefix]',
@@ -426,7 +434,8 @@ export const Queues: Operations<
       answers: integer('nowMs'),
       inTransactions: true,
     }),
-    info: read([name], {
+    info: read([name, details], {
+      takes: [name],
       summary: 'count the jobs, and print the settings',
       includes: ['expect'],
       help: 'Prints how many jobs are in each state, and the settings.',
@@ -441,6 +450,13 @@ export const Queues: Operations<
       command: 'queue status <name>',
       line: 'jobs <name>',
       at: { ...AS_JSON, line: { reply: (result) => JSON.stringify({ name: result['name'], ...result }) } },
+    }),
+    stats: read([name, optional(details, true)], {
+      op: QueueOp.info,
+      summary: 'list one queue with its details',
+      since,
+      takes: [name],
+      answers: queuePage,
     }),
     set: write([name, data('settings', { names: 'none' }), skipsIds], {
       summary: 'change the settings',

@@ -41,6 +41,17 @@ export function commonReason(a: string, b: string, pattern: string): string {
   return ofA.length !== ofB.length || saysNothing(shared) ? pattern : shared.join(' ');
 }
 
+/** Whether `text` is the reason of a row of the summary, and this reason is one that it stands for. */
+export function isSummaryOf(text: string, reason: string): boolean {
+  if (!text.includes(ANY)) return false;
+  const [shown, words] = [wordsOf(text), wordsOf(reason)];
+  const fits = (word: string, i: number): boolean =>
+    shown[i] === word || (shown[i] === ANY && VARIES.test(word));
+  return (
+    (shown.length === words.length && !saysNothing(shown) && words.every(fits)) || patternOf(reason) === text
+  );
+}
+
 function saysNothing(words: readonly string[]): boolean {
   return words.every((word) => word === ANY);
 }

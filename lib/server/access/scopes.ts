@@ -1,5 +1,10 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { DEFAULT_NAMESPACE, isNamespace, MAX_NAMESPACES, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
+import {
+  DEFAULT_NAMESPACE,
+  isNamespace,
+  MAX_NAMESPACES,
+  NAMESPACE_FORM,
+} from '../../../protocol/namespaces.ts';
 import { holdingsOf, type Requests } from '../../node/api/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
 import { Permissions } from '../../operations/permissions.ts';

@@ -35,6 +35,8 @@ t.test('the helpers work with their roles, without any refusal', async (t) => {
   await producer.push('later', { delayMs: 600_000, key: 'later' });
   await producer.cancel('later');
   await until('the failure', async () => failures > 0 && (await producer.status())?.failed === 1);
+  for (const queue of [producer, worker.queue('mail/new')])
+    t.hasStrict(await queue.stats(), { name: 'mail/new', totals: { failed: 1 } });
   stop.abort();
   await working;
 
@@ -125,6 +127,27 @@ t.test('a refusal names the entry that is missing, and that entry helps', async 
     { kind: 'counters', name: 'visits', operations: ['add'] },
     { kind: 'stacks', prefix: 'a/', operations: ['list'] },
   ]);
+});
+
+t.test('a refusal names the role that allows the whole task', async (t) => {
+  const client = await connect('beginner');
+  const refusals: [Promise<unknown>, Grant][] = [
+    [client.queue('bills').push(1), { role: 'producer', name: 'bills' }],
+    [client.queue('bills').takeMany(2), { role: 'worker', name: 'bills' }],
+    [client.workflow('child').start(null), { role: 'workflow', name: 'child' }],
+    [client.queue('workflow:child/upkeep').push(1), { role: 'workflow', name: 'child' }],
+    [client.cron('@daily', { name: 'report' }, () => 0), { role: 'cron', name: 'report' }],
+    [client.topic('news').publish(1), { role: 'topic', name: 'news' }],
+    [client.rateLimiter('api', { limit: 1, perMs: 1000 }).take('a/b'), { role: 'rate-limiter', name: 'api' }],
+  ];
+  await Promise.all(
+    refusals.map(([call, grant]) =>
+      t.rejects(call, { message: new RegExp(JSON.stringify(grant).slice(1, -1)) }),
+    ),
+  );
+  await t.rejects(client.queue('bills').drop(), { message: /\["drop"\]\} to it in the --auth file$/ });
+  const lister = await connect('lister', { kind: 'queues', prefix: 'mail/', operations: ['queues'] });
+  t.equal((await lister.queue('mail/new').stats())?.failed, 1, 'a permission to list still gives the stats');
 });
 
 t.test('a cache that is refused its marks says so', async (t) => {

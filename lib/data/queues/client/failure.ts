@@ -26,6 +26,15 @@ export function isUnrecoverable(thrown: unknown): boolean {
 /** The queues refuse with sentences that can never change. Other limits, such as a counter's range, do not pass. */
 const QUEUE_IS_FULL = /\bthe queues? (?:has|have) reached (?:its|their) limit\b/;
 
+/** Returns the error of a push of `count` jobs. If these would not even fit into the empty queue, waiting cannot help. */
+export function ofPushMany(error: unknown, count: number): unknown {
+  if (!CordwoodError.is(error) || error.code !== 'LIMIT') return error;
+  const maxJobs = Number(/ its limit of (\d+) jobs/.exec(error.message)?.[1]);
+  if (!(count > maxJobs)) return error;
+  const message = `${error.message}, so ${count} never fit: push fewer at a time, or raise maxJobs`;
+  return withFault('program', new CordwoodError('LIMIT', message, { cause: error }));
+}
+
 /** Returns a `TIMEOUT` that is about the duration of a job, and not about the cluster. */
 export function jobTimeout(message: string, outcome?: 'unknown'): CordwoodError {
   return withFault('program', new CordwoodError('TIMEOUT', message, { outcome }));

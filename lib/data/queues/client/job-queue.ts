@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Fields, Operation, Result as Row } from '../../../../protocol/operations/operation.ts';
+import { QueueLevel } from '../levels.ts';
 import { DEFAULT_KEEP_RESULT_MS, MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { jobFailed, QUEUE_SETTINGS, QueueOp, Queues, resultLost } from '../operations.ts';
 import { recurrenceOf } from '../schedule-operations.ts';
@@ -31,7 +32,8 @@ import {
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import { retry } from '../../../client/retry.ts';
 import { consume } from './consume.ts';
-import { jobTimeout } from './failure.ts';
+import { jobTimeout, ofPushMany } from './failure.ts';
+import { hasCode } from './insist.ts';
 import { checkWhole } from './worker/job-feed.ts';
 import { JobSource, type Typed } from './job-source.ts';
 import type { Job } from './job.ts';
@@ -133,7 +135,9 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     // The caller may reuse its array before the answer comes.
     const { length } = values;
     if (length === 0) return [];
-    const first = await this.#push(Queues.pushMany, undefined, values, options);
+    const first = await this.#push(Queues.pushMany, undefined, values, options).catch((error: unknown) => {
+      throw ofPushMany(error, length);
+    });
     return Array.from({ length }, (_, i) => first + i);
   }
 
@@ -151,6 +155,14 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     try {
       return await this.result(id, ofResult);
     } catch (error) {
+      if (
+        others.debounce === true &&
+        CordwoodError.is(error) &&
+        error.message.includes('cancelled or discarded')
+      ) {
+        const message = `there is no job ${id}: it was cancelled or discarded, or a later push with its key has replaced its next attempt`;
+        throw new CordwoodError('NOT_FOUND', message, { cause: error });
+      }
       // The wait only reads. A caller that took its `not_applied` for that of the whole call would add the job again.
       if (!CordwoodError.is(error) || error.outcome === 'unknown' || JOB_IS_OVER.has(error.code)) throw error;
       const message = `job ${id} was added, and may still run: ${error.message}`;
@@ -318,8 +330,16 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
 
   /** Resolves to what monitoring needs, such as the age of the oldest job. That is undefined if there is no such queue. */
   async stats(options?: QueryOptions): Promise<QueueStats | undefined> {
-    const fields = { prefix: this.name, limit: 1, details: true };
-    const { queues } = await this.#call<{ queues: QueueStats[] }>(Queues.queues, fields, options);
+    type Page = { queues: QueueStats[] };
+    const fromList = (): Promise<Page> =>
+      this.#call(Queues.queues, { prefix: this.name, limit: 1, details: true }, options);
+    // A permission for this one queue does not cover a list, and one for lists need not cover the queue.
+    const { queues } = await (this.#calls.level('queue') < QueueLevel.attempts
+      ? fromList()
+      : this.#call<Page>(Queues.stats, {}, options).catch((error: unknown) => {
+          if (!hasCode(error, 'UNAUTHORIZED')) throw error;
+          return fromList().catch(() => Promise.reject(error as Error));
+        }));
     return queues.find(({ name }) => name === this.name);
   }
 

@@ -1,4 +1,4 @@
-import { patternOf, withoutStack } from '../reason-pattern.ts';
+import { isSummaryOf, patternOf, withoutStack } from '../reason-pattern.ts';
 import type { JobCursor } from './job-cursor.ts';
 import type { JobStore } from './job-store.ts';
 import type { QueueCommand } from './queue-command.ts';
@@ -41,7 +41,8 @@ export class JobFilter {
     if (this.group !== null && job.state !== null && job.extras.group !== this.group) return false;
     if (this.#reason === null && this.#pattern === null) return true;
     const reason = this.reasonOf(job);
-    if (reason === null || !reason.includes(this.#reason ?? '')) return false;
+    const wanted = this.#reason ?? '';
+    if (reason === null || !(reason.includes(wanted) || isSummaryOf(wanted, reason))) return false;
     return this.#pattern === null || patternOf(reason) === this.#pattern;
   }
 

@@ -32,11 +32,15 @@ export class OperatorCommands {
     const isKeyed = command.key.isGiven;
     const fault = faultOfCancel(command);
     if (fault !== null) return refuse(out, Status.badCommand, fault);
+    // They go first, because the key would pass to one of them, and start it.
+    const waiterId = isKeyed ? this.#cancelWaiters(job, command.key.text, nowMs) : 0;
     job.key.id = isKeyed ? jobs.keys.idOf(job.key.queue, command.key) : command.id.number;
-    if (!jobs.readAny(job) || (isKeyed && job.extras.isCancelled))
-      return isKeyed
-        ? refuseWith(out, Status.notFound, 'noJobWithKey')
-        : refuseWith(out, Status.notFound, 'noJob', command.id.number);
+    if (!jobs.readAny(job) || (isKeyed && job.extras.isCancelled)) {
+      if (!isKeyed) return refuseWith(out, Status.notFound, 'noJob', command.id.number);
+      if (waiterId === 0) return refuseWith(out, Status.notFound, 'noJobWithKey');
+      writeUint(out, waiterId);
+      return Status.ok;
+    }
     writeUint(out, job.key.id);
     // A key stands for a debounced job and for the running one that it follows.
     const runningId = isKeyed ? jobs.successors.partnerOf(job.key) : 0;
@@ -44,6 +48,21 @@ export class OperatorCommands {
     job.key.id = runningId;
     if (runningId > 0 && jobs.read(job, State.taken)) this.#moves.cancel(job, nowMs);
     return Status.ok;
+  }
+
+  /** Cancels the retried jobs that wait for a key. Returns the id of the last one; 0 if there is none. */
+  #cancelWaiters(job: JobCursor, key: Uint8Array, nowMs: number): number {
+    const jobs = this.#jobs;
+    let lastId = 0;
+    for (
+      let id;
+      jobs.formerKeys.hasWaiters && (id = jobs.formerKeys.firstWaiter(job.key.queue, key)) < Infinity;
+    ) {
+      job.key.id = lastId = id;
+      jobs.read(job, State.delayed);
+      this.#moves.cancel(job, nowMs);
+    }
+    return lastId;
   }
 
   /** Retries, promotes or discards one job or several, and writes how many. A step also writes where the next one begins. */

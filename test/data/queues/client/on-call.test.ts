@@ -106,3 +106,46 @@ t.test('once cancel has said true, nothing commits with the ack of that job', as
   await t.rejects(paying, { code: 'NOT_FOUND', message: /cancelled/ });
   t.equal(await client.counter('paid').get(), 0);
 });
+
+t.test('the reason of a row retries the jobs of that row', async (t) => {
+  const queue = client.queue('rows');
+  const reasons = [
+    'no mailbox for a@x.org',
+    'no mailbox for b@x.org',
+    'no mailbox for you',
+    '{"id":1}',
+    '{"id":2}',
+  ];
+  await queue.pushMany(reasons);
+  for (const job of await queue.takeMany(9)) await job.fail(job.value, { final: true });
+  t.equal(await queue.discard({ reason: '…' }), 0);
+  const rows = (await queue.reasons()).reasons.filter(({ reason }) => reason.includes('…'));
+  t.strictSame(await Promise.all(rows.map(({ reason }) => queue.retry({ reason }))), [2, 2]);
+});
+
+t.test('cancelling a key also removes the retried jobs that wait for it', async (t) => {
+  const queue = client.queue('waiters');
+  const failTwo = async (): Promise<void> => {
+    for (const value of [1, 2]) {
+      await queue.push(value, { key: 'k' });
+      await (await queue.take())!.fail('no', { final: true });
+    }
+  };
+  await failTwo();
+  await queue.push(3, { key: 'k', delayMs: 600_000 });
+  t.equal(await queue.retry(), 2);
+  t.ok(await queue.cancel('k'));
+  t.hasStrict(await queue.status(), { waiting: 0, delayed: 0, taken: 0, failed: 0 });
+
+  await failTwo();
+  const id = await queue.push(3, { key: 'k' });
+  const running = (await queue.take())!;
+  await Promise.all([queue.cancel(id), queue.retry()]);
+  t.strictSame(
+    [await queue.cancel('k'), await queue.cancel('k')],
+    [true, false],
+    'behind a cancelled job, too',
+  );
+  await running.giveBack();
+  t.hasStrict(await queue.status(), { waiting: 0, delayed: 0, taken: 0, failed: 0 });
+});

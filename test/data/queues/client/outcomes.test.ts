@@ -73,6 +73,7 @@ t.test('only errors that pass are no fault of the job', async (t) => {
     await caught(client.transaction((tx) => tx.queue('full').push(1))),
   ];
   const own = [
+    await caught(full.pushMany([1, 2])),
     undefined,
     Object.assign(new Error('of another library'), { code: 'TIMEOUT' }),
     new AggregateError([noLeader, new Error('own')]),
@@ -257,6 +258,31 @@ t.test('a transaction replaces a job in a queue that is at its limit', async (t)
     (await queue.takeMany(3)).map(({ value }) => value),
     [10, 20],
   );
+});
+
+t.test('a transaction pushes the next job with the key of the one that it acknowledges', async (t) => {
+  const queue = client.queue<number>('poll');
+  await queue.push(1, { key: 'k' });
+  const job = (await queue.take())!;
+  await client.transaction((tx) => {
+    tx.queue('poll').push(2, { key: 'k' });
+    tx.queue('poll').cancel('another');
+    tx.ack(job);
+  });
+  t.equal((await queue.take())?.value, 2);
+});
+
+t.test('whoever waits for a debounced job hears that it may have been replaced', async (t) => {
+  const queue = client.queue<number>('replaced');
+  const options = { key: 'k', debounce: true };
+  const refused = t.rejects(queue.run(1, options), {
+    code: 'NOT_FOUND',
+    message: /a later push with its key/,
+  });
+  const job = (await queue.take({ waitMs: 30_000 }))!;
+  await queue.push(2, options);
+  await job.fail('no');
+  await refused;
 });
 
 t.test('a call of onFailed that hangs holds up no other', async (t) => {

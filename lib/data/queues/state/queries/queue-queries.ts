@@ -62,6 +62,16 @@ export class QueueQueries {
     const isThere = this.#jobs.findQueue(job, command.name);
     switch (op) {
       case QueueOp.info:
+        if (command.details.number === 1) {
+          let left = Number(isThere);
+          writeQueuePage(
+            out,
+            command.limit,
+            () => left-- > 0,
+            () => this.#writeRow(job, command.name.text, true, out, nowMs),
+          );
+          return Status.ok;
+        }
         if (isThere) this.#writeInfo(job, out);
         break;
       case QueueOp.failed:
@@ -164,12 +174,16 @@ export class QueueQueries {
     const names = this.#jobs.queues.cursor(prefixRange(prefix.text, after.isGiven ? after.text : null));
     const write = (): void => {
       job.key.queue = queue.open(names.entry).get(Head.number);
-      writeArrayHeader(out, 1 + STATES.length + (details.number === 1 ? 5 : 0));
-      writeStrBytes(out, names.key.buffer, 0, names.key.position);
-      for (const state of STATES) writeUint(out, queue.count(state));
-      if (details.number === 1) this.#writeDetails(job, out, nowMs);
+      this.#writeRow(job, names.key.buffer.subarray(0, names.key.position), details.number === 1, out, nowMs);
     };
     writeQueuePage(out, limit, () => names.next(), write);
+  }
+
+  #writeRow(job: JobCursor, name: Uint8Array, withDetails: boolean, out: ByteWriter, nowMs: number): void {
+    writeArrayHeader(out, 1 + STATES.length + (withDetails ? 5 : 0));
+    writeStrBytes(out, name, 0, name.length);
+    for (const state of STATES) writeUint(out, job.queue.count(state));
+    if (withDetails) this.#writeDetails(job, out, nowMs);
   }
 
   #writeDetails(job: JobCursor, out: ByteWriter, nowMs: number): void {

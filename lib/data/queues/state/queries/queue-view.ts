@@ -12,7 +12,7 @@ const head = new QueueHead();
 /** The queues at one moment. Transactions read only how many jobs they have, so `info` has only the settings of the head. */
 export function queueView(jobs: JobStore, command: QueueCommand): PartView {
   return new KeyedPartView(jobs.queues, (queues, bytes, start, end, out) => {
-    if (command.query(bytes, start, end) !== QueueOp.info) return null;
+    if (command.query(bytes, start, end) !== QueueOp.info || command.details.number === 1) return null;
     const { name } = command;
     if (!queues.find(name.bytes, name.start, name.end)) {
       writeText(out, 'there is no such queue');
