@@ -17,6 +17,7 @@ import { typed } from '../../../util/schema-types.ts';
 import { checkNow, type StandardSchema } from '../../../util/standard-schema.ts';
 import { Locks } from '../../locks/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
+import { PlainFields } from '../../transactions/client/short-lived.ts';
 import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
 import { MapOp, Maps } from '../operations.ts';
 import { type LockCondition, writeKeyOp } from './map-codec.ts';
@@ -119,7 +120,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     const keepTtl = options.keepTtl === false ? undefined : options.keepTtl;
     if (options === NO_OPTIONS) {
       assertKey(key);
-      this.#attempt.change(Maps.put, { name, key, value: bytes }, writePlainPut);
+      this.#attempt.change(Maps.put, new PlainFields(name, key, bytes), writePlainPut);
     } else this.#write(Maps.put, { name, key, value: bytes, ttlMs: options.ttlMs, keepTtl }, options);
     this.#own.set(key, bytes);
   }
@@ -218,7 +219,11 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     const fetched = attempt
       .ask(decodeStored, (out) => writeKeyOp(out, MapOp.get, name, key))
       .then((stored) => {
-        attempt.expect(Maps.expect, { name, key, revision: stored?.revision ?? 0 }, writeExpect);
+        attempt.expect(
+          Maps.expect,
+          new PlainFields(name, key, undefined, stored?.revision ?? 0),
+          writeExpect,
+        );
         if (!attempt.mayCache(CACHED_KEY_BYTES + (stored?.value.length ?? 0))) read.delete(key);
         return stored;
       });

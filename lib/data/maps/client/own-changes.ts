@@ -1,9 +1,11 @@
+import { shortLivedArray } from '../../transactions/client/short-lived.ts';
+
 /** What a transaction has done to one map so far. */
 export class OwnChanges {
   /** Undefined for a key that was deleted. */
   #byKey: Map<string, Uint8Array | undefined> | null = null;
   /** Keys and values in turn, until they are first looked up: most transactions never read what they have written. */
-  readonly #unindexed: (string | Uint8Array | undefined)[] = [];
+  readonly #unindexed: (string | Uint8Array | undefined)[] = shortLivedArray();
   /** The same keys in order. It is made for the first list. */
   #sorted: string[] | null = null;
   #cleared: string[] | null = null;

@@ -5,6 +5,7 @@ import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { call, unlessNotFound } from '../../../client/part-calls.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
+import { PlainFields } from '../../transactions/client/short-lived.ts';
 import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
 import type { Step } from '../../transactions/client/steps.ts';
 import { QueueOp, Queues } from '../operations.ts';
@@ -51,7 +52,7 @@ export class QueueInTransaction<Value = unknown> {
     const bytes = this.#attempt.encode(checked);
     const traceparent = options.traceparent === undefined ? activeTraceparent() : undefined;
     if (options === NO_OPTIONS && traceparent === undefined)
-      this.#attempt.change(Queues.push, { name: this.name, value: bytes }, writePlainPush);
+      this.#attempt.change(Queues.push, new PlainFields(this.name, undefined, bytes), writePlainPush);
     else {
       const fields = pushFields(this.name, bytes, undefined, options);
       this.#attempt.change(Queues.push, traceparent === undefined ? fields : { ...fields, traceparent });

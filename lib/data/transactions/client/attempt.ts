@@ -9,7 +9,8 @@ import { withFault } from '../../../client/whose-fault.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
 import { yieldToIo } from '../../../util/runtime.ts';
 import { MAX_STEPS } from '../operations.ts';
-import { nameOfStep, type Step } from './steps.ts';
+import { shortLivedArray } from './short-lived.ts';
+import { nameOfStep, Step } from './steps.ts';
 import { StrayReads } from './stray-reads.ts';
 import type { TimeLimit } from './time-limit.ts';
 import { ViewReader, type ViewReaders, type WriteQuery } from './view-reader.ts';
@@ -47,15 +48,15 @@ const Phase = {
  */
 export class Attempt {
   /** @internal If one of these does not hold, the function has seen data that has changed since, and runs again. */
-  readonly observed: Step[] = [];
+  readonly observed: Step[] = shortLivedArray();
   /** @internal If one of these does not hold, the transaction fails. */
-  readonly required: Step[] = [];
+  readonly required: Step[] = shortLivedArray();
   /** @internal */
-  readonly changes: Step[] = [];
+  readonly changes: Step[] = shortLivedArray();
   /** @internal Called once the changes are made. */
-  readonly afterCommit: (() => void)[] = [];
+  readonly afterCommit: (() => void)[] = shortLivedArray();
   /** @internal Called instead if the transaction is, or may be, a repeat by its key. They do not reject. */
-  readonly afterRepeat: ((calls: PartCalls) => Promise<void>)[] = [];
+  readonly afterRepeat: ((calls: PartCalls) => Promise<void>)[] = shortLivedArray();
   /** @internal */
   readonly reader: ViewReader;
   /** @internal Whether the transaction has an idempotency key. */
@@ -68,9 +69,9 @@ export class Attempt {
   readonly #limit: TimeLimit;
   readonly #strays = new StrayReads();
   /** The first handles, as type, name and handle in turn, and the others by type and name. */
-  readonly #firstHandles: unknown[] = [];
+  readonly #firstHandles: unknown[] = shortLivedArray();
   #handles: Map<string, unknown> | undefined;
-  readonly #atEnd: (() => void)[] = [];
+  readonly #atEnd: (() => void)[] = shortLivedArray();
   #phase: (typeof Phase)[keyof typeof Phase] = Phase.running;
   #valueBytes = 0;
   #cachedBytes = 0;
@@ -308,7 +309,7 @@ export class Attempt {
     }
     if (this.#isFull) throw tooManySteps();
     if (steps !== this.observed) this.#strays.onChange(this.#phase === Phase.ending);
-    steps.push({ operation, fields, write });
+    steps.push(new Step(operation, fields, write));
   }
 }
 

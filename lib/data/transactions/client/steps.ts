@@ -12,12 +12,18 @@ import {
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import { AS_BYTES, type ValueCodec, writeRequest } from '../../../machine/shared/operation-codec.ts';
 
-/** A condition or a change of a transaction. */
-export interface Step {
+/** A condition or a change of a transaction. A class, for the reason given at `shortLivedArray`. */
+export class Step {
   readonly operation: Operation;
   readonly fields: Fields;
   /** Writes it faster than its table can. */
   readonly write?: ((out: ByteWriter, fields: Fields) => void) | undefined;
+
+  constructor(operation: Operation, fields: Fields, write?: Step['write']) {
+    this.operation = operation;
+    this.fields = fields;
+    this.write = write;
+  }
 }
 
 /** What a step is called in requests and messages: `maps.put`. */
