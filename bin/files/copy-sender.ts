@@ -61,13 +61,14 @@ export class CopySender {
       this.#send(step.body, (answer) => count([item, step], answer));
     } else if (this.#seen < this.#doneBefore) {
       this.#seen++;
-      item.written += step.items;
+      item[length > 0 ? 'written' : 'kept'] += step.items;
       return;
     } else {
       if (this.#batch.length === TRANSACTION_STEPS || this.#batchBytes + length > TRANSACTION_BYTES)
         this.#sendBatch();
       this.#seen++;
       if (length > 0) this.#batch.push([item, step]);
+      else item.kept += step.items;
       this.#batchBytes += length;
     }
     if ((this.#windowBytes += length) >= WINDOW_BYTES || ++this.#windowSteps >= WINDOW) await this.#settle();

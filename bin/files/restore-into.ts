@@ -95,7 +95,9 @@ async function restorePart(
         await progress.begin().catch(failed);
       } else toStderr('this continues a restore that was interrupted; --replace would begin anew');
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
-      const copying = { client, isPaused: options.paused === true, skipsIds };
+      const isInPlace =
+        origin.clusterId === client.clusterId && to === from && items.every(({ as, name }) => as === name);
+      const copying = { client, isInPlace, isPaused: options.paused === true, skipsIds };
       await copyAll(source, items, copying, progress, done ?? 0).catch(failed);
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {

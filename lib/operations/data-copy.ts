@@ -29,6 +29,8 @@ export interface CopyOptions {
   readonly client: Client;
   /** The name in the running cluster. */
   readonly as: string;
+  /** Whether the cluster, the namespace and the name are those of the backup, so that it may still have the very same data. */
+  readonly isInPlace: boolean;
   readonly isPaused: boolean;
   /** Whether the namespace may have been dropped, and so has forgotten the ids that it gave. */
   readonly skipsIds: boolean;
@@ -42,7 +44,7 @@ export interface CopyStep {
   readonly items: number;
   /**
    * It must not run twice, so it runs in a transaction that counts it. The same state must always give the same number of
-   * these; one with an empty body only counts. Any other step must be harmless to repeat.
+   * these; one with an empty body only counts, and its items are those that the cluster still has. Any other step must be harmless to repeat.
    */
   readonly adds?: boolean;
   /** It is sent when everything else has been copied, as what lets workers begin must be. */

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Client } from '../../client/client.ts';
@@ -22,22 +23,25 @@ import { QueuePart } from './state/queue-part.ts';
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
 const STATES = ['failed', 'taken', 'waiting', 'delayed'];
 const LAST_ID = JOB_IDS_END - 1;
+const ASKED_AT_ONCE = 256;
 
 /**
- * Jobs get new ids. Those that workers had wait again, and only failed ones keep their count of attempts. Settings,
+ * Jobs get new ids, and those that the queue still has are left out. Those that workers had wait again, and only failed ones keep their count of attempts. Settings,
  * schedules and limits of groups that the running queue has are newer, and stay. `changed` returns the push of a job.
  */
 export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
   noun: 'queue',
   item: 'job',
   names: (source) => namesIn(source, Queues.queues),
-  async *steps(source, name, { as, client, isPaused, onGap, skipsIds }) {
+  async *steps(source, name, { as, client, isInPlace, isPaused, onGap, skipsIds }) {
     const part = source.parts.find((each) => each instanceof QueuePart)!;
     const [details] = runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })![
       'queues'
     ] as Result[];
     const settings = runOn(source, Queues.info, { name })!['settings'] as Result;
-    const live = (await tryOn(client, Queues.info, { name: as }))?.['settings'] as Result | undefined;
+    const info = await tryOn(client, Queues.info, { name: as });
+    const live = info?.['settings'] as Result | undefined;
+    const mayHaveThem = isInPlace && hasJobs(info);
     // After a drop, the next push makes the queue again, with settings that nobody has chosen.
     const defaults = live && defaultSettings(source);
     const unset = Object.fromEntries(
@@ -64,9 +68,15 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
       if (group['paused'] === true) yield setup(Queues.pause, which);
     }
     for (const state of STATES)
-      for (const id of readableIds(source, name, state, onGap)) {
+      for await (const { id, isLive } of compared(
+        source,
+        name,
+        readableIds(source, name, state, onGap),
+        mayHaveThem ? client : null,
+      )) {
         const push = unlessLost(() => part.pushOf(name, id));
         if (push instanceof UnreadablePage) onGap(`the job ${id}`);
+        else if (push !== null && isLive) yield { body: new Uint8Array(0), items: 1, adds: true };
         else if (push !== null)
           yield { body: encoded(Queues.push, { ...changed(push), name: as }), items: 1, adds: true };
       }
@@ -78,10 +88,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     for (const { name: schedule, rule, value } of schedulesIn(runOn(source, Queues.schedules, { name })))
       if (!scheduled.has(schedule)) yield setup(Queues.schedule, { name: as, schedule, rule, value });
   },
-  async exists(client, name) {
-    const info = await tryOn(client, Queues.info, { name });
-    return info !== null && STATES.some((state) => info[state] !== 0);
-  },
+  exists: async (client, name) => hasJobs(await tryOn(client, Queues.info, { name })),
   remove: (client, name) => tryOn(client, Queues.drop, { name }),
   destructive: [QueueOp.drop, QueueOp.discard, QueueOp.unschedule],
   describe([op, name, which, , from]) {
@@ -125,6 +132,36 @@ function* readableIds(
     onGap(ids.page.key === null ? `the ${state} jobs ${range}` : `the job ${end}`);
     last = end;
   }
+}
+
+function hasJobs(info: Result | null): boolean {
+  return info !== null && STATES.some((state) => info[state] !== 0);
+}
+
+/** Says of each job whether the running cluster still has it. Earlier levels gave ids again after a namespace was dropped. */
+async function* compared(
+  source: CopySource,
+  name: string,
+  ids: Iterable<number>,
+  client: Client | null,
+): AsyncGenerator<{ id: number; isLive: boolean }> {
+  const compare = async (id: number): Promise<{ id: number; isLive: boolean }> => {
+    const live = await tryOn(client!, Queues.job, { name, id }).catch((error: unknown) => {
+      if (CordwoodError.is(error) && error.code === 'DATA_LOST') return null;
+      throw error;
+    });
+    const old =
+      live &&
+      STATES.includes(live['state'] as string) &&
+      unlessLost(() => runOn(source, Queues.job, { name, id }));
+    if (!old || old instanceof UnreadablePage) return { id, isLive: false };
+    return { id, isLive: Buffer.compare(live['value'] as Uint8Array, old['value'] as Uint8Array) === 0 };
+  };
+  const asked: number[] = [];
+  for (const id of ids)
+    if (client === null) yield { id, isLive: false };
+    else if (asked.push(id) === ASKED_AT_ONCE) yield* await Promise.all(asked.splice(0).map(compare));
+  yield* await Promise.all(asked.map(compare));
 }
 
 function setup(operation: Parameters<typeof encoded>[0], fields: Fields): CopyStep {

@@ -156,6 +156,22 @@ await t.test(
   },
 );
 
+await t.test('a merge leaves out the jobs that the queue still has', async (t) => {
+  const queue = client.queue('letters');
+  const [gone] = await Promise.all(['gone', 'waits', 'fails'].map((value) => queue.push(value)));
+  const to = node.status().commitIndex;
+  await queue.cancel(gone!);
+  await queue.take();
+  await (await queue.take())!.fail('no', { final: true });
+  await until('the backup', () => node.metrics().backup!.shippedIndex >= to);
+  t.match(await into('--to', String(to), '--queue', 'letters', '--merge'), {
+    code: 0,
+    stdout: /queue letters: 1 job; 2 more exist already/,
+  });
+  t.match(await queue.status(), { waiting: 1, taken: 1, failed: 1 });
+  t.equal((await queue.take())!.value, 'gone');
+});
+
 await t.test('a namespace comes back under another name', async (t) => {
   t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), {
     code: 0,

@@ -62,6 +62,19 @@ for (const nodes of [1, 3])
     },
   );
 
+await t.test('a restore does not run the timers that the cluster could not', async (t) => {
+  const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000);
+  await cluster.done([client.map('v').put('soon gone', 1, { ttlMs: 2000 })]);
+  await cluster.save(cluster.leader);
+  t.ok(rot(cluster.leader, (_, { owner }) => owner === '"map"') > 0);
+  await simulation.run(4000);
+  await cluster.done([client.push('good', 1)]);
+  const point = await findRestorePoint(store.repository(), { index: await shipped() });
+  const [{ refusals, revision }, own] = [await stateAt(point), cluster.leader.raft!.state];
+  t.ok(refusals.commands.length > 0);
+  t.strictSame([refusals, revision], [own.refusals, own.revision]);
+});
+
 await t.test('the last whole base outlasts those with gaps, and a restore begins with it', async (t) => {
   const { client, cluster, shipped, simulation, store } = await rotten(1, 2000);
   const repository = store.repository();
