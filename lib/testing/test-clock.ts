@@ -32,6 +32,8 @@ const duration = {
 const RULES: Rules<AdvanceOptions> = { handlerMs: duration };
 /** A worker that was woken needs a few turns of the event loop until its command is in the log. */
 const QUIET_ROUNDS = 4;
+/** Counting the jobs takes longer than most of them do, so it is rare while the log grows, or while the same ones run. */
+const RECOUNT_MS = 20;
 /** A test that writes all the time never lets the log rest. */
 const MAX_NOISE_MS = 5000;
 
@@ -108,19 +110,25 @@ export class MovableClock implements TestClock {
   /** Waits until nothing more happens by itself. Returns how many jobs still run: they are not waited for again. */
   async #settle(handlerMs: number, hanging: number): Promise<number> {
     const { core, loop, state } = this.#node;
-    let seen = { index: -1, ended: -1, atMs: 0 };
+    let seen = { ended: -1, atMs: 0 };
+    let index = -1;
+    let countedMs = this.#served.size === 0 ? -Infinity : systemRuntime.now();
     for (let quiet = 0; ;) {
       await pause(systemRuntime, 1);
       if (loop.stopped) throw new CordwoodError('CLOSED', 'the test node has been closed');
-      const { running, ended } = this.#countJobs();
       const nowMs = systemRuntime.now();
       // Until the leader has planned a new or due schedule, a move would pass over all its times.
       const { calendar } = state.machine;
       const isPlanning = calendar?.isEmpty === false && calendar.nextMs <= this.runtime.wallNow();
-      const isStill = !isPlanning && seen.index === core.lastIndex && state.appliedIndex === core.lastIndex;
-      seen = { index: core.lastIndex, ended, atMs: ended === seen.ended ? seen.atMs : nowMs };
-      hanging = Math.min(hanging, running);
+      const isStill = !isPlanning && index === core.lastIndex && state.appliedIndex === core.lastIndex;
+      index = core.lastIndex;
       quiet = isStill ? quiet + 1 : 0;
+      // The end of a job that hung must be seen, or the next one would be taken for it.
+      if (quiet !== QUIET_ROUNDS && hanging === 0 && nowMs - countedMs < RECOUNT_MS) continue;
+      countedMs = nowMs;
+      const { running, ended } = this.#countJobs();
+      if (ended !== seen.ended) seen = { ended, atMs: nowMs };
+      hanging = Math.min(hanging, running);
       const waitedMs = nowMs - seen.atMs;
       const hasRested = quiet >= QUIET_ROUNDS || waitedMs > MAX_NOISE_MS;
       if (hasRested && (running === hanging || waitedMs >= handlerMs)) return running;

@@ -8,7 +8,7 @@ import { copy as mapCopy } from '../maps/copy.ts';
 import { MapOp, Maps } from '../maps/operations.ts';
 import { readableEntries } from '../maps/readable-entries.ts';
 import { queueCopy } from '../queues/copy.ts';
-import { type Head, idInList, listPrefix, RUN_STATES, RunKeys, storeName } from './layout.ts';
+import { type Head, idInList, listPrefix, RUN_STATES, RunKeys, storeName, REMOVING } from './layout.ts';
 
 /** Returns how a map or a queue with the runs of a workflow is copied; undefined for any other. */
 export function workflowCopy(kind: string, name: string): DataCopy | undefined {
@@ -67,6 +67,7 @@ const jobs: DataCopy = queueCopy(({ failedTries: _tries, reason: _reason, ...pus
 /** Returns the keys of the run to which a key belongs; undefined for those of the workflow itself. */
 function keysOf(key: string): RunKeys | undefined {
   if (RUN_STATES.some((state) => key.startsWith(listPrefix(state)))) return new RunKeys(idInList(key));
+  if (key.startsWith(REMOVING)) return new RunKeys(key.slice(REMOVING.length));
   // An id has no control characters, and one ends it.
   const [, id] = /^\w+\/(\P{Cc}+)\p{Cc}/u.exec(key) ?? [];
   return id === undefined ? undefined : new RunKeys(id);

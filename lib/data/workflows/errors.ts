@@ -65,6 +65,15 @@ export function describeFailure({ step, message }: RunFailure): string {
   return step === undefined ? message : `step ${JSON.stringify(step)}: ${message}`;
 }
 
+/** Says why a retry repeats none of these failed steps, and what does. */
+export function adviceAtDeadEnd(steps: readonly string[]): string {
+  const names = JSON.stringify(steps);
+  return (
+    `a retry does not repeat the failed steps ${names}, because other steps have begun since and may have undone their ` +
+    `work. If they are safe to repeat, retry with the option steps: ${names}`
+  );
+}
+
 export function noRun(workflow: string, id: string): CordwoodError {
   return new CordwoodError(
     'NOT_FOUND',

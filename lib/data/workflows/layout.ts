@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { RunFailure, RunState, StepInfo } from './types.ts';
+import type { RunFailure, RunInfo, RunState, StepInfo } from './types.ts';
 
 /*
  * What a workflow stores. Programs of several versions read and write it at the same time, so within a format, fields can
@@ -62,8 +62,10 @@ export class RunKeys {
 
 export const RUN_STATES: readonly RunState[] = ['running', 'done', 'failed', 'cancelled'];
 
+export const LISTS = 'list/';
+
 export function listPrefix(state: RunState): string {
-  return `list/${state}/`;
+  return `${LISTS}${state}/`;
 }
 
 const LAST_MS = 10 ** 13 - 1;
@@ -74,19 +76,26 @@ export function listKey(id: string, { state, startedMs }: Head): string {
 }
 
 export function idInList(key: string): string {
-  return key.slice(key.indexOf('/', 'list/'.length) + 15);
+  return key.slice(key.indexOf('/', LISTS.length) + 15);
 }
 
 /** The code that the last worker has started with. */
 export interface Deployed {
   readonly hash: string;
   readonly sinceMs: number;
+  /** Random, and kept by later deployments. The nonces of scheduled runs derive from it. */
+  readonly seed?: string | undefined;
+  /** A run was cancelled when there was no room for its `close` job, nor for a key of its own. */
+  readonly lacksJobs?: true | undefined;
 }
 
 /** The key of a `Deployed`. */
 export const CODE_KEY = 'code';
 /** Followed by a version: an entry that lasts while workers of that version live. */
 export const VERSIONS = 'version/';
+
+/** Followed by an id: a run that was deleted when there was no room for a job that finishes that. */
+export const REMOVING = 'removing/';
 
 /** What all jobs of a run are pushed with. */
 export interface Routing {
@@ -99,7 +108,7 @@ export interface Parent {
   readonly workflow: string;
   readonly id: string;
   /** Tells the parent from a later run with its id. */
-  readonly startedMs: number;
+  readonly nonce: string;
   readonly place: string;
 }
 
@@ -107,8 +116,12 @@ export interface Parent {
 export interface Head extends Routing {
   readonly format: number;
   readonly state: RunState;
+  /** Tells this run from others with its id: earlier ones, and those of other namespaces and clusters. */
+  readonly nonce: string;
   readonly startedMs: number;
   readonly endedMs?: number | undefined;
+  /** The workflow's schema has accepted the input. */
+  readonly isChecked?: true | undefined;
   /** The highest version of the code that has worked on the run. */
   readonly version?: number | undefined;
   /** How often it has continued as new. */
@@ -122,6 +135,8 @@ export interface Head extends Routing {
   readonly retryFrom?: number | undefined;
   /** It also repeats those with these names. */
   readonly retrySteps?: readonly string[] | undefined;
+  /** Set if a retry would repeat no step: the hash of the code that has failed, and failed steps that it has got over. */
+  readonly deadEnd?: { readonly code: string; readonly steps: readonly string[] } | undefined;
   /** Its keys are being deleted, in several commands. */
   readonly isRemoved?: true | undefined;
 }
@@ -141,7 +156,7 @@ export interface StepRecord {
   readonly endedMs?: number | undefined;
   /** The end of a sleep, a timeout, or the pause before the next attempt. */
   readonly untilMs?: number | undefined;
-  /** The attempts that count. Absent: one. */
+  /** The attempts that count, or how many children the step has started. Absent: one. */
   readonly tries?: number | undefined;
   /** The attempts that a lost lock or the time limit of a transaction has ended. */
   readonly lapses?: number | undefined;
@@ -158,11 +173,13 @@ export function hasFailed({ state }: StepRecord): boolean {
   return state === 'failed' || state === 'timedOut';
 }
 
-/** An event, or the end of the child at a place. */
+/** An event, or news for the step at a place: the end of its child, or the order to make its next attempt now. */
 export interface Message {
   readonly event?: string | undefined;
   readonly place?: string | undefined;
   readonly sentMs: number;
+  /** The event's schema has accepted the value. */
+  readonly isChecked?: true | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
 }
@@ -177,7 +194,16 @@ export type UpkeepJob =
   /** Tells the parent of a run that has ended, and cancels its children. */
   | { readonly task: 'close'; readonly run: string }
   | { readonly task: 'expire'; readonly run: string }
-  | { readonly task: 'start'; readonly schedule: string; readonly input?: unknown }
+  | {
+      readonly task: 'start';
+      readonly schedule: string;
+      readonly input?: unknown;
+      readonly isChecked?: true | undefined;
+    }
+  /** Calls `onFailed`. It has all that this gets, because the run may be retried or removed before. */
+  | { readonly task: 'report'; readonly run: string; readonly info: RunInfo }
+  /** Gives a job to each run that has lost its own. `after` is a key of the lists. */
+  | { readonly task: 'mend'; readonly after?: string | undefined }
   /** Wakes all runs, because new code may not wait for what they do. */
   | { readonly task: 'wake'; readonly after?: string | undefined };
 
@@ -187,6 +213,7 @@ export function upkeepKey(id: string): string {
 }
 
 export const WAKE_KEY = 'wake';
+export const MEND_KEY = 'mend';
 
 /** The name that a schedule has in the queue, and so the key of its jobs. */
 export const SCHEDULES = 'schedule/';

@@ -200,9 +200,10 @@ export const Workflows: Operations<
     }),
     retry: write([name, id, optional(retried)], {
       summary: 'continue a failed run from the step that failed',
+      help: 'Continues a failed run from the step that failed. A step that waits for its next attempt makes that now.',
       answers: flag('retried'),
       notFound,
-      conflict: 'the run {id} is done or cancelled',
+      conflict: 'the run {id} is done or cancelled, or would only fail again',
       text: ({ retried }) => (retried === true ? 'retried' : 'it is running already'),
       http: 'POST /v1/workflows/:name/runs/:id/retry',
       command: 'workflow retry <name> <id>',

@@ -10,7 +10,7 @@ import { malformed } from '../../operations/operation-request.ts';
 import { MAX_PAGE_LENGTH, type RunOptions } from '../../operations/run-operation.ts';
 import { Maps } from '../maps/operations.ts';
 import type { TransactionOptions } from '../transactions/client/transaction-runner.ts';
-import { removeRun, retryRun, sendEvent, startRun } from './client/run-changes.ts';
+import { cancelRun, removeRun, retryRun, sendEvent, startRun } from './client/run-changes.ts';
 import { awaitEnd, getRun, listRuns, resultOf, stepOf } from './client/run-reads.ts';
 import { type Entry, RunStore } from './client/run-store.ts';
 import { noRun } from './errors.ts';
@@ -175,7 +175,7 @@ export const RUNS: Readonly<Record<string, Run>> = {
 
   send: run(async ({ store, id, fields, command }) => {
     const value = valueIn(fields, 'the value of an event', MAX_EVENT_BYTES);
-    await sendEvent(store, id, fields['event'] as string, value, command);
+    await sendEvent(store, id, { event: fields['event'] as string, value }, command);
     return { sent: true };
   }, 'send'),
 
@@ -196,15 +196,15 @@ export const RUNS: Readonly<Record<string, Run>> = {
 
   cancel: run(
     async ({ store, id, command }) => ({
-      cancelled: await store.edit(id, (edit) => edit.cancel(store.wallNow()), command),
+      cancelled: await cancelRun(store, id, command),
     }),
     'cancel',
   ),
 
-  retry: run(async ({ store, id, fields: { steps = [] }, command }) => {
-    if (!Array.isArray(steps) || steps.some((name) => typeof name !== 'string'))
+  retry: run(async ({ store, id, fields: { steps }, command }) => {
+    if (steps !== undefined && (!Array.isArray(steps) || steps.some((name) => typeof name !== 'string')))
       throw malformed('"steps" must be a list of names');
-    return { retried: await retryRun(store, id, steps as string[], command) };
+    return { retried: await retryRun(store, id, steps as string[] | undefined, command) };
   }, 'retry'),
 
   delete: run(async ({ store, id, command }) => {

@@ -6,9 +6,9 @@ export type AnyEvents = Record<string, unknown>;
 
 /** Options of `client.workflow`. */
 export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEvents> {
-  /** Checks the input of each run that this handle starts. */
+  /** Checks the input of each run: when this handle starts it, or else when its worker first takes it. */
   readonly schema?: StandardSchema<Input, Value> | undefined;
-  /** A schema for the value of each event. This handle then sends no other events. */
+  /** A schema for the value of each event. This handle then sends no other events, and its workers check those that others send. */
   readonly events?: { readonly [Name in keyof Events]: StandardSchema<unknown, Events[Name]> } | undefined;
   /** How long a run is kept after its end. Default: a week. */
   readonly keepMs?: number | undefined;
@@ -59,7 +59,7 @@ export interface RunStartOptions {
 
 /** Options of `workflow.retry`. */
 export interface RunRetryOptions extends RunCallOptions {
-  /** The failed steps with these names get new attempts, too, although other steps have followed them. */
+  /** The failed steps with these names get new attempts, too, although other steps have followed them. With none, the code is only replayed. */
   readonly steps?: readonly string[] | undefined;
 }
 
@@ -71,7 +71,7 @@ export interface RunListOptions extends RunCallOptions {
 
 /** What the function of a step gets. */
 export interface StepContext {
-  /** The same in each attempt of this step, and different for all other steps. Pass it on as an idempotency key. */
+  /** The same in each attempt of this step, and different for all other steps and runs. Pass it on as an idempotency key. */
   readonly key: string;
   /** Aborts at the time limit, when the run ends or is cancelled, and when this worker must give up the run. */
   readonly signal: AbortSignal;

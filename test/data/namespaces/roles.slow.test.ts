@@ -6,6 +6,7 @@ import type { Client } from '../../../lib/client/index.ts';
 import type { Grant } from '../../../lib/operations/grants.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+import { all, parked, working } from '../workflows/support/rig.ts';
 import { shareOneNode } from './support/tenants.ts';
 
 const auditFile = path.join(testDir(t), 'audit.log');
@@ -21,7 +22,7 @@ t.test('the helpers work with their roles, without any refusal', async (t) => {
   const worker = await connect('worker', { role: 'worker', name: 'mail/new' });
   const stop = new AbortController();
   let failures = 0;
-  const working = worker.queue<string>('mail/new').work(
+  const ended = worker.queue<string>('mail/new').work(
     async (job) => {
       await Promise.all([job.progress(1), job.extend()]);
       if (job.value === 'bad') throw new Error(String(job.signal.aborted));
@@ -38,7 +39,7 @@ t.test('the helpers work with their roles, without any refusal', async (t) => {
   for (const queue of [producer, worker.queue('mail/new')])
     t.hasStrict(await queue.stats(), { name: 'mail/new', totals: { failed: 1 } });
   stop.abort();
-  await working;
+  await ended;
 
   const app = await connect(
     'app',
@@ -170,11 +171,66 @@ t.test('a workflow in a full namespace keeps its results, and its runs can be de
   t.equal(await flow.start(null, { id: 'small' }), 'small', 'a repeat needs no room');
   t.ok(await flow.delete('empty'));
   const stop = new AbortController();
-  const working = flow.work({ signal: stop.signal });
+  const ended = flow.work({ signal: stop.signal });
   await until('both steps have run', () => calls === 2);
   t.ok(await flow.delete('large'));
   t.ok((await flow.result('small')) <= 2);
   stop.abort();
-  await working;
+  await ended;
   t.equal(calls, 2);
+});
+
+t.test('runs in a full namespace can be cancelled and deleted, with their children', async (t) => {
+  const client = await (await shared.user('full', { namespace: 'full' })).connect();
+  const child = client.workflow('child', (run) => run.waitFor('never'));
+  const parent = client.workflow('parent', (run) =>
+    run.child('c', child, undefined, { id: run.id }).catch(() => 'told'),
+  );
+  const flows = [parent, child];
+  const ids = ['cancelled', 'deleted', 'child is cancelled', 'child is deleted'];
+  const first = flows.map((flow) => working(t, flow));
+  for (const id of ids) await parent.start(undefined, { id });
+  for (const flow of flows) await parked(flow);
+  await Promise.all(first.map((one) => one.stop()));
+  await client.map('ballast').put('a', 'x'.repeat(20_000));
+  shared.file.namespaces = { full: { maxBytes: 10_000 } };
+  await shared.reload();
+  await t.rejects(parent.start(undefined), { code: 'MEMORY_FULL' });
+  t.ok(await parent.cancel('cancelled'));
+  t.ok(await parent.delete('deleted'));
+  t.ok(await child.cancel('child is cancelled'));
+  t.ok(await child.delete('child is deleted'));
+  const states = await Promise.all(ids.map(async (id) => (await child.get(id))?.state));
+  t.strictSame(states, ['cancelled', 'cancelled', 'cancelled', undefined]);
+
+  await client.map('ballast').delete('a');
+  shared.file.namespaces = {};
+  await shared.reload();
+  for (const flow of flows) working(t, flow);
+  for (const id of ids.slice(2)) t.equal(await parent.result(id), 'told');
+  await until(
+    'its id is free',
+    async () => (await client.map('workflow:child').count('run/child is deleted')) === 0,
+  );
+});
+
+t.test("a parent hears of its child as soon as the child's worker has the role for that", async (t) => {
+  const [ofParent, ofChild] = ['boss', 'hand'].map((name) => ({ role: 'workflow', name }));
+  const parent = (await connect('boss', ofParent!, ofChild!)).workflow('boss', (run) =>
+    run.child('c', 'hand', null),
+  );
+  const own = await connect('hand', ofChild!);
+  const upkeep = own.queue('workflow:hand/upkeep');
+  await upkeep.set({ maxTries: 1 });
+  const { errors } = working(
+    t,
+    own.workflow('hand', () => 'done'),
+  );
+  working(t, parent);
+  const id = await parent.start(null);
+  await until('it is refused', async () => errors.length > 0 && (await upkeep.status())!.delayed === 1);
+  t.match([errors[0], await all(upkeep.list('delayed'))], [denied, [{ tries: 0 }]]);
+  shared.file.users['hand']!.only = [ofParent!, ofChild!];
+  await shared.reload();
+  t.equal(await parent.result(id), 'done');
 });

@@ -1,5 +1,6 @@
 // What a release has stored must go on in every later one. The entries here are written by hand, and never change.
 import t from 'tap';
+import { derivedNonce } from '../../../lib/data/workflows/step-key.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { all, DAY_MS, parked, working } from './support/rig.ts';
@@ -14,6 +15,7 @@ const FORMAT_1 = {
     'run/17\x1fhead': {
       format: 1,
       state: 'running',
+      nonce: '0123456789ab',
       startedMs: START_MS,
       group: 'ann',
       round: 2,
@@ -48,9 +50,10 @@ const FORMAT_1 = {
     'run/c\x1fhead': {
       format: 1,
       state: 'done',
+      nonce: 'ba9876543210',
       ...at,
       result: 'label',
-      parent: { workflow: 'order', id: '17', startedMs: START_MS, place: '2/child/0/ship' },
+      parent: { workflow: 'order', id: '17', nonce: '0123456789ab', place: '2/child/0/ship' },
     },
   },
 };
@@ -87,10 +90,14 @@ t.test('a run of format 1 goes on', async (t) => {
     'B4',
     null,
     'label',
-    'order/17/mail/0/2',
+    'order/17/mail/0/2@0123456789ab',
   ]);
   t.match(await client.map('workflow:order').get('run/17\x1fhead'), { state: 'done', later: 'kept' });
   t.match([await all(order.list()), (await order.inspect('17'))!.events], [{ length: 1 }, { length: 0 }]);
+});
+
+t.test('a child that is started again after a restore gets the nonce that it had', async (t) => {
+  t.equal(derivedNonce('0123456789ab', '2/child/0/ship', 1), 'b0e48e203ae4');
 });
 
 t.test('a run of a later format is left to workers that know it', async (t) => {

@@ -115,8 +115,10 @@ t.test('a retry repeats no step that a refund has followed, unless it is named',
   working(t, flow);
   const id = await flow.start(null);
   await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
-  await flow.retry(id);
-  await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
+  const advice = /retry with the option steps: \["ship"\]/;
+  await t.rejects(flow.retry(id), { code: 'CONFLICT', message: advice });
+  await flow.retry(id, { steps: [] });
+  await t.rejects(flow.result(id), { code: 'RUN_FAILED', message: advice });
   t.strictSame(calls, ['ship', 'refund']);
   await t.rejects(flow.retry(id, { steps: ['refund'] }), {
     code: 'NOT_FOUND',
@@ -149,8 +151,9 @@ t.test('a retry gives a run its job back', async (t) => {
   const flow = client.workflow('jobless', () => 'done');
   const id = await flow.start(null);
   await flow.queue.drop();
+  t.strictSame([await flow.retry(id), await flow.retry(id)], [true, false]);
   working(t, flow);
-  t.strictSame([await flow.retry(id), await flow.result(id)], [false, 'done']);
+  t.equal(await flow.result(id), 'done');
 });
 
 t.test('a run whose workers keep dying fails, and one that moves on does not', async (t) => {

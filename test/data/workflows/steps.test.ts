@@ -8,13 +8,15 @@ import { aborted, DAY_MS, gate, parked, working } from './support/rig.ts';
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 
+const withoutNonce = (key: string): string => /^(.*)@[\da-f]{12}$/.exec(key)![1]!;
+
 t.test('an order goes through every kind of step, and each happens once', async (t) => {
   const keys: string[] = [];
   const shipping = client.workflow('shipping', (run, input: { charge: string; packed: unknown }) =>
-    run.step('label', ({ key }) => ({ key, ...input })),
+    run.step('label', ({ key }) => ({ key: withoutNonce(key), ...input })),
   );
   const order = client.workflow('order', async (run, input: { cents: number }) => {
-    const charge = await run.step('charge', ({ key }) => `${keys.push(key)} × ${input.cents}`);
+    const charge = await run.step('charge', ({ key }) => `${keys.push(withoutNonce(key))} × ${input.cents}`);
     await run.transaction('stock', (tx) => tx.counter('sold').add(1));
     const packed = await run.waitFor('packed', { timeoutMs: DAY_MS });
     await run.sleep('cool-off', 30 * DAY_MS);
@@ -280,7 +282,7 @@ t.test('continueAsNew keeps the id and the events, and empties the journal', asy
   const keys: string[] = [];
   const flow = client.workflow('forever', async (run, sum: number): Promise<number> => {
     const more = (await run.waitFor('add')) as number;
-    await run.step('note', ({ key }) => keys.push(key));
+    await run.step('note', ({ key }) => keys.push(withoutNonce(key)));
     return more === 0 ? sum : run.continueAsNew(sum + more);
   });
   await flow.start(0, { id: 'f' });

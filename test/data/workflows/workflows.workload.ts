@@ -8,6 +8,8 @@ import type { Program } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
 const ONCE = { maxTries: 1 };
+/** Most outages outlast it. */
+const LIMITED = { ...ONCE, timeLimitMs: 1000 };
 const ITEMS = [1, 2];
 const HOUR_MS = 3_600_000;
 
@@ -41,7 +43,7 @@ export const workloads: readonly Workload[] = [
             if (results.has(what)) program.fail(new Error(`${what} runs again although it has finished`));
             // Some steps pass their signal on, and some need the cluster themselves.
             await sleep(rng.between(0, 50), undefined, rng.next() < 0.5 ? { signal: context.signal } : {});
-            if (rng.next() < 0.1) await client.map('seen').put('last', what);
+            if (rng.next() < 0.3) await client.map('seen').put('last', what);
             return program.unique();
           };
         const shipping = client.workflow('shipping', { keepMs: 2000 }, (run, order: string) =>
@@ -49,7 +51,7 @@ export const workloads: readonly Workload[] = [
         );
         const order = client.workflow('order', async (run) => {
           const step = async (name: string): Promise<string> =>
-            same(`${run.id} ${name}`, await run.step(name, slow(`${run.id} ${name}`), ONCE));
+            same(`${run.id} ${name}`, await run.step(name, slow(`${run.id} ${name}`), LIMITED));
           const offers = [step('left'), step('right')];
           same(`${run.id} race`, await Promise.race(offers));
           await Promise.all(offers);

@@ -1,13 +1,27 @@
 import { randomUUID } from 'node:crypto';
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import type { QueryOptions } from '../../../client/options.ts';
+import { isOutage } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
+import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
 import { describeRun } from '../errors.ts';
-import { hasFailed, type Head, listKey, parsePlace, RunKeys, type StepRecord, upkeepKey } from '../layout.ts';
+import {
+  hasFailed,
+  type Head,
+  listKey,
+  type Message,
+  type Parent,
+  parsePlace,
+  RunKeys,
+  type StepRecord,
+  REMOVING,
+  upkeepKey,
+} from '../layout.ts';
 import { MAX_NAME_BYTES } from '../limits.ts';
 import type { RunStartOptions } from '../types.ts';
-import { type NewRun, RunEdit } from './run-edit.ts';
-import type { RunStore } from './run-store.ts';
+import type { NewRun, RunEdit } from './run-edit.ts';
+import { RunStore } from './run-store.ts';
 
 /* Changes of runs that the handle, HTTP and the workers share, and that are more than one call of `RunEdit`. */
 
@@ -52,11 +66,10 @@ export async function startRun(
 export function sendEvent(
   store: RunStore,
   id: string,
-  event: string,
-  value: unknown,
+  { event, value, isChecked }: Pick<Message, 'event' | 'value' | 'isChecked'>,
   { idempotencyKey, ...call }: TransactionOptions,
 ): Promise<boolean> {
-  const message = { event, value: value ?? null, sentMs: store.wallNow() };
+  const message = { event, value: value ?? null, isChecked, sentMs: store.wallNow() };
   return store.edit(
     id,
     (edit) => edit.send(message, idempotencyKey, () => store.count(edit.keys.inbox)),
@@ -64,7 +77,10 @@ export function sendEvent(
   );
 }
 
-/** Resolves to false if the run is running already. `steps` names further steps that get new attempts. */
+/**
+ * Lets a failed run go on. One that is running makes its next attempts now, and gets its job back if it has lost it.
+ * Resolves to false if there was nothing of that to do. `steps` names further failed steps that get new attempts.
+ */
 export async function retryRun(
   store: RunStore,
   id: string,
@@ -75,19 +91,66 @@ export async function retryRun(
   const unknown = new Set(steps);
   if (unknown.size > MAX_RETRIED_NAMES)
     throw new CordwoodError('LIMIT', `a retry names at most ${MAX_RETRIED_NAMES} steps`);
-  const names = unknown.size === 0 ? undefined : [...unknown];
-  const isFailed = names !== undefined && (await store.head(id, keys)).head?.state === 'failed';
-  for (let after: string | undefined, more = isFailed; more;) {
-    const page = await store.page<StepRecord>(keys.steps, after, PAGE_LENGTH);
-    for (const { key, value } of page.entries)
-      if (hasFailed(value)) unknown.delete(parsePlace(key.slice(keys.steps.length)).name);
+  const names = steps && [...unknown];
+  const query = { signal: call.signal, timeoutMs: call.timeoutMs };
+  const { head } = await store.head(id, keys, query);
+  const [isRunning, isFailed] = [head?.state === 'running', head?.state === 'failed'];
+  const prefix = `${keys.steps}${head?.round ?? 0}/`;
+  const paused: string[] = [];
+  for (let after: string | undefined, more = isRunning || unknown.size > 0; more;) {
+    const page = await store.page<StepRecord>(prefix, after, PAGE_LENGTH, query);
+    for (const { key, value } of page.entries) {
+      const place = key.slice(keys.steps.length);
+      const { kind, name } = parsePlace(place);
+      if (hasFailed(value)) unknown.delete(name);
+      else if (kind === 'step' && value.state === 'waiting' && paused.length < MAX_RETRIED_NAMES)
+        paused.push(place);
+    }
     [after, more] = [page.entries.at(-1)?.key, page.more];
   }
   if (isFailed && unknown.size > 0) {
     const step = JSON.stringify([...unknown][0]!.slice(0, MAX_NAME_BYTES));
     throw new CordwoodError('NOT_FOUND', `${describeRun(store.workflow, id)} has no failed step ${step}`);
   }
-  return store.edit(id, (edit) => edit.retry(isFailed ? names : undefined), call);
+  const isHelped = isRunning && (paused.length > 0 || !(await hasJob(store, id, query)));
+  return store.edit(
+    id,
+    async (edit) => (await edit.retry(isFailed ? names : undefined, paused)) || isHelped,
+    call,
+  );
+}
+
+async function hasJob({ calls, name }: RunStore, id: string, query: QueryOptions): Promise<boolean> {
+  for await (const { state } of new JobQueue(calls, name).find({ key: id }, query))
+    if (state !== 'failed' && state !== 'done') return true;
+  return false;
+}
+
+function isFull(error: unknown): boolean {
+  return hasCode(error, 'MEMORY_FULL', 'DISK_FULL') || (hasCode(error, 'LIMIT') && isOutage(error));
+}
+
+/** Resolves to false if the run is done or cancelled already. With `parent`, only a child of that one is cancelled. */
+export async function cancelRun(
+  store: RunStore,
+  id: string,
+  call?: TransactionOptions,
+  parent?: Parent,
+): Promise<boolean> {
+  const cancel = (hasRoom: boolean): Promise<boolean> =>
+    store.edit(id, (edit) => edit.cancel(store.wallNow(), hasRoom, parent), call);
+  try {
+    return await cancel(true);
+  } catch (error) {
+    if (!isFull(error)) throw error;
+  }
+  if (!(await cancel(false))) return false;
+  // The children may be what fills the cluster. If they cannot be reached from here, the workers do it when there is room.
+  await store
+    .head(id, new RunKeys(id))
+    .then(({ head }) => (head?.state === 'cancelled' ? cancelChildren(store, id, head) : undefined))
+    .catch(() => undefined);
+  return true;
 }
 
 /** Cancels the children that a run has not heard from. */
@@ -99,15 +162,8 @@ export async function cancelChildren(store: RunStore, id: string, head: Head): P
     const open = page.entries.filter(({ value }) => value.order === undefined && value.child !== undefined);
     await Promise.all(
       open.map(({ key, value: { child } }) => {
-        const parent = {
-          workflow: store.workflow,
-          id,
-          startedMs: head.startedMs,
-          place: key.slice(steps.length),
-        };
-        return store.commit((attempt) =>
-          new RunEdit(attempt, child!.workflow, child!.id).cancel(store.wallNow(), parent),
-        );
+        const parent = { workflow: store.workflow, id, nonce: head.nonce, place: key.slice(steps.length) };
+        return cancelRun(new RunStore(store.calls, child!.workflow), child!.id, undefined, parent);
       }),
     );
     [after, more] = [page.entries.at(-1)?.key, page.more];
@@ -151,37 +207,50 @@ export async function removeRun(
         const head = await edit.readAnyHead();
         if (head === undefined || head.isRemoved === true) return head;
         require?.(edit);
-        const { format, startedMs, round } = head;
-        const rest: Head = { format, state: 'cancelled', startedMs, round, isRemoved: true };
-        await edit.tellParent(head);
+        const { format, nonce, startedMs, round } = head;
+        // Without room for a message to the parent, the head is kept until that has been told.
+        const isKept = !hasRoom && head.parent !== undefined;
+        const rest: Head = isKept
+          ? { ...head, state: head.state === 'running' ? 'cancelled' : head.state, isRemoved: true }
+          : { format, state: 'cancelled', nonce, startedMs, round, isRemoved: true };
+        if (hasRoom) await edit.tellParent(head);
         edit.cancelJobs(head);
         edit.map.put(edit.keys.head, rest);
         edit.map.delete(edit.keys.input);
         edit.map.delete(listKey(id, head));
-        // If the caller dies, a worker does the rest. A run that has ended has such a job already.
-        if (hasRoom && head.state === 'running') edit.plan('expire', TAKE_OVER_MS);
+        // If the caller dies, a worker does the rest.
+        if (hasRoom) edit.plan('expire', TAKE_OVER_MS);
+        else edit.map.put(REMOVING + id, true);
         return rest;
       },
       call,
     );
   const marked = await mark(true).catch((error: unknown) => {
-    if (!hasCode(error, 'MEMORY_FULL', 'DISK_FULL')) throw error;
+    if (!isFull(error)) throw error;
     return mark(false);
   });
   if (marked === undefined) return false;
   const isGone = new Error();
   const guard = async (edit: RunEdit): Promise<void> => {
-    if ((await edit.readAnyHead())?.isRemoved !== true) throw isGone;
+    const head = await edit.readAnyHead();
+    if (head?.isRemoved !== true || head.nonce !== marked.nonce) throw isGone;
   };
   try {
     await cancelChildren(store, id, marked);
     const keys = new RunKeys(id);
     for (const prefix of [keys.steps, keys.inbox, keys.seen]) await clearInPieces(store, id, prefix, guard);
-    await store.edit(id, async (edit) => {
-      await guard(edit);
-      edit.map.delete(keys.head);
-      edit.upkeep.cancel(upkeepKey(id));
-    });
+    await store
+      .edit(id, async (edit) => {
+        await guard(edit);
+        await edit.tellParent(marked);
+        edit.map.delete(keys.head);
+        edit.map.delete(REMOVING + id);
+        edit.upkeep.cancel(upkeepKey(id));
+      })
+      .catch((error: unknown) => {
+        // The run cannot be seen any more, and a worker removes its head when there is room to tell its parent.
+        if (!isFull(error) || require !== undefined) throw error;
+      });
   } catch (error) {
     if (error === isGone) return true;
     if (!CordwoodError.is(error)) throw error;

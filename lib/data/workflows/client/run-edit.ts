@@ -8,9 +8,11 @@ import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import { Queues } from '../../queues/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
-import { cut, describeFailure, describeRun, failureOf, noResult, noRun } from '../errors.ts';
+import { adviceAtDeadEnd, cut, describeFailure, describeRun, failureOf, noResult, noRun } from '../errors.ts';
 import {
   checkFormat,
+  CODE_KEY,
+  type Deployed,
   FORMAT,
   type Head,
   type Listed,
@@ -27,11 +29,17 @@ import {
   upkeepName,
 } from '../layout.ts';
 import { checkSize, EVENT_KEY_MS, MAX_EVENT_BYTES, MAX_PENDING_EVENTS, MAX_VALUE_BYTES } from '../limits.ts';
+import { randomNonce } from '../step-key.ts';
 
 const MAX_REASON_LENGTH = 200;
+/** A run that waits without a timeout has a job too. Otherwise it could not be told from one that has lost its job. */
+const LONGEST_PARKING_MS = 365 * 86_400_000;
 
 /** `version`: that of the code which starts the run, since older code may not understand its input. */
-export type NewRun = Pick<Head, 'group' | 'priority' | 'version'>;
+export type NewRun = Pick<Head, 'group' | 'priority' | 'version' | 'isChecked'> & {
+  /** Default: a random one. */
+  readonly nonce?: string | undefined;
+};
 
 /** The events of one transaction have the same revision, so their keys must sort in the order of their `send`. */
 let sent = 0;
@@ -87,12 +95,15 @@ export class RunEdit {
   }
 
   /** Adds a run whose id is free. */
-  create(input: unknown, startedMs: number, { group, priority, version }: NewRun, parent?: Parent): void {
+  create(input: unknown, startedMs: number, options: NewRun, parent?: Parent): void {
+    const { group, priority, version, isChecked, nonce = randomNonce() } = options;
     const traceparent = activeTraceparent();
     const head: Head = {
       format: FORMAT,
       state: 'running',
+      nonce,
       startedMs,
+      isChecked,
       group,
       priority,
       traceparent,
@@ -142,8 +153,8 @@ export class RunEdit {
    */
   park(job: Job, { group, priority, traceparent }: Routing, runAt: number): void {
     this.runs.ack(job, undefined);
-    if (runAt < Infinity)
-      this.runs.push({ run: this.#id }, { key: this.#id, runAt, group, priority, traceparent });
+    const time = runAt < Infinity ? { runAt } : { delayMs: LONGEST_PARKING_MS };
+    this.runs.push({ run: this.#id }, { key: this.#id, group, priority, traceparent, ...time });
   }
 
   /** Plans what follows the end of a run. */
@@ -182,7 +193,7 @@ export class RunEdit {
   }
 
   /** Resolves to false if the run is done or cancelled already. With `parent`, only a child of that one is cancelled. */
-  async cancel(nowMs: number, parent?: Parent): Promise<boolean> {
+  async cancel(nowMs: number, hasRoom: boolean, parent?: Parent): Promise<boolean> {
     const head = await this.readHead();
     if (parent !== undefined && !isChildOf(head, parent)) return false;
     if (head === undefined) throw noRun(this.#workflow, this.#id);
@@ -190,28 +201,50 @@ export class RunEdit {
     this.cancelJobs(head);
     const endedMs = Math.max(nowMs, head.startedMs);
     this.replaceHead(head, { ...head, state: 'cancelled', endedMs, failedJob: undefined });
-    this.plan('close');
+    if (hasRoom) this.plan('close');
+    else {
+      // The command must free as much as it adds, so the workers add that job when there is room.
+      if (head.state === 'failed') this.upkeep.cancel(upkeepKey(this.#id));
+      const deployed = (await this.map.get(CODE_KEY)) as Deployed | undefined;
+      if (deployed !== undefined && deployed.lacksJobs !== true)
+        this.map.put(CODE_KEY, { ...deployed, lacksJobs: true });
+    }
     return true;
   }
 
   /** Lets a failed run go on. It needs a job: the caller has one, or calls `wake`. */
   reopen(head: Head, retrySteps?: readonly string[]): void {
-    const cleared = { endedMs: undefined, error: undefined, failedJob: undefined };
+    const cleared = { endedMs: undefined, error: undefined, failedJob: undefined, deadEnd: undefined };
     this.replaceHead(head, { ...head, ...cleared, state: 'running', retrySteps });
     this.upkeep.cancel(upkeepKey(this.#id));
   }
 
-  /** Resolves to false if the run is running already. */
-  async retry(steps?: readonly string[]): Promise<boolean> {
+  /**
+   * Resolves to false if the run is running already. Without `steps`, it refuses a retry that would only fail again.
+   *
+   * @param paused the places of steps that wait for their next attempt, which they then make now
+   */
+  async retry(steps?: readonly string[], paused: readonly string[] = []): Promise<boolean> {
     const head = await this.readHead();
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     if (head.state === 'running') {
+      for (const place of paused) this.map.put(`${this.keys.inbox}retry/${place}`, { place, sentMs: 0 });
       // Somebody may have removed its job from the queue.
       this.wake(head);
       return false;
     }
     if (head.state !== 'failed')
       throw new CordwoodError('CONFLICT', `${this.#run} cannot be retried: it is ${head.state}`);
+    const deadEnd = steps === undefined ? head.deadEnd : undefined;
+    if (
+      deadEnd !== undefined &&
+      deadEnd.code === ((await this.map.get(CODE_KEY)) as Deployed | undefined)?.hash
+    )
+      throw new CordwoodError(
+        'CONFLICT',
+        `${this.#run} would only fail again: ${adviceAtDeadEnd(deadEnd.steps)}. ` +
+          'If you have changed a function that the workflow calls, retry with steps: []',
+      );
     this.cancelJobs(head);
     this.reopen(head, steps);
     this.wake(head);
@@ -229,7 +262,7 @@ export class RunEdit {
     const edit = new RunEdit(this.#attempt, parent.workflow, parent.id);
     const { place } = parent;
     const [head, record] = await Promise.all([edit.readHead(), edit.map.get(edit.keys.steps + place)]);
-    if (head?.startedMs !== parent.startedMs || head.state === 'done' || head.state === 'cancelled') return;
+    if (head?.nonce !== parent.nonce || head.state === 'done' || head.state === 'cancelled') return;
     const step = record as StepRecord | undefined;
     if (step?.order !== undefined || step?.child?.id !== this.#id) return;
     const failure = noResult(this.#workflow, this.#id, state === 'failed' ? error : undefined);
@@ -257,9 +290,9 @@ export class RunEdit {
   }
 }
 
-export function isChildOf(head: Head | undefined, { workflow, id, startedMs, place }: Parent): boolean {
+export function isChildOf(head: Head | undefined, { workflow, id, nonce, place }: Parent): boolean {
   const own = head?.parent;
-  return own?.workflow === workflow && own.id === id && own.startedMs === startedMs && own.place === place;
+  return own?.workflow === workflow && own.id === id && own.nonce === nonce && own.place === place;
 }
 
 function listedOf({ startedMs, endedMs, group, priority, error }: Head): Listed {

@@ -63,7 +63,7 @@ export async function inspectRun(
   };
 }
 
-function infoOf(id: string, head: Head, input: unknown): RunInfo {
+export function infoOf(id: string, head: Head, input: unknown): RunInfo {
   const { state, startedMs, endedMs, group, result, error, version } = head;
   const parent = head.parent && { workflow: head.parent.workflow, id: head.parent.id };
   return { id, state, startedMs, input, ...givenOf({ endedMs, group, result, error, parent, version }) };

@@ -2,11 +2,16 @@ import { randomUUID } from 'node:crypto';
 import { checkOptions, filledText } from '../../../util/check-options.ts';
 import { checkNow } from '../../../util/standard-schema.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
+import type { Message } from '../layout.ts';
 import { checkName } from '../limits.ts';
+import { derivedNonce } from '../step-key.ts';
 import type { AnyEvents, RunStartOptions } from '../types.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
-import { RunEdit } from './run-edit.ts';
+import { type NewRun, RunEdit } from './run-edit.ts';
 import { RunStore } from './run-store.ts';
+
+/** The attempts that are steps of runs, with the keys of those steps. */
+export const stepKeys: WeakMap<Attempt, () => string> = new WeakMap();
 
 /** A workflow inside `client.transaction`. Its methods read the run, so they must be awaited. */
 export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
@@ -30,12 +35,12 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
     const { id = randomUUID() } = options;
     const edit = new RunEdit(this.#attempt, name, id);
     const nowMs = this.#store.wallNow();
-    if (options.id === undefined) edit.create(checked, nowMs, { ...options, version });
+    const stepKey = stepKeys.get(this.#attempt)?.();
+    const nonce = stepKey === undefined ? undefined : derivedNonce(stepKey);
+    const run: NewRun = { ...options, version, nonce, isChecked: schema && true };
+    if (options.id === undefined) edit.create(checked, nowMs, run);
     // Two starts with one id that read side by side would both find it free.
-    else
-      await this.#attempt.handle('run', `${name}/${id}`, () =>
-        edit.start(checked, nowMs, { ...options, version }),
-      );
+    else await this.#attempt.handle('run', `${name}/${id}`, () => edit.start(checked, nowMs, run));
     return id;
   }
 
@@ -51,8 +56,14 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
     const { idempotencyKey } = options;
     if (idempotencyKey !== undefined) checkName('the idempotency key of an event', idempotencyKey);
     const definition = this.#definition;
-    const checked = checkNow(definition.eventSchema(event), value, definition.label);
-    const message = { event, value: checked ?? null, sentMs: this.#store.wallNow() };
+    const schema = definition.eventSchema(event);
+    const checked = checkNow(schema, value, definition.label);
+    const message: Message = {
+      event,
+      value: checked ?? null,
+      isChecked: schema && true,
+      sentMs: this.#store.wallNow(),
+    };
     const edit = new RunEdit(this.#attempt, definition.name, id);
     await edit.send(message, idempotencyKey, () => this.#store.count(edit.keys.inbox));
   }

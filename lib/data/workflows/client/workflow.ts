@@ -36,7 +36,7 @@ import type {
 import type { Transact } from '../worker/context.ts';
 import { workOnRuns } from '../worker/work.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
-import { removeRun, retryRun, sendEvent, startRun } from './run-changes.ts';
+import { cancelRun, removeRun, retryRun, sendEvent, startRun } from './run-changes.ts';
 import { awaitEnd, getRun, inspectRun, listRuns, resultOf } from './run-reads.ts';
 import { RunStore } from './run-store.ts';
 
@@ -108,6 +108,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
           group: options.group,
           priority: options.priority,
           version: this.definition.version,
+          isChecked: this.definition.schema && true,
         },
         { signal, timeoutMs, idempotencyKey, fingerprint },
       );
@@ -151,8 +152,9 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     checkId(id, options, COMMAND_RULES);
     if (options.idempotencyKey !== undefined)
       checkName('the idempotency key of an event', options.idempotencyKey);
-    await this.#checked(this.definition.eventSchema(event), value, (checked) =>
-      sendEvent(this.#store, id, event, checked, options),
+    const schema = this.definition.eventSchema(event);
+    await this.#checked(schema, value, (checked) =>
+      sendEvent(this.#store, id, { event, value: checked, isChecked: schema && true }, options),
     );
   }
 
@@ -163,13 +165,14 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    */
   async cancel(id: string, options: RunCallOptions = {}): Promise<boolean> {
     checkId(id, options, CALL_RULES);
-    return this.#store.edit(id, (edit) => edit.cancel(this.#store.wallNow()), options);
+    return cancelRun(this.#store, id, options);
   }
 
   /**
-   * Continues a failed run from the step that failed. Resolves to false if it is running already.
+   * Continues a failed run from the step that failed. If it is running, its steps that wait for their next attempt make that
+   * now. Resolves to false if there was nothing to do.
    *
-   * @throws CordwoodError `NOT_FOUND`, and `CONFLICT` if it is done or cancelled
+   * @throws CordwoodError `NOT_FOUND`, and `CONFLICT` if it is done or cancelled, or would only fail again
    */
   async retry(id: string, options: RunRetryOptions = {}): Promise<boolean> {
     checkId(id, options, RETRY_RULES);
@@ -219,7 +222,12 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     checkScheduleName(name);
     return this.#checked(this.definition.schema, input, (checked) => {
       checkSize('the input of a run', encodeValue(checked), MAX_VALUE_BYTES);
-      const job = { task: 'start', schedule: name, input: checked } as const;
+      const job = {
+        task: 'start',
+        schedule: name,
+        input: checked,
+        isChecked: this.definition.schema && true,
+      } as const;
       return this.#upkeep.schedule(SCHEDULES + name, recurrence, job, options);
     });
   }

@@ -1,24 +1,32 @@
-import { createHash } from 'node:crypto';
+import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { withFault } from '../../../client/whose-fault.ts';
 import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
 import { isTracing, Trace } from '../../../util/open-telemetry.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
-import { isOutage, isUnclear, isUnrecoverable, jobTimeout } from '../../queues/client/failure.ts';
+import {
+  hasStoppedWaiting,
+  isOutage,
+  isUnclear,
+  isUnrecoverable,
+  jobTimeout,
+} from '../../queues/client/failure.ts';
+import { stepKeys } from '../client/workflow-in-transaction.ts';
 import { failureOf } from '../errors.ts';
-import { parsePlace, type StepRecord } from '../layout.ts';
+import type { StepRecord } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
+import { stepKey } from '../step-key.ts';
 import type { StepContext, StepOptions } from '../types.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
 import type { Step, Turn } from './step.ts';
+import { stallOf, StepLimit } from './step-limit.ts';
 
 const DEFAULTS = { maxTries: 5, backoffMs: 1000, maxBackoffMs: 3_600_000 };
 /** The pause after an error of Cordwood that passes. */
 const OUTAGE_PAUSE_MS = 1000;
 /** A step that is too slow for its lock or its transaction would be tried forever, so further lapses are its fault. */
 const FREE_LAPSES = 3;
-/** The longest idempotency key that payment services take. */
-const MAX_KEY_LENGTH = 255;
 const INTERNAL_SPAN = 0;
 
 /** The error of a result that cannot be stored. Another attempt would only repeat the step's effect. */
@@ -61,7 +69,24 @@ export class Attempts {
 
   resume(): void {
     if (this.#step.record === undefined) this.#attempt();
-    else this.#execution.wait(this.#step, { onDue: () => this.#attempt() });
+    else this.#pause();
+  }
+
+  /** Waits for the time of the next attempt, or for a `retry`. */
+  #pause(record?: StepRecord): void {
+    const execution = this.#execution;
+    const step = this.#step;
+    const onMessage = ({ key }: { readonly key: string }): void => {
+      step.record = { ...step.record!, untilMs: execution.journal.reachedMs };
+      execution.save(step, step.record, undefined, key);
+      this.#attempt();
+    };
+    execution.wait(step, { onDue: () => this.#attempt(), onMessage }, record);
+  }
+
+  get #key(): string {
+    const { id, head, store } = this.#execution.journal;
+    return stepKey(store.workflow, id, head!.nonce, this.#step.place);
   }
 
   /** The number of the attempt that runs. */
@@ -83,7 +108,6 @@ export class Attempts {
     const execution = this.#execution;
     const { timeLimitMs } = this.#options;
     const stop = new Stop();
-    const key = keyOf(this.#context.definition.name, execution.journal.id, this.#step.place);
     const untrack = execution.track((reason) => stop.abort(reason));
     let isOver = false;
     const end = (hasFailed: boolean, outcome: unknown): void => {
@@ -104,15 +128,24 @@ export class Attempts {
     const limit =
       timeLimitMs === undefined
         ? undefined
-        : execution.timer(timeLimitMs, () => {
+        : new StepLimit(execution, timeLimitMs, () => {
             const error = jobTimeout(`the step took longer than its time limit of ${timeLimitMs} ms`);
             stop.abort(error);
             end(true, error);
           });
-    this.#invoke(new Context(key, this.#tries, stop), trace).then(
+    this.#invoke(new Context(this.#key, this.#tries, stop), trace).then(
       (value) => end(false, value),
-      (error: unknown) => end(true, error),
+      async (error: unknown) =>
+        end(true, isOver || !hasStoppedWaiting(error) ? error : await this.#blamed(error)),
     );
+  }
+
+  /** A step that has given up a call of Cordwood, as with `AbortSignal.timeout`, may only have waited for the cluster. */
+  async #blamed(error: unknown): Promise<unknown> {
+    if (isOutage(error) || isUnrecoverable(error) || (await stallOf(this.#execution.journal)) === 0)
+      return error;
+    const message = 'the step has stopped waiting for the cluster, which did not answer';
+    return withFault('unclear', new CordwoodError('TIMEOUT', message, { cause: error }));
   }
 
   /** Calls the step's function, and checks its result. */
@@ -158,11 +191,14 @@ export class Attempts {
     let turn: Turn | undefined;
     let size = 0;
     let record: StepRecord;
+    // A repeat of that write would undo the result, and the transaction would happen again.
+    if (step.saving !== undefined) await step.saving;
     try {
       record = await this.#context.transact(async (transaction) => {
         const edit = journal.editIn(transaction.attempt);
         const stored = (await edit.map.get(key)) as StepRecord | undefined;
         if (stored?.state === 'done') return stored;
+        stepKeys.set(transaction.attempt, () => this.#key);
         const value = await this.#invoke(transaction, trace);
         transaction.attempt.assertOpen();
         const bytes = this.#encode(value, (turn ??= execution.reserve(step)));
@@ -212,7 +248,7 @@ export class Attempts {
     let turn: Turn | undefined;
     const record = this.#failed(thrown, () => (turn = execution.reserve(step)));
     if (turn !== undefined) execution.save(step, record, turn);
-    else execution.wait(step, { onDue: () => this.#attempt() }, record);
+    else this.#pause(record);
     const error = thrown instanceof Unfit ? thrown.error : thrown;
     this.#context.onError(error, { id: execution.journal.id, step: step.name });
   }
@@ -313,12 +349,4 @@ class Stop {
     this.#stop ??= { reason };
     this.#controller?.abort(reason);
   }
-}
-
-/** Other systems store these keys, so they must never change. Unlike the id of a job, they are the same after a restore. */
-export function keyOf(workflow: string, id: string, place: string): string {
-  const { round, count, name } = parsePlace(place);
-  const numbers = round > 0 ? [count, round] : count > 0 ? [count] : [];
-  const key = [workflow, id, name, ...numbers].map(encodeURIComponent).join('/');
-  return key.length <= MAX_KEY_LENGTH ? key : createHash('sha256').update(key).digest('hex');
 }

@@ -7,6 +7,7 @@ import { isChildOf, RunEdit } from '../client/run-edit.ts';
 import { describeRun, failureOf } from '../errors.ts';
 import { type Parent, parsePlace, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_NAME_BYTES, MAX_VALUE_BYTES } from '../limits.ts';
+import { derivedNonce } from '../step-key.ts';
 import type { ChildOptions, RunFailure } from '../types.ts';
 import type { Execution } from './execution.ts';
 import type { Journal } from './journal.ts';
@@ -31,14 +32,14 @@ export function awaitChild(
         );
       },
     });
-  if (step.record !== undefined) {
+  if (step.record?.child !== undefined) {
     wait();
     return;
   }
   const { journal } = execution;
   const startedMs = journal.nowMs;
   execution.request(startChild(journal, step.place, child, input, options), (started) => {
-    step.record = 'state' in started ? started : { state: 'waiting', startedMs };
+    step.record = 'state' in started ? started : { ...step.record, state: 'waiting', startedMs };
     if (!('state' in started)) {
       execution.finish(step, { state: 'failed', error: started });
       return;
@@ -68,8 +69,11 @@ async function startChild(
     for (let taken = 0; ; taken++) {
       const id = options.id ?? defaultId(journal, place, taken);
       const child = new RunEdit(attempt, workflow, id);
-      const [stored, head] = await Promise.all([edit.map.get(key), child.readAnyHead()]);
-      if (stored !== undefined) return stored as StepRecord;
+      const [stored, head] = await Promise.all([
+        edit.map.get(key) as Promise<StepRecord | undefined>,
+        child.readAnyHead(),
+      ]);
+      if (stored?.child !== undefined) return stored;
       if (head !== undefined && options.id === undefined) continue;
       if (head !== undefined)
         return failureOf(
@@ -78,8 +82,20 @@ async function startChild(
             `${describeRun(workflow, id)} exists already: delete it, or give the child another id`,
           ),
         );
-      const record: StepRecord = { state: 'waiting', startedMs: journal.nowMs, child: { workflow, id } };
-      child.create(input, record.startedMs, { ...options, version }, parentAt(journal, place));
+      const tries = stored && (stored.tries ?? 1) + 1;
+      const record: StepRecord = {
+        state: 'waiting',
+        startedMs: journal.nowMs,
+        tries,
+        child: { workflow, id },
+      };
+      const nonce = derivedNonce(journal.head!.nonce, place, tries ?? 1);
+      child.create(
+        input,
+        record.startedMs,
+        { ...options, version, nonce, isChecked: schema && true },
+        parentAt(journal, place),
+      );
       edit.map.put(key, record);
       return record;
     }
@@ -97,21 +113,25 @@ function defaultId({ store, id }: Journal, place: string, taken: number): string
 }
 
 function parentAt({ store, id, head }: Journal, place: string): Parent {
-  return { workflow: store.workflow, id, startedMs: head!.startedMs, place };
+  return { workflow: store.workflow, id, nonce: head!.nonce, place };
 }
 
 /** For the retry of a parent: its child goes on from its own failed step. One that cannot is replaced by a new child. */
-export function retryChild(journal: Journal, place: string, { startedMs, child }: StepRecord): Promise<void> {
+export function retryChild(
+  journal: Journal,
+  place: string,
+  { startedMs, tries, child }: StepRecord,
+): Promise<void> {
   const key = journal.keys.steps + place;
   return journal.commit(async (edit, attempt) => {
     const own = new RunEdit(attempt, child!.workflow, child!.id);
     const head = await own.readHead();
     if (head === undefined || head.state === 'cancelled' || !isChildOf(head, parentAt(journal, place))) {
-      edit.map.delete(key);
+      edit.map.put(key, { state: 'abandoned', startedMs, tries } satisfies StepRecord);
       return;
     }
-    edit.map.put(key, { state: 'waiting', startedMs, child } satisfies StepRecord);
+    edit.map.put(key, { state: 'waiting', startedMs, tries, child } satisfies StepRecord);
     if (head.state === 'done') await own.tellParent(head);
-    else await own.retry();
+    else await own.retry([]);
   });
 }

@@ -13,6 +13,7 @@ export interface WorkerContext {
   readonly store: RunStore;
   readonly definition: Definition;
   readonly transact: Transact;
+  readonly onFailed: WorkflowWorkOptions['onFailed'];
   /** It does not throw. */
   readonly onError: NonNullable<WorkflowWorkOptions['onError']>;
 }

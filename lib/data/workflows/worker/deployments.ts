@@ -17,6 +17,7 @@ import {
   VERSIONS,
   WAKE_KEY,
 } from '../layout.ts';
+import { randomNonce } from '../step-key.ts';
 import type { WorkerContext } from './context.ts';
 import type { Journal } from './journal.ts';
 
@@ -36,7 +37,7 @@ export function announceCode({ store, definition: { version, hash }, onError }: 
       const map = new MapInTransaction<Deployed>(attempt, store.name);
       const stored = await map.get(CODE_KEY);
       if (stored?.hash === hash) return;
-      map.put(CODE_KEY, { hash, sinceMs: store.wallNow() });
+      map.put(CODE_KEY, { ...stored, hash, sinceMs: store.wallNow(), seed: stored?.seed ?? randomNonce() });
       if (stored === undefined) return;
       const upkeep = new QueueInTransaction<UpkeepJob>(attempt, upkeepName(store.workflow));
       upkeep.push({ task: 'wake' }, { key: WAKE_KEY, debounce: true });
@@ -48,10 +49,12 @@ export function announceCode({ store, definition: { version, hash }, onError }: 
     hasCompared = true;
     if (version === 0) clearInterval(timer);
   };
+  let hasReported = false;
   const tryTo = (): void =>
     void announce().catch((error: unknown) => {
-      if (isOutage(error)) return;
-      clearInterval(timer);
+      // It goes on, because somebody may grant what is missing.
+      if (isOutage(error) || hasReported) return;
+      hasReported = true;
       onError(error, {});
     });
   const timer = setInterval(tryTo, ANNOUNCE_MS).unref();

@@ -2,8 +2,9 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { MovableTimer } from '../../../util/movable-timer.ts';
 import { MAX_LEASE_MS } from '../../queues/limits.ts';
-import { placeOf, type StepKind, type StepRecord } from '../layout.ts';
+import { hasFailed, placeOf, type StepKind, type StepRecord } from '../layout.ts';
 import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
+import { ChangingNames } from './changing-names.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
 import { ResultOrder, type Step, type Turn } from './step.ts';
@@ -12,7 +13,13 @@ import { type Waiter, Waits } from './waits.ts';
 /** Why an execution is over. */
 export type Ending =
   | { readonly kind: 'done'; readonly result: unknown }
-  | { readonly kind: 'failed'; readonly error: unknown; readonly retryFrom: number }
+  | {
+      readonly kind: 'failed';
+      readonly error: unknown;
+      readonly retryFrom: number;
+      /** If a retry would repeat no step: the failed steps that the code has got over. */
+      readonly deadEnd?: readonly string[] | undefined;
+    }
   | { readonly kind: 'continued'; readonly input: unknown }
   /** All its branches wait. The records of `unsaved` must be stored with that. */
   | { readonly kind: 'parked'; readonly runAt: number; readonly unsaved: readonly Step[] }
@@ -30,6 +37,7 @@ const MIN_LINGER_MS = 20;
 /** So long may the other steps of a failed run take to finish. A retry then need not repeat them. */
 const FAILURE_GRACE_MS = 5000;
 const MAX_PARKED_RECORDS = 100;
+const MAX_NAMED_FAILURES = 10;
 
 /**
  * One call of a workflow's code, from a worker's take of the run until the run ends or only waits. The code is never
@@ -43,6 +51,7 @@ export class Execution {
   readonly ended: Promise<Ending>;
   /** Whether the function of a step is being called. */
   isInStep = false;
+  readonly names: ChangingNames = new ChangingNames();
   readonly #results: ResultOrder;
   readonly #inbox: Inbox;
   readonly #waits: Waits;
@@ -62,6 +71,9 @@ export class Execution {
   /** The order of the last result that the code has got, and of the last one before it asked for another step. */
   #lastOrder = 0;
   #survivedOrder = 0;
+  /** The order of the last failure that the code has got, and the names of the first ones. */
+  #failedOrder = 0;
+  readonly #failedNames: string[] = [];
   #timer: { readonly at: MovableTimer; readonly dueMs: number } | undefined;
   /** Since when the run does nothing but hold its job, and for how long it has done so before. */
   #heldSince: number | undefined;
@@ -131,6 +143,7 @@ export class Execution {
     const place = placeOf(journal.head!.round ?? 0, kind, count, name);
     const record = journal.records.get(place);
     if (record === undefined) this.#checkLimits();
+    if (record === undefined && journal.records.size > 0) this.names.noteNew(name);
     const promise = new Promise<Result>((resolve, reject) => {
       if (this.#ending !== undefined) return;
       const handOver = (ended: StepRecord): void => {
@@ -175,8 +188,12 @@ export class Execution {
   }
 
   /** Stores the end of a step, and deletes the message that has brought it. Its value must be in its stored form. */
-  finish(step: Step, fields: Omit<StepRecord, 'order' | 'startedMs'>, messageKey?: string): void {
-    const turn = this.reserve(step);
+  finish(
+    step: Step,
+    fields: Omit<StepRecord, 'order' | 'startedMs'>,
+    messageKey?: string,
+    turn: Turn = this.reserve(step),
+  ): void {
     const record = { ...step.record!, ...fields, endedMs: this.journal.nowMs, order: turn.order };
     this.save(step, record, turn, messageKey);
   }
@@ -247,7 +264,9 @@ export class Execution {
 
   /** Fails the run. A retry must not repeat a step that the code has followed with others: a refund may be among them. */
   fail(error: unknown): void {
-    this.end({ kind: 'failed', error, retryFrom: this.#survivedOrder + 1 });
+    const isDeadEnd = this.#failedOrder > 0 && this.#failedOrder <= this.#survivedOrder;
+    const deadEnd = isDeadEnd ? this.#failedNames : undefined;
+    this.end({ kind: 'failed', error, retryFrom: this.#survivedOrder + 1, deadEnd });
   }
 
   end(ending: Ending): void {
@@ -302,9 +321,16 @@ export class Execution {
     }
     this.#release();
     this.#lastOrder = turn.order;
+    if (hasFailed(turn.record!)) this.#noteFailure(turn);
     this.#planTurn();
     turn.step.handOver(turn.record!);
   };
+
+  #noteFailure({ order, step: { name } }: Turn): void {
+    const names = this.#failedNames;
+    this.#failedOrder = order;
+    if (names.length < MAX_NAMED_FAILURES && !names.includes(name)) names.push(name);
+  }
 
   #whenBlocked(): void {
     const waits = this.#waits;

@@ -10,13 +10,12 @@ const WAIT_MS = 5000;
 
 type Received = Entry<Message> & { readonly number: number };
 
-/** The events of a run and the ends of its children, as far as its worker has heard of them. */
+/** The messages of a run, as far as its worker has heard of them. */
 export class Inbox {
   readonly #journal: Journal;
   /** By name, the oldest first. */
   readonly #events = new Map<string, Received[]>();
-  /** By the place of their step. */
-  readonly #children = new Map<string, Received>();
+  readonly #byPlace = new Map<string, Received>();
   /** All messages up to this revision are known. */
   #revision = 0;
   #count = 0;
@@ -37,10 +36,10 @@ export class Inbox {
     return oldest !== undefined && oldest[0]!.value.sentMs <= latestMs ? oldest.shift() : undefined;
   }
 
-  takeChild(place: string): Entry<Message> | undefined {
-    const end = this.#children.get(place);
-    this.#children.delete(place);
-    return end;
+  takeFor(place: string): Entry<Message> | undefined {
+    const message = this.#byPlace.get(place);
+    this.#byPlace.delete(place);
+    return message;
   }
 
   async read(): Promise<void> {
@@ -88,7 +87,7 @@ export class Inbox {
     for (const entry of news) {
       const { event, place } = entry.value;
       const received = { ...entry, number: this.#count++ };
-      if (place !== undefined) this.#children.set(place, received);
+      if (place !== undefined) this.#byPlace.set(place, received);
       else if (event === undefined) continue;
       else if (this.#events.has(event)) this.#events.get(event)!.push(received);
       else this.#events.set(event, [received]);

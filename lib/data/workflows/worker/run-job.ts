@@ -1,16 +1,19 @@
+import { badArgument } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { call } from '../../../client/part-calls.ts';
+import { call, unlessNotFound } from '../../../client/part-calls.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
 import { isOutage, UnrecoverableError } from '../../queues/client/failure.ts';
-import type { JobDetails } from '../../queues/client/job-types.ts';
+import type { JobDetails, JobInfo } from '../../queues/client/job-types.ts';
 import type { Job } from '../../queues/client/job.ts';
 import { Queues } from '../../queues/operations.ts';
 import { cancelChildren, clearInPieces } from '../client/run-changes.ts';
 import type { RunEdit } from '../client/run-edit.ts';
-import { describeFailure, failureOf, StepError } from '../errors.ts';
+import { infoOf } from '../client/run-reads.ts';
+import { adviceAtDeadEnd, describeFailure, failureOf, StepError } from '../errors.ts';
 import { FORMAT, hasFailed, type Head, parsePlace, type RunJob, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
+import { checkArrival } from './arrivals.ts';
 import { retryChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import { isForNewerCode, wakeTime } from './deployments.ts';
@@ -25,6 +28,10 @@ const MAX_ABANDONED = 100;
 const RESET_AT_ONCE = 500;
 /** Fewer than a transaction may clear. */
 const CLEARED_AT_ONCE = 5000;
+/** Calls of `onFailed` that hang must not keep the slots in which parents are told of their children. */
+const REPORT_LIMIT_MS = 300_000;
+/** No failed step is repeated. */
+const NONE = Number.MAX_SAFE_INTEGER;
 
 /**
  * Handles one job of a run. It settles the job itself, mostly in a transaction, or throws. If it merely returned, the worker
@@ -36,9 +43,11 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
       'this is not the job of a run: start runs with workflow.start, not with push',
     );
   const journal = new Journal(context.store, job);
+  let isRetry = false;
   for (;;) {
     await journal.load();
     const { head } = journal;
+    isRetry ||= head?.retryFrom !== undefined;
     if (head !== undefined && head.format !== FORMAT) return job.giveBack(NEWER_FORMAT_MS);
     if (head?.state === 'failed' && head.failedJob === undefined) {
       // It has been restored from a backup, and no alert would know of it.
@@ -48,14 +57,61 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
     if (head?.state === 'failed' && head.failedJob === job.id) {
       if (!(await wasRetried(journal))) return bury(job, head);
       await changeHead(journal, (edit) => edit.reopen(head));
+    } else if (head?.state === 'failed' && (await hasLostItsJob(journal, head))) {
+      await changeHead(journal, (edit) => edit.replaceHead(head, { ...head, failedJob: job.id }));
+      return bury(job, head);
     } else if (head?.state !== 'running') return job.ack();
     else if (await isForNewerCode(context, journal)) return job.giveBack(NEWER_CODE_MS);
     else if (!(await prepare(context, journal, head))) break;
   }
+  const refusal = await checkInput(context, journal);
+  if (refusal !== null) return conclude(context, journal, refusal);
   const execution = new Execution(journal);
   const { code, schema } = context.definition;
   execution.run(() => code!(new Run(context, execution), typed(schema, journal.input)));
-  await conclude(context, journal, await execution.ended);
+  const ending = await execution.ended;
+  if (ending.kind !== 'broken') warnOfNames(context, execution);
+  await conclude(context, journal, ending, isRetry);
+}
+
+/** If a worker dies just before it fails the job, a wake-up that has come meanwhile replaces that. */
+async function hasLostItsJob(journal: Journal, { failedJob: id }: Head): Promise<boolean> {
+  if (id === undefined) return false;
+  const { calls, name } = journal.store;
+  const read = (): Promise<unknown> =>
+    call<JobInfo>(calls, Queues.job, { name, id }, undefined).catch(unlessNotFound);
+  return (await journal.insist(read)) === undefined;
+}
+
+/** Returns the failure of a run whose input does not fit; null if it does. A new schema leaves runs alone that have begun. */
+async function checkInput(
+  { definition: { schema, label } }: WorkerContext,
+  journal: Journal,
+): Promise<Ending | null> {
+  const head = journal.head!;
+  if (schema === undefined || head.isChecked === true || journal.steps > 0) return null;
+  let input: unknown;
+  try {
+    input = await checkArrival(schema, journal.input, label);
+    checkSize('the input of a run', encodeValue(input), MAX_VALUE_BYTES);
+  } catch (error) {
+    return { kind: 'failed', error, retryFrom: NONE };
+  }
+  await changeHead(journal, (edit) => {
+    edit.replaceHead(head, { ...head, isChecked: true });
+    edit.putInput(input);
+  });
+  await journal.load();
+  return null;
+}
+
+function warnOfNames({ onError }: WorkerContext, { names, journal }: Execution): void {
+  const [step, before] = names.find(journal.records.keys()) ?? [];
+  if (step === undefined) return;
+  const message =
+    `the step ${JSON.stringify(step)} seems to have been ${JSON.stringify(before)} in an earlier replay. ` +
+    'A name with the time or a random number in it makes a step run again in each replay: give it a fixed one';
+  onError(badArgument(new TypeError(message)), { id: journal.id, step });
 }
 
 /** Whether an operator has retried the failed job. Otherwise its worker has stopped just before it could fail the job. */
@@ -122,7 +178,12 @@ function changeHead(journal: Journal, change: (edit: RunEdit) => void): Promise<
 }
 
 /** Stores how an execution has ended, and settles the job. */
-async function conclude(context: WorkerContext, journal: Journal, ending: Ending): Promise<void> {
+async function conclude(
+  context: WorkerContext,
+  journal: Journal,
+  ending: Ending,
+  isRetry = false,
+): Promise<void> {
   const { job, keys, store, id } = journal;
   const head = journal.head!;
   switch (ending.kind) {
@@ -143,9 +204,13 @@ async function conclude(context: WorkerContext, journal: Journal, ending: Ending
     case 'failed': {
       const { error, retryFrom } = ending;
       if (isOutage(error)) throw error;
-      const failed = { error: failureOf(error), failedJob: job.id, retryFrom };
+      const deadEnd = ending.deadEnd && { code: context.definition.hash, steps: ending.deadEnd };
+      let failure = failureOf(error);
+      if (isRetry && deadEnd !== undefined)
+        failure = { ...failure, message: `${failure.message} (${adviceAtDeadEnd(deadEnd.steps)})` };
+      const failed = { error: failure, failedJob: job.id, retryFrom, deadEnd };
       await changeHead(journal, (edit) =>
-        endRun(context, edit, head, { state: 'failed', endedMs: journal.nowMs, ...failed }),
+        failRun(context, edit, id, head, journal.input, { endedMs: journal.nowMs, ...failed }),
       );
       if (!(error instanceof StepError)) context.onError(error, { id });
       return bury(job, { ...head, ...failed });
@@ -172,14 +237,14 @@ async function conclude(context: WorkerContext, journal: Journal, ending: Ending
         if (schema !== undefined)
           input = await sendChecked(schema, [input], label, async ([checked]) => checked);
       } catch (error) {
-        return conclude(context, journal, { kind: 'failed', error, retryFrom: Number.MAX_SAFE_INTEGER });
+        return conclude(context, journal, { kind: 'failed', error, retryFrom: NONE });
       }
       const fault = faultOf('the input of a run', input);
       if (fault !== null) return conclude(context, journal, fault);
       if (journal.openChildren > 0) await journal.insist(() => cancelChildren(store, id, head));
       const { round = 0 } = head;
       return changeHead(journal, (edit) => {
-        edit.replaceHead(head, { ...head, round: round + 1 });
+        edit.replaceHead(head, { ...head, round: round + 1, isChecked: true });
         edit.putInput(input);
         // The next execution removes a journal that is too long for this.
         if (journal.steps <= CLEARED_AT_ONCE) edit.map.clear(`${keys.steps}${round}/`);
@@ -198,19 +263,34 @@ function faultOf(what: string, value: unknown): Ending | null {
     if (encodeValue([value]).length > MAX_VALUE_BYTES) checkSize(what, encodeValue(value), MAX_VALUE_BYTES);
     return null;
   } catch (error) {
-    return { kind: 'failed', error, retryFrom: Number.MAX_SAFE_INTEGER };
+    return { kind: 'failed', error, retryFrom: NONE };
   }
 }
 
-/** The children of a failed run go on, because a retry would wait for them again. */
-export function endRun(
+/** The children of a failed run go on, because a retry would wait for them again. Its report is part of the commit. */
+export function failRun(
+  context: WorkerContext,
+  edit: RunEdit,
+  id: string,
+  head: Head,
+  input: unknown,
+  end: Partial<Head> & { readonly endedMs: number },
+): void {
+  const info = infoOf(id, endRun(context, edit, head, { ...end, state: 'failed' }), input);
+  edit.upkeep.push({ task: 'report', run: id, info }, { timeLimitMs: REPORT_LIMIT_MS });
+}
+
+/** Returns the new head. */
+function endRun(
   { definition }: WorkerContext,
   edit: RunEdit,
   head: Head,
   end: Partial<Head> & { readonly endedMs: number },
   hasChildren = false,
-): void {
-  edit.replaceHead(head, { ...head, ...end, endedMs: Math.max(end.endedMs, head.startedMs) });
+): Head {
+  const ended = { ...head, ...end, endedMs: Math.max(end.endedMs, head.startedMs) };
+  edit.replaceHead(head, ended);
   if (hasChildren || head.parent !== undefined) edit.plan('close');
   else edit.plan('expire', definition.keepMs);
+  return ended;
 }

@@ -13,10 +13,12 @@ import { asSchema } from '../../../util/standard-schema.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import { MAX_DELAY_MS, MAX_LEASE_MS } from '../../queues/limits.ts';
 import { checkStart, Definition, START_RULES } from '../client/definition.ts';
-import { StepError } from '../errors.ts';
-import type { StepKind, StepRecord } from '../layout.ts';
+import type { Entry } from '../client/run-store.ts';
+import { failureOf, StepError } from '../errors.ts';
+import type { Message, StepKind, StepRecord } from '../layout.ts';
 import { checkName } from '../limits.ts';
 import type { ChildOptions, EventOptions, StepOptions } from '../types.ts';
+import { checkArrival } from './arrivals.ts';
 import { Attempts, NestedStep } from './attempts.ts';
 import { awaitChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
@@ -169,8 +171,12 @@ export class Run {
     for (const event of events) definition.eventSchema(event);
     checkOptions(options, { timeoutMs: delay });
     const { timeoutMs } = options;
-    const outcomeOf = ({ event, value }: StepRecord): unknown =>
-      event === undefined ? undefined : shape(event, typed(definition.schemaOfReceived(event), value));
+    const outcomeOf = (record: StepRecord): unknown => {
+      const { event } = record;
+      return event === undefined
+        ? undefined
+        : shape(event, typed(definition.schemaOfReceived(event), valueOf(name, record)));
+    };
     return this.#begin('event', name, outcomeOf, (step) => {
       const stored = step.record;
       const startedMs = stored?.startedMs ?? execution.journal.nowMs;
@@ -184,12 +190,27 @@ export class Run {
         step,
         {
           onDue: () => execution.finish(step, { state: 'timedOut' }),
-          onMessage: ({ key, value: { event, value } }) =>
-            execution.finish(step, { state: 'done', event, value }, key),
+          onMessage: (message) => this.#accept(step, message),
         },
         isSame ? undefined : { state: 'waiting', startedMs, untilMs, events },
       );
     });
+  }
+
+  /** An event that does not fit its schema fails the wait, in whose record it can still be seen. */
+  #accept(step: Step, { key, value: { event, value, isChecked } }: Entry<Message>): void {
+    const execution = this.#execution;
+    const schema = isChecked === true ? undefined : this.#context.definition.schemaOfReceived(event!);
+    const turn = execution.reserve(step);
+    if (schema === undefined) {
+      execution.finish(step, { state: 'done', event, value }, key, turn);
+      return;
+    }
+    const outcome = checkArrival(schema, value, `the event ${JSON.stringify(event)}`).then(
+      (checked) => ({ state: 'done', event, value: checked }) as const,
+      (error: unknown) => ({ state: 'failed', event, value, error: failureOf(error) }) as const,
+    );
+    execution.request(outcome, (fields) => execution.finish(step, fields, key, turn));
   }
 
   #begin<Result>(

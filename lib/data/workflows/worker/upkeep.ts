@@ -1,48 +1,109 @@
 import { randomUUID } from 'node:crypto';
-import { call } from '../../../client/part-calls.ts';
+import { typed } from '../../../util/schema-types.ts';
+import { isOutage, reasonOf } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
-import type { JobInfo } from '../../queues/client/job-types.ts';
+import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Job } from '../../queues/client/job.ts';
 import type { OnFailed } from '../../queues/client/worker/failed-jobs.ts';
-import { Queues } from '../../queues/operations.ts';
+import { QueueOp } from '../../queues/operations.ts';
 import { cancelChildren, removeRun } from '../client/run-changes.ts';
-import { getRun } from '../client/run-reads.ts';
 import { cut } from '../errors.ts';
-import { FORMAT, type Head, listKey, type RunJob, RunKeys, type UpkeepJob, upkeepKey } from '../layout.ts';
+import {
+  CODE_KEY,
+  type Deployed,
+  FORMAT,
+  type Head,
+  listKey,
+  type RunJob,
+  RunKeys,
+  type UpkeepJob,
+  upkeepKey,
+  upkeepName,
+} from '../layout.ts';
+import { derivedNonce } from '../step-key.ts';
 import type { RunInfo } from '../types.ts';
 import type { WorkerContext } from './context.ts';
 import { wakeRuns } from './deployments.ts';
 import { RunLost } from './journal.ts';
-import { endRun } from './run-job.ts';
+import { mendRuns } from './lost-jobs.ts';
+import { failRun } from './run-job.ts';
 
 /* What the workers of a workflow do besides carrying out its code. */
 
 const NEWER_FORMAT_MS = 5000;
+/** A task that has failed is repeated after half the time for which it has been failing, within these bounds. */
+const MIN_PAUSE_MS = 1000;
+const MAX_PAUSE_MS = 60_000;
+const REPORT_AGAIN_MS = 30_000;
 
+/** No task fails permanently, whatever is wrong: without it, a parent would wait forever. */
 export async function handleUpkeep(context: WorkerContext, job: Job<UpkeepJob>): Promise<void> {
-  const { value } = job;
+  if (typeof (job.value as Partial<UpkeepJob> | null)?.task !== 'string') return;
   try {
-    if (value.task === 'start') {
-      await startScheduled(context, job, value.schedule, value.input);
-      return;
-    }
-    if (value.task === 'wake') {
-      await wakeRuns(context, job, value.after);
-      return;
-    }
-    const isKnown = ['close', 'expire'].includes(value.task);
-    const { entries } = await context.store.page<Head>(new RunKeys(value.run).head, undefined, 1);
-    const head = entries[0]?.value;
-    if (!isKnown || (head !== undefined && head.format !== FORMAT)) {
-      await job.giveBack(NEWER_FORMAT_MS);
-      return;
-    }
-    if (head === undefined || head.state === 'running') return;
-    const found = { id: value.run, head, revision: entries[0]!.revision };
-    await (value.task === 'close' ? close : expire)(context, job, found);
+    await carryOut(context, job);
   } catch (error) {
     // The run has changed meanwhile, as by a retry. If the job is still wanted, it will see that.
-    throw hasCode(error, 'CONFLICT', 'NOT_FOUND') ? new RunLost(error) : error;
+    if (hasCode(error, 'CONFLICT', 'NOT_FOUND')) throw new RunLost(error);
+    if (isOutage(error)) throw error;
+    const { calls } = context.store;
+    const details = await new JobQueue(calls, job.queueName).inspect(job.id);
+    const failingMs = (details?.attempts.at(-1)?.startedMs ?? 0) - (details?.attempts[0]?.startedMs ?? 0);
+    await postpone(context, job, error, Math.min(Math.max(failingMs >> 1, MIN_PAUSE_MS), MAX_PAUSE_MS));
+  }
+}
+
+async function postpone(
+  { onError }: WorkerContext,
+  job: Job<UpkeepJob>,
+  error: unknown,
+  delayMs: number,
+): Promise<void> {
+  onError(error, { id: 'run' in job.value ? job.value.run : undefined });
+  await job.settle(QueueOp.giveBack, [delayMs, reasonOf(error)]);
+}
+
+/** Returns the `onFailed` of the upkeep's queue. Its jobs can still use up their attempts, in workers that crash. */
+export function reviveUpkeep({ store }: WorkerContext): OnFailed<UpkeepJob> {
+  const queue = new JobQueue(store.calls, upkeepName(store.workflow));
+  return ({ id }) =>
+    queue.retry(id).catch(async (error: unknown) => {
+      // A later job has taken over its task.
+      if (hasCode(error, 'CONFLICT')) await queue.cancel(id);
+      else if (!hasCode(error, 'NOT_FOUND')) throw error;
+    });
+}
+
+async function carryOut(context: WorkerContext, job: Job<UpkeepJob>): Promise<void> {
+  const { value } = job;
+  switch (value.task) {
+    case 'start':
+      return startScheduled(context, job, value);
+    case 'wake':
+      return wakeRuns(context, job, value.after);
+    case 'mend':
+      return mendRuns(context, job, value.after);
+    case 'report':
+      return report(context, job, value.info);
+    case 'close':
+    case 'expire': {
+      const [entry] = (await context.store.page<Head>(new RunKeys(value.run).head, undefined, 1)).entries;
+      if (entry === undefined) return;
+      const { value: head, revision } = entry;
+      if (head.format !== FORMAT) return job.giveBack(NEWER_FORMAT_MS);
+      if (head.state === 'running') return;
+      const isClosing = value.task === 'close' && head.isRemoved !== true;
+      return (isClosing ? close : expire)(context, job, { id: value.run, head, revision });
+    }
+    default:
+      return job.giveBack(NEWER_FORMAT_MS);
+  }
+}
+
+async function report(context: WorkerContext, job: Job<UpkeepJob>, run: RunInfo): Promise<void> {
+  try {
+    await context.onFailed?.({ ...run, input: typed(context.definition.schema, run.input) });
+  } catch (error) {
+    await postpone(context, job, error, REPORT_AGAIN_MS);
   }
 }
 
@@ -87,41 +148,38 @@ async function expire({ store }: WorkerContext, job: Job, { id, head, revision }
   if (!isRemoved) await removeRun(store, id, undefined, (edit) => edit.requireJob(job));
 }
 
-function startScheduled({ store }: WorkerContext, job: Job, schedule: string, input: unknown): Promise<void> {
+function startScheduled(
+  { store, definition: { version } }: WorkerContext,
+  job: Job,
+  { schedule, input, isChecked }: UpkeepJob & { readonly task: 'start' },
+): Promise<void> {
   const id = `${schedule}:${job.dueMs === undefined ? randomUUID() : new Date(job.dueMs).toISOString()}`;
   return store.edit(id, async (edit) => {
-    await edit.start(input, store.wallNow(), {});
+    const seed = ((await edit.map.get(CODE_KEY)) as Deployed | undefined)?.seed;
+    const nonce = seed === undefined ? undefined : derivedNonce(seed, id);
+    await edit.start(input, store.wallNow(), { version, nonce, isChecked });
     edit.upkeep.ack(job, undefined);
   });
 }
 
 /** Returns the `onFailed` of the runs' queue. A job that has failed without its run has used up its attempts in crashes. */
-export function onFailedJob(
-  context: WorkerContext,
-  onFailed: ((run: RunInfo) => unknown) | undefined,
-): OnFailed<RunJob> {
+export function onFailedJob(context: WorkerContext): OnFailed<RunJob> {
   const { store } = context;
   return async ({ id: jobId, value, reason }) => {
     const id = (value as Partial<RunJob> | null)?.run;
     if (typeof id !== 'string') return;
-    const isItsJob = await store.edit(id, async (edit) => {
+    await store.edit(id, async (edit) => {
       const head = await edit.readHead();
-      if (head?.state === 'failed' && head.failedJob === jobId) return true;
-      const fields = { name: store.name, id: jobId };
-      const job = await call<JobInfo>(store.calls, Queues.job, fields, undefined).catch((error: unknown) => {
-        if (!hasCode(error, 'NOT_FOUND')) throw error;
-      });
-      if (job?.state !== 'failed') return false;
+      if (head?.state === 'failed' && head.failedJob === jobId) return;
+      if ((await new JobQueue(store.calls, store.name).job(jobId))?.state !== 'failed') return;
       if (head?.state !== 'running') {
         edit.runs.cancel(jobId);
-        return false;
+        return;
       }
+      const input = await edit.map.get(edit.keys.input);
       const error = { name: 'Error', message: cut(`no worker could carry out the run: ${reason}`, 1300) };
       edit.runs.cancel(id);
-      endRun(context, edit, head, { state: 'failed', endedMs: store.wallNow(), error, failedJob: jobId });
-      return true;
+      failRun(context, edit, id, head, input, { endedMs: store.wallNow(), error, failedJob: jobId });
     });
-    const run = isItsJob && onFailed !== undefined ? await getRun(store, id) : undefined;
-    if (run?.state === 'failed') await onFailed!(run);
   };
 }

@@ -51,11 +51,11 @@ export class Waits {
     const due: [Step, Waiter][] = [];
     const received: [Step, Waiter, Entry<Message>][] = [];
     for (const [step, waiter] of this.#all) {
-      const { events, child, untilMs = Infinity } = step.record!;
+      const { events, untilMs = Infinity } = step.record!;
       const isDue = untilMs <= reachedMs;
       const message = events
         ? this.#inbox.takeEvent(events, isDue ? untilMs : Infinity)
-        : child && this.#inbox.takeChild(step.place);
+        : this.#inbox.takeFor(step.place);
       if (message !== undefined) received.push([step, waiter, message]);
       else if (isDue) due.push([step, waiter]);
       else {

@@ -19,8 +19,9 @@ import type { WorkflowWorkOptions } from '../types.ts';
 import type { Transact, WorkerContext } from './context.ts';
 import { announceCode } from './deployments.ts';
 import { RunLost } from './journal.ts';
+import { watchJobs } from './lost-jobs.ts';
 import { handleRunJob } from './run-job.ts';
-import { handleUpkeep, onFailedJob } from './upkeep.ts';
+import { handleUpkeep, onFailedJob, reviveUpkeep } from './upkeep.ts';
 
 const CONCURRENCY = 16;
 const RULES: Rules<WorkflowWorkOptions> = {
@@ -58,12 +59,13 @@ export async function workOnRuns(
     store,
     definition,
     transact,
+    onFailed,
+    // If that ended the worker, a run whose error cannot be logged would end each worker in turn.
     onError: (error, where) => {
-      try {
-        onError(error, where);
-      } catch (thrown) {
-        fail(thrown);
-      }
+      const tell: (...given: Parameters<typeof onError>) => unknown = onError;
+      new Promise((resolve) => resolve(tell(error, where))).catch((thrown: unknown) =>
+        warner(store.workflow)(new AggregateError([thrown, error], 'onError has thrown'), where),
+      );
     },
   };
   const onJobError = (error: unknown, { value }: Job): void => {
@@ -73,22 +75,25 @@ export async function workOnRuns(
   };
   const common = { leaseMs, closeGraceMs, signal, onError: onJobError };
   const endAnnouncing = announceCode(context);
+  const endWatching = watchJobs(context);
   await Promise.all([
     new JobQueue<RunJob>(store.calls, store.name)
       .work((job) => handleRunJob(context, job), {
         ...common,
         concurrency,
-        onFailed: onFailedJob(context, onFailed),
+        onFailed: onFailedJob(context),
       })
       .catch(fail),
     new JobQueue<UpkeepJob>(store.calls, upkeepName(store.workflow))
       .work((job) => handleUpkeep(context, job), {
         ...common,
         concurrency: Math.max(concurrency, CONCURRENCY),
+        onFailed: reviveUpkeep(context),
       })
       .catch(fail),
   ]);
   endAnnouncing();
+  endWatching();
   if (failure !== undefined) throw failure.error;
 }
 

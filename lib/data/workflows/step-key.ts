@@ -1,0 +1,26 @@
+import { createHash, randomUUID } from 'node:crypto';
+import { parsePlace } from './layout.ts';
+
+/* Other systems store the keys of steps, so nothing here may ever change. */
+
+/** The longest idempotency key that payment services take. */
+const MAX_KEY_LENGTH = 255;
+/** In hexadecimal digits. It only has to differ among runs with the same workflow and id. */
+const NONCE_LENGTH = 12;
+
+export function randomNonce(): string {
+  return randomUUID().slice(-NONCE_LENGTH);
+}
+
+/** For a start that a restore makes happen again, such as that of a child. Its steps must get the keys that they had. */
+export function derivedNonce(...parts: readonly (string | number)[]): string {
+  return createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, NONCE_LENGTH);
+}
+
+/** Returns the idempotency key of a step. */
+export function stepKey(workflow: string, id: string, nonce: string, place: string): string {
+  const { round, count, name } = parsePlace(place);
+  const numbers = round > 0 ? [count, round] : count > 0 ? [count] : [];
+  const key = `${[workflow, id, name, ...numbers].map(encodeURIComponent).join('/')}@${nonce}`;
+  return key.length <= MAX_KEY_LENGTH ? key : createHash('sha256').update(key).digest('hex');
+}
