@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has damaged data that no other node can supply'
           description: cordwood explain names it. Overwrite or remove it.
+      - alert: CordwoodAnswersDiffer
+        expr: cordwood_answers_differ == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} and another node have answered the same commands differently'
+          description: cordwood explain names the command. Make a backup at the leader before you restart a node.
       - alert: CordwoodMemoryLow
         expr: cordwood_memory_fill_ratio > 0.8
         for: 5m

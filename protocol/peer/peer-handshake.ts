@@ -34,11 +34,13 @@ export const PeerFeature = {
   repair: 'repair',
   /** The node understands the flags of a `report` about the workers in the sender's process. */
   workers: 'workers',
+  /** The node has the option `holdVersion`. */
+  holdsVersion: 'holdsVersion',
 } as const;
 
-/** The features that every node of this version announces. Only `tls` depends on its settings. */
+/** The features that every node of this version announces. The others depend on its settings. */
 export const STANDARD_PEER_FEATURES: readonly string[] = Object.values(PeerFeature).filter(
-  (feature) => feature !== PeerFeature.tls,
+  (feature) => feature !== PeerFeature.tls && feature !== PeerFeature.holdsVersion,
 );
 
 /** How each side of a connection between nodes introduces itself. */

@@ -95,6 +95,7 @@ const CASES: Readonly<Record<string, Cases>> = {
     },
   },
   CordwoodDataLost: gauge('pages_lost', from(NOW, 1), 0),
+  CordwoodAnswersDiffer: gauge('answers_differ', from(25, 1), from(NOW, 1)),
   CordwoodMemoryLow: gauge('memory_fill_ratio', 0.9, from(28, 0.9, 0.7)),
   CordwoodMemoryFull: gauge('memory_full', from(NOW, 1), 0),
   CordwoodSnapshotsFail: {

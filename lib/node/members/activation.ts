@@ -1,5 +1,6 @@
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { PeerFeature, STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import { versionsOf } from '../../machine/questions.ts';
@@ -56,8 +57,8 @@ type ActivationDeps = Pick<
  *
  * The first leader of a new cluster activates everything. An upgraded cluster may still go back, so it activates a
  * feature only when a command needs it or an operator asks, and only while all members that were ever met are connected
- * and have it. The version of a defined machine begins by itself as soon as they all have it, unless `holdVersion`
- * is set.
+ * and have it. The version of a defined machine begins by itself as soon as they all have it, unless one of them
+ * has `holdVersion`.
  */
 export class Activation {
   readonly #deps: ActivationDeps;
@@ -110,7 +111,7 @@ export class Activation {
         ({ id }) => id !== own && (this.#lacks(id, feature) || (!connected.has(id) && this.#wasMet(id))),
       );
     const due = this.#versions.filter((feature) => !isHeldBack(feature));
-    if (due.length === 0) return null;
+    if (due.length === 0 || this.#holdsVersion) return null;
     // In one entry, so that no command of the new version finds its timers missing.
     const timers =
       this.#deps.machine.featureOf === undefined ? this.#missing.filter((one) => !isHeldBack(one)) : [];
@@ -120,9 +121,17 @@ export class Activation {
 
   /** Whether `feature` waits for an operator: a new version, and the timers that may have come with it. */
   #isHeld(feature: string): boolean {
-    const { machine, options } = this.#deps;
+    const { machine } = this.#deps;
     const isWithVersion = machine.featureOf === undefined && (feature === TIMERS || feature === REVISIONS);
-    return options.holdVersion && this.#isAhead && (isVersion(feature) || isWithVersion);
+    return this.#isAhead && (isVersion(feature) || isWithVersion) && this.#holdsVersion;
+  }
+
+  get #holdsVersion(): boolean {
+    const { core, options, registry } = this.#deps;
+    return (
+      options.holdVersion ||
+      core.config.members.some(({ id }) => registry.supports(id, PeerFeature.holdsVersion))
+    );
   }
 
   #wasMet(id: NodeId): boolean {
@@ -319,4 +328,9 @@ export class Activation {
 function isCommitted(core: RaftCore, { features = [] }: Config): boolean {
   const active = core.config.features ?? [];
   return core.configIndex <= core.commitIndex && features.every((feature) => covers(active, feature));
+}
+
+/** The features that a node names in its handshakes, apart from `tls`. */
+export function announcedFeatures(features: readonly string[], holdVersion = false): string[] {
+  return [...features, ...STANDARD_PEER_FEATURES, ...(holdVersion ? [PeerFeature.holdsVersion] : [])];
 }

@@ -139,8 +139,8 @@ export interface NodeOptions {
   readonly leaseReads?: boolean | undefined;
   /**
    * Holds back a new `version` of the machine until `admin.activateFeatures()` or `cordwood activate`. Until then the new
-   * code runs with the old `meta.version`, and every node can go back. The leader's option counts, so set it on all
-   * nodes. Default false: a version begins as soon as all members run it.
+   * code runs with the old `meta.version`, and every node can go back. One member that has the option is
+   * enough. Default false: a version begins as soon as all members run it.
    */
   readonly holdVersion?: boolean | undefined;
   /**

@@ -1,7 +1,7 @@
 import { formatAddress, isSameAddress, parseAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
-import { type PeerRefusal, STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
+import type { PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { DataDirectory } from '../../log/directory/data-directory.ts';
 import { createTcpTransport, type TcpTransport } from '../../transport/tcp-transport.ts';
@@ -10,6 +10,7 @@ import type { TcpTransportOptions } from '../../transport/transport-options.ts';
 import type { PeerPolicy, TransportEvents } from '../../transport/transport.ts';
 import { shellCommand } from '../../util/text.ts';
 import { announce } from '../auto-id/joining-nodes.ts';
+import { announcedFeatures } from '../members/activation.ts';
 import { listenEverywhere } from '../options/listen-place.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { isSameList, listText } from '../peers/cluster-list.ts';
@@ -52,7 +53,7 @@ export async function connectPeers(
       clientAddress: resolved.clientAddress,
       peerAddress: resolved.peerAddress,
       priority: resolved.priority,
-      features: [...resolved.features, ...STANDARD_PEER_FEATURES],
+      features: announcedFeatures(resolved.features, resolved.holdVersion),
       leaseMs: resolved.leaseReads ? Math.floor(resolved.electionTimeoutMs) : 0,
     },
     events: {

@@ -101,6 +101,7 @@ export class NodeView {
         verifiedMs: log.stats.verifiedMs ?? 0,
         ...this.#node.pageRepair.counts,
         catchUpBytes: catchUpBytesOf(this.#node),
+        answersDiffer: [...this.#node.answers.findings()].length > 0,
       },
       ...countsOf(state.machine),
       ...this.#node.services.metrics(),

@@ -167,4 +167,6 @@ export interface IntegrityStatus {
   readonly rewinds: number;
   /** The free space that the node needs to receive a copy of all data; 0 if it is the only member. */
   readonly catchUpBytes: number;
+  /** Whether the node has the finding `ANSWERS_DIFFER`. */
+  readonly answersDiffer: boolean;
 }

@@ -142,6 +142,11 @@ function describeIntegrity(to: MetricSink, status: IntegrityStatus): void {
     'All data of this time has been checked since; 0: not yet.',
     status.verifiedMs / 1000,
   );
+  to.gauge(
+    'cordwood_answers_differ',
+    '1: its state differs from that of a peer.',
+    Number(status.answersDiffer),
+  );
   to.gauge('cordwood_pages_damaged', 'Pages that cannot be read.', status.damagedPages);
   to.gauge('cordwood_pages_lost', 'Pages that no node can read.', status.lostPages);
   to.counter(

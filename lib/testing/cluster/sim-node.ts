@@ -7,6 +7,7 @@ import { DirectPageDevice } from '../../log/pages/direct-page-device.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import type { Environment, OpenEnvironment } from '../../node/start/bootstrap.ts';
 import { RaftNode } from '../../built-in/node.ts';
+import { announcedFeatures } from '../../node/members/activation.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CoreChecker, SafetyViolation, type CheckedNode } from '../checks/core-checker.ts';
 import { type ModelDisk, ModelLog } from '../checks/model-log.ts';
@@ -18,7 +19,6 @@ import { DATA_PATH, SimStorage, type DiskFault } from './sim-storage.ts';
 import { simIntroduce, SimTransport, type SimTransportDeps } from './sim-transport.ts';
 import { decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
-import { STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
@@ -316,7 +316,7 @@ export class SimNode {
       clientAddress: clientAddressOf(id),
       peerAddress: memberOf(id).peerAddress,
       leaseMs: leaseReads === true ? electionTimeoutMs! : 0,
-      features: [...features, ...STANDARD_PEER_FEATURES],
+      features: announcedFeatures(features, this.#options.holdVersion),
     };
     const deps: Omit<SimTransportDeps, 'events' | 'policy'> = {
       network: simulation.network,

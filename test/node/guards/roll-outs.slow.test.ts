@@ -400,6 +400,22 @@ t.test('holdVersion keeps the way back open until an operator activates the vers
   t.equal(await held.send(['add', -1]), -1, 'the new code runs as the old version');
 });
 
+t.test('one member with holdVersion is enough, whoever leads', async (t) => {
+  for (const holder of [1, 2]) {
+    // The options are read once for each node, in the order of their ids.
+    let id = 0;
+    const cluster = new Cluster(OLD, 1, {
+      get holdVersion() {
+        return ++id === holder;
+      },
+    });
+    await cluster.replace(RIGHT, ...(await cluster.roles()));
+    t.equal(await cluster.send(['add', -1]), -1);
+    await cluster.done(cluster.simulation.client().admin.activateFeatures());
+    t.not(await cluster.send(['add', -5]), -6, 'until an operator activates the version');
+  }
+});
+
 t.test("the order of an object's properties is no difference, in writes or in answers", async (t) => {
   const orders =
     (make: (id: string) => object): Code =>

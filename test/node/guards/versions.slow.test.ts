@@ -116,6 +116,7 @@ t.test('three replicas that all differ keep running, and say so after a single c
     );
   for (const { raft } of simulation.nodes.filter((node) => node !== simulation.leader))
     t.match(JSON.stringify(raft!.explain().findings), /no two nodes agree.*backup at the leader/);
+  t.ok(simulation.nodes.every(({ raft }) => raft!.metrics().integrity!.answersDiffer));
 
   const leader = simulation.leader!;
   const backUp = async (): Promise<string> => {
