@@ -235,6 +235,7 @@ async function waiting(): Promise<void> {
       const status = await workflow.queue.status();
       return status === undefined ? 0 : status.waiting + status.taken;
     };
+    const [beganMs, emptyBytes] = [performance.now(), usageOf(cluster.pids)[0]!.peakRssBytes];
     for (let started = 0; started < count;) {
       const batch = Math.min(1000, count - started);
       await Promise.all(
@@ -243,6 +244,8 @@ async function waiting(): Promise<void> {
       while ((await unparked()) > (started < count ? 2000 : 0))
         await new Promise((resolve) => setTimeout(resolve, 10));
     }
+    const seconds = Math.ceil((performance.now() - beganMs) / 1000);
+    const cpuMs = (sumCpuMs(usageOf(cluster.pids)) + ownCpuMs()) / count;
     const parked = (await workflow.queue.status())!.delayed;
     for (const id of ['order-0', `order-${count - 1}`].slice(0, count)) {
       await workflow.send(id, 'packed', id);
@@ -252,7 +255,8 @@ async function waiting(): Promise<void> {
       (bytes) => Math.ceil(bytes / 2 ** 20),
     );
     process.stdout.write(
-      `\n${grouped(count)} runs wait. The node had up to ${node} MiB, and the worker's heap has ${worker} MiB.\n`,
+      `\n${grouped(count)} runs wait. The node had up to ${node} MiB, and the worker's heap has ${worker} MiB.\n` +
+ `The empty node had ${Math.ceil(emptyBytes / 2 ** 20)} MiB. Loading took ${seconds} s, and ${cpuMs.toFixed(2)} ms of CPU for a run.\n`,
     );
     await client.close();
     await working;
