@@ -256,7 +256,7 @@ async function waiting(): Promise<void> {
     );
     process.stdout.write(
       `\n${grouped(count)} runs wait. The node had up to ${node} MiB, and the worker's heap has ${worker} MiB.\n` +
- `The empty node had ${Math.ceil(emptyBytes / 2 ** 20)} MiB. Loading took ${seconds} s, and ${cpuMs.toFixed(2)} ms of CPU for a run.\n`,
+        `The empty node had ${Math.ceil(emptyBytes / 2 ** 20)} MiB. Loading took ${seconds} s, and ${cpuMs.toFixed(2)} ms of CPU for a run.\n`,
     );
     await client.close();
     await working;

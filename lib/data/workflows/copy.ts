@@ -3,11 +3,12 @@ import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import { writeArrayHeader } from '../../bytes/msgpack-in-place.ts';
-import { type CopySource, type CopyStep, type DataCopy, runOn } from '../../operations/data-copy.ts';
+import { type CopySource, type CopyStep, type DataCopy, encoded, runOn } from '../../operations/data-copy.ts';
 import { copy as mapCopy } from '../maps/copy.ts';
 import { MapOp, Maps } from '../maps/operations.ts';
 import { readableEntries } from '../maps/readable-entries.ts';
 import { queueCopy } from '../queues/copy.ts';
+import { Queues } from '../queues/operations.ts';
 import { type Head, idInList, listPrefix, RUN_STATES, RunKeys, storeName, REMOVING } from './layout.ts';
 
 /** Returns how a map or a queue with the runs of a workflow is copied; undefined for any other. */
@@ -23,7 +24,9 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
  */
 const runs: DataCopy = {
   ...mapCopy,
-  *steps(source, name, { as, onGap }) {
+  *steps(source, name, { as, isPaused, onGap }) {
+    // Workers give jobs to runs that have none, and would not wait for the copy of the queue.
+    if (isPaused) yield { body: encoded(Queues.pause, { name: as }), items: 0 };
     const ignore = (): void => undefined;
     let last = { range: '', isWhole: true };
     /** Without its input or a step, a run would do something else than it has done. */
