@@ -32,6 +32,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'calls inside the leader, beside Raft in C and in Go',
     short: `${MOMENT} --conc=8 --nodes=1 --heat=0 --log-ahead=0 --beside=none`,
   },
+  thread: {
+    program: 'apps/thread/main',
+    measures: 'event loop delay and jobs of an embedded node, with and without `thread: true`',
+    short: '--loads=rest,8 --secs=0.05 --rounds=1 --nodes=1 --heat=0',
+  },
   jobs: {
     program: 'apps/jobs',
     measures: 'jobs with a worker, beside RabbitMQ or BullMQ',

@@ -78,7 +78,7 @@ export class Client extends StackClient {
   static override local(requests: Requests, options: LocalClientOptions = {}): Client {
     const { namespace, ...others } = options;
     if (!isNamespace(namespace)) return Client.localAs(Client, requests, options);
-    return Client.localAs(Client, nodeWithin(requests, new Scope({ namespace })), others);
+    return Client.localAs(Client, nodeWithin(requests, new Scope({ namespace })), others, namespace);
   }
 
   /** CRDTs: counters, sets and maps that need no quorum. See `Merged`. */

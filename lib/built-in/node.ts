@@ -5,6 +5,7 @@ import type { ServiceStatus } from '../node/services/node-service.ts';
 import type { OpenEnvironment } from '../node/start/bootstrap.ts';
 import { builtInMachine } from './machine.ts';
 import { SERVICES } from './services.ts';
+import { startThreadNode } from './thread/thread-node.ts';
 
 /**
  * One member of a cluster: the replicated machine, its log and its connections to the other members. It is the engine's
@@ -43,6 +44,7 @@ export class RaftNode extends EngineNode {
     options: ReplicaOptions | Partial<EngineOptions>,
     open?: OpenEnvironment,
   ): Promise<RaftNode> {
+    if ((options as typeof options | undefined)?.thread === true) return startThreadNode(options, RaftNode);
     const defaults = { services: SERVICES, machine: builtInMachine };
     return startNode(options as EngineOptions, (driver) => new RaftNode(driver), defaults, open);
   }

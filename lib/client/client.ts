@@ -2,7 +2,7 @@ import { holdingsOf, type Requests } from '../node/api/requests.ts';
 import { checkOptions, having, MAX_TIMER_MS, required } from '../util/check-options.ts';
 import { ClientCore } from './client-core.ts';
 import type { OpenChannel } from './link/channel.ts';
-import { closeWithNode, LocalChannel } from './link/local-channel.ts';
+import { channelTo, closeWithNode } from './link/local-channel.ts';
 import { TcpChannel } from './link/tcp-channel.ts';
 import { MachineClient } from './machine-client.ts';
 import type { ClientOptions } from './options.ts';
@@ -60,6 +60,7 @@ export class Client extends ClientCore {
     Class: Subclass<Made>,
     requests: Requests,
     options: LocalClientOptions,
+    namespace?: string,
   ): Made {
     checkOptions({ node: requests }, { node: LOCAL_NODE });
     const local = {
@@ -69,7 +70,7 @@ export class Client extends ClientCore {
       // another connection to the same node, commands that the node has not read yet would end with an unknown outcome.
       stallMs: MAX_TIMER_MS,
     };
-    const client = new Class({ ...options, ...local }, () => new LocalChannel(requests));
+    const client = new Class({ ...options, ...local }, () => channelTo(requests, namespace));
     client.knowMachine(holdingsOf(requests));
     client.knowLevels(requests.clusterId, requests.levels);
     client.start();

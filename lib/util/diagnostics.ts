@@ -62,13 +62,28 @@ export interface EventChannel<Name extends keyof DiagnosticEvents> {
   publish(message: DiagnosticEvents[Name]): void;
 }
 
+const names = new Set<string>();
+let diverted: ((name: string, message: unknown) => void) | null = null;
+
 /**
  * Returns the channel of that name. Keep it, and check `hasSubscribers` before you make a message: then events cost
  * nothing while no program subscribes to them.
  */
 export function eventChannel<Name extends keyof DiagnosticEvents>(name: Name): EventChannel<Name> {
-  if (isDebugging) subscribe(name, (message) => debugLine(message as object, name));
+  if (!names.has(name) && (isDebugging || diverted !== null)) subscribe(name, hear);
+  names.add(name);
   return channel(name);
+}
+
+/** Passes all events of this thread to `listener`. Subscribers in other threads do not get them by themselves. */
+export function divertEvents(listener: (name: string, message: unknown) => void): void {
+  if (!isDebugging) for (const name of names) subscribe(name, hear);
+  diverted = listener;
+}
+
+function hear(message: unknown, name: string | symbol): void {
+  if (diverted === null) debugLine(message as object, name as string);
+  else diverted(name as string, message);
 }
 
 /** Defined here because several parts refuse requests. */

@@ -32,7 +32,7 @@ export interface Logger {
 }
 
 /** Returns a logger that passes each line to `write`. */
-function loggerTo(write: (level: keyof Logger, fields: object, message: string) => void): Logger {
+export function loggerTo(write: (level: keyof Logger, fields: object, message: string) => void): Logger {
   const line = (level: keyof Logger) => (fields: object, message: string) => write(level, fields, message);
   return { debug: line('debug'), info: line('info'), warn: line('warn'), error: line('error') };
 }

@@ -33,7 +33,16 @@ export function readerInto(node: Requests, sink: Sink): RequestReader {
   );
 }
 
-/** A channel to a node in the same process. It passes the bytes that a connection would carry. */
+/** The method with which a node in another thread makes its channels. */
+export const OPEN_CHANNEL: unique symbol = Symbol.for('cordwood.openChannel');
+
+/** Returns a channel to a node of this process. `namespace` is the one that `node` is a view of, if it is. */
+export function channelTo(node: Requests, namespace: string | undefined): Channel {
+  const whole: Requests & { [OPEN_CHANNEL]?(namespace: string | undefined): Channel } = node.whole ?? node;
+  return whole[OPEN_CHANNEL]?.(namespace) ?? new LocalChannel(node);
+}
+
+/** A channel to a node in the same thread. It passes the bytes that a connection would carry. */
 export class LocalChannel implements Channel {
   readonly #requests: Requests;
   readonly #sink: Sink;

@@ -41,7 +41,7 @@ export class WorkerThread {
   readonly ended: Promise<void>;
   readonly #portClosed: Promise<unknown>;
 
-  /** Throws if no thread can be started: see `checkWorkingDirectory` and `fileOf`. */
+  /** Throws if no thread can be started: see `checkWorkingDirectory` and `threadFile`. */
   constructor(name: WorkerName, task: object) {
     this.#thread = ahead.get(name) ?? newThread(name);
     ahead.delete(name);
@@ -85,7 +85,7 @@ function deathOf(name: WorkerName, error: unknown): CordwoodError {
   return new CordwoodError('LOG_FAILED', `the thread '${name}' has ended: ${message}`, { cause: error });
 }
 
-function cannotStart(name: WorkerName, reason: string, cause?: unknown): CordwoodError {
+function cannotStart(name: string, reason: string, cause?: unknown): CordwoodError {
   const message =
     `the thread '${name}' cannot start: ${reason}. If this program is bundled, leave cordwood out of the bundle ` +
     "(mark 'cordwood' as external) and install it where the program runs";
@@ -93,13 +93,12 @@ function cannotStart(name: WorkerName, reason: string, cause?: unknown): Cordwoo
 }
 
 /**
- * Returns the URL of a thread's file. In a bundle this code is no longer beside that file, and some bundlers remove
- * `import.meta.url`.
+ * Returns the URL of a thread's file, which is in `folder` as seen from the module `here`. In a bundle that module is
+ * elsewhere, and some bundlers remove `import.meta.url`.
  */
-function fileOf(name: WorkerName): string {
-  const here = import.meta.url as string | undefined;
+export function threadFile(name: string, folder: string, here: string | undefined): string {
   if (here?.startsWith('file:') !== true) throw cannotStart(name, `${name}.js cannot be found from here`);
-  const url = new URL(`./${name}${here.endsWith('.ts') ? '.ts' : '.js'}`, here);
+  const url = new URL(`${folder}${name}${here.endsWith('.ts') ? '.ts' : '.js'}`, here);
   const file = fileURLToPath(url);
   if (!existsSync(file)) throw cannotStart(name, `its file ${file} is missing`);
   return url.href;
@@ -109,7 +108,10 @@ function newThread(name: WorkerName): TaskThread {
   checkWorkingDirectory();
   try {
     const program = PROGRAMS[name];
-    const thread = program === null ? newPool(name, fileOf(name)) : newTextThread(name, program);
+    const thread =
+      program === null
+        ? newPool(name, threadFile(name, './', import.meta.url))
+        : newTextThread(name, program);
     // The task reports the failure, if there ever is a task.
     thread.died.catch(() => {});
     return thread;

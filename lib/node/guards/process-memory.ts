@@ -1,14 +1,16 @@
+import { clearInterval, setInterval } from 'node:timers';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { MessageChannel } from 'node:worker_threads';
 import { SlabPool } from '../../bytes/slab-pool.ts';
 import { isOutOfFiles } from '../../log/disk/disk-error.ts';
 import { containerUsedBytes, heapLimitBytes, processLimitBytes } from './memory-limits.ts';
+import { addMemoryShare, addNodes, exchangeHeldBytes, nodesOfAllThreads } from './memory-shares.ts';
 
 /** Memory that the JavaScript runtime has handed out and not yet taken back, in bytes. It includes garbage. */
 export interface HeldMemory {
   readonly heap: number;
-  /** Buffers, shared ones included. The data of this package's machines is here. */
+  /** Buffers, shared ones included. The data of this package's machines is here, and all that other threads hold. */
   readonly buffers: number;
 }
 
@@ -28,7 +30,7 @@ export interface ProcessMemory {
   readonly cacheShare?: number | undefined;
   /**
    * For a node inside a program: by how much its cache may grow, or must shrink, by the kernel's count. That includes
-   * native memory, other threads, and the other processes of a container. Nodes in one thread get equal parts.
+   * native memory, other threads, and the other processes of a container. Nodes in one process get equal parts.
    */
   readonly headroomBytes?: (() => number) | undefined;
   /** Gives a buffer back to the system at once, whatever still refers to it. Only for a node inside a program. */
@@ -43,8 +45,10 @@ const GUEST_SHARE = 1 / 4;
 /** Caches shrink when the kernel counts more than this share of the limit. */
 const CROWDED_SHARE = 0.8;
 
-/** The number of nodes in this thread, and whether the process exists only to run one. */
-let nodes = 0;
+/** How often a program tells the threads of its nodes how much memory it holds. */
+const TELL_MS = 1000;
+
+/** Whether the process exists only to run one node. */
 let isDedicated = false;
 
 /** Lets the cache of a node take all memory that is free. */
@@ -55,10 +59,24 @@ export function dedicateProcess(): void {
 /** Counts a node among those that share the memory, until the returned function is called. */
 export function shareMemory(): () => void {
   let isCounted = true;
-  nodes++;
+  addNodes(1);
   return () => {
-    if (isCounted) nodes--;
+    if (isCounted) addNodes(-1);
     isCounted = false;
+  };
+}
+
+/** Lets a node in another thread know what this one and the others hold, until `release` is called. */
+export function lendMemoryShare(): ReturnType<typeof addMemoryShare> {
+  const { share, release } = addMemoryShare();
+  held();
+  const timer = setInterval(held, TELL_MS).unref();
+  return {
+    share,
+    release: () => {
+      clearInterval(timer);
+      release();
+    },
   };
 }
 
@@ -72,11 +90,11 @@ export function processMemory(): ProcessMemory {
     limitBytes,
     heapLimitBytes: heapLimitBytes(),
     get cacheShare() {
-      return isDedicated ? undefined : GUEST_SHARE / Math.max(1, nodes);
+      return isDedicated ? undefined : GUEST_SHARE / Math.max(1, nodesOfAllThreads());
     },
     ...(!isDedicated && {
       headroomBytes: () =>
-        (CROWDED_SHARE * (lastLimitBytes ?? limitBytes()) - usedBytes()) / Math.max(1, nodes),
+        (CROWDED_SHARE * (lastLimitBytes ?? limitBytes()) - usedBytes()) / Math.max(1, nodesOfAllThreads()),
       discard,
     }),
     held,
@@ -107,9 +125,11 @@ function usage(): NodeJS.MemoryUsage | null {
 
 function held(): HeldMemory {
   const now = usage();
+  if (now === null) return lastHeld;
   // `external` lacks shared buffers, and `arrayBuffers` lacks large strings that were read from buffers.
-  if (now !== null) lastHeld = { heap: now.heapUsed, buffers: Math.max(now.external, now.arrayBuffers) };
-  return lastHeld;
+  const buffers = Math.max(now.external, now.arrayBuffers);
+  // The heaps of other threads do not count against the limit of this one.
+  return (lastHeld = { heap: now.heapUsed, buffers: buffers + exchangeHeldBytes(now.heapUsed + buffers) });
 }
 
 function usedBytes(): number {

@@ -92,6 +92,11 @@ export interface NodeOptions {
   readonly slot?: ReplicaSlot | undefined;
   /** The state machine to replicate. It holds the state, so each start needs a new one. */
   readonly machine: StateMachine;
+  /**
+   * Runs the node in a worker thread, so that a program that computes for seconds causes no election: docs/embedding.md,
+   * "A thread for the node". Only for the `RaftNode` of `cordwood`, without a `machine`. Default false.
+   */
+  readonly thread?: boolean | undefined;
   /** @internal For the simulator, which compares what replicas apply. */
   readonly observer?: ChangeObserver | undefined;
   /**

@@ -96,6 +96,8 @@ const RULES: Rules<NodeOptions> = {
   slot: having('left out: it is internal', 'noteVoters'),
   // Without its machine, a node would start and then answer nothing.
   machine: required(having('a state machine', 'apply', 'query', 'snapshot', 'restore')),
+  // That class has taken `true` out of the options.
+  thread: { form: "false, or true with the RaftNode of 'cordwood'", fits: (value) => value === false },
   clientAddress: text,
   peerListen: text,
   tls: object,

@@ -21,6 +21,10 @@ for (const attempt of [1, 2])
     (node) => node.close().then(() => console.log('works')),
     ({ code, message }) => console.log(code, message),
   );
+if (process.argv[3].endsWith('data-of-none'))
+  await RaftNode.start({ id: 1, cluster, dataDir: process.argv[3], thread: true }).catch(
+    ({ code, message }) => console.log(code, message),
+  );
 `;
 
 const dir = testDir(t, { 'program.js': PROGRAM });
@@ -42,7 +46,7 @@ async function run(
   await bundle.write({ file: path.join(place, 'app.js'), format: 'es', ...output });
   for (const [file, content] of Object.entries(files)) writeFileSync(path.join(place, file), content);
   const [port] = await freePorts(1);
-  const args = [path.join(place, 'app.js'), String(port), path.join(place, 'data')];
+  const args = [path.join(place, 'app.js'), String(port), path.join(place, `data-of-${name}`)];
   return new Promise((resolve, reject) => {
     execFile(process.execPath, args, { timeout: 60_000 }, (error, stdout) => {
       if (error === null) resolve(stdout.trimEnd().split('\n'));
@@ -64,6 +68,7 @@ const ADVICE = "mark 'cordwood' as external";
 
 t.test('in a bundle without the log thread, the start explains what is missing and what to do', async (t) => {
   const lines = await run('none', {});
+  t.match(lines.pop(), new RegExp(`^LOG_FAILED .*node-worker.js is missing.*${ADVICE}`), 'with thread: true');
   t.equal(lines.length, 2);
   for (const line of lines) {
     t.match(line, /^LOG_FAILED /);

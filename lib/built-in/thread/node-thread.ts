@@ -1,0 +1,138 @@
+import { channel } from 'node:diagnostics_channel';
+import { MessageChannel, SHARE_ENV, Worker } from 'node:worker_threads';
+import type { Levels } from '../../../protocol/client/client-codec.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
+import { threadFile } from '../../log/thread/worker-thread.ts';
+import { checkWorkingDirectory } from '../../log/working-directory.ts';
+import { lendMemoryShare } from '../../node/guards/process-memory.ts';
+import type { LeaderInfo } from '../../node/members/leader-watch.ts';
+import { failureOf, type NodeFailure } from '../../node/node-failure.ts';
+import { isolated } from '../../util/listeners.ts';
+import type { Logger } from '../../util/logger.ts';
+import type { NodeSide, NodeThreadData, ProgramSide, Views } from './sides.ts';
+import { ThreadChannel } from './thread-channel.ts';
+import { ThreadLink } from './thread-link.ts';
+
+export interface NodeThreadEvents {
+  onLeader(leader: LeaderInfo | null): void;
+  onFailure(failure: NodeFailure): void;
+}
+
+/** The worker thread of one node, from its start to its end, and what it has last said of the node. */
+export class NodeThread {
+  readonly link: ThreadLink<NodeSide>;
+  /** Resolves when the thread is gone, to the error of the node's `close` if there is one. */
+  readonly ended: Promise<Error | undefined>;
+  events: NodeThreadEvents | null = null;
+  leader: LeaderInfo | null = null;
+  levels: Levels | null = null;
+  failure: NodeFailure | null = null;
+  /** Set when the node has closed; never if its thread has died. */
+  last: Views | null = null;
+  /** Whether the thread takes no more calls. */
+  isOver = false;
+  readonly #channels = new Map<number, ChannelEvents>();
+  #lastId = 0;
+
+  /** @throws CordwoodError `LOG_FAILED` in a bundle */
+  constructor(logger: Logger | undefined) {
+    checkWorkingDirectory();
+    const file = threadFile('node-worker', '../', import.meta.url);
+    const { port1, port2 } = new MessageChannel();
+    const bell = new Int32Array(new SharedArrayBuffer(4));
+    const memory = lendMemoryShare();
+    const workerData: NodeThreadData = { blocking: { port: port2, bell }, memory: memory.share };
+    let worker: Worker;
+    try {
+      worker = new Worker(new URL(file), {
+        workerData,
+        transferList: [port2],
+        env: SHARE_ENV,
+        name: 'cordwood-node',
+      });
+    } catch (error) {
+      memory.release();
+      throw error;
+    }
+    let closeError: Error | undefined;
+    const offered: ProgramSide = {
+      onLeader: (leader) => this.#setLeader(leader),
+      onLevels: (levels) => void (this.levels = levels),
+      onFailure: (failure) => this.#fail(failure),
+      onEvent: (name, message) => channel(name).publish(message),
+      onChannelEnd: (id, error) => {
+        const events = this.#channels.get(id);
+        this.#channels.delete(id);
+        events?.onClose(error);
+      },
+      onClosed: (last, error) => {
+        this.last = last;
+        closeError = error;
+        void this.stop();
+      },
+    };
+    this.link = new ThreadLink(worker, { port: port1, bell }, offered);
+    this.link.onBytes = (id, bytes) => this.#channels.get(id)?.onData(bytes);
+    let cause: unknown = new Error('it exited');
+    worker.on('error', (error) => (cause = error));
+    this.ended = new Promise((resolve) => {
+      worker.once('exit', () => {
+        memory.release();
+        if (!this.isOver) this.#die(deathOf(cause), logger);
+        resolve(closeError);
+      });
+    });
+  }
+
+  /** Returns a number for a channel, a server or a backup. */
+  nextId(): number {
+    return ++this.#lastId;
+  }
+
+  openChannel(namespace: string | undefined): Channel {
+    return new ThreadChannel(this.link, this.nextId(), namespace, this.#channels);
+  }
+
+  /** Ends a thread whose node has closed, or could not start. */
+  async stop(): Promise<void> {
+    if (!this.isOver) {
+      this.isOver = true;
+      // Node may abort the whole process if it stops a thread that is loading modules, as a new server does.
+      this.link.tell('exit');
+      const reason = new CordwoodError('SHUTTING_DOWN', 'this node has stopped');
+      this.link.end(reason, reason);
+    }
+    await this.ended;
+  }
+
+  #die(failure: NodeFailure, logger: Logger | undefined): void {
+    this.isOver = true;
+    const message = `the node has stopped: ${failure.message}`;
+    this.link.end(
+      new CordwoodError('CLOSED', message, { cause: failure }),
+      new CordwoodError('CLOSED', message, { cause: failure, outcome: 'unknown' }),
+    );
+    isolated(() => logger?.error({ err: failure }, failure.message));
+    this.#fail(failure);
+    this.#setLeader(null);
+  }
+
+  #fail(failure: NodeFailure): void {
+    if (this.failure !== null) return;
+    this.failure = failure;
+    this.events?.onFailure(failure);
+  }
+
+  #setLeader(leader: LeaderInfo | null): void {
+    this.leader = leader;
+    this.events?.onLeader(leader);
+  }
+}
+
+function deathOf(cause: unknown): NodeFailure {
+  if ((cause as { code?: unknown } | null)?.code !== 'ERR_WORKER_OUT_OF_MEMORY')
+    return failureOf(new Error(`the node's thread has ended: ${messageOf(cause)}`, { cause }));
+  const message = "the node's thread has run out of memory: raise --max-old-space-size, and start it again";
+  return new CordwoodError('MEMORY_FULL', message, { cause });
+}

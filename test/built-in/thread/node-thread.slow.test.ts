@@ -1,0 +1,46 @@
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { pathToFileURL } from 'node:url';
+import t from 'tap';
+import { root } from '../../support/root.ts';
+import { run } from '../../support/run-program.ts';
+import { testDir } from '../../support/test-dir.ts';
+
+/** Runs in every thread, and lets the program end that of its node. */
+const PRELOAD = `
+import { BroadcastChannel, workerData } from 'node:worker_threads';
+if (workerData?.blocking)
+  new BroadcastChannel('fault').onmessage = ({ data }) => {
+    if (data === 'throw') throw new Error('no luck');
+    for (const held = []; ; ) held.push(new Array(100_000).fill(0.5));
+  };`;
+
+const PROGRAM = `
+import { Client, RaftNode } from ${JSON.stringify(pathToFileURL(path.join(root, 'build/lib/index.js')).href)};
+const faults = new BroadcastChannel('fault');
+const start = () => RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: process.argv[2], thread: true });
+for (const fault of ['throw', 'fill']) {
+  const node = await start();
+  const client = Client.local(node, { timeoutMs: 90_000 });
+  const starts = await client.counter('starts').add();
+  const waiting = client.queue('empty').take({ waitMs: 90_000 }).catch(({ code }) => code);
+  faults.postMessage(fault);
+  const { code, message } = await new Promise((resolve) => node.onFailure(resolve));
+  await node.close();
+  console.log(starts, code, await waiting, node.leader, message);
+}
+faults.close();`;
+
+t.test('a thread that dies is a failure of its node, which can start again', async (t) => {
+  const at = (name: string): string => path.join(directory, name);
+  const directory = testDir(t);
+  writeFileSync(at('preload.mjs'), PRELOAD);
+  writeFileSync(at('program.mjs'), PROGRAM);
+  const flags = ['--max-old-space-size=128', '--import', pathToFileURL(at('preload.mjs')).href];
+  const { code, stdout, stderr } = await run(process.execPath, [...flags, at('program.mjs'), at('data')]);
+  t.equal(code, 0, stderr);
+  t.match(stdout.split('\n'), [
+    /^1 INTERNAL CLOSED null .*no luck$/,
+    /^2 MEMORY_FULL CLOSED null .*--max-old-space-size/,
+  ]);
+});
