@@ -3,6 +3,7 @@ import { invariant } from './invariant.ts';
 import { configCommitted } from './membership.ts';
 import { writeValue } from './quorum.ts';
 import { termCommitted } from './reads.ts';
+import { chooseSpares } from './spare-followers.ts';
 import type { CoreState } from './state.ts';
 import type { Index } from './types.ts';
 
@@ -17,6 +18,7 @@ export function maybeCommit(s: CoreState): void {
   if (s.log.termAt(index) !== s.term) return;
   const before = s.commitIndex;
   advanceCommit(s, index);
+  chooseSpares(s);
   // Tell the followers soon, even if the leader was about to sleep for longer.
   s.heartbeatDeadlineMs = Math.min(s.heartbeatDeadlineMs, s.nowMs + s.options.heartbeatMs);
   const termNews = before < s.termStartIndex && s.commitIndex >= s.termStartIndex;

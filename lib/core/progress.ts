@@ -36,6 +36,9 @@ export class Progress {
   /** The last loss of its log that the follower has reported, and what it needs to be trusted again (quarantine.ts). */
   lostNonce = 0;
   neededIndex: Index = 0;
+  /** Until when its entries are held back, and until when they must not be (spare-followers.ts). */
+  heldUntilMs: number | null = null;
+  servesUntilMs: number = -Infinity;
 
   /** Messages that are out, oldest first. */
   #window: { readonly last: Index; readonly bytes: number }[] = [];
@@ -53,6 +56,11 @@ export class Progress {
 
   get inflightBytes(): number {
     return this.#inflightBytes;
+  }
+
+  /** Whether the follower has acknowledged everything but the entries that are held back. */
+  get lacksOnlyHeld(): boolean {
+    return this.heldUntilMs !== null && this.state === 'replicate' && this.match === this.next - 1;
   }
 
   /** Whether entries may be sent now. An empty window always takes one message, however large. */

@@ -17,6 +17,7 @@ import { peerLost, sendAllAppends, sendDueAck, sendHeartbeat, snapshotFinished }
 import { endQuiescence, endUnlessIdle, wakeLeader } from './quiescence.ts';
 import { dropLease, leaseUntil } from './elections/lease.ts';
 import { beginInstall, compact, snapshotInstalled, snapshotTraffic } from './snapshot.ts';
+import { servesClients } from './spare-followers.ts';
 import { CoreState, type CoreInit, type CoreOptions } from './state.ts';
 import { grantStallGrace, nextDeadlineMs, runTimeouts } from './elections/timeouts.ts';
 import { startTransfer, stepDown } from './elections/transfer.ts';
@@ -207,6 +208,11 @@ export class RaftCore extends CoreView {
   leaveQuarantine(): void {
     this.state.quarantine = null;
     resetElectionTimer(this.state);
+  }
+
+  /** Called when the follower `id` has passed on writes of its clients. */
+  servesClients(id: NodeId): void {
+    servesClients(this.state, id);
   }
 
   peerLost(id: NodeId): void {

@@ -8,6 +8,7 @@
 import { readValue } from './quorum.ts';
 import { sendHeartbeats } from './replication.ts';
 import { wakeLeader } from './quiescence.ts';
+import { servesClients } from './spare-followers.ts';
 import type { CoreState, PendingRead } from './state.ts';
 import type { NodeId, ReadRequest, ReadResponse } from './types.ts';
 
@@ -27,6 +28,7 @@ export function readIndex(s: CoreState, token: number): void {
 }
 
 export function handleReadRequest(s: CoreState, from: NodeId, m: ReadRequest): void {
+  servesClients(s, from);
   if (s.role === 'leader') s.reads.push({ token: m.token, from, round: 0, index: 0 });
   else s.send(from, { kind: 'readResponse', term: s.term, token: m.token, index: 0, ok: false });
 }

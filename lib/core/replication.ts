@@ -7,6 +7,7 @@ import type { Progress } from './progress.ts';
 import { agreesWithLeader, reportLoss } from './quarantine.ts';
 import { askAgain, failReads, maybeConfirmReads } from './reads.ts';
 import { beginRound, quiesceOnceAnswered, wakeLeader } from './quiescence.ts';
+import { reviewSpares } from './spare-followers.ts';
 import type { CoreState } from './state.ts';
 import { maybeHandOver } from './elections/transfer.ts';
 import { ackOf } from './types.ts';
@@ -47,7 +48,8 @@ export function isSettled(s: CoreState): boolean {
 
 /** Sends every follower what it lacks, as far as its window allows. */
 export function sendAllAppends(s: CoreState): void {
-  for (const pr of s.progress.values()) sendAppends(s, pr);
+  reviewSpares(s);
+  for (const pr of s.progress.values()) if (pr.heldUntilMs === null) sendAppends(s, pr);
 }
 
 function sendAppends(s: CoreState, pr: Progress): void {
@@ -160,7 +162,7 @@ export function handleHeartbeatAck(s: CoreState, from: NodeId, m: HeartbeatAck):
   quiesceOnceAnswered(s);
   pr.paused = false;
   // Nothing else reveals a lost append or ack, so make the follower report its position.
-  if (pr.state !== 'replicate' || pr.match >= s.log.lastIndex) return;
+  if (pr.state !== 'replicate' || pr.match >= s.log.lastIndex || pr.lacksOnlyHeld) return;
   // The entry that the follower should have is compacted away, and its term with it, so there is nothing to ask by. The
   // probe finds out what the follower needs.
   if (pr.next - 1 < s.log.prevIndex) pr.becomeProbe(pr.match + 1);

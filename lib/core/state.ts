@@ -6,6 +6,7 @@ import type { Progress } from './progress.ts';
 import type { Quarantine } from './quarantine.ts';
 import { Random } from './random.ts';
 import { isVoter } from './quorum.ts';
+import type { CommitPace } from './spare-followers.ts';
 import type {
   Config,
   HardState,
@@ -35,6 +36,8 @@ export interface CoreOptions {
   readonly maxMessageBytes: number;
   readonly maxInflightMessages: number;
   readonly maxInflightBytes: number;
+  /** How long entries may be held back from a follower that commits do not need (spare-followers.ts). Default 0. */
+  readonly spareHoldMs?: number;
   /** Size of the record of an entry without a body. */
   readonly emptyEntryBytes: number;
   /** Leader leases: voters keep their promises across restarts (lease.ts). Default false. */
@@ -170,6 +173,7 @@ export class CoreState {
   quorumDeadlineMs: number = Infinity;
   /** Index of the no-op that opened this leader's term. */
   termStartIndex: Index = 0;
+  readonly commitPace: CommitPace = { streamMs: 0, lastMs: -Infinity, usualMs: 0, awaitedMs: Infinity };
   transfer: Transfer | null = null;
   reads: PendingRead[] = [];
   readRound = 0;

@@ -7,6 +7,7 @@ import { checkQuorum, mayCampaign, renewQuorum, forgetLeader } from './election.
 import { boundByPromise, dropLease } from './lease.ts';
 import { startPreVote } from './pre-vote.ts';
 import { sendHeartbeats } from '../replication.ts';
+import { spareDeadlineMs } from '../spare-followers.ts';
 import type { CoreState } from '../state.ts';
 import { expireTransfer } from './transfer.ts';
 
@@ -27,7 +28,8 @@ export function runTimeouts(s: CoreState): void {
 
 /** Returns when something is due next. */
 export function nextDeadlineMs(s: CoreState): number {
-  return s.role === 'leader' ? Math.min(s.heartbeatDeadlineMs, s.quorumDeadlineMs) : s.electionDeadlineMs;
+  if (s.role !== 'leader') return s.electionDeadlineMs;
+  return Math.min(s.heartbeatDeadlineMs, s.quorumDeadlineMs, spareDeadlineMs(s));
 }
 
 /**

@@ -278,6 +278,7 @@ export class PeerEvents implements TransportEvents {
       loop.wake();
     } else {
       admission.submit(bytes, runStart, end, sink);
+      core.servesClients(from);
     }
   }
 }

@@ -120,7 +120,7 @@ export class HandOver {
     const isBetter = (id: NodeId): boolean =>
       priorityOf(id) > options.priority &&
       this.#isFit(id, now) &&
-      this.#matchOf(id) >= core.commitIndex &&
+      (this.#matchOf(id) >= core.commitIndex || core.progressOf(id)?.lacksOnlyHeld === true) &&
       // There is no hurry, so wait until it has said whom it reaches.
       (!registry.supports(id, PeerFeature.summaries) || this.#canLead(id));
     const target = this.#best(isBetter, priorityOf);

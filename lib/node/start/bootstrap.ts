@@ -273,6 +273,8 @@ function introductionOf(options: ResolvedOptions, environment: Environment, core
 
 /** Longest delay before the first pre-vote once the leader's process is known to be gone. */
 const LOST_LEADER_DELAY_MS = 8;
+/** At 200 entries a second, a spare follower then syncs once for five of them. */
+const SPARE_HOLD_MS = 20;
 
 /**
  * Time between two heartbeats of an idle leader, as a share of the election timeout. A node asks for votes when a
@@ -295,6 +297,7 @@ function openCore(options: ResolvedOptions, log: LogStore, bootstrap: Config, ap
       maxMessageBytes: options.maxBatchBytes,
       maxInflightMessages: 64,
       maxInflightBytes: 16 << 20,
+      spareHoldMs: Math.min(SPARE_HOLD_MS, options.heartbeatMs / 2),
       emptyEntryBytes: RECORD_HEADER_BYTES,
       leases: options.leaseReads,
       seed: options.runtime.random(),

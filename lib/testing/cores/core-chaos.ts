@@ -75,6 +75,8 @@ class Scenario {
       maxMessageBytes: pick(rng, [100, 400, 4000]),
       maxInflightMessages: pick(rng, [1, 2, 4, 16]),
       maxInflightBytes: pick(rng, [100, 1000, 100_000]),
+      // Short enough for the highest load to become a stream.
+      spareHoldMs: seed % 8 === 4 ? 10 : 0,
       emptyEntryBytes: 40,
       leases: pick(rng, [false, false, true]),
     };

@@ -1,0 +1,97 @@
+// In a stream of writes, followers that commits do not need get their entries in batches, and nobody waits for that.
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
+import { SimLog } from '../../lib/testing/cluster/sim-log.ts';
+import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';
+import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
+import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+
+async function start(t: Test, nodes = 3) {
+  const options = { snapshotLogBytes: 1 << 30 };
+  const simulation = new Simulation({ seed: 1, nodes, machine: () => new StackMachine(), options });
+  Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.3, maxDiskMs: 0.5 });
+  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const leader = simulation.leader!;
+  const client = simulation.client();
+  let sent = 0;
+  const writes = t.capture(SimLog.prototype, 'append', SimLog.prototype.append);
+  const stream = async (count: number, gapMs = 5): Promise<{ writes: number; longestMs: number }> => {
+    let [longestMs, answered] = [0, 0];
+    writes();
+    for (let i = 0; i < count; i++) {
+      const sentMs = simulation.nowMs;
+      void client.push('s', sent++).then(() => {
+        longestMs = Math.max(longestMs, simulation.nowMs - sentMs);
+        answered++;
+      });
+      // The call leaves in a microtask, and no virtual time may pass before that.
+      await Promise.resolve();
+      await simulation.run(gapMs);
+    }
+    await simulation.until('all answers', () => answered === count, 5000);
+    return { writes: writes().length / count, longestMs };
+  };
+  /** Returns the followers at a moment when one of them lacks a committed entry. */
+  const followers = async (): Promise<{ spare: SimNode; needed: SimNode }> => {
+    const others = simulation.nodes.filter((node) => node !== leader);
+    const lacks = ({ core }: SimNode): boolean => core.lastIndex < leader.core.commitIndex;
+    for (let i = 0; i < 20 && !others.some(lacks); i++) await stream(1);
+    return { spare: others.find(lacks)!, needed: others.find((node) => !lacks(node))! };
+  };
+  await stream(125, 17);
+  await stream(10);
+  return { simulation, leader, stream, followers, sent: () => sent };
+}
+
+for (const [nodes, most] of [
+  [3, 2.4],
+  [5, 3.8],
+] as const)
+  t.test(`${nodes} nodes write little more than a majority needs, and all end up with everything`, async (t) => {
+    const { leader, simulation, stream } = await start(t, nodes);
+    const { writes, longestMs } = await stream(60);
+    t.ok(writes <= most, `${writes} writes for each entry`);
+    t.ok(longestMs < 2, `${longestMs} ms`);
+    await simulation.run(35);
+    for (const { core } of simulation.nodes) t.equal(core.durableIndex, leader.core.lastIndex);
+    await simulation.run(50);
+    t.equal((await stream(20, 25)).writes, nodes, 'rare writes go to all at once');
+  });
+
+const FAULTS: Record<string, (simulation: Simulation, needed: SimNode, leader: SimNode) => void> = {
+  'the needed follower dies': (_, needed) => needed.crash(true),
+  'its disk stalls': ({ slowDisks }, { id }) => void slowDisks.set(id, 150),
+  "the leader's disk stalls": ({ slowDisks }, _, { id }) => void slowDisks.set(id, 80),
+};
+for (const [fault, cause] of Object.entries(FAULTS))
+  t.test(`the spare follower takes over when ${fault}`, async (t) => {
+    const { followers, leader, simulation, stream } = await start(t);
+    cause(simulation, (await followers()).needed, leader);
+    const first = await stream(1);
+    t.ok(first.longestMs < 5, `the first write: ${first.longestMs} ms`);
+    const further = await stream(10);
+    t.ok(further.longestMs < 2, `further ones: ${further.longestMs} ms`);
+  });
+
+t.test('a read at the spare follower does not wait for its batch', async (t) => {
+  const { followers, sent, simulation } = await start(t);
+  const readers = simulation.nodes.map(({ id }) =>
+    simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false }),
+  );
+  const { spare } = await followers();
+  let size: number | undefined;
+  void readers[spare.id - 1]!.size('s').then((answer) => (size = answer));
+  await Promise.resolve();
+  await simulation.run(3);
+  t.equal(size, sent());
+});
+
+t.test('the spare follower can be given leadership', async (t) => {
+  const { followers, leader, simulation } = await start(t);
+  const { spare } = await followers();
+  void leader.raft!.transferLeadershipTo(spare.id);
+  await nextTurn();
+  await simulation.run(6);
+  t.equal(simulation.leader, spare);
+});
