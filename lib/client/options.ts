@@ -54,6 +54,11 @@ export interface ClientOptions {
   /** If a connection with open requests is silent for this long, the client tries another node. Default 500. */
   readonly stallMs?: number | undefined;
   /**
+   * In a steady stream of commands that do not wait for each other's answers, one may wait about this long for the next
+   * ones, so that they share their syncs. 0 turns that off. Default 2, at most 10.
+   */
+  readonly lingerMs?: number | undefined;
+  /**
    * Encrypts all connections. `true` and `https://` accept nodes whose certificate comes from a public CA; `ca` names
    * others.
    */
@@ -131,6 +136,7 @@ export interface ClientSettings {
   readonly maxQueuedBytes: number;
   readonly maxResponseBytes: number;
   readonly stallMs: number;
+  readonly lingerMs?: number;
   /** Null: connections are not encrypted. */
   readonly tls: ClientTls | null;
   readonly token: TokenSource | null;
@@ -155,6 +161,7 @@ const RULES: Rules<ClientOptions> = {
   maxQueuedBytes: wholeNumber(1, 2 ** 40),
   maxResponseBytes: wholeNumber(64, 2 ** 31),
   stallMs: wholeNumber(20, MAX_TIMER_MS),
+  lingerMs: wholeNumber(0, 10),
   tls: { form: 'true, false or an object', fits: (value) => flag.fits(value) || object.fits(value) },
   token: { form: 'a string or a function', fits: (value) => text.fits(value) || callback.fits(value) },
   tokenFile: filledText,
@@ -183,6 +190,7 @@ export function clientSettings(options: ClientOptions): ClientSettings {
     maxQueuedBytes: options.maxQueuedBytes ?? 256 << 20,
     maxResponseBytes: options.maxResponseBytes ?? 64 << 20,
     stallMs: options.stallMs ?? 500,
+    lingerMs: options.lingerMs ?? 2,
     tls: clientTls(options),
     token: tokenSource(options.token, options.tokenFile),
     tokenMayChange: options.tokenFile !== undefined || typeof options.token === 'function',

@@ -105,6 +105,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
 
   close(reason: CordwoodError): void {
     if (this.calls.closed) return;
+    this.sender.stopLingering();
     this.calls.close(reason);
     this.sender.close();
     this.#sessions.close();
@@ -118,6 +119,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
    */
   async finish(reason: CordwoodError, graceMs: number): Promise<void> {
     if (this.calls.closed) return;
+    this.sender.stopLingering();
     this.calls.refuse(reason);
     this.#endCalls(reason, false);
     let cancel = (): void => undefined;
@@ -241,6 +243,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   readonly onAnswer: AnswerListener = (connection, call, status, bytes, start, end, place) => {
     const { queue, batch } = call;
     this.answeredMs = connection.quietSince;
+    this.sender.linger.answered();
     if (connection !== this.#answering) this.#answering = connection;
     if (effectOf(status) !== Effect.result) {
       const refused = this.#offWire(call, place);
@@ -256,7 +259,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
       if (batch.left === 0) this.#dismiss(call);
     }
     // There may be capacity now. Scheduling the flush lets all answers of this chunk make room first.
-    if (queue.head !== null) this.sender.flushSoon();
+    if (queue.head !== null && !this.sender.linger.isHolding) this.sender.flushSoon();
   };
 
   /**

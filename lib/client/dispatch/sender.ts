@@ -8,6 +8,7 @@ import type { CallQueue } from '../calls/call-queue.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { RunningClock } from '../calls/running-clock.ts';
 import type { ClientSettings } from '../options.ts';
+import { Linger } from './linger.ts';
 import type { Pace } from './pace.ts';
 import type { SessionKeeper } from './session-keeper.ts';
 
@@ -18,6 +19,8 @@ const LAST_TRY_MS = 40;
  * them, the cluster would be idle while they are made, and the client while the cluster works on them.
  */
 const EAGER_BYTES: number = 192 << 10;
+/** More calls than this do not linger, so they need not be looked through. */
+const MAX_LINGERING = 64;
 
 /**
  * Decides when waiting calls leave: all calls of one turn of the event loop leave together, and those of each queue in
@@ -36,6 +39,7 @@ export class Sender {
   maxWindow: number = Limits.maxSessionWindow;
 
   readonly pace: Pace;
+  readonly linger: Linger;
 
   readonly #settings: ClientSettings;
   readonly #runtime: Runtime;
@@ -47,13 +51,15 @@ export class Sender {
   #flushScheduled = false;
   /** Bytes queued since the last flush. */
   #freshBytes = 0;
+  /** Whether one of those calls was made in the turn of an answer, and so probably had to wait for it. */
+  #followsAnswer = false;
   /** Whether the request that was sent last was the only one on the wire. */
   #wasAlone = true;
   #wakeAt = Infinity;
   #cancelWake: (() => void) | null = null;
   #closed = false;
   readonly #flushNow = (): void => {
-    this.flush();
+    if (!this.#lingers()) this.flush();
   };
 
   constructor(
@@ -66,6 +72,7 @@ export class Sender {
     pace: Pace,
   ) {
     this.pace = pace;
+    this.linger = new Linger(runtime, settings.lingerMs ?? 0, () => this.flush());
     this.#routes = routes;
     this.#settings = settings;
     this.#runtime = runtime;
@@ -88,6 +95,7 @@ export class Sender {
    */
   flushSoon(bytes = 0): void {
     this.#freshBytes += bytes;
+    if (this.linger.followsAnswer && bytes > 0) this.#followsAnswer = true;
     if (this.#closed) return;
     if (this.#flushScheduled) {
       if (this.#freshBytes < EAGER_BYTES) return;
@@ -126,9 +134,38 @@ export class Sender {
     this.#cancelWake?.();
   }
 
-  flush(): void {
+  /** Called before the client closes, which ends calls that are not sent. Lingering ones would have left by now. */
+  stopLingering(): void {
+    if (this.linger.isHolding) this.flush();
+  }
+
+  /** Returns whether the waiting calls stay for those of the next turns. */
+  #lingers(): boolean {
+    const { linger } = this;
+    const bytes = this.#freshBytes;
+    const holds =
+      bytes === 0
+        ? linger.isHolding
+        : linger.holds({ nowMs: this.#now, bytes, isAwaited: this.#isAwaited(), overlaps: this.inFlight > 0 });
     this.#flushScheduled = false;
     this.#freshBytes = 0;
+    return holds;
+  }
+
+  /** Whether anything but plain commands waits. A server's own client is shared by all its callers. */
+  #isAwaited(): boolean {
+    const { queues, writes } = this.#routes;
+    if (this.#followsAnswer || writes.length > MAX_LINGERING) return true;
+    if (this.#link.active?.channel.isLocal === true) return true;
+    for (const queue of queues) if (queue.head !== null && queue !== writes) return true;
+    for (let call = writes.head; call !== null; call = call.queueNext) if (call.awaitsAnswer) return true;
+    return false;
+  }
+
+  flush(): void {
+    this.#flushScheduled = this.#followsAnswer = false;
+    this.#freshBytes = 0;
+    this.linger.end();
     const connection = this.#link.active;
     if (this.#closed || connection === null || connection.channel.bufferedBytes > HIGH_WATER_BYTES) return;
     this.#now = this.#runtime.now();

@@ -24,6 +24,8 @@ export interface Channel {
   readonly inHandshake?: boolean;
   /** Whether nobody else can read the bytes, because they are encrypted or stay on this host. */
   readonly isPrivate?: boolean;
+  /** Whether the node runs in this process. */
+  readonly isLocal?: boolean;
   /** Bytes written that have not left this process yet. */
   readonly bufferedBytes: number;
   /**

@@ -44,6 +44,7 @@ export function channelTo(node: Requests, namespace: string | undefined): Channe
 
 /** A channel to a node in the same thread. It passes the bytes that a connection would carry. */
 export class LocalChannel implements Channel {
+  readonly isLocal = true;
   readonly #requests: Requests;
   readonly #sink: Sink;
   readonly #reader: RequestReader;
