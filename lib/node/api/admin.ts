@@ -8,19 +8,24 @@ import {
 } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Lane, Limits, Status } from '../../../protocol/constants.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
-import { decodeFields, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { type DecodedMap, decodeFields, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { encodeAdmin, encodeAdminReply } from '../../../protocol/peer/peer-transfer.ts';
 import type { NodeId } from '../../core/types.ts';
 import { recipientOf, type Sink } from '../loop/replies.ts';
 import { readBarrier } from '../requests/catch-up.ts';
 import { RequestIds } from '../requests/forwarder.ts';
+import { beginWait } from '../requests/wait-ops.ts';
 import type { AdminOp } from '../services/node-service.ts';
-import { adminOpOf, adminOpsOf, type AdminDeps } from './admin-ops.ts';
+import { adminOps, adminOpsOf, type AdminDeps } from './admin-ops.ts';
 import { AdminReceipts, type AdminReceiptsDeps } from './admin-receipts.ts';
 
 /** The longest time for which the leader's answer is held back. */
 const CATCH_UP_MS = 2_000;
+
+const READY = encodeValue({ ready: true });
+const NOT_READY = encodeValue({ ready: false });
+const FIELDS_OF_WAIT = ['op', 'idempotencyKey', ...adminOps.get('waitToTake')!.fields];
 
 /** Takes a whole response frame, which is its own to keep. */
 type Respond = (response: Uint8Array) => void;
@@ -48,6 +53,12 @@ export class Admin {
    */
   handle(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { core, loop, replies, quiescence } = this.#deps;
+    const request = requestIn(bytes, start, end);
+    const name = request?.get('op');
+    if (name === 'waitToTake' && core.role === 'leader' && !loop.stopped) {
+      this.#wait(request!, frameRequestId(bytes, start), sink);
+      return;
+    }
     const frame = copyOf(bytes, start, end);
     const recipient = recipientOf(sink);
     const respond: Respond = (response) => {
@@ -58,7 +69,7 @@ export class Admin {
       if (loop.stopped) replies.flush();
       else loop.wake();
     };
-    const known = this.ops.get(adminOpOf(frame, 0, frame.length));
+    const known = typeof name === 'string' ? this.ops.get(name) : undefined;
     // An admin request needs the current state, not that from before the leader paused its heartbeats. Clients that
     // wait for something to take do not end that pause.
     if (core.role !== 'leader' || known?.isRoutine !== true) quiescence.end();
@@ -69,6 +80,29 @@ export class Admin {
     else if (known?.catchesUp === true)
       this.relay.pass(frame, sink, (answer) => void this.#catchUp(answer).then(respond));
     else this.relay.pass(frame, sink, respond, cancellationOf(known, frame));
+  }
+
+  /** Each job of a stream has a wait. Through promises, its answer would miss the turn that calls the worker, and need another. */
+  #wait(request: DecodedMap, requestId: number, sink: Sink): void {
+    const { replies } = this.#deps;
+    const recipient = recipientOf(sink);
+    const isGone = (): boolean => recipient.sink === null;
+    const settle = (isReady: boolean): void => {
+      if (isGone()) return;
+      encodeResponse(sink.out, requestId, Status.ok, isReady ? READY : NOT_READY);
+      replies.touch(sink);
+    };
+    const fail = (error: unknown): void => {
+      if (isGone()) return;
+      sink.out.bytes(errorResponse(requestId, errorForClient(error)));
+      replies.touch(sink);
+    };
+    try {
+      request.only(FIELDS_OF_WAIT);
+      beginWait(request, this.#deps, { isGone, settle, fail });
+    } catch (error) {
+      fail(error);
+    }
   }
 
   /** Holds the leader's answer back until this node knows what the leader has committed. */
@@ -93,15 +127,12 @@ export class Admin {
   async #answer(frame: Uint8Array, isGone = (): boolean => false): Promise<Uint8Array> {
     const requestId = frame.length < FRAME_HEADER_BYTES ? 0 : frameRequestId(frame, 0);
     try {
-      const body = await this.#run(frame, isGone).catch(blameClient);
+      const body = await this.#run(frame, isGone);
       const out = new ByteWriter(512);
       encodeResponse(out, requestId, Status.ok, body);
       return out.take();
     } catch (error) {
-      const known = CordwoodError.is(error)
-        ? error
-        : new CordwoodError('OUTCOME_UNKNOWN', `admin: ${messageOf(error)}`);
-      return errorResponse(requestId, known);
+      return errorResponse(requestId, errorForClient(error));
     }
   }
 
@@ -150,10 +181,20 @@ function cancellationOf(op: AdminOp | undefined, frame: Uint8Array): Uint8Array 
   }
 }
 
+/** Returns null for a frame without fields. */
+function requestIn(bytes: Uint8Array, start: number, end: number): DecodedMap | null {
+  try {
+    return decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'admin');
+  } catch {
+    return null;
+  }
+}
+
 /** Blames mistakes in a request's fields on the client that sent it, not on another node. */
-function blameClient(error: unknown): never {
-  if (!CordwoodError.is(error) || error.code !== 'PROTOCOL_ERROR') throw error;
-  throw new CordwoodError('MALFORMED', error.message, { cause: error });
+function errorForClient(error: unknown): CordwoodError {
+  if (!CordwoodError.is(error)) return new CordwoodError('OUTCOME_UNKNOWN', `admin: ${messageOf(error)}`);
+  if (error.code !== 'PROTOCOL_ERROR') return error;
+  return new CordwoodError('MALFORMED', error.message, { cause: error });
 }
 
 function errorResponse(requestId: number, error: CordwoodError): Uint8Array {

@@ -5,6 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { badValue } from '../members/membership-plan.ts';
+import type { TakeRequest } from './waiter-line.ts';
 import type { Waiters } from './waiters.ts';
 
 /*
@@ -22,9 +23,24 @@ export interface WaitOpsDeps extends Pick<CommonDeps, 'core' | 'loop' | 'replies
 /** Resolves when there is something for the request's command to take, or its time is over. */
 export function waitToTake(
   request: DecodedMap,
-  { core, loop, replies, waiters }: WaitOpsDeps,
+  deps: WaitOpsDeps,
   { isGone }: { readonly isGone: () => boolean },
 ): Promise<object> {
+  return new Promise((resolve, fail) => {
+    beginWait(request, deps, { isGone, settle: (ready) => resolve({ ready }), fail });
+  });
+}
+
+/**
+ * Like `waitToTake`, with callbacks.
+ *
+ * @throws CordwoodError if the wait cannot begin
+ */
+export function beginWait(
+  request: DecodedMap,
+  { core, loop, replies, waiters }: WaitOpsDeps,
+  { isGone, settle, fail }: Pick<TakeRequest, 'isGone' | 'settle' | 'fail'>,
+): void {
   const ticket = request.string('ticket', MAX_TICKET_LENGTH);
   const command = request.get('command');
   if (!(command instanceof Uint8Array) || command.length > MAX_COMMAND_BYTES)
@@ -36,10 +52,12 @@ export function waitToTake(
     ticket,
     key: request.has('key') ? request.string('key', Limits.maxIdempotencyKeyBytes) : '',
     isGone,
+    settle,
+    fail,
   };
   const why = core.leader === 0 ? replies.reason() : null;
   if (why !== null) throw new CordwoodError('NOT_LEADER', why);
-  return waiters.wait(wait, loop.now).then((ready) => ({ ready }));
+  waiters.wait(wait, loop.now);
 }
 
 /** Returns the request that ends the wait which `request` has begun. */

@@ -169,14 +169,15 @@ export interface TakeRequest {
   readonly key: string;
   /** Whether the client has disconnected. */
   readonly isGone: () => boolean;
+  /** Called with true when the client can take something, or with false when its time is over. */
+  readonly settle: (isReady: boolean) => void;
+  readonly fail: (error: CordwoodError) => void;
 }
 
 /** A client in a line. */
-export interface Waiter extends TakeRequest {
+export interface Waiter extends Omit<TakeRequest, 'waitMs' | 'waitedMs'> {
   readonly sinceMs: number;
   readonly dueMs: number;
   /** Tells the client whether it can take something now, or that its time is over. */
-  readonly settle: (isReady: boolean) => void;
-  readonly fail: (error: CordwoodError) => void;
   isOver: boolean;
 }

@@ -51,41 +51,44 @@ export class Waiters {
     return this.#deps.core.termCommitted ? this.#watchlist.nextMs : Infinity;
   }
 
-  /** Resolves to true when the client can take something, or to false when its time is over. */
-  wait(request: TakeRequest, nowMs: number): Promise<boolean> {
+  /**
+   * Lets a client wait. Its request is settled in a turn, or a turn follows.
+   *
+   * @throws CordwoodError if it cannot wait here
+   */
+  wait(request: TakeRequest, nowMs: number): void {
     const { core, state, wake } = this.#deps;
-    if (core.role !== 'leader') return Promise.reject(notLeader());
+    wake();
+    if (core.role !== 'leader') throw notLeader();
     state.pager.bad.lastMissed = null;
     if (state.stock(request.command) === null) {
       // The command itself will find out what has become of that page.
-      if ((state.pager.bad.lastMissed as unknown) !== null) return Promise.resolve(true);
+      if ((state.pager.bad.lastMissed as unknown) !== null) return request.settle(true);
       // This node is about to hand over.
-      if (state.pager.failure !== null) return Promise.reject(notLeader());
+      if (state.pager.failure !== null) throw notLeader();
       // The state cannot read the command yet: this leader has not caught up, or it is the command that finalizes an upgrade.
       // Sending it settles both.
-      if (this.#needsHigherLevel(request.command)) return Promise.resolve(true);
+      if (this.#needsHigherLevel(request.command)) return request.settle(true);
       const message =
         "clients cannot wait for what this command takes, or the machine lacks the command's part";
-      return Promise.reject(new CordwoodError('UNSUPPORTED', message));
+      throw new CordwoodError('UNSUPPORTED', message);
     }
     // A client asks again if it loses its connection, which this node may not have noticed. The earlier request would be
     // called first, in vain, and would take the ticket with it.
     this.leave(request.ticket);
     const namespace = namespaceOfRequest(request.command, 0, request.command.length);
     if (!this.#bytes.hasRoomFor(namespace))
-      return Promise.reject(new CordwoodError('BUSY', 'too many clients wait for something to take'));
-    return new Promise((resolve, reject) => {
-      const watch = this.#lineOf(request.command, namespace);
-      const line = watch.item;
-      const sinceMs = nowMs - request.waitedMs;
-      const dueMs = nowMs + request.waitMs;
-      const waiter = { ...request, sinceMs, dueMs, settle: resolve, fail: reject, isOver: false };
-      line.add(waiter);
-      this.#byTicket.set(request.ticket, { waiter, line });
-      this.#bytes.add(namespace, bytesOf(request));
-      watch.onChange();
-      wake();
-    });
+      throw new CordwoodError('BUSY', 'too many clients wait for something to take');
+    const { command, waitMs, waitedMs, ticket, key, isGone, settle, fail } = request;
+    const watch = this.#lineOf(command, namespace);
+    const line = watch.item;
+    const [sinceMs, dueMs] = [nowMs - waitedMs, nowMs + waitMs];
+    // A spread would be carried out by V8's runtime, and each job of a stream has a wait.
+    const waiter = { command, ticket, key, isGone, settle, fail, sinceMs, dueMs, isOver: false };
+    line.add(waiter);
+    this.#byTicket.set(ticket, { waiter, line });
+    this.#bytes.add(namespace, bytesOf(request));
+    watch.onChange();
   }
 
   /** Ends the wait of a client that has cancelled it. */
@@ -95,6 +98,7 @@ export class Waiters {
     found.line.leave(found.waiter);
     // It may be empty now.
     this.#lines.get(found.line.name)!.onChange();
+    this.#deps.wake();
   }
 
   /** Whether there is a line for this topic. */
@@ -153,7 +157,7 @@ export class Waiters {
 
   #lineOf(command: Uint8Array, namespace: string): Watch<WaiterLine> {
     const { state } = this.#deps;
-    const name = Buffer.from(command).toString('latin1');
+    const name = Buffer.from(command.buffer, command.byteOffset, command.length).toString('latin1');
     let watch = this.#lines.get(name);
     if (watch !== undefined) return watch;
     const line = new WaiterLine(name, command, state.stock(command)?.taken ?? 0, (waiter) => {
@@ -174,7 +178,7 @@ export class Waiters {
   }
 }
 
-function bytesOf({ command, key, ticket }: TakeRequest): number {
+function bytesOf({ command, key, ticket }: Waiter | TakeRequest): number {
   return command.length + key.length + ticket.length + OVERHEAD_BYTES;
 }
 

@@ -18,7 +18,10 @@ function leader() {
     wake: () => undefined,
   } as never);
   const wait = (ticket: string, waitMs: number): Promise<boolean> =>
-    waiters.wait({ command: Uint8Array.of(1), waitMs, waitedMs: 0, ticket, key: '', isGone: () => false }, 0);
+    new Promise((settle, fail) => {
+      const request = { command: Uint8Array.of(1), waitMs, waitedMs: 0, ticket, key: '' };
+      waiters.wait({ ...request, isGone: () => false, settle, fail }, 0);
+    });
   return { state, waiters, wait };
 }
 

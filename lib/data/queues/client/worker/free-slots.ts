@@ -200,12 +200,20 @@ export class FreeSlots<Value> {
     } catch (error) {
       return this.#recover(this.#endWait(Infinity), error);
     }
+    const isStream = this.#delayed === 1;
     if (this.#delayed > 0) {
       this.#idle += this.#endDelay();
       source.acks.flush();
     }
+    // Where jobs come one by one, most slots will stay idle. Their next wait leaves with the take instead of after its
+    // answer, which saves this process a write and the leader a turn.
+    const staying = isStream && this.#idle > 2 && !stopped.aborted ? 1 : 0;
     // If each slot needs a command of its own, most of them would be sent in vain. The others are called next.
-    this.#takeFor(this.#endWait(stopped.aborted ? Infinity : source.mostAtOnce));
+    const most = stopped.aborted ? Infinity : Math.min(source.mostAtOnce, this.#idle - staying);
+    this.#takeFor(this.#endWait(most));
+    if (staying === 0) return;
+    this.#sinceMs = null;
+    void this.#wait();
   }
 
   /** Returns how many slots are no longer idle. */
