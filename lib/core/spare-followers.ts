@@ -10,10 +10,12 @@ import type { Progress } from './progress.ts';
 import type { CoreState } from './state.ts';
 import type { NodeId } from './types.ts';
 
-/** Commits that are less than a hold apart are a stream once they have lasted for this many holds. A burst would save little. */
-const STREAM_HOLDS = 100;
-/** A larger entry interrupts it: its commands cost more than its sync, and a busy cluster gains from the faster of two followers. */
-const MAX_STREAM_ENTRY_BYTES = 32 << 10;
+/** This many commits that are less than a hold apart are a stream. A burst would save little. */
+const STREAM_COMMITS = 128;
+/** An interruption counts against this many of them. */
+const INTERRUPTION_COST = 4;
+/** A larger entry is one: its commands cost more than its sync, and a busy cluster gains from the faster of two followers. */
+const MAX_STREAM_ENTRY_BYTES = 64 << 10;
 /** More than this gains nothing from sharing a sync, and would delay a follower that has to take over. */
 const MAX_HELD_BYTES = 256 << 10;
 const MAX_HELD_ENTRIES = 64;
@@ -25,8 +27,8 @@ const WEIGHT = 1 / 8;
 
 /** What a leader knows of its last commits. */
 export interface CommitPace {
-  /** For how long they have come in close succession, less a hold for each interruption, and when the last one did. */
-  streamMs: number;
+  /** How many have come in close succession, less the cost of interruptions, and when the last one did. */
+  streak: number;
   lastMs: number;
   usualMs: number;
   /** Since when the next one is awaited; `Infinity` if all entries are committed. */
@@ -42,11 +44,10 @@ export function chooseSpares(s: CoreState): void {
   if (pace.awaitedMs <= nowMs)
     pace.usualMs += WEIGHT * (Math.min(nowMs, lateAtMs(pace)) - pace.awaitedMs - pace.usualMs);
   const goesOn = nowMs - pace.lastMs < spareHoldMs && s.log.sizeAt(commitIndex) <= MAX_STREAM_ENTRY_BYTES;
-  const neededMs = STREAM_HOLDS * spareHoldMs;
-  pace.streamMs = goesOn
-    ? Math.min(pace.streamMs + nowMs - pace.lastMs, 2 * neededMs)
-    : Math.max(pace.streamMs - spareHoldMs, 0);
-  const isStream = goesOn && pace.streamMs >= neededMs;
+  pace.streak = goesOn
+    ? Math.min(pace.streak + 1, 2 * STREAM_COMMITS)
+    : Math.max(pace.streak - INTERRUPTION_COST, 0);
+  const isStream = goesOn && pace.streak >= STREAM_COMMITS;
   pace.lastMs = nowMs;
   pace.awaitedMs = Infinity;
   for (const pr of s.progress.values()) {
@@ -64,7 +65,8 @@ export function reviewSpares(s: CoreState): void {
   const needsAll = nowMs >= lateAtMs(pace) || s.transfer !== null || s.configs.currentIndex > s.commitIndex;
   for (const pr of s.progress.values()) {
     if (pr.heldUntilMs === null) continue;
-    if (needsAll || nowMs >= pr.heldUntilMs || pr.state !== 'replicate' || lacksMuch(s, pr)) pr.heldUntilMs = null;
+    if (needsAll || nowMs >= pr.heldUntilMs || pr.state !== 'replicate' || lacksMuch(s, pr))
+      pr.heldUntilMs = null;
   }
 }
 

@@ -173,7 +173,7 @@ export class CoreState {
   quorumDeadlineMs: number = Infinity;
   /** Index of the no-op that opened this leader's term. */
   termStartIndex: Index = 0;
-  readonly commitPace: CommitPace = { streamMs: 0, lastMs: -Infinity, usualMs: 0, awaitedMs: Infinity };
+  readonly commitPace: CommitPace = { streak: 0, lastMs: -Infinity, usualMs: 0, awaitedMs: Infinity };
   transfer: Transfer | null = null;
   reads: PendingRead[] = [];
   readRound = 0;

@@ -370,7 +370,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Transfers leadership to `target` (0: to the live voter with most of the log) and waits until that node leads.
+   * Transfers leadership to `target` (0: to a live voter that is up to date) and waits until that node leads.
    * Resolves to the new leader's id. `client.admin.transferLeadershipTo` and `cordwood transfer` do the same from
    * outside.
    *

@@ -39,7 +39,7 @@ async function start(t: Test, nodes = 3) {
     for (let i = 0; i < 20 && !others.some(lacks); i++) await stream(1);
     return { spare: others.find(lacks)!, needed: others.find((node) => !lacks(node))! };
   };
-  await stream(125, 17);
+  await stream(130);
   await stream(10);
   return { simulation, leader, stream, followers, sent: () => sent };
 }
@@ -48,16 +48,19 @@ for (const [nodes, most] of [
   [3, 2.4],
   [5, 3.8],
 ] as const)
-  t.test(`${nodes} nodes write little more than a majority needs, and all end up with everything`, async (t) => {
-    const { leader, simulation, stream } = await start(t, nodes);
-    const { writes, longestMs } = await stream(60);
-    t.ok(writes <= most, `${writes} writes for each entry`);
-    t.ok(longestMs < 2, `${longestMs} ms`);
-    await simulation.run(35);
-    for (const { core } of simulation.nodes) t.equal(core.durableIndex, leader.core.lastIndex);
-    await simulation.run(50);
-    t.equal((await stream(20, 25)).writes, nodes, 'rare writes go to all at once');
-  });
+  t.test(
+    `${nodes} nodes write little more than a majority needs, and all end up with everything`,
+    async (t) => {
+      const { leader, simulation, stream } = await start(t, nodes);
+      const { writes, longestMs } = await stream(60);
+      t.ok(writes <= most, `${writes} writes for each entry`);
+      t.ok(longestMs < 2, `${longestMs} ms`);
+      await simulation.run(35);
+      for (const { core } of simulation.nodes) t.equal(core.durableIndex, leader.core.lastIndex);
+      await simulation.run(50);
+      t.equal((await stream(20, 25)).writes, nodes, 'rare writes go to all at once');
+    },
+  );
 
 const FAULTS: Record<string, (simulation: Simulation, needed: SimNode, leader: SimNode) => void> = {
   'the needed follower dies': (_, needed) => needed.crash(true),
@@ -94,4 +97,20 @@ t.test('the spare follower can be given leadership', async (t) => {
   await nextTurn();
   await simulation.run(6);
   t.equal(simulation.leader, spare);
+});
+
+t.test('a leader that hands over prefers it to a follower that has just restarted', async (t) => {
+  const { followers, leader, simulation, stream } = await start(t);
+  await simulation.run(1000);
+  const [cold, warm] = simulation.nodes.filter((node) => node !== leader) as [SimNode, SimNode];
+  cold.crash(true);
+  cold.start();
+  await simulation.run(500);
+  simulation.slowDisks.set(warm.id, 1);
+  await stream(20);
+  t.equal((await followers()).spare, warm);
+  void leader.raft!.transferLeadershipTo();
+  await nextTurn();
+  await simulation.run(20);
+  t.equal(simulation.leader, warm);
 });

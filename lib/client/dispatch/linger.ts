@@ -80,7 +80,8 @@ export class Linger {
       this.#cancelTimer = this.#runtime.timer(Math.floor(this.#lingerMs + MAX_GAP_MS), this.#expire);
     }
     if (nowMs < this.#untilMs) return true;
-    if (this.#credit === this.#needed + MAX_SURPLUS) this.#credit = (this.#needed = FIRST_NEEDED) + MAX_SURPLUS;
+    if (this.#credit === this.#needed + MAX_SURPLUS)
+      this.#credit = (this.#needed = FIRST_NEEDED) + MAX_SURPLUS;
     return false;
   }
 

@@ -146,7 +146,12 @@ export class Sender {
     const holds =
       bytes === 0
         ? linger.isHolding
-        : linger.holds({ nowMs: this.#now, bytes, isAwaited: this.#isAwaited(), overlaps: this.inFlight > 0 });
+        : linger.holds({
+            nowMs: this.#now,
+            bytes,
+            isAwaited: this.#isAwaited(),
+            overlaps: this.inFlight > 0,
+          });
     this.#flushScheduled = false;
     this.#freshBytes = 0;
     return holds;

@@ -61,6 +61,7 @@ export class PeerEvents implements TransportEvents {
     loop.wake();
     if (lane === Lane.control) {
       deadConnections.connected(peer, loop.now);
+      this.#driver.leadership.connected(peer, loop.now);
       registry.connected.add(peer);
       if (connectChannel.hasSubscribers) connectChannel.publish({ node: id, peer });
       telemetry.reached(peer, true);

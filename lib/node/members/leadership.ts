@@ -10,13 +10,27 @@ type LeadershipDeps = Pick<CommonDeps, 'core' | 'options' | 'loop' | 'liveness' 
 
 /** Writes wait during each attempt, so a cluster in which no voter can take over is not held up for long. */
 const MAKE_WAY_TRIES = 5;
+/** For about this long after its start, a node is several times slower, because V8 has not compiled its code yet. */
+const COLD_MS = 30_000;
+/** Nodes that have connected within this time of each other are equally cold. */
+const SAME_START_MS = 1000;
+/** A follower that lacks no more than this, and was heard from about as recently as any other, catches up at once. */
+const NEAR_ENTRIES = 128;
+const NEAR_BYTES = 1 << 20;
+const NEAR_MS = 50;
 
 /** Transfers leadership from this node to another. */
 export class Leadership {
   readonly #deps: LeadershipDeps;
+  readonly #connectedMs = new Map<NodeId, number>();
 
   constructor(deps: LeadershipDeps) {
     this.#deps = deps;
+  }
+
+  /** Called when there is a new connection to `peer`, which may have just started. */
+  connected(peer: NodeId, nowMs: number): void {
+    this.#connectedMs.set(peer, nowMs);
   }
 
   /** Starts a transfer to `target` without waiting for it. Returns the target, or 0 if no transfer is possible. */
@@ -26,7 +40,7 @@ export class Leadership {
   }
 
   /**
-   * Transfers leadership to `target`, or to the live voter with most of the log if `target` is 0. Resolves to the new leader
+   * Transfers leadership to `target`, or to the fittest voter if `target` is 0. Resolves to the new leader
    * once this node knows it. See `RaftNode.transferLeadershipTo` for the errors.
    */
   async transfer(
@@ -102,11 +116,20 @@ export class Leadership {
     }
   }
 
-  /** Returns the other voter that answers, can vote, and has most of the log; 0 if there is none. */
+  /**
+   * Returns the other voter that answers, can vote, and has most of the log; 0 if there is none. In a rolling restart, one
+   * that has been up for longer goes first.
+   */
   #successor(): NodeId {
-    const { core, liveness, options } = this.#deps;
+    const { core, liveness, loop, options } = this.#deps;
     const fit = core.config.voters.filter((id) => id !== options.id && liveness.canVote(id));
-    return fit.sort((a, b) => matchOf(core, b) - matchOf(core, a))[0] ?? 0;
+    const [first = 0] = fit.sort((a, b) => matchOf(core, b) - matchOf(core, a));
+    const sinceMs = (id: NodeId): number => this.#connectedMs.get(id) ?? -Infinity;
+    if (loop.now - sinceMs(first) >= COLD_MS) return first;
+    const warmer = fit.filter(
+      (id) => sinceMs(id) < sinceMs(first) - SAME_START_MS && isNear(core, id, first),
+    );
+    return warmer.sort((a, b) => sinceMs(a) - sinceMs(b))[0] ?? first;
   }
 
   /**
@@ -122,6 +145,13 @@ export class Leadership {
 
 function matchOf(core: RaftCore, id: NodeId): number {
   return core.progressOf(id)?.match ?? 0;
+}
+
+function isNear(core: RaftCore, id: NodeId, first: NodeId): boolean {
+  const [own, best] = [core.progressOf(id), core.progressOf(first)];
+  if (own?.state !== 'replicate' || best === undefined) return false;
+  const lacksLittle = best.match - own.match <= NEAR_ENTRIES && own.inflightBytes <= NEAR_BYTES;
+  return lacksLittle && best.lastActiveMs - own.lastActiveMs <= NEAR_MS;
 }
 
 function leads(core: RaftCore, term: Term): boolean {

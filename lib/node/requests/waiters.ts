@@ -63,12 +63,15 @@ export class Waiters {
     state.pager.bad.lastMissed = null;
     if (state.stock(request.command) === null) {
       // The command itself will find out what has become of that page.
-      if ((state.pager.bad.lastMissed as unknown) !== null) return request.settle(true);
+      const hasMissed = (state.pager.bad.lastMissed as unknown) !== null;
       // This node is about to hand over.
-      if (state.pager.failure !== null) throw notLeader();
+      if (!hasMissed && state.pager.failure !== null) throw notLeader();
       // The state cannot read the command yet: this leader has not caught up, or it is the command that finalizes an upgrade.
       // Sending it settles both.
-      if (this.#needsHigherLevel(request.command)) return request.settle(true);
+      if (hasMissed || this.#needsHigherLevel(request.command)) {
+        request.settle(true);
+        return;
+      }
       const message =
         "clients cannot wait for what this command takes, or the machine lacks the command's part";
       throw new CordwoodError('UNSUPPORTED', message);
