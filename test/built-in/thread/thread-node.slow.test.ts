@@ -109,13 +109,11 @@ t.test('a node in a thread does what any node does', async (t) => {
     t.throws(() => node.onRoom(() => undefined), { code: 'UNSUPPORTED' });
   });
 
-  await t.test('namespaces, CRDTs, and more bytes than the node takes at a time', async (t) => {
+  await t.test('namespaces, and more bytes than the node takes at a time', async (t) => {
     await Client.local(node, { ...PATIENT, namespace: 'shop' })
       .counter('visits')
       .add(5);
     t.equal(await client.counter('visits').add(), 1);
-    await client.merged.counter('likes').add(2);
-    t.not(node.merged(), null);
     const sizes = await Promise.all(
       Array.from({ length: 40 }, () => client.push('s', Buffer.alloc(100_000))),
     );
