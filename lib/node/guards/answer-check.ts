@@ -299,7 +299,7 @@ export class AnswerCheck {
   }
 
   #judge(peer: NodeId, dispute: Dispute): void {
-    const { core } = this.#deps;
+    const { connected, core, id: own } = this.#deps;
     const { difference } = dispute;
     if (difference === undefined || this.isWrong || this.#differing.get(peer) !== dispute) return;
     if (difference === null && this.#mayHaveAnswered(peer, dispute)) return;
@@ -339,6 +339,8 @@ export class AnswerCheck {
       isOutvoted,
       allDiffer,
       wasMissed: this.#isCatchingUp && (isFound ? difference.index > this.#startIndex : this.#isAhead),
+      isLeaderOnlyWitness:
+        isFound && peer === core.leader && voters.some((id) => id !== own && !connected.has(id)),
       isLeader: isLeader && !this.#takeOver.isPending,
     });
     if (verdict === 'stay') return;

@@ -15,6 +15,8 @@ export interface DisputeFacts {
   readonly allDiffer: boolean;
   /** The entry is one that this process has missed, and it has not agreed with a leader yet. */
   readonly wasMissed: boolean;
+  /** The peer leads, and a voter is down that may have answered the entry. */
+  readonly isLeaderOnlyWitness: boolean;
   /** It leads, and has begun to answer. */
   readonly isLeader: boolean;
 }
@@ -37,6 +39,8 @@ export function verdictOf(facts: DisputeFacts): Verdict {
   // No state is better than another, and replicas that fetched one after each command could never take over.
   if (runsSameVersion && facts.allDiffer) return 'stay';
   if (answeredBy === 'both') return 'undecidable';
+  // No majority may form until that voter returns, and meanwhile each of the two would serve a state of its own.
+  if (wasMissed && runsSameVersion && facts.isLeaderOnlyWitness) return 'repair';
   if (answeredBy === null && !(runsSameVersion ? isOutvoted : facts.isAheadAlone)) return 'stay';
   if (isLeader) return 'stop';
   // A node that was down for its upgrade cannot help meeting entries of the old code.

@@ -159,6 +159,27 @@ t.test('also if that leader is replaced at once', async (t) => {
   }
 });
 
+t.test('a node that has missed an entry is repaired while the leader that answered it is down', async (t) => {
+  for (const [code, isOtherReplaced] of [
+    [WITHOUT_VERSION, false],
+    [TOO_EARLY, true],
+  ] as const) {
+    const cluster = new Cluster(OLD);
+    const [leader, other, behind] = await cluster.roles();
+    await cluster.stop(behind);
+    t.equal(await cluster.send(['add', -50]), -50);
+    await cluster.stop(leader);
+    if (isOtherReplaced) await cluster.replace(code, other);
+    await cluster.start(code, behind);
+    await cluster.simulation.run(2000);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50], 0]);
+    await cluster.lead(behind);
+    t.equal(await cluster.send(['add', 51]), 1);
+    await cluster.start(code, leader);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[1, 1, 1], 0]);
+  }
+});
+
 t.test('a single node with other code stops, and comes back with any code', async (t) => {
   for (const code of [OLD, WITHOUT_VERSION]) {
     const cluster = new Cluster(OLD);
