@@ -31,7 +31,7 @@ const MODULES: readonly (readonly [
   [['dapr'], () => import('./commands/dapr.ts')],
   [['status', 'members', 'explain'], () => import('./commands/status.ts')],
   [['member', 'transfer', 'activate'], () => import('./commands/member.ts')],
-  [['vacuum'], () => import('./commands/vacuum.ts')],
+  [['vacuum', 'discard'], () => import('./commands/upkeep.ts')],
   [['reload'], () => import('./commands/reload.ts')],
   [['token'], () => import('./commands/token.ts')],
   [['backup', 'restore', 'inspect', 'recover'], () => import('./commands/files.ts')],

@@ -7,6 +7,7 @@ import { NamespaceOp } from '../../lib/data/namespaces/operations.ts';
 import { keyEnd } from '../../lib/machine/sessions/command-runner.ts';
 import type { DataCopy } from '../../lib/operations/data-copy.ts';
 import { readU32 } from '../../protocol/byte-writer.ts';
+import { decodeDiscard, DISCARD_KIND } from '../../lib/machine/sessions/discard-frame.ts';
 import { Kind, RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
@@ -76,6 +77,10 @@ export class DestructiveCommands {
     for (let at = start, end = start; at < batchEnd; at = end) {
       end = at + 4 + readU32(bytes, at);
       const kind = bytes[at + 4];
+      if (kind === DISCARD_KIND) {
+        const { namespace = DEFAULT_NAMESPACE, part } = decodeDiscard(bytes, at + WRITE_HEADER_BYTES, end);
+        this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
+      }
       if (end - at > MAX_COMMAND_BYTES || (kind !== Kind.command && kind !== Kind.keyedCommand)) continue;
       const body =
         kind === Kind.command ? at + WRITE_HEADER_BYTES : keyEnd(bytes, at + WRITE_HEADER_BYTES, end);

@@ -5,6 +5,7 @@ import type { ChangeResult } from '../node/members/membership-change.ts';
 import type { MembershipTarget } from '../node/members/membership-plan.ts';
 import type { QuorumSettings } from '../node/members/quorum-settings.ts';
 import type { MembersView } from '../node/status/status.ts';
+import type { DiscardResult } from '../node/repair/discard-lost.ts';
 import type { VacuumOptions, VacuumResult } from '../node/vacuum/cluster-vacuum.ts';
 import type { CallOptions, CommandOptions } from './options.ts';
 import type { AdminRoute } from './calls/routes.ts';
@@ -136,6 +137,14 @@ export class ClusterAdmin {
    */
   vacuum({ index, ...options }: CommandOptions & Pick<VacuumOptions, 'index'> = {}): Promise<VacuumResult> {
     return this.#change({ op: 'vacuum', index }, options);
+  }
+
+  /**
+   * Gives up the pages of keys that no member can read, so that their keys count as absent and can be used again. Fails
+   * with `UNREACHABLE` while a member is down that may have a copy.
+   */
+  discardLost(options?: CommandOptions & Pick<ChangeCallOptions, 'dryRun'>): Promise<DiscardResult> {
+    return this.#change({ op: 'discard' }, options);
   }
 
   /** Transfers leadership to `target`, or to the most up-to-date voter. Resolves to the id of the new leader. */

@@ -3,6 +3,7 @@ import type { ChangeMeta, MachineContext, MachineVersion, SnapshotView } from '.
 import type { QueueReport } from '../../protocol/client/work-list.ts';
 import type { WorkContext } from './work-context.ts';
 import type { Footprint } from './write-holds.ts';
+import type { LostRange } from '../bytes/keyed/discard.ts';
 
 /*
  * What the engine can ask of a part besides the members of `StateMachine`. The keys are symbols, because any new name may
@@ -48,6 +49,8 @@ export interface WaitingAbilities {
 }
 
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
+export const READS: unique symbol = Symbol.for('cordwood.reads');
+export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
 export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
 export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRoom');
@@ -70,6 +73,18 @@ export interface StorageAbilities {
    * called only after a miss, and perhaps several times, so it must not change anything. The bytes may be anything.
    */
   [PREFETCH]?(bytes: Uint8Array, start: number, end: number): void;
+
+  /**
+   * @internal For a part without `PREFETCH`: reads what the command would certainly read, and so throws if that is lost. It
+   * must not change anything. The bytes may be anything.
+   */
+  [READS]?(bytes: Uint8Array, start: number, end: number): void;
+
+  /**
+   * @internal Gives up these keys of its store with `KeyedStore.discard`, and removes what refers to them. Returns why it
+   * cannot, and then changes nothing; null if it can. Without a `revision`, it only says that.
+   */
+  [DISCARD]?(ranges: readonly LostRange[], revision: number | null): string | null;
 
   /** @internal Says more than `makesRoom`, and is asked instead. It must not change anything. The bytes may be anything. */
   [CLASSIFY]?(bytes: Uint8Array, start: number, end: number): SpaceUse;

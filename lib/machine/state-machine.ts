@@ -101,6 +101,14 @@ export interface MachineVersion {
   readonly savesEarlier: boolean;
 }
 
+/** @internal What machines need of `TimerPauses`. */
+export interface PartPauses {
+  readonly parts: ReadonlyMap<object, number> | null;
+  readonly listeners: Set<() => void>;
+  /** Call this when a part is gone: one that takes its name must not inherit its pause. */
+  review(): void;
+}
+
 /** What a node shares with defined machines. Its members follow the log. */
 export interface MachineContext {
   /** @internal Called by the command that drops a namespace, so that its idempotency keys go with it. */
@@ -114,6 +122,8 @@ export interface MachineContext {
   readonly topics: Topics;
   /** @internal */
   readonly holds: WriteHolds;
+  /** @internal */
+  readonly pauses?: PartPauses;
   /** @internal The session of the command that is being applied; 0 if it has none. Only for monitoring. */
   readonly sessionId: number;
   /** @internal Ids that a part counts itself must be higher than this: the cluster has lost its record of some below. */

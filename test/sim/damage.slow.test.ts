@@ -1,77 +1,10 @@
 // Damage to page files costs what is damaged, and nothing more.
 import t from 'tap';
-import type { Client } from '../../lib/built-in/client.ts';
 import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { systemError } from '../../lib/log/disk/disk-error.ts';
-import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import type { SimulationOptions } from '../../lib/testing/cluster/simulation.ts';
-import { PagedCluster, valueOf } from './support/paged-cluster.ts';
+import { all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
+import { valueOf } from './support/paged-cluster.ts';
 import { isValueOf, rot } from './support/rot.ts';
-
-const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
-const upTo = (count: number): number[] => [...Array(count).keys()];
-
-async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const found: T[] = [];
-  for await (const item of items) found.push(item);
-  return found;
-}
-
-class DamagedCluster extends PagedCluster {
-  readonly client: Client = this.simulation.client({ timeoutMs: 60_000 });
-
-  constructor(nodes: number, more: Partial<SimulationOptions> = {}) {
-    super(nodes, { options: { snapshotLogBytes: 1 << 30 }, ...more });
-  }
-
-  get nodes(): readonly SimNode[] {
-    return this.simulation.nodes;
-  }
-
-  count(what: string): number {
-    return this.simulation.counts.get(what) ?? 0;
-  }
-
-  async one<T>(call: Promise<T>): Promise<T> {
-    return (await this.done([call], false))[0]!;
-  }
-
-  async saveAll(): Promise<void> {
-    for (const node of this.nodes) await this.save(node);
-  }
-
-  async withValues(count: number): Promise<this> {
-    await this.done(upTo(count).map((n) => this.client.map('v').put(keyOf(n), valueOf(n))));
-    await this.saveAll();
-    return this;
-  }
-
-  /** Resolves to the numbers whose values do not come back. */
-  async unread(count: number): Promise<number[]> {
-    const get = (n: number): Promise<unknown> =>
-      this.client
-        .map('v')
-        .get(keyOf(n))
-        .catch(() => Buffer.of());
-    const values = await this.done(upTo(count).map(get), false);
-    return upTo(count).filter((n) => !valueOf(n).equals(values[n] as Buffer));
-  }
-
-  async lostInBackup(): Promise<readonly string[] | undefined> {
-    const backup = await this.one(this.leader.raft!.backup());
-    await this.one(all(backup));
-    return backup.lost;
-  }
-
-  async healed(): Promise<void> {
-    const isWhole = ({ storage }: SimNode): boolean => !storage.hasDamagedPages();
-    for (let i = 0; !this.nodes.every(isWhole); i++) {
-      if (i === 100) throw new Error('the damage has not been repaired');
-      await this.simulation.run(500);
-    }
-    await this.verify();
-  }
-}
 
 t.test('rot in different values on all nodes is repaired value by value', async (t) => {
   const cluster = await new DamagedCluster(3).withValues(30);
@@ -302,25 +235,6 @@ t.test('repeats of a command that needs lost data cost no further rewind', async
   await cluster.one(client.push('bad', 1));
   t.equal(await cluster.one(client.pop('bad')), 1);
 });
-
-for (const nodes of [1, 3])
-  t.test(`a timer that needs a page which all of ${nodes} have lost stops only the timers`, async (t) => {
-    const cluster = new DamagedCluster(nodes);
-    const { client } = cluster;
-    await cluster.one(client.map('v').put('soon gone', 1, { ttlMs: 4000 }));
-    await cluster.saveAll();
-    for (const node of cluster.nodes) t.ok(rot(node, (_, { owner }) => owner === '"map"') > 0);
-    await cluster.simulation.run(6000);
-    t.equal(await cluster.one(client.push('s', 1)), 1);
-    t.match(
-      cluster.leader.raft!.explain().findings.find(({ code }) => code === 'DATA_LOST')?.message,
-      /timers stand still/,
-    );
-    const rewinds = cluster.count('rewinds');
-    for (const node of cluster.nodes) node.crash(true);
-    t.strictSame(await cluster.done([client.push('s', 2)]), [2]);
-    t.equal(cluster.count('rewinds'), rewinds);
-  });
 
 t.test('page files that are missing at a start are repaired like other damage', async (t) => {
   const cluster = await new DamagedCluster(3).withValues(60);

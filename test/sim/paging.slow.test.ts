@@ -127,6 +127,7 @@ t.test('a follower gets the log after a short absence, and the page files after 
   const away = cluster.simulation.node((cluster.leader.id % 3) + 1)!;
   away.crash(true);
   await cluster.churn(5);
+  await cluster.simulation.run(500);
   t.ok(cluster.leader.raft!.status().snapshotIndex > away.log.lastIndex + 2);
   await cluster.verify();
   t.equal(cluster.simulation.counts.get('snapshots installed'), undefined);
@@ -148,6 +149,7 @@ for (const fate of ['hands over', 'crashes'])
     away.crash(true);
     await cluster.put(60, false);
     while ([leader, next].some(({ core }) => core.prevIndex <= away.log.lastIndex)) await cluster.churn(1);
+    await simulation.run(500);
     // The leader reads a few page files in an election timeout.
     const diskMs = simulation.diskMs.bind(simulation);
     simulation.diskMs = (id, step, bytes) =>

@@ -4,6 +4,7 @@ import { KeyedMemory } from './keyed-memory.ts';
 import { KeyedCursor, type KeyRange } from './keyed-cursor.ts';
 import type { TreeRoot } from './page-tree.ts';
 import { UndoLog } from './undo-log.ts';
+import { discardRanges, type LostRange } from './discard.ts';
 
 const ENTRY_BYTES = 16;
 
@@ -53,6 +54,16 @@ export class KeyedStore {
     const map = new KeyedMap(this.#memory, this.#journal, headBytes);
     this.#maps.push(map);
     return map;
+  }
+
+  /** @internal Removes keys whose pages may be lost. It reads all other pages of the store, and cannot be undone. */
+  discard(ranges: readonly LostRange[]): void {
+    for (const [owner, map] of this.#maps.entries()) {
+      const own = ranges.filter((range) => range.owner === owner);
+      if (own.length > 0) discardRanges(map, own);
+    }
+    const sweep = this.pool.content!.search(new Set(), () => undefined, true);
+    while (sweep.next().done !== true);
   }
 
   /** From now on, changes can be undone with `rollback`. */

@@ -291,6 +291,26 @@ export class PageTree implements TreeRoot {
     }
   }
 
+  /** Takes the page at `height` on the way to `key` out of the tree, with all below it. None of them is read or freed. */
+  cut(key: DataView, height: number): void {
+    if (height === this.height) {
+      this.replant();
+      return;
+    }
+    const pool = this.#pool;
+    const last = this.height - height - 1;
+    this.changes++;
+    this.#pathAt = -1;
+    this.#path[0] = this.root = this.#own(this.root);
+    for (let level = 0; level <= last; level++) {
+      const [page, base] = [pool.view(this.#path[level]!), baseOf(pool, this.#path[level]!)];
+      const index = (this.#at[level] = childIndex(search(page, base, key, 0, key.byteLength)));
+      if (level < last)
+        setChild(page, base, index, (this.#path[level + 1] = this.#own(childAt(page, base, index))));
+    }
+    this.#dropChild(last);
+  }
+
   /** Returns a page that may be changed: `slab` itself, or a copy that replaces it because a view may refer to it. */
   #own(slab: Slab): Slab {
     const pool = this.#pool;

@@ -282,9 +282,10 @@ export class Pager {
    * Loads the slabs that `announce` asks for with `SlabPool.isAtHand`, and calls it again for those that they lead to. It
    * evicts nothing, so it can be called within a command. Throws only if the disk fails.
    */
-  prefetch(announce: () => void): void {
+  prefetch(announce: () => void, onWanted?: (address: Address) => void): void {
     if (this.#files === null || this.failure !== null) return;
     const prefetch = new Prefetch(this.#files);
+    prefetch.onWanted = onWanted;
     try {
       for (let round = 0, loaded = 1; round < PREFETCH_ROUNDS && loaded > 0 && this.hasRoom; round++) {
         this.prefetching = prefetch;

@@ -27,6 +27,8 @@ interface Wanted extends WantedRecord {
 export class Prefetch {
   /** How many reads the device was asked for. */
   reads = 0;
+  /** Is told of each slab that is asked for. */
+  onWanted: ((address: Address) => void) | undefined;
   readonly #files: PageFiles;
   #wanted: Wanted[] = [];
 
@@ -35,6 +37,7 @@ export class Prefetch {
   }
 
   want(pool: PrefetchingPool, slab: Slab, address: Address, bytes: number): void {
+    this.onWanted?.(address);
     // The rest of a file is still in memory.
     if (bytes <= MAX_SLAB_BYTES && positionOf(address) < this.#files.fileOf(address).writtenBytes)
       this.#wanted.push({ pool, slab, address, bytes });

@@ -16,6 +16,7 @@ import {
   type MachineVersion,
   type NamedCall,
   NO_CHANGE,
+  type PartPauses,
   type SnapshotView,
   type StateMachine,
   thrownText,
@@ -160,6 +161,7 @@ class CombinedMachine implements StateMachine {
   readonly #activated = new Set<string>();
   #hasShared = false;
   readonly #starts = new Int32Array(64);
+  #pauses: PartPauses | undefined;
 
   constructor(options: CombineOptions) {
     checkMembers(options);
@@ -221,6 +223,7 @@ class CombinedMachine implements StateMachine {
   }
 
   [ATTACH](context: MachineContext, prefix: string): void {
+    this.#pauses = context.pauses;
     this[NESTED]?.attach(context, prefix);
     for (const machine of this.#all) attach(machine, context, prefix + this.#prefixOf(machine));
   }
@@ -277,9 +280,10 @@ class CombinedMachine implements StateMachine {
   }
 
   dueMs(): number | null {
+    const paused = this.#pauses?.parts;
     let earliest: number | null = null;
     for (const machine of this.#active) {
-      const due = machine.dueMs?.() ?? null;
+      const due = paused?.get(machine) ?? machine.dueMs?.() ?? null;
       if (due !== null && (earliest === null || due < earliest)) earliest = due;
     }
     return earliest;
@@ -287,7 +291,7 @@ class CombinedMachine implements StateMachine {
 
   tick(meta: TickMeta): void {
     for (const machine of this.#active) {
-      if (machine.tick === undefined) continue;
+      if (machine.tick === undefined || this.#pauses?.parts?.has(machine) === true) continue;
       const due = machine.dueMs?.() ?? null;
       if (meta.newLeader || (due !== null && due <= meta.timeMs)) machine.tick(meta);
     }

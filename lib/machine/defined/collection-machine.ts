@@ -7,7 +7,7 @@ import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
-import { ATTACH, PREFETCH } from '../abilities.ts';
+import { DISCARD, ATTACH, PREFETCH } from '../abilities.ts';
 import {
   type ApplyMeta,
   type ChangeMeta,
@@ -36,6 +36,7 @@ import type {
 } from './machine-types.ts';
 import { writePlain } from './plain-values.ts';
 import { readInput } from './read-input.ts';
+import type { LostRange } from '../../bytes/keyed/discard.ts';
 
 /** The definition of a machine whose state is collections, for `defineMachine`. */
 export interface CollectionMachineDefinition<
@@ -253,6 +254,12 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       this.#access.mode = 'none';
       this.#access.onKey = null;
     }
+  }
+
+  /** @internal */
+  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
+    if (revision !== null) this.#store.discard(ranges);
+    return null;
   }
 
   /** @internal */

@@ -148,6 +148,6 @@ function withhold(out: ByteWriter, header: number): number {
   return Status.unknown;
 }
 
-export function isListed(commands: readonly LoggedCommand[], offset: number): boolean {
+function isListed(commands: readonly LoggedCommand[], offset: number): boolean {
   return commands.some((command) => command.offset === offset);
 }

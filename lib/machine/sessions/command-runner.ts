@@ -10,7 +10,7 @@ import {
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
 import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
-import { KEY_OWNER_LEVEL, RECEIPT_LEVEL } from '../engine-levels.ts';
+import { DISCARD_LEVEL, KEY_OWNER_LEVEL, RECEIPT_LEVEL } from '../engine-levels.ts';
 import type { ApplyMeta } from '../state-machine.ts';
 import { isSameCommand, NO_OWNER, ownerOf, withOwner } from './key-owners.ts';
 import { type KeyedAnswer, KeyedAnswers } from './keyed-answers.ts';
@@ -19,6 +19,7 @@ import { DIGEST_BYTES, RECEIPT_KIND } from './receipt.ts';
 import { malformed } from './response-frame.ts';
 import { MAX_SCATTERED_REFUSALS, type SessionLimits, SessionTable } from './session-table.ts';
 import { ABSENT, REFUSED, roundTtl, type Session } from './session.ts';
+import { decodeDiscard, DISCARD_KIND } from './discard-frame.ts';
 
 /** The digest of all commands for which `StateMachine.isAttempt` holds. */
 const ANY_ATTEMPT = new Uint8Array(DIGEST_BYTES);
@@ -177,6 +178,8 @@ export class CommandRunner {
     if (kind === Kind.openSession) return this.#openSession(bytes, start, end, out);
     if (kind === RECEIPT_KIND && this.#changes.engineLevel >= RECEIPT_LEVEL)
       return this.#receipt(bytes, start, end, out);
+    if (kind === DISCARD_KIND && this.#changes.engineLevel >= DISCARD_LEVEL)
+      return this.#changes.discard(decodeDiscard(bytes, start, end), out);
     return malformed(out, 'unknown kind of frame');
   }
 

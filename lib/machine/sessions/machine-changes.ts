@@ -2,10 +2,10 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';
-import { writeText } from '../../bytes/msgpack-in-place.ts';
+import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import { UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
 import { attach } from '../questions.ts';
-import { PAUSE_COMMANDS } from '../abilities.ts';
+import { DISCARD, PAUSE_COMMANDS } from '../abilities.ts';
 import { Effects } from '../effects.ts';
 import {
   covers,
@@ -26,10 +26,13 @@ import {
   type TickMeta,
 } from '../state-machine.ts';
 import { endsOf } from '../router.ts';
+import { TimerPauses } from '../timer-pauses.ts';
 import { Topics } from '../topics.ts';
 import { NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
 import { WriteHolds } from '../write-holds.ts';
 import { checksumOf, isMachineStatus, unorderedChecksumOf, refuseLost } from './response-frame.ts';
+import { pagedPartsOf } from '../paged-parts.ts';
+import type { Discard } from './discard-frame.ts';
 
 /** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
 export interface ChangeObserver {
@@ -51,8 +54,7 @@ export class MachineChanges implements MachineContext {
   /** Whether the present command is one of `ReplicatedState.refused`. */
   refuses = false;
   onRefused: (command: Uint8Array) => void = () => undefined;
-  /** No timer runs before this time, because a tick has needed data that no node can read. 0: they run. */
-  pausedUntilMs = 0;
+  readonly pauses: TimerPauses;
   idFloor = 0;
   restoredRevision = 0;
   /** See `Restored.pending`. */
@@ -78,6 +80,8 @@ export class MachineChanges implements MachineContext {
     this.#failure = failure;
     this.#hasEarlyOps = this.#lacksShared([]);
     this.effects = machine.isStable === true ? null : new Effects();
+    this.pauses = new TimerPauses(machine);
+    this.pauses.listeners.add(() => (this.#dueRevision = -1));
     attach(machine, this, '');
   }
 
@@ -89,7 +93,7 @@ export class MachineChanges implements MachineContext {
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
     if (!this.#hasTimers) return null;
-    if (this.pausedUntilMs > 0) return this.pausedUntilMs;
+    if (this.pauses.allUntilMs > 0) return this.pauses.allUntilMs;
     // Each turn asks several times, and the machine asks each of its parts.
     if (this.#dueRevision !== this.revision) {
       this.#dueMs = this.#machine.dueMs?.() ?? null;
@@ -149,6 +153,25 @@ export class MachineChanges implements MachineContext {
     return status;
   }
 
+  /** Gives up lost keys. The answer is nil, and `conflict` if the part is gone or objects. */
+  discard({ namespace, part: name, ranges }: Discard, out: ByteWriter): number {
+    const revision = this.#countsChanges ? ++this.revision : 0;
+    if (this.refuses) return refuseLost(out);
+    writeNil(out);
+    const part = [...pagedPartsOf(this.#machine)].find(
+      (each) => each.namespace === namespace && each.machine.name === name,
+    );
+    if (part?.machine[DISCARD] === undefined) return Status.conflict;
+    try {
+      if (part.machine[DISCARD](ranges, revision) !== null) return Status.conflict;
+    } catch (error) {
+      throw this.#threw('discard', error);
+    }
+    this.pauses.end(part);
+    this.topics.touchAll();
+    return Status.ok;
+  }
+
   /** See `StateMachine.isAttempt`. */
   isAttempt(bytes: Uint8Array, start: number, end: number): boolean {
     return this.#machine.isAttempt?.(bytes, start, end) === true;
@@ -163,8 +186,8 @@ export class MachineChanges implements MachineContext {
       if (!newLeader) return;
       this.#endRestoration({ index, timeMs, revision: 0 });
     }
-    if (!this.#hasTimers || timeMs < this.pausedUntilMs) return;
-    this.pausedUntilMs = 0;
+    this.pauses.expire(timeMs);
+    if (!this.#hasTimers || this.pauses.allUntilMs > 0) return;
     const machine = this.#machine;
     try {
       const { dueMs } = this;

@@ -1,4 +1,4 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { type ByteWriter, readU64 } from '../../../protocol/byte-writer.ts';
 import { FRAME_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { mix } from '../../bytes/unordered-checksum.ts';
@@ -30,18 +30,20 @@ import {
   unpagedBytesOf,
 } from '../state-machine.ts';
 import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
-import { BatchRunner, isListed } from './batch-runner.ts';
+import { BatchRunner } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import { PlainBytes } from './plain-bytes.ts';
 import { afterRefusal, NO_REFUSALS, type Refusals, unionOf } from './refusals.ts';
 import { answerRest, type ReplyRun } from './response-frame.ts';
 import { runQuery } from './run-query.ts';
 import { ReadViews } from '../read-views.ts';
+import { isOfTick } from '../timer-pauses.ts';
 import type { Topics } from '../topics.ts';
 import type { WriteHolds } from '../write-holds.ts';
 import { CommandRunner } from './command-runner.ts';
 import { type ChangeObserver, MachineChanges, StateFailure } from './machine-changes.ts';
 import { prefetchFrames } from './prefetch-frames.ts';
+import { ABSENT } from './session.ts';
 import { defaultSessionLimits, type SessionLimits, SessionTable } from './session-table.ts';
 import { readState, StateSnapshot } from './state-snapshot.ts';
 import { adapt } from '../published/adapt.ts';
@@ -51,11 +53,6 @@ const HEAP_BYTES_PER_SESSION = 768;
 const BUFFER_BYTES_PER_SESSION = 512;
 /** The entry of an idempotency key in its index. */
 const HEAP_BYTES_PER_KEY = 48;
-
-/** Stands for the tick of an entry among the offsets of its frames. None of them begins there. */
-const TICK_OFFSET = 1;
-/** The next entry would need the same data as a tick that was refused. Each attempt costs all nodes a rewind. */
-const TIMER_PAUSE_MS = 60_000;
 
 /**
  * The replicated state of a node: the machine, and the session layer in front of it. It applies committed entries in
@@ -111,9 +108,9 @@ export class ReplicatedState {
     };
   }
 
-  /** @internal See `MachineChanges.pausedUntilMs`. */
-  get areTimersPaused(): boolean {
-    return this.#changes.pausedUntilMs > 0;
+  /** @internal See `TimerPauses.owners`. */
+  get pausedTimers(): readonly string[] {
+    return this.#changes.pauses.owners;
   }
 
   /** Index of the last entry applied. */
@@ -181,7 +178,8 @@ export class ReplicatedState {
       return this.#isBroken ? null : this.#changes.dueMs;
     } catch (error) {
       this.#throwUnlessOfPages(error);
-      return null;
+      // Only an entry can pause the timers that are lost, and the others wait for that.
+      return error instanceof UnreadablePage && error.code === 'DATA_LOST' ? this.timeMs : null;
     }
   }
 
@@ -381,6 +379,13 @@ export class ReplicatedState {
     return sessions.get(session)?.nonce ?? (session < Math.max(sessions.nextId, timeMs) ? null : undefined);
   }
 
+  /** @internal Whether the write frame at `at` repeats one that its session has had, so that it would not run again. */
+  isRepeat(bytes: Uint8Array, at: number): boolean {
+    const session = this.#runner.sessions.get(readU64(bytes, at + 16));
+    const seq = readU64(bytes, at + 24);
+    return session !== undefined && (seq < session.low || session.find(seq) !== ABSENT);
+  }
+
   /** Whether a command with this idempotency key has an answer. */
   knowsKey(key: string): boolean {
     try {
@@ -431,7 +436,7 @@ export class ReplicatedState {
         revision: this.revision,
         features: this.features,
         restored: { idFloor, restoredRevision, pending },
-        pausedUntilMs: this.#changes.pausedUntilMs,
+        pauses: this.#changes.pauses.list,
         refusals: this.refusals,
       },
       sessions,
@@ -468,9 +473,9 @@ export class ReplicatedState {
     this.#runner.restore(sessions, keyed, head.timeMs);
     this.#appliedIndex = head.appliedIndex;
     this.#batches.answersHash = head.answersHash;
-    this.#changes.pausedUntilMs = head.pausedUntilMs ?? 0;
     this.refusals = head.refusals ?? NO_REFUSALS;
     this.#changes.restore(head.revision, head.features, head.restored);
+    this.#changes.pauses.set(head.pauses ?? []);
     this.#failure.clear();
     pager.isChanging = false;
     this.#followPools();
@@ -501,13 +506,14 @@ export class ReplicatedState {
 
   #tick(meta: ApplyMeta, newLeader: boolean): void {
     const { timeMs } = this.#runner;
-    if (this.#refusedNow !== null && isListed(this.#refusedNow, TICK_OFFSET))
-      this.#changes.pausedUntilMs = timeMs + TIMER_PAUSE_MS;
+    const { pauses } = this.#changes;
+    if (this.#refusedNow !== null)
+      for (const { offset } of this.#refusedNow) if (isOfTick(offset)) pauses.begin(offset, timeMs);
     try {
       this.#changes.tick(meta.index, timeMs, newLeader);
       this.pager.maintain();
     } catch (error) {
-      this.#batches.failedOffset = TICK_OFFSET;
+      this.#batches.failedOffset = pauses.offsetFor(this.pager.lost?.pool);
       throw this.pager.failure ?? error;
     }
   }

@@ -13,6 +13,7 @@ import { SessionTable } from './session-table.ts';
 import type { Session } from './session.ts';
 import { blocksOf, readBlocks, readRecord, writeBlocks } from '../shared/snapshot-stream.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
+import type { TimerPause } from '../timer-pauses.ts';
 
 /**
  * A whole snapshot, which is divided into the blocks described in `snapshot-stream.ts`:
@@ -24,8 +25,9 @@ import type { SnapshotView, StateMachine } from '../state-machine.ts';
  * ```
  * Format 2 is used as soon as a feature is active. Its head continues with `| revision u64 | features u8 |` and `|
  * nameBytes u8 | name … |` for each feature. Format 3 is that of a cluster that was restored, and adds
- * `| idFloor u64 | restoredRevision u64 | pending u8 |`. Format 4 adds `| pausedUntilMs u64 |` to that, while timers
- * stand still for lost data. Format 5 adds `| forgottenIndex u64 | refusals u32 |`, and `| index u64 | offset u32 |` for each.
+ * `| idFloor u64 | restoredRevision u64 | pending u8 |`. Format 4 adds `| pauses u32 |` to that, and
+ * `| offset u32 | untilMs u64 |` for each, while timers stand still for lost data.
+ * Format 5 adds `| forgottenIndex u64 | refusals u32 |`, and `| index u64 | offset u32 |` for each.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;
@@ -48,7 +50,7 @@ export interface StateHead {
   readonly revision: number;
   readonly features: readonly string[];
   readonly restored?: Restored;
-  readonly pausedUntilMs?: number;
+  readonly pauses?: readonly TimerPause[];
   readonly refusals?: Refusals;
 }
 
@@ -114,10 +116,10 @@ export class StateSnapshot implements SnapshotView {
 function encodeHead(head: StoredHead): Uint8Array {
   const name = Buffer.from(head.machine, 'utf8');
   const out = new ByteWriter(1024);
-  const { features, restored = NEVER_RESTORED, pausedUntilMs = 0, refusals = NO_REFUSALS } = head;
+  const { features, restored = NEVER_RESTORED, pauses = [], refusals = NO_REFUSALS } = head;
   const isRestored = restored.idFloor > 0 || restored.pending > 0;
   const usual = isRestored ? FORMAT_RESTORED : features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
-  const format = refusals.commands.length > 0 ? FORMAT_REFUSALS : pausedUntilMs > 0 ? FORMAT_PAUSED : usual;
+  const format = refusals.commands.length > 0 ? FORMAT_REFUSALS : pauses.length > 0 ? FORMAT_PAUSED : usual;
   out.u32(0).u32(MAGIC).u32(format).u64(head.appliedIndex).u64(head.timeMs);
   out.u64(head.sessions).u64(head.nextSession).u64(head.useOrder).u64(head.keyed).u64(head.nextKeyed);
   out.u32(head.answersHash).u32(head.version).u8(name.length).bytes(name);
@@ -128,7 +130,8 @@ function encodeHead(head: StoredHead): Uint8Array {
   }
   if (format >= FORMAT_RESTORED)
     out.u64(restored.idFloor).u64(restored.restoredRevision).u8(restored.pending);
-  if (format >= FORMAT_PAUSED) out.u64(pausedUntilMs);
+  if (format >= FORMAT_PAUSED) out.u32(pauses.length);
+  for (const { offset, untilMs } of pauses) out.u32(offset).u64(untilMs);
   if (format >= FORMAT_REFUSALS) out.u64(refusals.forgottenIndex).u32(refusals.commands.length);
   for (const { index, offset } of refusals.commands) out.u64(index).u32(offset);
   out.patchU32(0, out.position - 4);
@@ -284,10 +287,12 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
     format >= FORMAT_RESTORED
       ? { idFloor: fields.u64(), restoredRevision: fields.u64(), pending: fields.u8() }
       : NEVER_RESTORED;
-  const pausedUntilMs = format >= FORMAT_PAUSED ? fields.u64() : 0;
+  const pauses: TimerPause[] = [];
+  for (let left = format >= FORMAT_PAUSED ? fields.u32() : 0; left > 0; left--)
+    pauses.push({ offset: fields.u32(), untilMs: fields.u64() });
   const refusals = format >= FORMAT_REFUSALS ? readRefusals(fields) : NO_REFUSALS;
   fields.done();
-  return { ...numbers, machine, revision, features, restored, pausedUntilMs, refusals };
+  return { ...numbers, machine, revision, features, restored, pauses, refusals };
 }
 
 function readRefusals(fields: FieldReader): Refusals {

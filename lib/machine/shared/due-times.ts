@@ -92,6 +92,16 @@ export class DueTimes {
     if (timeMs === this.#firstMs) this.#firstMs = undefined;
   }
 
+  /** Call this after a `KeyedStore.discard`. Removes the timers whose key, with its time before it, `isStale`. */
+  review(isStale?: (key: Buffer) => boolean): void {
+    this.#firstMs = undefined;
+    if (isStale === undefined) return;
+    for (const cursor = this.#map.cursor(); cursor.next();) {
+      const key = Buffer.from(cursor.key.buffer.subarray(0, cursor.key.position));
+      if (isStale(key)) this.#map.delete(key);
+    }
+  }
+
   #withTime({ bytes, view }: TimedKey, timeMs: number): Uint8Array {
     if (this.#form === 'f64') view.setFloat64(0, timeMs);
     else if (this.#form === 'u48') set48(view, 0, timeMs);

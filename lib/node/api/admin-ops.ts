@@ -17,6 +17,7 @@ import type { ChangeOptions } from '../members/membership-change.ts';
 import { checkpointOf, type MembershipCheckpoint, mustNotUndo } from '../members/membership-checkpoint.ts';
 import { badValue, type MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
+import { type DiscardDeps, discardLost } from '../repair/discard-lost.ts';
 import type { BarrierDeps } from '../requests/catch-up.ts';
 import { endOfWait, stopWaiting, type WaitOpsDeps, waitToTake } from '../requests/wait-ops.ts';
 import type { AdminCall, AdminOp } from '../services/node-service.ts';
@@ -29,6 +30,7 @@ import type { NodeVacuum } from '../vacuum/node-vacuum.ts';
 export interface AdminDeps
   extends
     BarrierDeps,
+    DiscardDeps,
     WaitOpsDeps,
     Pick<CommonDeps, 'core' | 'runtime' | 'transport' | 'replies' | 'quiescence'> {
   readonly membership: Membership;
@@ -81,6 +83,11 @@ const OPS: Readonly<Record<string, EngineOp>> = {
     activates: true,
     run: (request, { activation }) =>
       activation.activateAll({ dryRun: request.flag('dryRun'), timeoutMs: timeoutOf(request) }),
+  },
+  discard: {
+    right: 'admin',
+    fields: ['dryRun', 'timeoutMs'],
+    run: (request, node) => discardLost(node, request.flag('dryRun'), timeoutOf(request)),
   },
   vacuum: {
     right: 'admin',

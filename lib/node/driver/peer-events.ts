@@ -25,6 +25,7 @@ import type { TransportEvents } from '../../transport/transport.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import { RemoteSink } from '../requests/forwarder.ts';
 import type { Driver } from './driver.ts';
+import { isDiscard } from '../../machine/sessions/discard-frame.ts';
 
 const connectChannel = eventChannel('cordwood:peer:connect');
 const disconnectChannel = eventChannel('cordwood:peer:disconnect');
@@ -262,7 +263,12 @@ export class PeerEvents implements TransportEvents {
     // Whatever gets into the log reaches every replica, so the framing is checked here, whichever node sent it.
     for (let at = runStart; at < end;) {
       const next = at + 4 <= end ? at + readU32(bytes, at) + 4 : Infinity;
-      if (next > end || (checkWriteFrame(bytes, at, next) !== Status.ok && !isReceipt(bytes, at, next))) {
+      if (
+        next > end ||
+        (checkWriteFrame(bytes, at, next) !== Status.ok &&
+          !isReceipt(bytes, at, next) &&
+          !isDiscard(bytes, at, next))
+      ) {
         throw new CordwoodError('PROTOCOL_ERROR', 'peer: a forwarded run is malformed');
       }
       at = next;

@@ -1,15 +1,31 @@
 import { createHash } from 'node:crypto';
 import { Status } from '../../../protocol/constants.ts';
 import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
-import { TOPIC_OF } from '../../machine/abilities.ts';
-import { descend } from '../../machine/router.ts';
+import { PREFETCH, READS, TOPIC_OF } from '../../machine/abilities.ts';
+import { ask, descend } from '../../machine/router.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 
 /** In election timeouts: how long commands like one that was refused are kept out of the log. */
 const KEPT_OUT = 20;
 const MAX_KINDS = 1000;
 
-const REFUSAL: { readonly status: Status; readonly code: 'DATA_LOST'; readonly message: string } = {
+type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'options' | 'state'> & {
+  readonly pageRepair: { readonly isOutOfService: boolean };
+};
+
+interface Objection {
+  readonly status: Status;
+  readonly code: 'DATA_LOST' | 'BUSY';
+  readonly message: string;
+}
+
+const NOT_REPAIRED: Objection = {
+  status: Status.busy,
+  code: 'BUSY',
+  message: 'the command needs a damaged page, and a member that may have a copy is down',
+};
+const REFUSAL: Objection = {
   status: Status.refused,
   code: 'DATA_LOST',
   message:
@@ -17,17 +33,17 @@ const REFUSAL: { readonly status: Status; readonly code: 'DATA_LOST'; readonly m
 };
 
 /**
- * Keeps the repeats of a command that needs lost data out of the log for a while. Each costs all nodes a rewind, so one worker
- * that polls a queue whose first job is lost would keep the cluster from serving anybody.
+ * Keeps commands out of the log that need lost data: those of which the leader can tell, and for a while the repeats of one that
+ * was refused. Each would cost all nodes a rewind, and while a member is down, nothing after it could be applied.
  */
 export class LostCommands {
-  readonly #deps: Pick<CommonDeps, 'options' | 'state'>;
+  readonly #deps: LostCommandsDeps;
   /** Until when each kind is kept out, the earliest first. */
   readonly #kinds = new Map<string, number>();
   /** How many pages were bad at the last refusal. If one has gone since, the commands may run now. */
   #badPages = 0;
 
-  constructor(deps: Pick<CommonDeps, 'options' | 'state'>) {
+  constructor(deps: LostCommandsDeps) {
     this.#deps = deps;
     const { options, state } = deps;
     state.whenRefused((command) => {
@@ -40,17 +56,46 @@ export class LostCommands {
   }
 
   get isEmpty(): boolean {
-    if (this.#kinds.size === 0) return true;
     const { options, state } = this.#deps;
+    if (this.#kinds.size === 0) return state.pager.bad.count === 0;
     for (const [kind, untilMs] of this.#kinds) {
       if (options.runtime.now() < untilMs && state.pager.bad.count >= this.#badPages) break;
       this.#kinds.delete(kind);
     }
-    return this.#kinds.size === 0;
+    return this.#kinds.size === 0 && state.pager.bad.count === 0;
   }
 
-  objectionTo(bytes: Uint8Array, start: number, end: number): typeof REFUSAL | null {
+  objectionTo(bytes: Uint8Array, start: number, end: number): Objection | null {
+    const { connected, core, options } = this.#deps;
+    const page = this.#badPageOf(bytes, start, end);
+    if (page?.missing?.isLost === true) return { ...REFUSAL, message: page.missing.text };
+    if (page !== null && core.config.members.some(({ id }) => id !== options.id && !connected.has(id)))
+      return NOT_REPAIRED;
     return this.#kinds.size > 0 && this.#kinds.has(this.#kindOf(bytes, start, end)) ? REFUSAL : null;
+  }
+
+  /** Returns a bad page that the command would need if it ran now; null if there is none, or its part cannot tell. */
+  #badPageOf(bytes: Uint8Array, start: number, end: number): BadPage | null {
+    const { core, pageRepair, state } = this.#deps;
+    const { machine, pager } = state;
+    if (pager.bad.count === 0 || pager.failure !== null || core.installing) return null;
+    // The entry that cannot be applied may have this very command.
+    if (pageRepair.isOutOfService) return null;
+    let page: BadPage | undefined;
+    try {
+      ask(machine, READS, bytes, start, end);
+      // For a user's commands, a prefetch only guesses the keys.
+      if (descend(machine, PREFETCH, bytes, start, end).machine.isStable === true)
+        pager.prefetch(
+          () => ask(machine, PREFETCH, bytes, start, end),
+          (address) => (page ??= pager.bad.at(address)),
+        );
+    } catch (error) {
+      if (error instanceof UnreadablePage) return error.page;
+      // The next turn stops the node.
+      if (error !== pager.failure) throw error;
+    }
+    return page ?? null;
   }
 
   /**

@@ -83,6 +83,15 @@ export class PageFetch {
     return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
   }
 
+  /** Returns the pages whose place is known, and that all other members have said they cannot read either. */
+  lost(): { readonly store: Store; readonly place: Place }[] {
+    return [...this.#jobs.values()].flatMap(({ page, place, store }) =>
+      place !== null && store && this.#deps.state.pager.bad.has(page) && this.isLackedBy(page)
+        ? { store, place }
+        : [],
+    );
+  }
+
   handle(peer: NodeId, answer: RepairAnswer): void {
     if (this.#questions.handle(peer, answer)) this.#dueMs = 0;
   }

@@ -20,9 +20,6 @@ import { Rewind, type RewindDeps } from './rewind.ts';
 
 export const REPAIRING = 'a damaged page is being repaired, and this node answers again when that is done';
 
-const TIMERS_PAUSED =
-  'a timer needs data that no node can read, so all timers stand still, and are tried once a minute: remove that data, or restore an earlier backup';
-
 /** In election timeouts: how long a command that has met an error of the disk waits for it to pass, before the rewind. */
 const PASSING = 2;
 /** A leader that cannot rewind stops if no other node has taken over after this many. */
@@ -128,6 +125,23 @@ export class PageRepair {
     return { damagedPages: bad.count, lostPages, repairedPages, repairedBytes, rewinds: this.#rewinds };
   }
 
+  /** Whether a member that has not said so yet may have what a bad page held. */
+  get awaitsCopy(): boolean {
+    const { bad } = this.#deps.state.pager;
+    return (
+      bad.count > 0 && [...bad.all()].some((page) => page.file.number > 0 && !this.#fetch.isLackedBy(page))
+    );
+  }
+
+  /** Whether each bad page has been found and asked for. */
+  get hasOutcomes(): boolean {
+    return this.#fetch.isDone && !this.isOutOfService;
+  }
+
+  lost(): ReturnType<PageFetch['lost']> {
+    return this.#fetch.lost();
+  }
+
   isSettled(page: BadPage): boolean {
     return this.#fetch.isSettled(page);
   }
@@ -166,10 +180,14 @@ export class PageRepair {
           `${pages.length - missing.length} pages cannot be read, and are being repaired`,
         ),
       );
-    if (this.#deps.state.areTimersPaused) findings.unshift(problem('disk', 'DATA_LOST', TIMERS_PAUSED));
+    const paused = this.#deps.state.pausedTimers.slice(0, MAX_FINDINGS).join(', ');
+    if (paused !== '') {
+      const text = `the timers of ${paused} stand still, because one needs data that no node can read. They are tried once a minute: remove that data`;
+      findings.unshift(problem('disk', 'DATA_LOST', text));
+    }
     if (!this.isOutOfService) return findings;
     const text = this.isStuck
-      ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied: start the members that are down, or remove them`
+      ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied, and nothing after it is applied${this.#wayOut}`
       : REPAIRING;
     return [problem('node', 'QUARANTINED', text), ...findings];
   }
@@ -240,6 +258,14 @@ export class PageRepair {
       bad.isEmpty && this.#obstacle === null && this.#notices.isQuiet && this.#supply.limit === Infinity;
     this.#isActive = !isIdle || this.isOutOfService || !this.#fetch.isIdle;
     if (this.limit > limit || this.isOutOfService !== isOutOfService) this.#deps.wake();
+  }
+
+  get #wayOut(): string {
+    const { connected, core, options } = this.#deps;
+    const down = core.config.members.filter(({ id }) => id !== options.id && !connected.has(id));
+    if (down.length === 0) return ' until all members agree to refuse it';
+    const commands = down.map(({ id }) => `cordwood member remove ${id}`).join(', ');
+    return `: start the members that are down, which may have a copy, or give that up with ${commands}`;
   }
 
   /** The obstacle's page in the present state; null if it is no longer bad. */

@@ -88,11 +88,10 @@ export class RepairNotices {
     this.#own = { index, lostAt };
     const { members } = core.config;
     const peers = members.map(({ id }) => id).filter((id) => id !== options.id);
-    const agrees = (peer: NodeId): boolean =>
-      this.indexOf(peer) === index && this.#heard.get(peer)!.notice.lostAt === lostAt;
-    // A node that is joining knows no members yet.
-    if (lostAt !== null && members.length > peers.length && peers.every(agrees))
-      this.#refuse({ index, offset: lostAt });
+    // A node that is joining knows no members yet, and a member whose removal is not committed may return.
+    const decides = members.length > peers.length && core.configIndex <= core.commitIndex;
+    if (lostAt !== null && decides && peers.every((peer) => peer > options.id))
+      this.#decide(index, lostAt, peers);
     if (!isNews && (index === 0 || now < this.#repeatMs)) return;
     this.#repeatMs = now + options.heartbeatMs;
     this.#send(peers);
@@ -100,6 +99,22 @@ export class RepairNotices {
 
   get #storedIndex(): Index {
     return this.#deps.log.snapshots.latest?.meta.index ?? 0;
+  }
+
+  /**
+   * Members whose pages end at other keys may stand before different commands of the entry, and all of these are refused. Only
+   * the member with the lowest id decides, or two could do so on different notices of one that has restarted.
+   */
+  #decide(index: Index, lostAt: number, peers: readonly NodeId[]): void {
+    const offsets = [lostAt];
+    for (const peer of peers) {
+      const offset = this.indexOf(peer) === index ? this.#heard.get(peer)!.notice.lostAt : null;
+      if (offset === null) return;
+      offsets.push(offset);
+    }
+    // A member whose command has been refused may have gone on since its notice.
+    if (offsets.some((offset) => this.isRefused({ index, offset }))) return;
+    for (const offset of offsets) this.#refuse({ index, offset });
   }
 
   #refuse(command: LoggedCommand): void {

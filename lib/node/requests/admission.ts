@@ -183,8 +183,10 @@ export class Admission {
         if (refusal !== null) return refusal;
       }
       if (command < 0) return null;
+      // The answer to a pop that has run must get through, although the next value is lost.
+      const mayBeLost = lostCommands?.isEmpty === false && !this.#deps.state.isRepeat(bytes, at);
       return (
-        lostCommands?.objectionTo(bytes, command, next) ??
+        (mayBeLost ? lostCommands.objectionTo(bytes, command, next) : null) ??
         (isGated ? activation.activateFor(bytes, command, next) : null)
       );
     };

@@ -17,6 +17,7 @@ export interface CompactionDeps extends Pick<CommonDeps, 'core' | 'log' | 'optio
   readonly applier: Pick<Applier, 'applied'>;
   readonly space: Pick<SpaceGuard, 'low'>;
   readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
+  readonly pageRepair: { readonly awaitsCopy: boolean };
   readonly services: { keepsLogAfter(): Index };
 }
 
@@ -28,6 +29,8 @@ export class LogCompaction {
   #isHeldBack = false;
   /** More log than usual is kept, for a member that lacks it. */
   #keepsForAbsent = false;
+  /** All was to be dropped, but such a member may have the only good copy of a page, which a snapshot would replace. */
+  #keepsForCopy = false;
   /** The same for the continuous backup: what was to be dropped, and how far. Null if nothing is kept for it. */
   #postponed: { readonly which: 'all' | 'old'; readonly through: Index } | null = null;
 
@@ -43,6 +46,7 @@ export class LogCompaction {
     if (postponed !== null && (space.low || services.keepsLogAfter() >= postponed.through))
       this.compact(postponed.which);
     if (this.#isHeldBack && transfers.pinned === Infinity) this.compact('all');
+    if (this.#keepsForCopy && (space.low || !this.#deps.pageRepair.awaitsCopy)) this.compact('all');
     if (!this.#keepsForAbsent) return;
     if (space.low || this.#sharedIndex() >= (log.snapshots.latest?.meta.index ?? 0)) this.compact('old');
   }
@@ -55,7 +59,8 @@ export class LogCompaction {
     const { applier, core, log, options, services, space, transfers } = this.#deps;
     const snapshot = log.snapshots.latest;
     if (snapshot === null) return;
-    const isAll = which === 'all' || this.#postponed?.which === 'all';
+    const isAll = which === 'all' || this.#postponed?.which === 'all' || this.#keepsForCopy;
+    const awaitsCopy = !space.low && this.#deps.pageRepair.awaitsCopy;
     // The newest snapshot may be a leader's that arrived while this node was writing its own, and may not be installed
     // yet. The entries that it covers beyond the commit index may still have another term here, and those that are not
     // applied must still be read.
@@ -65,11 +70,12 @@ export class LogCompaction {
     const keepBytes = isAll ? 0 : Math.min(options.snapshotLogBytes, roomForLog) / 4;
     while (through > core.prevIndex && kept < keepBytes) kept += core.sizeAt(through--);
     const usual = through;
-    const mostBytes =
-      isAll || space.low ? 0 : Math.min(KEPT_DATA_SHARE * pageBytesOf(snapshot), roomForLog / 2);
+    const worthBytes = isAll || space.low ? 0 : KEPT_DATA_SHARE * pageBytesOf(snapshot);
+    const mostBytes = Math.min(awaitsCopy ? Infinity : worthBytes, roomForLog / 2);
     const lowest = Math.max(core.prevIndex, this.#sharedIndex(), through - MAX_KEPT_ENTRIES);
     while (through > lowest && kept < mostBytes) kept += core.sizeAt(through--);
     this.#keepsForAbsent = through < usual;
+    this.#keepsForCopy = this.#keepsForAbsent && isAll;
     // A store that is down for long gets a new base instead, so that it cannot fill the disk.
     const withoutBackup = through;
     const shipped = Math.max(core.prevIndex, services.keepsLogAfter(), through - MAX_KEPT_ENTRIES);

@@ -30,6 +30,8 @@ const failedChannel = eventChannel('cordwood:snapshot:failed');
 
 /** A snapshot is taken to need at least this share of the data's size, which includes allowances. */
 const CERTAIN_SHARE = 0.9;
+/** Followers learn of a commit within one heartbeat. */
+const PEER_HEARTBEATS = 2;
 /** States from this size on are reported if the machine writes them in one piece. */
 const LARGE_STATE_BYTES = 10_000_000;
 
@@ -44,7 +46,7 @@ export interface SnapshotCounts {
 export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' | 'wake'> {
   readonly applier: Applier;
   readonly space: SpaceGuard;
-  readonly pageRepair: { readonly holdsSnapshots: boolean; saved(): void };
+  readonly pageRepair: { readonly awaitsCopy: boolean; readonly holdsSnapshots: boolean; saved(): void };
 }
 
 /** Takes the snapshots of one node, one at a time. `snapshotReason` says when. */
@@ -252,6 +254,9 @@ export class Snapshots {
     const isWritten = await writeSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,
+      ...(this.#waitsForPeers(reason) && {
+        after: pause(runtime, PEER_HEARTBEATS * this.#deps.options.heartbeatMs),
+      }),
       // Only the usual reason leaves time.
       pauseMs:
         checkpoint !== undefined && reason === 'long log' && !space.low ? this.#schedule.pace() : undefined,
@@ -259,6 +264,16 @@ export class Snapshots {
     });
     if (isWritten) this.#schedule.written(checkpoint?.savedBytes ?? 0);
     return isWritten;
+  }
+
+  /**
+   * A peer that has not applied the last entries yet may meet a bad page in them. It then needs an earlier state of this node,
+   * and if this node needs one of its pages in turn, neither could go on. Its notice cancels the snapshot.
+   */
+  #waitsForPeers(reason: SnapshotReason): boolean {
+    const { core, space, state } = this.#deps;
+    const isUrgent = reason === 'shutdown' || reason === 'damage' || space.low;
+    return !isUrgent && state.savesByReference && state.pager.isBeyondCache && core.config.members.length > 1;
   }
 
   /**

@@ -89,11 +89,14 @@ export class NodeVacuum {
   }
 
   async #attempt(): Promise<void> {
-    const { core, log, pageRepair, receiver, services, snapshots, state } = this.#deps;
+    const { core, electionTimeoutMs, log, loop, pageRepair, receiver, services, snapshots, state } =
+      this.#deps;
     const { pager } = state;
+    const untilMs = loop.now + electionTimeoutMs;
     do {
       await this.#pause('it is catching up, or repairing its data');
-      if ([...pager.bad.all()].some(({ missing }) => missing?.isLost === true))
+      // The removal of that data may be on its way.
+      if (loop.now > untilMs && [...pager.bad.all()].some(({ missing }) => missing?.isLost === true))
         throw new CordwoodError('DATA_LOST', 'it keeps a damaged file for lost data: remove that data first');
     } while (
       state.appliedIndex < this.#wantedIndex ||

@@ -69,6 +69,7 @@ const ROUTES: Readonly<Record<string, Right | null>> = {
   'POST /v1/admin/set': 'admin',
   'POST /v1/admin/transfer': 'admin',
   'POST /v1/admin/activate': 'admin',
+  'POST /v1/admin/discard': 'admin',
   'POST /v1/admin/vacuum': 'admin',
 };
 /** The rights of which one is enough for each kind of frame. */
@@ -101,6 +102,7 @@ const OPS: Readonly<Record<string, Right>> = {
   set: 'admin',
   transfer: 'admin',
   activate: 'admin',
+  discard: 'admin',
   vacuum: 'admin',
   vacuumNode: 'admin',
   'not yet invented': 'admin',

@@ -7,7 +7,14 @@ import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
-import { CLASSIFY, FOOTPRINT, OPEN_VIEW, PREFETCH, type SpaceUse } from '../../../machine/abilities.ts';
+import {
+  DISCARD,
+  CLASSIFY,
+  FOOTPRINT,
+  OPEN_VIEW,
+  PREFETCH,
+  type SpaceUse,
+} from '../../../machine/abilities.ts';
 import type { PartView } from '../../../machine/read-views.ts';
 import { type Footprint, footprintOfName } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
@@ -18,6 +25,7 @@ import { KeyedPartView, listNames, readSnapshot, snapshotOf } from '../../../mac
 import type { ChangeMeta, DryRun, SnapshotView, TickMeta } from '../../../machine/state-machine.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import { withFactory } from '../../../machine/factories.ts';
+import type { LostRange } from '../../../bytes/keyed/discard.ts';
 
 /** Below level 3, the limit for the size of all names and values. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -185,6 +193,30 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     const op = opOf(bytes, start, end);
     const read = op === CounterOp.get || op === CounterOp.expect ? 'query' : 'command';
     if (this.#reader[read](bytes, start, end) >= 0) this.#prefetchName(this.#key, this.#name.end);
+  }
+
+  /** @internal */
+  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
+    if (revision === null) return null;
+    const { store, values, ends, times } = this.#counters;
+    const isThere = (name: Uint8Array): boolean => {
+      this.#key.set(name, NUMBER_BYTES);
+      this.#name.end = NUMBER_BYTES + name.length;
+      return this.#find(values) !== null;
+    };
+    store.discard(ranges);
+    // The ends and the times each have what the other has lost.
+    times.review((timer) => {
+      if (!isThere(timer.subarray(NUMBER_BYTES))) return true;
+      if (this.#find(ends) === null) this.#endAt(timer.readDoubleBE(0));
+      return false;
+    });
+    for (const cursor = ends.cursor(); cursor.next();) {
+      const endMs = cursor.entry.page.getFloat64(cursor.entry.headAt, true);
+      if (isThere(cursor.key.buffer.subarray(0, cursor.key.position))) times.add(this.#name, endMs);
+      else this.#delete();
+    }
+    return null;
   }
 
   readonly #prefetchName = (key: Uint8Array, end: number): void => {

@@ -6,6 +6,7 @@ import { type KeyRange, prefixRange } from '../../../bytes/keyed/keyed-cursor.ts
 import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { type CommandReader, type Slot } from '../../../bytes/command-reader.ts';
 import { DueTimes } from '../../../machine/shared/due-times.ts';
+import { isInRanges, type LostRange } from '../../../bytes/keyed/discard.ts';
 
 /** The head of an entry: | revision u64 | time of expiry u64, 0: never |. */
 export const HEAD_BYTES = 16;
@@ -109,6 +110,23 @@ export class MapEntries {
     this.#forgetTime(key);
     this.entries.delete(key.bytes, TIME_BYTES, key.end);
     this.#count(key, -1);
+  }
+
+  /** See `DISCARD`. Times and counts follow from the entries, so none of them is lost. */
+  discard(ranges: readonly LostRange[]): void {
+    const { entries, names, store, times } = this;
+    const ownerOf = (map: KeyedMap): number => store.maps.indexOf(map);
+    const lacksTimes = ranges.some(({ owner }) => owner !== ownerOf(entries) && owner !== ownerOf(names));
+    store.discard([...ranges, { owner: ownerOf(names), key: NOTHING, before: null }]);
+    times.review((timer) => isInRanges(ranges, ownerOf(entries), timer.subarray(TIME_BYTES)));
+    const key = new EntryKey();
+    for (const cursor = entries.cursor(); cursor.next();) {
+      const endMs = getU64(cursor.entry.page, cursor.entry.headAt + 8);
+      key.bytes.set(cursor.key.buffer.subarray(0, cursor.key.position), TIME_BYTES);
+      key.endAt(TIME_BYTES + cursor.key.position);
+      this.#count(key, 1);
+      if (lacksTimes && endMs > 0) times.add(key, endMs);
+    }
   }
 
   /** Removes an entry's time of expiry, if it has one. */

@@ -20,6 +20,7 @@ import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
 import type { Slot } from '../../../bytes/command-reader.ts';
 import {
+  DISCARD,
   ATTACH,
   CLASSIFY,
   FOOTPRINT,
@@ -58,6 +59,7 @@ import { MapCommand, namesLock, readLock } from './map-command.ts';
 import { getEntry, listEntries } from './map-reads.ts';
 import { WatchHistory } from './watch-history.ts';
 import { withFactory } from '../../../machine/factories.ts';
+import type { LostRange } from '../../../bytes/keyed/discard.ts';
 
 /**
  * Below level 3, the limit for the size of all keys and values, plus 16 bytes for each entry. It affects results, so it must never change.
@@ -344,6 +346,15 @@ export class MapPart extends LeveledMachine implements MachinePart {
     } else if (this.#command.putBytes(bytes) >= 0)
       for (const steps of [this.#command.conditions, this.#command.steps])
         this.#command.eachStep(bytes, steps, prefetchKey);
+  }
+
+  /** @internal */
+  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
+    if (revision === null) return null;
+    this.#entries.discard(ranges);
+    // Nobody knows which keys are gone, so watchers must list their maps again.
+    this.#changes.restart(revision);
+    return null;
   }
 
   waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {

@@ -29,6 +29,7 @@ import {
   askMachine,
   type Calendar,
   type ChangeMeta,
+  type PartPauses,
   type SnapshotView,
   type StateMachine,
   type TickMeta,
@@ -75,6 +76,8 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   #empty: StateMachine | null = null;
   #topics = new Topics();
   #onDropped: (name: string) => void = () => undefined;
+  #pauses: PartPauses | undefined;
+  readonly #touchAll = (): void => this.#tenants.byName.forEach((tenant) => this.#tenants.touch(tenant));
   #starts = new Int32Array(64);
   /** It stays empty. Through it, machines that are made later find the node's pager. */
   readonly #pool = new SlabPool({ lastId: 0, anyOpen: () => false });
@@ -96,6 +99,8 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
       attach: (context, prefix) => {
         this.#topics = context.topics;
         this.#onDropped = (name) => context.onNamespaceDropped?.(name);
+        this.#pauses = context.pauses;
+        this.#pauses?.listeners.add(this.#touchAll);
         this.#empty = null;
         this.#newMachine = () => {
           const machine = newMachine();
@@ -295,6 +300,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     this.#tenants.delete(tenant);
     this.#topics.touchAll();
     this.#onDropped(tenant.name);
+    this.#pauses?.review();
     for (const pool of poolsOf(tenant.machine)) pool.retire();
     this.#drops.add(tenant.name, { revision, lastId });
     return Status.ok;

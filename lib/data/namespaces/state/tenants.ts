@@ -1,4 +1,5 @@
 import { namespacePrefix } from '../../../../protocol/namespaces.ts';
+import { UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
 import type { Calendar, StateMachine, TickMeta } from '../../../machine/state-machine.ts';
 import { topicOf, type Topics } from '../../../machine/topics.ts';
 
@@ -124,10 +125,12 @@ export class Tenants implements Calendar {
     for (const tenant of this.#withCalendar) {
       if (checksAll || tenant.calendarMs <= wallMs) {
         const calendar = tenant.machine.calendar!;
-        const own = calendar.commandsAt(wallMs, clusterMs);
-        for (const command of own) commands.push(Buffer.concat([namespacePrefix(tenant.name), command]));
+        const own = readableCommands(calendar, wallMs, clusterMs);
+        for (const command of own ?? [])
+          commands.push(Buffer.concat([namespacePrefix(tenant.name), command]));
+        if (own === null) tenant.calendarMs = wallMs + RECHECK_MS;
         // They may be refused, and are due again then.
-        tenant.calendarMs = own.length > 0 ? -Infinity : calendar.nextMs;
+        else tenant.calendarMs = own.length > 0 ? -Infinity : calendar.nextMs;
       }
       this.#calendarMs = Math.min(this.#calendarMs, tenant.calendarMs);
     }
@@ -156,6 +159,20 @@ export class Tenants implements Calendar {
     const bucket = bucketOf(tenant.nameBytes, 0, tenant.nameBytes.length);
     tenant.next = this.#buckets[bucket];
     this.#buckets[bucket] = tenant;
+  }
+}
+
+/** Returns null if the calendar needs a bad page. The schedules of other namespaces must not wait for that. */
+function readableCommands(
+  calendar: Calendar,
+  wallMs: number,
+  clusterMs?: number,
+): readonly Uint8Array[] | null {
+  try {
+    return calendar.commandsAt(wallMs, clusterMs);
+  } catch (error) {
+    if (error instanceof UnreadablePage) return null;
+    throw error;
   }
 }
 

@@ -138,6 +138,11 @@ export class JobStore {
     return state === State.delayed ? this.#delayed : this.#failed;
   }
 
+  /** Whether the keys of a map begin with the number of a queue. */
+  isByQueue(map: KeyedMap): boolean {
+    return map !== this.queues && map !== this.#tables.timers && map !== this.#tables.takes;
+  }
+
   /** Points the cursor to the queue with a name, to change it. Returns false if there is none. */
   openQueue(job: JobCursor, { bytes, start, end }: Text): boolean {
     const { key, queue } = job;

@@ -11,6 +11,8 @@ import {
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import {
+  DISCARD,
+  READS,
   ATTACH,
   CLASSIFY,
   type CountedIds,
@@ -46,7 +48,7 @@ import { pushOfJob } from './queries/push-of-job.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
-import { levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.ts';
+import { Head, levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.ts';
 import { QueueQueries } from './queries/queue-queries.ts';
 import { queueView } from './queries/queue-view.ts';
 import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
@@ -57,6 +59,8 @@ import { workHealth } from '../../../work-health/work-monitor.ts';
 import { reportQueues } from './queries/queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
+import type { LostRange } from '../../../bytes/keyed/discard.ts';
+import { objectionToDiscard } from './failed/lost-jobs.ts';
 
 /**
  * Queues of jobs, for `combine`. A worker takes a job for a limited time, its lease, and acknowledges the job when it
@@ -125,6 +129,27 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   [GROWTH](bytes: Uint8Array, start: number, end: number): number {
     const command = this.#command;
     return growthOf(command.command(bytes, start, end), command, this.#jobs, this.#changes.cursor);
+  }
+
+  /** @internal */
+  [READS](bytes: Uint8Array, start: number, end: number): void {
+    const [command, jobs] = [this.#command, this.#jobs];
+    const op = command.command(bytes, start, end);
+    if (op !== QueueOp.take && (op !== QueueOp.takeMany || command.ofFailed.number === 1)) return;
+    const job = jobs.cursor();
+    // Groups decide the next job only while they are changed.
+    if (!jobs.findQueue(job, command.name) || job.queue.hasRules || job.queue.ready === 0) return;
+    job.key.id = job.queue.get(Head.first);
+    jobs.readNext(job, State.waiting);
+  }
+
+  /** @internal */
+  [DISCARD](ranges: readonly LostRange[], revision: number | null): string | null {
+    const objection = objectionToDiscard(this.#jobs, ranges);
+    if (objection !== null || revision === null) return objection;
+    this.#jobs.store.discard(ranges);
+    this.#jobs.timers.review();
+    return null;
   }
 
   override activate(feature: string): void {

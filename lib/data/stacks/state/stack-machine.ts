@@ -23,6 +23,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf, type Slot } from '../../../bytes/command-reader.ts';
 import {
+  READS,
   ATTACH,
   CLASSIFY,
   FOOTPRINT,
@@ -247,6 +248,17 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     return this.#topics !== null && opOf(bytes, start, end) === StackOp.pop
       ? topicOfName(bytes, start, end, StackOp.pop)
       : null;
+  }
+
+  /** @internal */
+  [READS](bytes: Uint8Array, start: number, end: number): void {
+    const op = this.#reader.command(bytes, start, end);
+    const isPop = op === StackOp.pop || op === StackOp.popMany;
+    const stack =
+      isPop || op === StackOp.push || op === StackOp.pushMany ? this.#find(this.#name) : undefined;
+    if (stack === undefined || stack.size === 0) return;
+    if (isPop) stack.fromTop().next();
+    else stack.topLength();
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {

@@ -70,6 +70,7 @@ export function adminRoutes(admin: ClusterAdmin): Route[] {
       },
     ),
     post('activate', { dryRun: flagOf }, (fields, call) => admin.activateFeatures({ ...call, ...fields })),
+    post('discard', { dryRun: flagOf }, (fields, call) => admin.discardLost({ ...call, ...fields })),
     post('vacuum', { index: optional(integerOf) }, (fields, call) => admin.vacuum({ ...call, ...fields })),
     post('transfer', { target: optional(integerOf) }, async ({ target }, call) => ({
       leader: await admin.transferLeadershipTo(target, call),

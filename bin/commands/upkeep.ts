@@ -9,6 +9,36 @@ import { withAdmin } from './member.ts';
 const TIMEOUT_MS = 600_000;
 
 export function register(program: Command): void {
+  registerVacuum(program);
+  registerDiscard(program);
+}
+
+function registerDiscard(program: Command): void {
+  const command = program
+    .command('discard')
+    .summary('give up keys that no node can read')
+    .description(
+      'Gives up the pages of keys that are damaged on all members, so that their keys count as absent and can be used ' +
+        'again. Prints the ranges of keys. Exit status 1 if lost data is left, with what to do about it.',
+    )
+    .option('--dry-run', 'show what would be given up, and change nothing');
+  clusterOptions(command, TIMEOUT_MS).action(discard);
+}
+
+async function discard(options: ClusterOptions & { readonly dryRun?: boolean }): Promise<void> {
+  const { dryRun, json, timeout: timeoutMs } = options;
+  const result = await withAdmin(options, (admin) => admin.discardLost({ dryRun, timeoutMs }));
+  const lines = [
+    ...result.discarded.map((text) => `${dryRun === true ? 'would discard' : 'discarded'} ${text}`),
+    ...result.left.map((text) => `left ${text}`),
+  ];
+  if (result.left.length > 0) process.exitCode = ExitCode.negative;
+  if (json === true) printLine(JSON.stringify(result));
+  else
+    for (const line of lines.length > 0 ? lines : ['no data is known to be lost']) printLine(oneLine(line));
+}
+
+function registerVacuum(program: Command): void {
   const command = program
     .command('vacuum')
     .summary('remove deleted data from the disks of all members now')

@@ -1,0 +1,47 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import type { LostRange } from '../../bytes/keyed/discard.ts';
+
+/*
+ * A discard gives up lost keys of one part. Only a leader writes it, for an operator; clients cannot send it.
+ *
+ * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …]] |
+ */
+export const DISCARD_KIND = 0x1e;
+
+export interface Discard {
+  readonly namespace: string | undefined;
+  readonly part: string;
+  readonly ranges: readonly LostRange[];
+}
+
+type Stored = [string | null, string, [number, Uint8Array, Uint8Array | null][]];
+
+export function encodeDiscard({ namespace, part, ranges }: Discard): Uint8Array {
+  const out = new ByteWriter(256).u32(0).u8(DISCARD_KIND);
+  out.bytes(new Uint8Array(WRITE_HEADER_BYTES - out.position));
+  const stored: Stored = [
+    namespace ?? null,
+    part,
+    ranges.map(({ owner, key, before }) => [owner, key, before]),
+  ];
+  writeValue(out, stored);
+  out.patchU32(0, out.position - 4);
+  return out.take();
+}
+
+/** `bytes[start, end)` is the body of the frame. */
+export function decodeDiscard(bytes: Uint8Array, start: number, end: number): Discard {
+  const [namespace, part, ranges] = decodeValue(bytes, start, end) as Stored;
+  return {
+    namespace: namespace ?? undefined,
+    part,
+    ranges: ranges.map(([owner, key, before]) => ({ owner, key, before })),
+  };
+}
+
+/** Whether `bytes[start, end)` is a discard. A leader that steps down passes it on with what else it has not proposed. */
+export function isDiscard(bytes: Uint8Array, start: number, end: number): boolean {
+  return end - start > WRITE_HEADER_BYTES && bytes[start + 4] === DISCARD_KIND;
+}

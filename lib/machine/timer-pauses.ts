@@ -1,0 +1,102 @@
+import { crcOf } from '../../protocol/crc.ts';
+import { poolsOf } from '../bytes/slab-pool.ts';
+import { type PagedPart, pagedPartsOf, wordsFor } from './paged-parts.ts';
+import type { Askable } from './router.ts';
+
+/*
+ * A refused tick is listed among the offsets of an entry's frames, with a number at which no frame begins. That says whose
+ * timers pause: all, or those of one part in one namespace.
+ */
+const ALL = 1;
+const FIRST_OF_PARTS = 2 ** 31;
+
+/** The next entry would need the same data as a tick that was refused. Each attempt costs all nodes a rewind. */
+const PAUSE_MS = 60_000;
+
+export interface TimerPause {
+  readonly offset: number;
+  readonly untilMs: number;
+}
+
+export function isOfTick(offset: number): boolean {
+  return offset === ALL || offset >= FIRST_OF_PARTS;
+}
+
+/** The timers that stand still, because one of them needs data that no node can read. It is replicated state. */
+export class TimerPauses {
+  list: readonly TimerPause[] = [];
+  /** No timer at all runs before this time; 0 if some do. */
+  allUntilMs = 0;
+  /** The same for single parts, which `combine` then does not ask. Null if there are none, as nearly always. */
+  parts: ReadonlyMap<object, number> | null = null;
+  /** Those who remember what is due. */
+  readonly listeners: Set<() => void> = new Set();
+  readonly #machine: Askable;
+
+  constructor(machine: Askable) {
+    this.#machine = machine;
+  }
+
+  /** Says for people whose timers stand still. */
+  get owners(): string[] {
+    if (this.allUntilMs > 0) return ['all data'];
+    const { parts } = this;
+    return parts === null
+      ? []
+      : [...pagedPartsOf(this.#machine)].filter(({ machine }) => parts.has(machine)).map(wordsFor);
+  }
+
+  /**
+   * Returns what to refuse of a tick that has met a bad page of `pool`. A pause of its owner may not have helped: the owner
+   * may be outside of `combine`, or another part may read its data.
+   */
+  offsetFor(pool: object | undefined): number {
+    for (const part of pagedPartsOf(this.#machine))
+      if (poolsOf(part.machine).some((own) => own === pool))
+        return this.parts?.has(part.machine) === true ? ALL : offsetOf(part);
+    return ALL;
+  }
+
+  begin(offset: number, nowMs: number): void {
+    this.set([
+      ...this.list.filter((pause) => pause.offset !== offset),
+      { offset, untilMs: nowMs + PAUSE_MS },
+    ]);
+  }
+
+  /** Called when a part has changed without a command. Its timers run again. */
+  end(part: PagedPart): void {
+    this.#follow(this.list.filter(({ offset }) => offset !== ALL && offset !== offsetOf(part)));
+  }
+
+  expire(nowMs: number): void {
+    if (this.list.length > 0 && this.list[0]!.untilMs <= nowMs)
+      this.set(this.list.filter(({ untilMs }) => untilMs > nowMs));
+  }
+
+  review(): void {
+    this.set(this.list);
+  }
+
+  /** `list` has the earliest end first. Pauses of parts that are gone are dropped. */
+  set(list: readonly TimerPause[]): void {
+    if (list.length > 0 || this.list.length > 0) this.#follow(list);
+  }
+
+  #follow(list: readonly TimerPause[]): void {
+    const byOffset = new Map([...pagedPartsOf(this.#machine)].map((part) => [offsetOf(part), part.machine]));
+    this.list = list.filter(({ offset }) => offset === ALL || byOffset.has(offset));
+    this.allUntilMs = list.find(({ offset }) => offset === ALL)?.untilMs ?? 0;
+    const ofParts = this.list.filter(({ offset }) => offset !== ALL);
+    this.parts =
+      ofParts.length === 0
+        ? null
+        : new Map(ofParts.map(({ offset, untilMs }) => [byOffset.get(offset)!, untilMs]));
+    for (const listener of this.listeners) listener();
+  }
+}
+
+function offsetOf({ machine, namespace = '' }: PagedPart): number {
+  const name = Buffer.from(JSON.stringify([namespace, machine.name ?? '']));
+  return FIRST_OF_PARTS + (crcOf(name, 0, name.length) >>> 1);
+}

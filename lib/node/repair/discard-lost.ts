@@ -1,0 +1,128 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { frameFlags } from '../../../protocol/client/client-codec.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { Place } from '../../bytes/paging/pool-content.ts';
+import { DISCARD } from '../../machine/abilities.ts';
+import { DISCARD_LEVEL } from '../../machine/engine-levels.ts';
+import { encodeDiscard } from '../../machine/sessions/discard-frame.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { Sink } from '../loop/replies.ts';
+import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
+import { mustLead } from '../members/config-change.ts';
+import type { PageRepair } from './page-repair.ts';
+import { type Store, storesOf } from './stores.ts';
+
+export interface DiscardResult {
+  /** The ranges of keys that were given up, or would be in a dry run, in words for people. */
+  readonly discarded: readonly string[];
+  /** The lost data that stays, each with what to do about it. */
+  readonly left: readonly string[];
+}
+
+export interface DiscardDeps extends Pick<
+  CommonDeps,
+  'connected' | 'core' | 'id' | 'logger' | 'loop' | 'state'
+> {
+  readonly pageRepair: Pick<PageRepair, 'hasOutcomes' | 'lost'>;
+  readonly pipeline: {
+    readonly batcher: { add(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
+  };
+}
+
+/** On the leader: gives up the pages of keys that no member can read, so that these keys can be used again. */
+export async function discardLost(
+  deps: DiscardDeps,
+  dryRun: boolean,
+  timeoutMs = 60_000,
+): Promise<DiscardResult> {
+  const { connected, core, loop, pageRepair, state } = deps;
+  const limits = { deadlineMs: loop.now + timeoutMs };
+  const isKnown = (): boolean => {
+    mustLead(core);
+    return pageRepair.hasOutcomes;
+  };
+  const known = (): Promise<void> =>
+    waitUntil(loop, isKnown, limits, 'the repair of the damaged pages has not ended');
+  await known();
+  // A discard would fail at a lost page that this node has not come across since its start.
+  const isSuspect = new Set(pageRepair.lost().map(({ store }) => store.pool));
+  const stores = storesOf(state.machine).sort(
+    (a, b) => Number(isSuspect.has(b.pool)) - Number(isSuspect.has(a.pool)),
+  );
+  for (const store of stores) await readKeys(deps, store, limits.deadlineMs - timeoutMs / 2);
+  await known();
+  const down = core.config.members.find(({ id }) => id !== deps.id && !connected.has(id));
+  if (down !== undefined && state.pager.bad.count > 0)
+    throw new CordwoodError('UNREACHABLE', `node ${down.id} may have a copy: start it, or remove it`);
+  const [discarded, left]: [string[], string[]] = [[], []];
+  const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
+  for (const { store, place } of pageRepair.lost()) {
+    if (place.span !== null) left.push(`${wordsFor(store, place)}: overwrite or remove it`);
+    else if (byStore.has(store.name)) byStore.get(store.name)!.places.push(place);
+    else byStore.set(store.name, { store, places: [place] });
+  }
+  if (byStore.size > 0 && state.engineLevel < DISCARD_LEVEL)
+    throw new CordwoodError('UNSUPPORTED', 'finalize the upgrade first: cordwood activate');
+  for (const { store, places } of byStore.values()) {
+    const objection =
+      objectionOf(store, places) ?? (dryRun ? null : await propose(deps, store, places, limits));
+    for (const place of places)
+      if (objection === null) discarded.push(wordsFor(store, place));
+      else left.push(`${wordsFor(store, place)}: ${objection}`);
+  }
+  if (!dryRun && discarded.length > 0) deps.logger.warn({ discarded }, 'lost keys have been given up');
+  return { discarded, left };
+}
+
+/** Reads all pages of keys, as far as it gets until `untilMs`. */
+async function readKeys(
+  { core, loop }: DiscardDeps,
+  { content, pool }: Store,
+  untilMs: number,
+): Promise<void> {
+  const steps = content.search(new Set(), () => undefined, true);
+  const isOver = (): boolean => {
+    mustLead(core);
+    loop.wake();
+    return loop.now >= untilMs || pool.isRetired || steps.next().done === true;
+  };
+  await waitUntil(loop, isOver, { deadlineMs: Infinity }, '').finally(() => steps.return(false));
+}
+
+function wordsFor({ content, owner }: Store, place: Place): string {
+  return `${content.describe(place)} of ${owner}`;
+}
+
+function objectionOf({ part: { machine } }: Store, places: readonly Place[]): string | null {
+  const impossible = 'this kind of data cannot do without them: drop its namespace, or restore a backup';
+  try {
+    return machine[DISCARD] === undefined ? impossible : machine[DISCARD](places, null);
+  } catch (error) {
+    if (error instanceof UnreadablePage) return impossible;
+    throw error;
+  }
+}
+
+/** Resolves to why it was not done; to null if it was. */
+async function propose(
+  { core, loop, pipeline }: DiscardDeps,
+  { part }: Store,
+  ranges: readonly Place[],
+  limits: WaitLimits,
+): Promise<string | null> {
+  if (core.role !== 'leader') return 'the leader has changed: try again';
+  const frame = encodeDiscard({ namespace: part.namespace, part: part.machine.name ?? '', ranges });
+  const sink: Sink = { out: new ByteWriter(), flush: () => undefined };
+  pipeline.batcher.add(frame, 0, frame.length, sink);
+  loop.wake();
+  const unknown = (cause?: unknown): never => {
+    const message = 'the lost keys may or may not have been given up: try again';
+    throw new CordwoodError('OUTCOME_UNKNOWN', message, { cause });
+  };
+  await waitUntil(loop, () => sink.out.position > 0, limits, 'timed out').catch(unknown);
+  const status = frameFlags(sink.out.buffer, 0);
+  if (status === Status.unknown) unknown();
+  return status === Status.ok ? null : 'the cluster has changed meanwhile: try again';
+}

@@ -1,0 +1,178 @@
+// What no node can read fails alone, and an operator can get rid of it.
+import t from 'tap';
+import type { Place } from '../../lib/bytes/paging/pool-content.ts';
+import { MapOp } from '../../lib/data/maps/operations.ts';
+import { pagedPartsOf } from '../../lib/machine/paged-parts.ts';
+import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { namespacePrefix } from '../../protocol/namespaces.ts';
+import { all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
+import { valueOf } from './support/paged-cluster.ts';
+import { rot } from './support/rot.ts';
+
+function findingOf({ leader }: DamagedCluster, text: RegExp): string | undefined {
+  return leader.raft!.explain().findings.find(({ message }) => text.test(message))?.message;
+}
+
+/** Whether a place is the leaf of the map at `owner` that has `key`. */
+function isLeafOf({ owner, key, before, span, height }: Place, table: number, wanted: string): boolean {
+  const bytes = Buffer.from(wanted, 'latin1');
+  const isBelow = before === null || bytes.compare(before) < 0;
+  return owner === table && span === null && height === 0 && bytes.compare(key) >= 0 && isBelow;
+}
+
+const IN_APP = namespacePrefix('app');
+const DEFAULT = new Uint8Array(0);
+
+for (const [nodes, bad, good, owner] of [
+  [1, DEFAULT, IN_APP, '"map"'],
+  [3, IN_APP, DEFAULT, '"map" in the namespace "app"'],
+] as const)
+  t.test(`a timer of ${owner} that all of ${nodes} have lost stops no timer of other data`, async (t) => {
+    const cluster = new DamagedCluster(nodes);
+    const { client, simulation } = cluster;
+    const put = (prefix: Uint8Array, ttlMs: number): Promise<unknown> =>
+      cluster.one(
+        client.command(Buffer.concat([prefix, encodeValue([MapOp.put, 'v', 'k', 1, null, ttlMs])])),
+      );
+    const ended = (): number =>
+      [...pagedPartsOf(cluster.leader.raft!.state.machine)].reduce(
+        (sum, { machine }) => sum + (machine.counts?.()['map_ended_total'] ?? 0),
+        0,
+      );
+    await put(bad, 4000);
+    await put(good, 12_000);
+    await cluster.one(client.queue('q').push(1, { delayMs: 9000 }));
+    await cluster.saveAll();
+    for (const node of cluster.nodes) t.ok(rot(node, (_, store) => store.owner === owner) > 0);
+    await simulation.run(16_000);
+    t.equal(ended(), 1);
+    t.match(await cluster.one(client.queue('q').take()), { value: 1 });
+    t.match(findingOf(cluster, /stand still/), `timers of ${owner} stand`);
+    const rewinds = cluster.count('rewinds');
+    for (const node of cluster.nodes) node.crash(true);
+    t.strictSame(await cluster.done([client.push('s', 2)]), [1]);
+    t.equal(cluster.count('rewinds'), rewinds);
+
+    t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 3 }, left: { length: 0 } });
+    t.equal(findingOf(cluster, /stand still/), undefined);
+    await simulation.run(6000);
+    const before = ended();
+    await put(bad, 100);
+    await simulation.run(500);
+    t.equal(ended(), before + 1);
+    await cluster.healed();
+  });
+
+t.test('lost pages of keys are discarded, and counts and timers follow', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client, simulation } = cluster;
+  const map = client.map<string>('v');
+  const ttlMs = 30_000;
+  await cluster.done<unknown>([
+    ...upTo(120).map((n) => map.put(keyOf(n), 'x'.repeat(n % 10 === 0 ? 900 : 300), { ttlMs })),
+    ...upTo(120).map((n) => client.counter(keyOf(n).padEnd(100)).add(1, { ttlMs })),
+  ]);
+  await cluster.saveAll();
+  for (const node of cluster.nodes) {
+    const isOfMap = (place: Place): boolean =>
+      [50, 62, 119].some((n) => isLeafOf(place, 0, `v\0${keyOf(n)}`)) || place.owner === 1;
+    const isOfCounter = (place: Place): boolean =>
+      isLeafOf(place, 0, keyOf(5)) || isLeafOf(place, 1, keyOf(100));
+    rot(node, (place, { owner }) =>
+      owner === '"map"' ? isOfMap(place) : owner === '"counter"' && isOfCounter(place),
+    );
+    // What it has read ahead is still good.
+    node.crash(false);
+  }
+  await t.rejects(cluster.done([map.get(keyOf(50))]), { code: 'DATA_LOST' });
+  await t.rejects(cluster.one(client.counter(keyOf(5).padEnd(100)).get()), { code: 'DATA_LOST' });
+  await simulation.run(1000);
+  const rewinds = cluster.count('rewinds');
+  await t.rejects(cluster.one(map.put(keyOf(50), 'new')), { code: 'DATA_LOST', message: /the keys from/ });
+  t.equal(cluster.count('rewinds'), rewinds, 'the leader has kept that out of the log');
+
+  const plan = await cluster.one(client.admin.discardLost({ dryRun: true }));
+  t.match(plan, { discarded: { length: 6 }, left: { length: 0 } });
+  t.strictSame(await cluster.one(client.admin.discardLost()), plan);
+  t.equal(await cluster.one(map.get(keyOf(50))), undefined);
+  const { length } = await cluster.one(all(map.list()));
+  t.ok(length > 80 && length < 110, `${length} keys`);
+  t.equal(await cluster.one(map.count()), length);
+  await cluster.one(map.put(keyOf(50), 'new'));
+  await cluster.healed();
+  for (const node of cluster.nodes) node.crash(true);
+  await cluster.put(0);
+  await simulation.run(ttlMs);
+  t.match(await cluster.done([all(map.list())]), { 0: { length: 1 } });
+  await simulation.run(ttlMs);
+  t.match(await cluster.one(all(map.list())), { length: 1, 0: { value: 'new' } });
+  t.strictSame(await cluster.one(all(client.counters())), []);
+  await cluster.verify();
+});
+
+t.test('a lost page of jobs goes with its queue', async (t) => {
+  const cluster = new DamagedCluster(1);
+  const { client, simulation } = cluster;
+  for (const name of ['bad', 'good'])
+    await cluster.done(upTo(40).map((n) => client.queue(name).push(keyOf(n).padEnd(300))));
+  await cluster.saveAll();
+  t.equal(
+    rot(cluster.leader, (place, { owner }) => owner === '"queue"' && isLeafOf(place, 2, '')),
+    1,
+  );
+  await t.rejects(cluster.one(client.queue('bad').take()), { code: 'DATA_LOST' });
+  t.match(await cluster.one(client.admin.discardLost()), {
+    left: { length: 1, 0: /first drop the queues.*: "bad"$/ },
+  });
+  await cluster.one(client.queue('bad').drop());
+  await simulation.run(1000);
+  t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 } });
+  await cluster.one(client.queue('bad').push('new', { delayMs: 100 }));
+  await simulation.run(1000);
+  t.match(await cluster.one(client.queue('bad').take()), { value: 'new' });
+  t.match(await cluster.one(client.queue('good').take()), { value: keyOf(0).padEnd(300) });
+  await cluster.healed();
+});
+
+async function withMemberDown(): Promise<{ cluster: DamagedCluster; away: number }> {
+  const cluster = new DamagedCluster(3);
+  await cluster.done(upTo(4).map((n) => cluster.client.push('s', valueOf(n))));
+  await cluster.done(upTo(4).map((n) => cluster.client.queue('q').push(valueOf(n))));
+  await cluster.saveAll();
+  const away = cluster.nodes.find((node) => node !== cluster.leader)!;
+  away.crash(true);
+  for (const node of cluster.nodes) if (node !== away) rot(node, ({ span }) => span !== null);
+  return { cluster, away: away.id };
+}
+
+t.test(
+  'while a member is down, what needs lost data stays out of the log, which is kept for its copy',
+  async (t) => {
+    const { cluster } = await withMemberDown();
+    const { client } = cluster;
+    await t.rejects(cluster.one(client.top('s')), { code: 'DATA_LOST' });
+    await t.rejects(cluster.one(client.queue('q').job(1)), { code: 'DATA_LOST' });
+    const rewinds = cluster.count('rewinds');
+    await t.rejects(cluster.one(client.pop('s')), { code: 'DATA_LOST', outcome: 'not_applied' });
+    await t.rejects(cluster.one(client.queue('q').take()), { code: 'DATA_LOST' });
+    await t.rejects(cluster.one(client.admin.discardLost()), { code: 'UNREACHABLE' });
+    t.equal(await cluster.one(client.push('other', 1)), 1);
+    t.equal(cluster.count('rewinds'), rewinds);
+    await cluster.put(1);
+    await cluster.healed();
+    t.ok(valueOf(3).equals((await cluster.one(client.pop('s'))) as Buffer));
+  },
+);
+
+t.test('removing the member that is down lets the others refuse a command, and go on', async (t) => {
+  const { cluster, away } = await withMemberDown();
+  const { client, simulation } = cluster;
+  const popped = client.pop('s').catch((error: unknown) => error);
+  await simulation.run(15_000);
+  const { findings } = cluster.nodes.find(({ id }) => id !== away)!.raft!.explain();
+  t.match(findings.find(({ code }) => code === 'QUARANTINED')?.message, `cordwood member remove ${away}`);
+  const operator = simulation.client({ timeoutMs: 60_000 });
+  t.match(await cluster.one(operator.admin.remove(away)), { done: true });
+  t.match(await cluster.one(popped), { code: 'DATA_LOST' });
+  t.equal(await cluster.one(client.push('other', 1)), 1);
+});

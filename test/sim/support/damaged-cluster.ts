@@ -1,0 +1,70 @@
+// A paged cluster with one client, for tests that damage its pages.
+import type { Client } from '../../../lib/built-in/client.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import type { SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
+import { PagedCluster, valueOf } from './paged-cluster.ts';
+
+export const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
+export const upTo = (count: number): number[] => [...Array(count).keys()];
+
+export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const found: T[] = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
+
+export class DamagedCluster extends PagedCluster {
+  readonly client: Client = this.simulation.client({ timeoutMs: 60_000 });
+
+  constructor(nodes: number, more: Partial<SimulationOptions> = {}) {
+    super(nodes, { options: { snapshotLogBytes: 1 << 30 }, ...more });
+  }
+
+  get nodes(): readonly SimNode[] {
+    return this.simulation.nodes;
+  }
+
+  count(what: string): number {
+    return this.simulation.counts.get(what) ?? 0;
+  }
+
+  async one<T>(call: Promise<T>): Promise<T> {
+    return (await this.done([call], false))[0]!;
+  }
+
+  async saveAll(): Promise<void> {
+    for (const node of this.nodes) await this.save(node);
+  }
+
+  async withValues(count: number): Promise<this> {
+    await this.done(upTo(count).map((n) => this.client.map('v').put(keyOf(n), valueOf(n))));
+    await this.saveAll();
+    return this;
+  }
+
+  /** Resolves to the numbers whose values do not come back. */
+  async unread(count: number): Promise<number[]> {
+    const get = (n: number): Promise<unknown> =>
+      this.client
+        .map('v')
+        .get(keyOf(n))
+        .catch(() => Buffer.of());
+    const values = await this.done(upTo(count).map(get), false);
+    return upTo(count).filter((n) => !valueOf(n).equals(values[n] as Buffer));
+  }
+
+  async lostInBackup(): Promise<readonly string[] | undefined> {
+    const backup = await this.one(this.leader.raft!.backup());
+    await this.one(all(backup));
+    return backup.lost;
+  }
+
+  async healed(): Promise<void> {
+    const isWhole = ({ storage }: SimNode): boolean => !storage.hasDamagedPages();
+    for (let i = 0; !this.nodes.every(isWhole); i++) {
+      if (i === 100) throw new Error('the damage has not been repaired');
+      await this.simulation.run(500);
+    }
+    await this.verify();
+  }
+}
