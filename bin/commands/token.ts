@@ -183,6 +183,11 @@ function addToken(
     process.stderr.write(
       `warning: the present token of ${name} also moves to ${confined.namespace}, and no longer reaches its data in ${before}\n`,
     );
+  const had = old?.rights ?? [];
+  if (tokens.length > 0 && rights !== undefined && !isDeepStrictEqual(new Set(rights), new Set(had)))
+    process.stderr.write(
+      `warning: the present token of ${name} also gets the permissions ${rights.join(',') || 'none'} in place of ${had.join(',') || 'none'}; for other permissions, choose another name\n`,
+    );
 }
 
 /** `cordwood token rights` */

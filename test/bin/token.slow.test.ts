@@ -42,6 +42,16 @@ t.test('impossible requests are refused in one line', async (t) => {
   });
 });
 
+t.test('a second token with other permissions warns that the first one gets them, too', async (t) => {
+  const auth = path.join(testDir(t), 'auth.json');
+  const add = (rights: string): ReturnType<typeof run> =>
+    run('token', 'new', 'ci', '--rights', rights, '--auth', auth);
+  await add('read');
+  t.match(await add('read,write'), { code: 0, err: /present token of ci .* read,write in place of read;/ });
+  await run('token', 'retire', 'ci', '--auth', auth);
+  t.equal((await add('write,read')).err, '');
+});
+
 t.test('commands change the --auth file, and keep its other content', async (t) => {
   const auth = path.join(testDir(t), 'auth.json');
   const identities = (): Identities => readIdentities(readFileSync(auth, 'utf8'));
