@@ -57,6 +57,7 @@ export class Permissions {
   /** What the last request that was refused has lacked, as an entry of `only`; null if it cannot be read or allowed. */
   lacking: Grant | null = null;
   readonly #served: readonly DataType[];
+  readonly #isReader: boolean;
   readonly #allCalls: readonly NamedCall[];
   /** The data types without a table. Their commands reach beyond the names that they give, so none can be allowed alone. */
   readonly #whole: ReadonlySet<string>;
@@ -78,6 +79,7 @@ export class Permissions {
     this.#allCalls = machine.calls ?? [];
     const served = types.filter(({ name, send }) => send !== undefined || holds(machine, name) === true);
     this.#served = served;
+    this.#isReader = grants.length > 0 && grants.every(({ role }) => role === READ_ONLY);
     this.#whole = new Set(served.flatMap(({ name, table }) => (table === undefined ? [name] : [])));
     for (const { table, send } of served)
       for (const operation of Object.values(table?.operations ?? {})) {
@@ -96,7 +98,7 @@ export class Permissions {
 
   /** The role that would allow `lacking`. */
   get lackingRole(): RoleAdvice | null {
-    return this.lacking && roleFor(this.lacking, this.#served);
+    return this.lacking && roleFor(this.lacking, this.#served, this.#isReader);
   }
 
   /** Whether the command or query in `bytes[start, end)` is allowed. */

@@ -55,13 +55,20 @@ export interface RoleAdvice {
   readonly isOfHelper: boolean;
 }
 
-/** Returns the role for an entry that is lacking; null if there is none. */
-export function roleFor(lacking: Grant, types: readonly DataType[]): RoleAdvice | null {
+/**
+ * Returns the role for an entry that is lacking; null if there is none.
+ * @param isReader whether the user only reads. To look at a workflow, it must not be told to become its worker.
+ */
+export function roleFor(lacking: Grant, types: readonly DataType[], isReader: boolean): RoleAdvice | null {
   const { roles = {}, table } = types.find(({ name }) => name === lacking.kind) ?? {};
   const [wanted] = lacking.operations ?? [];
   const text = lacking.name ?? lacking.prefix ?? '';
   const covers = ({ name, variants = {}, includes = [] }: Operation): boolean =>
     wanted === undefined || [name, ...Object.keys(variants), ...includes].includes(wanted);
+  if (isReader && Object.values(table?.operations ?? {}).some((one) => one.right === 'read' && covers(one))) {
+    const names = text === '' ? {} : lacking.name === undefined ? { prefix: text } : { name: text };
+    return { grant: { role: READ_ONLY, ...names }, isOfHelper: false };
+  }
   let best: { readonly role: string; readonly name: string } | undefined;
   for (const [role, { needs, names = ['{}'] }] of Object.entries(roles)) {
     if (!Object.values(table?.operations ?? {}).some((one) => needs(one) && covers(one))) continue;

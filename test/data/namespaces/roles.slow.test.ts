@@ -151,6 +151,15 @@ t.test('a refusal names the role that allows the whole task', async (t) => {
   t.equal((await lister.queue('mail/new').stats())?.failed, 1, 'a permission to list still gives the stats');
 });
 
+t.test('a reader that is refused a query is not advised a role that writes', async (t) => {
+  const client = await connect('onlooker', { role: 'read-only', name: 'order' });
+  await t.rejects(client.workflow('order').get('1'), {
+    message: /whole task \{"role":"read-only","name":"workflow:order"\}$/,
+  });
+  await t.rejects(client.queue('bills').job(1), { message: /\{"role":"read-only","name":"bills"\}$/ });
+  await t.rejects(client.queue('bills').push(1), { message: /\{"role":"producer","name":"bills"\}$/ });
+});
+
 t.test('a cache that is refused its marks says so', async (t) => {
   const client = await connect('half', { kind: 'maps', name: 'cache:pages' });
   const warned = new Promise<Error>((resolve) => process.once('warning', resolve));
