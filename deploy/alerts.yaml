@@ -21,6 +21,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} knows no leader'
           description: It takes no writes. Run "cordwood explain".
+      - alert: CordwoodLeaderNotScraped
+        expr: >-
+          max by (job, namespace) (cordwood_role{role="leader"}) == 0 and on (job, namespace) cordwood_leader_id > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Prometheus gets no metrics from the leader of {{ $labels.job }}'
+          description: Alerts about its disk, its commits and the backup cannot fire. Check that every node is a target, and is up.
       - alert: CordwoodPeerDown
         expr: cordwood_peer_connected == 0
         for: 1m
@@ -121,6 +129,13 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: Renew it with "cordwood cert renew", and copy it to the node.
+      - alert: CordwoodAuthFileUnusable
+        expr: cordwood_auth_file_unusable == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot use its --auth file'
+          description: Removed tokens still work, and the node may not start again. "cordwood explain" names the mistake.
       # Set the limit to the latency that your clients tolerate.
       - alert: CordwoodSlowCommits
         expr: histogram_quantile(0.99, rate(cordwood_commit_seconds_bucket[5m])) > 0.5
@@ -130,13 +145,16 @@ groups:
           summary: One write in a hundred takes longer than {{ $value | humanizeDuration }} on {{ $labels.instance }}
           description: Look for a slow disk or network. Run "cordwood explain".
   # All nodes describe all queues. These rules go by the leader, because a node that is cut off sees no work being done.
+  # While Prometheus sees no leader, they go by the nodes that know one. Nodes are scraped at different moments, so a
+  # change of leader would otherwise resolve these alerts.
   # On Kubernetes, Prometheus has a label "namespace" of its own, and renames Cordwood's to "exported_namespace".
   - name: cordwood-work
     rules:
       - alert: CordwoodQueueNoWorker
         expr: >-
           max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_unserved
-          and on (job, instance) cordwood_role{role="leader"} == 1) == 1
+          and on (job, instance) (cordwood_role{role="leader"} == 1
+            or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -147,7 +165,8 @@ groups:
         expr: >-
           max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_oldest_waiting_seconds
           and cordwood_queue_paused == 0 and cordwood_queue_unserved == 0
-          and on (job, instance) cordwood_role{role="leader"} == 1) > 300
+          and on (job, instance) (cordwood_role{role="leader"} == 1
+            or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)) > 300
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -163,11 +182,13 @@ groups:
         expr: >-
           (
             max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total{type!="bullmq"}
-              and on (job, instance) cordwood_role{role="leader"} == 1)
+              and on (job, instance) (cordwood_role{role="leader"} == 1
+                or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1))
             > max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total offset 15m)
           ) or (
             max by (job, namespace, exported_namespace, type, queue) (cordwood_queue_failed_total{type!="bullmq"} > 0
-              and on (job, instance) cordwood_role{role="leader"} == 1
+              and on (job, instance) (cordwood_role{role="leader"} == 1
+                or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)
               unless on (job, namespace, exported_namespace, type, queue) cordwood_queue_failed_total offset 15m)
             != max by (job, namespace, exported_namespace, type, queue)
               (last_over_time(cordwood_queue_failed_total[1d] offset 15m))
@@ -176,7 +197,8 @@ groups:
             and resets(cordwood_queue_failed_total{type="bullmq"}[15m]) == 0
             and on (job, instance) max_over_time(cordwood_role{role="leader"}[15m]) == 1
           ) or max by (job, namespace, exported_namespace, type, queue) (
-            (cordwood_queue_failed_total > 0 and on (job, instance) cordwood_role{role="leader"} == 1
+            (cordwood_queue_failed_total > 0 and on (job, instance) (cordwood_role{role="leader"} == 1
+              or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)
               unless on (job, namespace, exported_namespace, type, queue)
                 last_over_time(cordwood_queue_failed_total[1d] offset 15m))
             and (cordwood_queue_failed_total
@@ -191,7 +213,8 @@ groups:
         expr: >-
           max by (job, namespace, exported_namespace, type, queue) (rate(cordwood_queue_failed_attempts_total[5m])
           > rate(cordwood_queue_done_total[5m])
-          and on (job, instance) cordwood_role{role="leader"} == 1)
+          and on (job, instance) (cordwood_role{role="leader"} == 1
+            or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1))
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -200,7 +223,8 @@ groups:
       - alert: CordwoodScheduleFailing
         expr: >-
           max by (job, namespace, exported_namespace, type, queue, schedule) (cordwood_schedule_failures
-          and on (job, instance) cordwood_role{role="leader"} == 1) >= 3
+          and on (job, instance) (cordwood_role{role="leader"} == 1
+            or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)) >= 3
         labels: { severity: warning }
         annotations:
           summary: 'The schedule {{ $labels.schedule }} of {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} has failed {{ $value }} times in a row'
@@ -208,7 +232,8 @@ groups:
       - alert: CordwoodBacklogsOmitted
         expr: >-
           max by (job, namespace, exported_namespace) (cordwood_work_omitted_backlogs
-          and on (job, instance) cordwood_role{role="leader"} == 1) > 0
+          and on (job, instance) (cordwood_role{role="leader"} == 1
+            or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -220,7 +245,8 @@ groups:
       - alert: CordwoodNamespaceAlmostFull
         expr: >-
           max by (job, namespace, exported_namespace) (cordwood_namespace_bytes / cordwood_namespace_quota_bytes
-          and on (job, instance) cordwood_role{role="leader"} == 1) >= 0.8
+          and on (job, instance) (cordwood_role{role="leader"} == 1
+            or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)) >= 0.8
         labels: { severity: warning }
         annotations:
           summary: 'The namespace {{ or $labels.exported_namespace $labels.namespace }} has used {{ $value | humanizePercentage }} of its quota'
@@ -228,7 +254,8 @@ groups:
       - alert: CordwoodNamespaceFull
         expr: >-
           max by (job, namespace, exported_namespace) (cordwood_namespace_bytes / cordwood_namespace_quota_bytes
-          and on (job, instance) cordwood_role{role="leader"} == 1) >= 1
+          and on (job, instance) (cordwood_role{role="leader"} == 1
+            or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)) >= 1
         labels: { severity: critical }
         annotations:
           summary: 'The namespace {{ or $labels.exported_namespace $labels.namespace }} is full'

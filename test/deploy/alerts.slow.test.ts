@@ -11,6 +11,7 @@ import {
   faultsOf,
   from,
   LAYOUTS,
+  leaderUnseen,
   LEADS,
   type Metrics,
   NOW,
@@ -83,6 +84,16 @@ const CASES: Readonly<Record<string, Cases>> = {
     },
   },
   CordwoodNoLeader: gauge('leader_id', from(20, 0, 1), from(NOW, 0, 1)),
+  CordwoodLeaderNotScraped: {
+    fires: {
+      'for ten minutes': leaderUnseen(cluster({}), 20),
+      'beside another cluster': [...leaderUnseen(cluster({}), 20), ...staging(cluster({}))],
+    },
+    quiet: {
+      'for a moment': leaderUnseen(cluster({}), 29),
+      'only a follower': cluster({}).slice(0, 1),
+    },
+  },
   CordwoodPeerDown: gauge('peer_connected{peer="3"}', from(20, 0, 1), from(NOW, 0, 1)),
   CordwoodQuarantined: gauge('quarantined', from(NOW, 1), 0),
   CordwoodClockDiffers: gauge('clock_offset_seconds', -3, 1),
@@ -123,7 +134,7 @@ const CASES: Readonly<Record<string, Cases>> = {
       'the leader ships': cluster({ backup_shipping: 1 }, { backup_shipping: 0 }),
       'no backup': cluster({}),
       'only another cluster has a leader': [
-        ...cluster({ [LEADS]: 0, backup_shipping: 0 }),
+        ...cluster({ [LEADS]: 0, leader_id: () => null, backup_shipping: 0 }),
         ...staging(cluster({})),
       ],
     },
@@ -136,13 +147,17 @@ const CASES: Readonly<Record<string, Cases>> = {
     },
     quiet: { 'not due': cluster({ ...certificate('cert', 40), ...certificate('peer_cert', 40) }) },
   },
+  CordwoodAuthFileUnusable: gauge('auth_file_unusable', from(20, 1), from(28, 1)),
   CordwoodSlowCommits: {
     fires: { '5 %': cluster(commits(0.05)) },
     quiet: { '0.5 %': cluster(commits(0.005)) },
   },
   CordwoodQueueNoWorker: {
     isOfShop: true,
-    fires: { 'through a rolling restart': replaced(cluster(shop({ unserved: 1 })), NOW) },
+    fires: {
+      'through a rolling restart': replaced(cluster(shop({ unserved: 1 })), NOW),
+      'before the new leader is scraped': leaderUnseen(cluster(shop({ unserved: 1 })), NOW),
+    },
     quiet: { 'cut off': stale(shop({ unserved: 1 }), shop({})) },
   },
   CordwoodQueueBacklog: {
@@ -152,6 +167,7 @@ const CASES: Readonly<Record<string, Cases>> = {
         ...queue('shop', { oldest_waiting_seconds: 400 }),
         ...queue('blog', { paused: 1 }),
       }),
+      'before the new leader is scraped': leaderUnseen(cluster(shop({ oldest_waiting_seconds: 400 })), NOW),
     },
     quiet: {
       paused: cluster(shop({ oldest_waiting_seconds: 400, paused: 1 })),
@@ -163,6 +179,7 @@ const CASES: Readonly<Record<string, Cases>> = {
     fires: {
       'one more': cluster(shop({ failed_total: from(25, 6, 5) })),
       'during a rolling restart': replaced(cluster(shop({ failed_total: 5 })), 25, shop({ failed_total: 6 })),
+      'before the new leader is scraped': leaderUnseen(cluster(shop({ failed_total: from(25, 6, 5) })), NOW),
       'in a new queue': cluster(appearing(shop({ failed_total: 1 }), 25)),
       'in a queue that was dropped': cluster(
         shop({ failed_total: (minute) => (minute < 10 ? 5 : minute < 25 ? null : 1) }),
@@ -214,8 +231,17 @@ const CASES: Readonly<Record<string, Cases>> = {
   },
   CordwoodNamespaceAlmostFull: {
     isOfShop: true,
-    fires: { '80 %': cluster(used(800)) },
-    quiet: { '79 %, and cut off': stale(used(1000), used(790)) },
+    fires: {
+      '80 %': cluster(used(800)),
+      'before the new leader is scraped': leaderUnseen(cluster(used(800)), NOW),
+    },
+    quiet: {
+      '79 %, and cut off': stale(used(1000), used(790)),
+      'cut off, and no leader is scraped': leaderUnseen(
+        stale({ ...used(1000), leader_id: from(NOW, 0, 1) }, used(790)),
+        NOW,
+      ),
+    },
   },
   CordwoodNamespaceFull: {
     isOfShop: true,

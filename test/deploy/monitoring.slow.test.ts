@@ -88,6 +88,7 @@ t.before(async () => {
     certificateOverdueAt: 1,
     rates: { limited: new Map() },
     access: {
+      fault: null,
       anonymousUse: { metrics: 0, read: 0, write: 0, backup: 0, admin: 0 },
       identities: readIdentities('{"namespaces":{"shop":{"maxBytes":1}}}'),
     },

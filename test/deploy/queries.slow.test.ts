@@ -10,6 +10,7 @@ import {
   cluster,
   faultsOf,
   LAYOUTS,
+  leaderUnseen,
   LEADS,
   type Metrics,
   NOW,
@@ -160,6 +161,18 @@ t.test('the dashboard, after a rolling restart and beside a node that is cut off
       checks,
     }));
   });
+  t.equal(faultsOf(testDir(t), trials, false), '');
+});
+
+t.test('the dashboard shows queues and namespaces while the leader is not scraped', { skip }, async (t) => {
+  const checks = panels.flatMap(({ title, targets }) =>
+    targets.flatMap((target, at) =>
+      target.legendFormat.includes('{{namespace}}') ? [checkOf(target, SHOWN[title]![at]![0])] : [],
+    ),
+  );
+  t.equal(checks.length, 8);
+  const targets = leaderUnseen(cluster(work(1)), 20);
+  const trials = LAYOUTS.map((layout) => ({ name: 'unseen', layout, targets, checks }));
   t.equal(faultsOf(testDir(t), trials, false), '');
 });
 

@@ -234,12 +234,18 @@ export function describeServer(to: MetricSink, server: ServerCounts): void {
     'Answers of the binary protocol.',
     named(Status, totals.statuses).map(([status, count]) => [{ status }, count]),
   );
-  if (server.access && !server.access.identities.isOpen)
+  if (server.access && !server.access.identities.isOpen) {
+    to.gauge(
+      'cordwood_auth_file_unusable',
+      '1: the --auth file on the disk is not in force.',
+      Number(server.access.fault !== null),
+    );
     to.counter(
       'cordwood_anonymous_total',
       'Requests without a login, by the permission that they need.',
       Object.entries(server.access.anonymousUse).map(([right, count]) => [{ right }, count]),
     );
+  }
   if (server.certificateValidTo !== undefined)
     to.counter('cordwood_plain_total', 'Requests from other hosts without TLS.', [
       [{ protocol: 'binary' }, totals.plain],

@@ -19,7 +19,7 @@ export interface ServerCounts {
   };
   readonly output: { readonly bytes: number };
   readonly httpTotals: HttpTotals;
-  readonly access?: Pick<Access, 'anonymousUse' | 'identities'> | null;
+  readonly access?: Pick<Access, 'anonymousUse' | 'identities' | 'fault'> | null;
   /** When the certificate for clients expires, in milliseconds since 1970; undefined without TLS. */
   readonly certificateValidTo?: number | undefined;
   readonly certificateOverdueAt?: number | undefined;

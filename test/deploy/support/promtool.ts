@@ -149,6 +149,11 @@ export function replaced(targets: readonly Target[], minute: number, changes: Me
   ]);
 }
 
+/** The same cluster, whose leader Prometheus does not see from this minute on. */
+export function leaderUnseen(targets: readonly Target[], minute: number): Target[] {
+  return targets.map((target) => (target.metrics[LEADS] === 1 ? { ...target, until: minute - 1 } : target));
+}
+
 /** The same cluster in another namespace of Kubernetes, as a Prometheus sees it that has one job for both. */
 export function staging(targets: readonly Target[]): Target[] {
   return targets.map((target) => ({

@@ -23,7 +23,7 @@ process.on('warning', ({ name }) => warnings.push(name));
 const cluster = await MemoryCluster.start(t, 1);
 const node = await cluster.leader();
 const file = new AuthFile(t);
-const ops = file.add('ops', ['admin', 'backup', 'write', 'read']);
+const ops = file.add('ops', ['admin', 'backup', 'write', 'read', 'metrics']);
 const reader = file.add('reader', ['read']);
 file.write();
 const audit = path.join(path.dirname(file.path), 'audit.log');
@@ -163,8 +163,9 @@ t.test('no secret and no value is recorded', async (t) => {
   t.notOk(text.includes('secret value'));
 });
 
-t.test('explain reports a problem of the --auth file', async (t) => {
+t.test('explain and the metrics report a problem of the --auth file', async (t) => {
   const { users } = file;
+  const metrics = async (): Promise<string> => (await ask(port, '/metrics', { headers: bearer(ops) })).text;
   file.users['broken'] = { tokens: ['x'], rights: [] };
   file.write();
   await server.reload();
@@ -173,9 +174,11 @@ t.test('explain reports a problem of the --auth file', async (t) => {
     { severity: 'warning', message: /broken/ },
   );
   await line({ action: 'reload.auth', outcome: 'failed' });
+  t.match(await metrics(), /^cordwood_auth_file_unusable 1$/m);
   delete users['broken'];
   file.write();
   await server.reload();
+  t.match(await metrics(), /^cordwood_auth_file_unusable 0$/m);
   t.notOk(node.explain().findings.some(({ code }) => code === 'AUTH_FILE'));
 });
 
