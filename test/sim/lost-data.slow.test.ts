@@ -3,6 +3,8 @@ import t from 'tap';
 import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { MapOp } from '../../lib/data/maps/operations.ts';
 import { pagedPartsOf } from '../../lib/machine/paged-parts.ts';
+import { RepairNotices, type RepairNoticesDeps } from '../../lib/node/repair/repair-notices.ts';
+import { decodeRepairNotice } from '../../protocol/peer/peer-repair.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { namespacePrefix } from '../../protocol/namespaces.ts';
 import { all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
@@ -175,4 +177,43 @@ t.test('removing the member that is down lets the others refuse a command, and g
   t.match(await cluster.one(operator.admin.remove(away)), { done: true });
   t.match(await cluster.one(popped), { code: 'DATA_LOST' });
   t.equal(await cluster.one(client.push('other', 1)), 1);
+});
+
+t.test('a removal beside a lost page of keys does not need it', async (t) => {
+  const cluster = new DamagedCluster(1);
+  const map = cluster.client.map('v');
+  await cluster.done(upTo(24).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
+  await cluster.saveAll();
+  t.equal(
+    rot(cluster.leader, (place, { owner }) => owner === '"map"' && isLeafOf(place, 0, '')),
+    1,
+  );
+  cluster.leader.crash(false);
+  await t.rejects(cluster.done([map.get(keyOf(0))]), { code: 'DATA_LOST' });
+  // The second leaf becomes sparse, and would be merged with the first.
+  t.ok((await cluster.done(upTo(10).map((n) => map.delete(keyOf(13 + n))))).every(Boolean));
+});
+
+t.test('members that stand before different commands of an entry refuse both', (t) => {
+  const ids = [1, 2, 3];
+  const all = ids.map((id): RepairNotices => {
+    const send = (peer: number, _: number, [frame]: [Uint8Array]): void =>
+      all[peer - 1]!.handle(id, decodeRepairNotice(frame, 0, frame.length));
+    return new RepairNotices({
+      core: { config: { members: ids.map((each) => ({ id: each })) }, configIndex: 1, commitIndex: 9 },
+      options: { id, electionTimeoutMs: 100, heartbeatMs: 1, runtime: { now: () => 0 }, logger: { error: () => undefined } },
+      log: { snapshots: { latest: null } },
+      transport: { send, flush: () => undefined },
+      registry: { supports: () => true },
+      connected: new Set(ids),
+      state: {},
+    } as unknown as RepairNoticesDeps);
+  });
+  const turn = (now: number, offsets: (number | null)[]): void =>
+    all.forEach((notices, i) => notices.turn(now, 9, offsets[i]!));
+  for (const now of [0, 1]) turn(now, [0, 64, null]);
+  t.strictSame(all[0]!.refused, [], 'one of them may still get the data');
+  for (const now of [2, 3]) turn(now, [0, 64, 0]);
+  for (const { refused } of all) t.strictSame(refused.map(({ offset }) => offset), [0, 64]);
+  t.end();
 });

@@ -194,6 +194,19 @@ export class PageTree implements TreeRoot {
     return -1;
   }
 
+  /** During `Pager.prefetch`, asks for `count` leaves from the one for `key` on, as far as they have the same parent. */
+  wantLeaves(key: DataView, count: number): void {
+    const pool = this.#pool;
+    let slab = this.root;
+    for (let level = 1; pool.isAtHand(slab) && level <= this.height; level++) {
+      const [page, base] = [pool.view(slab), baseOf(pool, slab)];
+      const index = childIndex(search(page, base, key, 0, key.byteLength));
+      const end = level < this.height ? index : Math.min(index + count, countOf(page, base));
+      for (let next = index + 1; next < end; next++) pool.isAtHand(childAt(page, base, next));
+      slab = childAt(page, base, index);
+    }
+  }
+
   /**
    * Splits the leaf that `open` found because it has no space for a cell at `index`. Inserts the cell into the correct
    * half. Returns the cell's offset in `page`.

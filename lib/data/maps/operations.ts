@@ -64,6 +64,8 @@ export const MapLevel = {
   unlimited: 3,
   /** `keepTtl` and `clearAtOnce`. */
   keepTtl: 4,
+  /** In large maps, a step of `clear` also ends after a number of bytes. */
+  briefClear: 4,
 } as const;
 
 const name = text('name', { max: MAX_MAP_NAME_BYTES, word: 'map', help: 'name of the map' });

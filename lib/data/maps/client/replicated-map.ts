@@ -186,7 +186,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
   }
 
   /**
-   * Deletes all keys, or those that begin with `prefix`, and resolves to their number. This is done in pieces of 500 keys,
+   * Deletes all keys, or those that begin with `prefix`, and resolves to their number. This is done in pieces of up to 500 keys,
    * so others may see a part of it. After an error, call it again. An empty prefix is refused.
    */
   clear(prefix?: string, options?: Omit<DeleteOptions, 'ifRevision'>): Promise<number> {

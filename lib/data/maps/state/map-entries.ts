@@ -2,6 +2,7 @@ import { type ByteWriter, getU64, setU64, viewOf } from '../../../../protocol/by
 import { MAX_MAP_KEY_BYTES, MAX_MAP_NAME_BYTES } from '../operations.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
+import { isLongValue } from '../../../bytes/keyed/page.ts';
 import { type KeyRange, prefixRange } from '../../../bytes/keyed/keyed-cursor.ts';
 import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { type CommandReader, type Slot } from '../../../bytes/command-reader.ts';
@@ -145,6 +146,36 @@ export class MapEntries {
     if (count === 0) names.delete(bytes, TIME_BYTES, nameEnd);
     else setU64(page, headAt, count);
   }
+}
+
+/**
+ * In maps that may exceed a node's cache, a step of `clear` ends after this much of their pages, because all clients wait while
+ * these are read. Both affect results, so they must never change.
+ */
+const LARGE_MAPS_BYTES = 8 << 20;
+const CLEARED_PAGE_BYTES = 32 << 10;
+/** That much is in about so many leaves. */
+const CLEARED_LEAVES = 14;
+
+/** Returns copies of the first keys of `range`, `most` of them unless the step `isBrief`, and whether more may follow. */
+export function keysToClear(
+  { entries, store }: MapEntries,
+  range: KeyRange,
+  most: number,
+  isBrief: boolean,
+): { keys: Buffer[]; hasMore: boolean } {
+  // A cursor reads past the cache, one leaf after the other, and the deletions would read each again.
+  if (store.pool.hasSpilled)
+    store.pool.pager?.prefetch(() => entries.tree.wantLeaves(viewOf(range.from ?? NOTHING), CLEARED_LEAVES));
+  const keys: Buffer[] = [];
+  let leftBytes = isBrief && entries.bytes > LARGE_MAPS_BYTES ? CLEARED_PAGE_BYTES : Infinity;
+  for (const cursor = entries.cursor(range); keys.length < most && leftBytes > 0;) {
+    if (!cursor.next()) return { keys, hasMore: false };
+    const { keyBytes, valueBytes } = cursor.entry;
+    keys.push(Buffer.from(cursor.key.buffer.subarray(0, keyBytes)));
+    leftBytes -= keyBytes + HEAD_BYTES + (isLongValue(keyBytes, HEAD_BYTES, valueBytes) ? 0 : valueBytes);
+  }
+  return { keys, hasMore: true };
 }
 
 /** Maximum number of keys that one query counts, so that it takes only a few milliseconds. */

@@ -50,6 +50,7 @@ import {
   countKeys,
   HEAD_BYTES,
   isRangeUnchanged,
+  keysToClear,
   MapEntries,
   rangeOf,
   TIME_BYTES,
@@ -527,14 +528,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const status = this.#admit(this.#command.prefix, bytes, out);
     if (status !== Status.ok) return status;
     const key = this.#command.key;
-    const deleted = this.#deleteFirst(
-      this.#entries.entries.cursor(rangeOf(key, this.#command.after)),
-      ENDED_AT_ONCE,
-      meta,
-    );
+    const isBrief = this.level.inForce >= MapLevel.briefClear;
+    const { keys, hasMore } = keysToClear(this.#entries, rangeOf(key, this.#command.after), ENDED_AT_ONCE, isBrief);
+    this.#deleteAll(keys, meta);
     writeArrayHeader(out, 2);
-    writeUint(out, deleted);
-    if (deleted < ENDED_AT_ONCE) writeNil(out);
+    writeUint(out, keys.length);
+    if (!hasMore) writeNil(out);
     else writeStrBytes(out, key.bytes, key.nameEnd + 1, key.end);
     return Status.ok;
   }
@@ -545,7 +544,9 @@ export class MapPart extends LeveledMachine implements MachinePart {
     // A dry run counts the stored keys, and each step before this one may add another.
     const most = MAX_CLEARED_KEYS + MAX_TRANSACTION_STEPS;
     if (this.#withPrefix().skip(most + 1) > most) return tooManyCleared(out);
-    writeUint(out, this.#deleteFirst(this.#withPrefix(), most, meta));
+    const { keys } = keysToClear(this.#entries, rangeOf(this.#command.key, null), most, false);
+    this.#deleteAll(keys, meta);
+    writeUint(out, keys.length);
     return Status.ok;
   }
 
@@ -553,17 +554,13 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return this.#entries.entries.cursor(rangeOf(this.#command.key, null));
   }
 
-  /** Deletes up to `most` keys, and returns how many. The last one stays in the key. */
-  #deleteFirst(cursor: KeyedCursor, most: number, meta: ChangeMeta): number {
+  /** The last one stays in the command's key. */
+  #deleteAll(keys: readonly Buffer[], meta: ChangeMeta): void {
     const key = this.#command.key;
-    const found: Buffer[] = [];
-    while (found.length < most && cursor.next())
-      found.push(Buffer.from(cursor.key.buffer.subarray(0, cursor.key.position)));
-    for (const one of found) {
+    for (const one of keys) {
       key.endAt(TIME_BYTES + one.copy(key.bytes, TIME_BYTES));
       this.#carryOut(false, NOTHING, meta);
     }
-    return found.length;
   }
 
   /** Puts the value that was read under the key, or deletes that key, which must exist. */
