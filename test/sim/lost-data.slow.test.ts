@@ -201,7 +201,13 @@ t.test('members that stand before different commands of an entry refuse both', (
       all[peer - 1]!.handle(id, decodeRepairNotice(frame, 0, frame.length));
     return new RepairNotices({
       core: { config: { members: ids.map((each) => ({ id: each })) }, configIndex: 1, commitIndex: 9 },
-      options: { id, electionTimeoutMs: 100, heartbeatMs: 1, runtime: { now: () => 0 }, logger: { error: () => undefined } },
+      options: {
+        id,
+        electionTimeoutMs: 100,
+        heartbeatMs: 1,
+        runtime: { now: () => 0 },
+        logger: { error: () => undefined },
+      },
       log: { snapshots: { latest: null } },
       transport: { send, flush: () => undefined },
       registry: { supports: () => true },
@@ -214,6 +220,10 @@ t.test('members that stand before different commands of an entry refuse both', (
   for (const now of [0, 1]) turn(now, [0, 64, null]);
   t.strictSame(all[0]!.refused, [], 'one of them may still get the data');
   for (const now of [2, 3]) turn(now, [0, 64, 0]);
-  for (const { refused } of all) t.strictSame(refused.map(({ offset }) => offset), [0, 64]);
+  for (const { refused } of all)
+    t.strictSame(
+      refused.map(({ offset }) => offset),
+      [0, 64],
+    );
   t.end();
 });

@@ -529,7 +529,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
     if (status !== Status.ok) return status;
     const key = this.#command.key;
     const isBrief = this.level.inForce >= MapLevel.briefClear;
-    const { keys, hasMore } = keysToClear(this.#entries, rangeOf(key, this.#command.after), ENDED_AT_ONCE, isBrief);
+    const { keys, hasMore } = keysToClear(
+      this.#entries,
+      rangeOf(key, this.#command.after),
+      ENDED_AT_ONCE,
+      isBrief,
+    );
     this.#deleteAll(keys, meta);
     writeArrayHeader(out, 2);
     writeUint(out, keys.length);

@@ -1,5 +1,10 @@
 import t from 'tap';
-import { EntryKey, keysToClear, MapEntries, TIME_BYTES } from '../../../../lib/data/maps/state/map-entries.ts';
+import {
+  EntryKey,
+  keysToClear,
+  MapEntries,
+  TIME_BYTES,
+} from '../../../../lib/data/maps/state/map-entries.ts';
 import { Pager } from '../../../../lib/bytes/paging/pager.ts';
 import { PagedDisk, SMALL_FILES } from '../../../bytes/paging/paged-disk.ts';
 
