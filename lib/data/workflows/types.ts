@@ -109,7 +109,7 @@ export interface ChildWorkflow<Input = unknown, Result = unknown> {
   readonly result: (id: string) => Promise<Result>;
 }
 
-/** The part of `WorkflowRun` that needs no other data type. A name may be used several times, as in a loop. */
+/** The part of `WorkflowRun` that needs no other data type. Steps that work on different items need different names. */
 export interface RunSteps<Events = AnyEvents> {
   /** The id of the run. */
   readonly id: string;

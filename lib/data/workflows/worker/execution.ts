@@ -7,6 +7,7 @@ import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
 import { ChangingNames } from './changing-names.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
+import { OpenSteps } from './open-steps.ts';
 import { ResultOrder, type Step, type Turn } from './step.ts';
 import { type Waiter, Waits } from './waits.ts';
 
@@ -56,6 +57,7 @@ export class Execution {
   readonly #inbox: Inbox;
   readonly #waits: Waits;
   readonly #counts = new Map<string, number>();
+  readonly #open = new OpenSteps();
   /** For each attempt that is running, what aborts its signal. */
   readonly #running = new Set<(reason: unknown) => void>();
   /** Requests that are under way. */
@@ -120,7 +122,10 @@ export class Execution {
     workerStopped!.addEventListener('abort', this.#wake);
     this.#planTurn();
     new Promise((resolve) => resolve(code())).then(
-      (result) => this.end({ kind: 'done', result }),
+      (result) => {
+        this.#open.noteReturn();
+        this.end({ kind: 'done', result });
+      },
       (error: unknown) => this.fail(error),
     );
   }
@@ -146,7 +151,9 @@ export class Execution {
     if (record === undefined && journal.records.size > 0) this.names.noteNew(name);
     const promise = new Promise<Result>((resolve, reject) => {
       if (this.#ending !== undefined) return;
+      this.#open.noteBegin(kind, name, counted);
       const handOver = (ended: StepRecord): void => {
+        this.#open.noteResult(counted);
         try {
           resolve(outcomeOf(ended));
         } catch (error) {
