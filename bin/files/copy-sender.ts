@@ -22,6 +22,8 @@ export interface Item {
   kept: number;
   /** What the backup lacks of it, in words for people. */
   readonly lost: string[];
+  /** See `CopyOptions.onNote`. */
+  readonly notes: string[];
 }
 
 type ItemStep = readonly [Item, CopyStep];

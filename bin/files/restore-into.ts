@@ -14,7 +14,7 @@ import { printLine } from '../../lib/command-line/print.ts';
 import { whileConnected } from '../../lib/command-line/with-client.ts';
 import { workflowCopy } from '../../lib/data/workflows/copy.ts';
 import { storeName, upkeepName } from '../../lib/data/workflows/layout.ts';
-import { type CopyOptions, type CopySource, unlessLost } from '../../lib/operations/data-copy.ts';
+import { type CopyOptions, type CopySource, type DataCopy, unlessLost } from '../../lib/operations/data-copy.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
@@ -204,7 +204,7 @@ async function itemsOf(
     if (isCut && ofKind === null)
       onGap(`the list of each ${copy.noun}: name those that are missing with --${kind}`);
     const found =
-      ofKind?.filter(({ name }) => isCut || names.has(name)) ??
+      ofKind?.map((each) => withFullNames(copy, each)).filter(({ name }) => isCut || names.has(name)) ??
       Array.from(names, (name) => ({ name, as: name }));
     for (const each of found)
       items.push({
@@ -214,6 +214,7 @@ async function itemsOf(
         written: 0,
         kept: 0,
         lost: [],
+        notes: [],
       });
   }
   if (chosen && items.length === 0)
@@ -222,6 +223,11 @@ async function itemsOf(
       `the backup has no ${noun!} ${wanted!} at that time: check the name and --namespace, or choose an earlier time (--to)`,
     );
   return items;
+}
+
+function withFullNames(copy: DataCopy, given: Pick<Item, 'name' | 'as'>): Pick<Item, 'name' | 'as'> {
+  const name = copy.fullName?.(given.name) ?? given.name;
+  return { name, as: copy.fullName?.(given.as, name) ?? given.as };
 }
 
 /** Runs `work` for all items, many at a time: a namespace may have a million counters. */
@@ -265,7 +271,7 @@ async function makeRoom(
 async function copyAll(
   source: CopySource,
   items: readonly Item[],
-  options: Omit<CopyOptions, 'as' | 'onGap'>,
+  options: Omit<CopyOptions, 'as' | 'onGap' | 'onNote'>,
   progress: CopyProgress,
   done: number,
 ): Promise<void> {
@@ -274,8 +280,9 @@ async function copyAll(
   try {
     for (const item of items) {
       const onGap = (what: string): void => void item.lost.push(what);
+      const onNote = (text: string): void => void item.notes.push(text);
       try {
-        for await (const step of item.copy.steps(source, item.name, { ...options, as: item.as, onGap }))
+        for await (const step of item.copy.steps(source, item.name, { ...options, as: item.as, onGap, onNote }))
           await sender.add(item, step);
       } catch (error) {
         if (!(error instanceof UnreadablePage)) throw error;
@@ -319,13 +326,14 @@ function report(
     toStderr('all was restored but this, which the cluster had lost when the backup was made:');
   for (const text of lost) toStderr(oneLine(text));
   if (json) {
-    const restored = items.map(({ kind, name, as, written, kept }) => ({ kind, name, as, written, kept }));
+    const restored = items.map(({ kind, name, as, written, kept, notes }) => ({ kind, name, as, written, kept, ...(notes.length > 0 && { notes }) }));
     printLine(JSON.stringify({ origin, namespace, restored, ...(lost.length > 0 && { lost }) }));
     return;
   }
   printLine(`restored from ${oneLine(origin)}, into the namespace ${namespace}:`);
-  for (const { copy, as, written, kept } of items) {
+  for (const { copy, as, written, kept, notes } of items) {
     const newer = kept === 0 ? '' : `; ${kept} more exist already, and were left as they are`;
     printLine(`${copy.noun} ${oneLine(as)}: ${counted(written, copy.item)}${newer}`);
+    for (const note of notes) printLine(`  ${note}`);
   }
 }

@@ -36,6 +36,8 @@ export interface CopyOptions {
   readonly skipsIds: boolean;
   /** Is told of what is left out because the backup lacks it, in words for people. */
   readonly onGap: (what: string) => void;
+  /** Is told of what the operator must know about the copy, such as that no worker will get its jobs. */
+  readonly onNote: (text: string) => void;
 }
 
 /** A command of a copy, and how many keys, jobs or values it holds. */
@@ -64,6 +66,8 @@ export interface DataCopy {
   readonly noun: string;
   readonly item: string;
   names(source: CopySource): Iterable<string>;
+  /** Returns the name under which it is stored, if people leave out a part of that. `like` is the whole name of its original. */
+  fullName?(given: string, like?: string): string;
   steps(source: CopySource, name: string, options: CopyOptions): Iterable<CopyStep> | AsyncIterable<CopyStep>;
   /** Whether the running cluster has data under this name. */
   exists(client: Client, name: string): Promise<boolean>;

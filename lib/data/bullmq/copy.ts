@@ -37,7 +37,10 @@ export const copy: DataCopy = {
   noun: 'BullMQ queue',
   item: 'job',
   names: (source) => partOf(source).look('', ({ tables }) => [...tables.queues.keys()]),
-  async *steps(source, name, { as, client, isPaused }) {
+  // No `Queue` can reach the jobs under a name without a prefix.
+  fullName: (given, like = 'bull:') =>
+    given.includes(':') ? given : like.slice(0, like.lastIndexOf(':') + 1) + given,
+  async *steps(source, name, { as, client, isPaused, onNote }) {
     const part = partOf(source);
     const [lastId, wasPaused, settings] = part.look(
       name,
@@ -67,7 +70,7 @@ export const copy: DataCopy = {
           isDone = jobs.length < PAGE;
           return [...jobSteps(store, jobs, as, source.nowMs)];
         });
-    if (!resumes) return;
+    if (!resumes) return onNote('it is paused: queue.resume() lets it run');
     yield { ...setup('pause', as, false), isLast: true };
     yield { ...setup('configure', as, [[PAUSED_BY_RESTORE, null]]), isLast: true };
   },

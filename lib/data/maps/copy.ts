@@ -23,7 +23,7 @@ export const copy: DataCopy = {
   exists: async (client, name) => (await tryOn(client, Maps.count, { name }))!['count'] !== 0,
   remove: (client, name) =>
     runOperation(client, { operation: Maps.clear, fields: { name } }, { timeoutMs: CLEAR_MS }),
-  destructive: [MapOp.clear],
+  destructive: [MapOp.clear, MapOp.clearAtOnce],
   describe([, name, prefix, after]) {
     if (after !== undefined && after !== null) return null;
     return `map clear ${String(name)} ${typeof prefix === 'string' ? prefix : ''}`.trim();

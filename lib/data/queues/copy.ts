@@ -15,6 +15,7 @@ import {
   unlessLost,
 } from '../../operations/data-copy.ts';
 import { MAX_PAGE_LENGTH } from '../../operations/run-operation.ts';
+import { counted } from '../../util/text.ts';
 import { EARLIER_SETTINGS } from './job-fields.ts';
 import { QUEUE_SETTINGS, QueueOp, Queues } from './operations.ts';
 import { JOB_IDS_END } from './state/job-key.ts';
@@ -33,7 +34,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
   noun: 'queue',
   item: 'job',
   names: (source) => namesIn(source, Queues.queues),
-  async *steps(source, name, { as, client, isInPlace, isPaused, onGap, skipsIds }) {
+  async *steps(source, name, { as, client, isInPlace, isPaused, onGap, onNote, skipsIds }) {
     const part = source.parts.find((each) => each instanceof QueuePart)!;
     const [details] = runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })![
       'queues'
@@ -54,19 +55,26 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     for await (const group of live === undefined ? [] : groupsOn(client, as))
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
 
-    if (isPaused || details!['paused'] === true) yield setup(Queues.pause, { name: as });
+    if (isPaused || details!['paused'] === true) {
+      yield setup(Queues.pause, { name: as });
+      onNote(`it is paused${isPaused ? '' : ', as it was then'}: cordwood queue resume lets it run`);
+    }
     // The limit comes last: a queue may hold more jobs than that, if it was lowered.
     yield setup(Queues.set, {
       name: as,
       settings: listOf({ ...unset, maxJobs: undefined }),
       ...(skipsIds && { skipsIds }),
     });
+    let pausedGroups = 0;
     for (const group of itemsIn(source, Queues.groups, { name })) {
       const [which, own] = [{ name: as, group: group['name'] }, ownLimits(group, settings)];
       if (Object.keys(own).length > 0 && !limited.has(which.group))
         yield setup(Queues.setGroup, { ...which, ...own });
-      if (group['paused'] === true) yield setup(Queues.pause, which);
+      if (group['paused'] !== true) continue;
+      yield setup(Queues.pause, which);
+      pausedGroups++;
     }
+    if (pausedGroups > 0) onNote(`it has ${counted(pausedGroups, 'paused group')}, as it had then`);
     for (const state of STATES)
       for await (const { id, isLive } of compared(
         source,
@@ -85,8 +93,12 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
         ...setup(Queues.set, { name: as, settings: listOf({ maxJobs: unset['maxJobs'] }) }),
         isLast: true,
       };
-    for (const { name: schedule, rule, value } of schedulesIn(runOn(source, Queues.schedules, { name })))
-      if (!scheduled.has(schedule)) yield setup(Queues.schedule, { name: as, schedule, rule, value });
+    for (const each of schedulesIn(runOn(source, Queues.schedules, { name }))) {
+      const { name: schedule, rule, value, nextMs } = each;
+      // Counted from now, a weekly job that is due in an hour would come a week late.
+      const fromMs = typeof rule === 'number' ? nextMs : undefined;
+      if (!scheduled.has(schedule)) yield setup(Queues.schedule, { name: as, schedule, rule, value, fromMs });
+    }
   },
   exists: async (client, name) => hasJobs(await tryOn(client, Queues.info, { name })),
   remove: (client, name) => tryOn(client, Queues.drop, { name }),

@@ -26,6 +26,8 @@ const maxIdleMs = optional(
     help: 'if no worker takes its job for this long, remove the schedule, and the queue if that has no other work',
   }),
 );
+/** For restores: an interval counts from this time, and not from now. */
+const fromMs = optional(integer('fromMs', { max: 2 ** 43, since: QueueLevel.attempts }));
 /** What `details` adds to a schedule. */
 export const lastRun: readonly Field[] = [
   optional(integer('lastDueMs')),
@@ -38,7 +40,7 @@ export const lastRun: readonly Field[] = [
 export const scheduleOperations: Readonly<
   Record<'schedule' | 'unschedule' | 'schedules' | 'advance', Declared>
 > = {
-  schedule: write([name, scheduleName, rule, value(), maxIdleMs], {
+  schedule: write([name, scheduleName, rule, value(), maxIdleMs, fromMs], {
     summary: 'add a job at regular times',
     help: 'Adds a job at regular times. Prints when the next one is due.',
     takes: [

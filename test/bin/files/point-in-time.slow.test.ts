@@ -58,6 +58,7 @@ await mails.take();
 await mails.push('urgent', { priority: 5, group: 'ann', key: 'u' });
 await mails.push('later', { delayMs: 3_600_000 });
 await mails.schedule('digest', { everyMs: 86_400_000 }, 'digest');
+const [digest] = await mails.schedules();
 await until('the CRDTs', () => filesIn('journals').length > 0);
 
 await client.map('orders').clear();
@@ -172,6 +173,18 @@ await t.test('a merge leaves out the jobs that the queue still has', async (t) =
   t.equal((await queue.take())!.value, 'gone');
 });
 
+await t.test('a queue that comes back paused says so', async (t) => {
+  const queue = client.queue('held');
+  await Promise.all([queue.push(1, { group: 'ann' }), queue.pauseGroup('ann'), queue.pause()]);
+  const to = node.status().commitIndex;
+  await queue.drop();
+  await until('the backup', () => node.metrics().backup!.shippedIndex >= to);
+  t.match(await into('--to', String(to), '--queue', 'held'), {
+    code: 0,
+    stdout: /queue held: 1 job\n {2}it is paused, as it was then.*\n {2}it has 1 paused group/,
+  });
+});
+
 await t.test('a namespace comes back under another name', async (t) => {
   t.match(await into('--to', before, '--namespace', 'shop', '--as', 'copy', '--replace'), {
     code: 0,
@@ -182,7 +195,7 @@ await t.test('a namespace comes back under another name', async (t) => {
   t.equal(await copy.counter('visits').get(), 12);
   const queue = copy.queue('mails');
   t.match(await queue.status(), { waiting: 2, delayed: 1, taken: 0, failed: 1, settings: { maxTries: 9 } });
-  t.match(await queue.schedules(), [{ name: 'digest' }]);
+  t.match(await queue.schedules(), [{ name: 'digest', nextMs: digest!.nextMs }], 'an interval keeps its times');
   t.match((await queue.failed().next()).value, { value: 'broken', reason: 'no such address', tries: 1 });
   const jobs = [(await queue.take())!, (await queue.take())!];
   t.strictSame(jobs.map(({ value }) => value).sort(), ['taken', 'urgent']);

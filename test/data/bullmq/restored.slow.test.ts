@@ -103,6 +103,12 @@ await t.test('into the running cluster, and as a new one', async (t) => {
     [true, 3],
     'newer settings stay',
   );
+  t.match(
+    await cordwood([...part.slice(0, -1), 'mail', '--as', 'beside', '--paused']),
+    { code: 0, stdout: /queue bull:beside: .*\n {2}it is paused/ },
+    'names without a prefix get one',
+  );
+  t.ok(await kept(new Queue('beside', on(address, 'shop'))).getJobCountByTypes('waiting', 'delayed'));
 
   const cluster = [`127.0.0.1:${(await freePorts(1))[0]}`];
   t.match(

@@ -18,6 +18,7 @@ export class QueueCommand extends CommandReader {
   readonly final: Slot = this.slot('final');
   readonly hasResult: Slot = this.slot('hasResult');
   readonly maxIdleMs: Slot = this.slot('maxIdleMs');
+  readonly fromMs: Slot = this.slot('fromMs');
   readonly details: Slot = this.slot('details');
   readonly leaseMs: Slot = this.slot('leaseMs');
   readonly group: Slot = this.slot('group');

@@ -81,7 +81,8 @@ export class Schedules {
     const { scheduleIds, schedules, timers } = this.jobs;
     const name = command.schedule;
     const isByLeader = this.#isByLeader(rule);
-    let nextMs = isByLeader ? UNPLANNED : nextOf(rule, nowMs, nowMs);
+    const fromMs = command.fromMs.isGiven ? command.fromMs.number : nowMs;
+    let nextMs = isByLeader ? UNPLANNED : nextOf(rule, fromMs, nowMs);
     let isUnchanged = false;
     if (this.#find(key, name)) {
       const beforeMs = this.#read(key);
