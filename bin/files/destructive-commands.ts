@@ -4,6 +4,7 @@ import { opOf } from '../../lib/bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../lib/bytes/namespace-reader.ts';
 import { EntryKind, type Index } from '../../lib/core/types.ts';
 import { NamespaceOp } from '../../lib/data/namespaces/operations.ts';
+import { TransactionOp } from '../../lib/data/transactions/operations.ts';
 import { keyEnd } from '../../lib/machine/sessions/command-runner.ts';
 import type { DataCopy } from '../../lib/operations/data-copy.ts';
 import { readU32 } from '../../protocol/byte-writer.ts';
@@ -13,6 +14,7 @@ import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import { decodeConfig } from '../../protocol/peer/config-codec.ts';
 import { recordBodyBytes, recordIndex, recordKind, recordTimeMs } from '../../protocol/record.ts';
+import { clearsIn } from './cleared-maps.ts';
 
 /** A command in the log that deletes much at once. The log does not say whether it found anything to delete. */
 export interface DestructiveCommand {
@@ -81,21 +83,27 @@ export class DestructiveCommands {
         const { namespace = DEFAULT_NAMESPACE, part } = decodeDiscard(bytes, at + WRITE_HEADER_BYTES, end);
         this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
       }
-      if (end - at > MAX_COMMAND_BYTES || (kind !== Kind.command && kind !== Kind.keyedCommand)) continue;
+      if (kind !== Kind.command && kind !== Kind.keyedCommand) continue;
       const body =
         kind === Kind.command ? at + WRITE_HEADER_BYTES : keyEnd(bytes, at + WRITE_HEADER_BYTES, end);
-      const inner = body < 0 ? -1 : this.#wrapper.read(bytes, body, end);
-      const command = body < 0 ? null : this.#describe(bytes, inner < 0 ? body : inner, end);
-      if (command === null) continue;
-      const namespace = inner < 0 ? DEFAULT_NAMESPACE : this.#wrapper.name(bytes, inner);
-      const key = `${namespace} ${command}`;
-      if (timeMs - (this.#lastSeenMs.get(key) ?? -Infinity) > SAME_MS)
-        this.found.push({ index, timeMs, namespace, command });
-      this.#lastSeenMs.set(key, timeMs);
+      if (body < 0) continue;
+      const inner = this.#wrapper.read(bytes, body, end);
+      const from = inner < 0 ? body : inner;
+      const isCommit = opOf(bytes, from, end) === TransactionOp.commit;
+      for (const range of isCommit ? clearsIn(bytes, from, end) : [[from, end] as const]) {
+        const command = this.#describe(bytes, range[0], range[1]);
+        if (command === null) continue;
+        const namespace = inner < 0 ? DEFAULT_NAMESPACE : this.#wrapper.name(bytes, inner);
+        const key = `${namespace} ${command}`;
+        if (timeMs - (this.#lastSeenMs.get(key) ?? -Infinity) > SAME_MS)
+          this.found.push({ index, timeMs, namespace, command });
+        this.#lastSeenMs.set(key, timeMs);
+      }
     }
   }
 
   #describe(bytes: Uint8Array, start: number, end: number): string | null {
+    if (end - start > MAX_COMMAND_BYTES) return null;
     try {
       return (
         this.#describers.get(opOf(bytes, start, end))?.(decodeValue(bytes, start, end) as unknown[]) ?? null

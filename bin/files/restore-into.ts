@@ -14,7 +14,12 @@ import { printLine } from '../../lib/command-line/print.ts';
 import { whileConnected } from '../../lib/command-line/with-client.ts';
 import { workflowCopy } from '../../lib/data/workflows/copy.ts';
 import { storeName, upkeepName } from '../../lib/data/workflows/layout.ts';
-import { type CopyOptions, type CopySource, type DataCopy, unlessLost } from '../../lib/operations/data-copy.ts';
+import {
+  type CopyOptions,
+  type CopySource,
+  type DataCopy,
+  unlessLost,
+} from '../../lib/operations/data-copy.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
@@ -282,7 +287,12 @@ async function copyAll(
       const onGap = (what: string): void => void item.lost.push(what);
       const onNote = (text: string): void => void item.notes.push(text);
       try {
-        for await (const step of item.copy.steps(source, item.name, { ...options, as: item.as, onGap, onNote }))
+        for await (const step of item.copy.steps(source, item.name, {
+          ...options,
+          as: item.as,
+          onGap,
+          onNote,
+        }))
           await sender.add(item, step);
       } catch (error) {
         if (!(error instanceof UnreadablePage)) throw error;
@@ -326,7 +336,14 @@ function report(
     toStderr('all was restored but this, which the cluster had lost when the backup was made:');
   for (const text of lost) toStderr(oneLine(text));
   if (json) {
-    const restored = items.map(({ kind, name, as, written, kept, notes }) => ({ kind, name, as, written, kept, ...(notes.length > 0 && { notes }) }));
+    const restored = items.map(({ kind, name, as, written, kept, notes }) => ({
+      kind,
+      name,
+      as,
+      written,
+      kept,
+      ...(notes.length > 0 && { notes }),
+    }));
     printLine(JSON.stringify({ origin, namespace, restored, ...(lost.length > 0 && { lost }) }));
     return;
   }

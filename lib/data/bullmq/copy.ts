@@ -70,7 +70,10 @@ export const copy: DataCopy = {
           isDone = jobs.length < PAGE;
           return [...jobSteps(store, jobs, as, source.nowMs)];
         });
-    if (!resumes) return onNote('it is paused: queue.resume() lets it run');
+    if (!resumes) {
+      onNote('it is paused: queue.resume() lets it run');
+      return;
+    }
     yield { ...setup('pause', as, false), isLast: true };
     yield { ...setup('configure', as, [[PAUSED_BY_RESTORE, null]]), isLast: true };
   },

@@ -17,6 +17,7 @@ import {
 import { MAX_PAGE_LENGTH } from '../../operations/run-operation.ts';
 import { counted } from '../../util/text.ts';
 import { EARLIER_SETTINGS } from './job-fields.ts';
+import { QueueLevel } from './levels.ts';
 import { QUEUE_SETTINGS, QueueOp, Queues } from './operations.ts';
 import { JOB_IDS_END } from './state/job-key.ts';
 import { QueuePart } from './state/queue-part.ts';
@@ -95,8 +96,9 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
       };
     for (const each of schedulesIn(runOn(source, Queues.schedules, { name }))) {
       const { name: schedule, rule, value, nextMs } = each;
-      // Counted from now, a weekly job that is due in an hour would come a week late.
-      const fromMs = typeof rule === 'number' ? nextMs : undefined;
+      // Counted from now, a weekly job that is due in an hour would come a week late. But that is no reason to end an upgrade.
+      const keepsTimes = typeof rule === 'number' && client.partCalls.level('queue') >= QueueLevel.attempts;
+      const fromMs = keepsTimes ? nextMs : undefined;
       if (!scheduled.has(schedule)) yield setup(Queues.schedule, { name: as, schedule, rule, value, fromMs });
     }
   },

@@ -65,6 +65,11 @@ await client.map('orders').clear();
 await client.map('orders').put('order-3', 'newer');
 const watched = await client.map('orders').put('order-4', 'newer');
 const lostId = await mails.push('lost');
+await shop.transaction((tx) => {
+  tx.map('carts').put('large', 'x'.repeat(5000));
+  tx.map('carts').clear('a');
+  tx.map('workflow:order').clear('the upkeep of a run');
+});
 const { token: lostToken } = await client.lock('ledger').acquire();
 await fetch(`http://${server.address}/v1/namespaces/shop`, { method: 'DELETE' });
 const { commitIndex } = node.status();
@@ -81,7 +86,7 @@ await t.test('inspect finds the moment', async (t) => {
   t.equal(listed.code, 0);
   t.strictSame(
     destructive.map(({ command }) => command),
-    ['map clear orders', 'namespace drop shop'],
+    ['map clear orders', 'map clear carts a', 'namespace drop shop'],
   );
   t.match(
     (await cordwood(['inspect', backup])).stdout,
@@ -195,7 +200,11 @@ await t.test('a namespace comes back under another name', async (t) => {
   t.equal(await copy.counter('visits').get(), 12);
   const queue = copy.queue('mails');
   t.match(await queue.status(), { waiting: 2, delayed: 1, taken: 0, failed: 1, settings: { maxTries: 9 } });
-  t.match(await queue.schedules(), [{ name: 'digest', nextMs: digest!.nextMs }], 'an interval keeps its times');
+  t.match(
+    await queue.schedules(),
+    [{ name: 'digest', nextMs: digest!.nextMs }],
+    'an interval keeps its times',
+  );
   t.match((await queue.failed().next()).value, { value: 'broken', reason: 'no such address', tries: 1 });
   const jobs = [(await queue.take())!, (await queue.take())!];
   t.strictSame(jobs.map(({ value }) => value).sort(), ['taken', 'urgent']);
