@@ -39,7 +39,7 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
     fs.closeSync(fs.openSync(unfinished, 'w', 0o600));
     const lost = await fetchBackup(unfinished, options);
     const checked = await checkBackup(unfinished);
-    if (keep !== undefined && lost.length > 0) file += GAPS;
+    if (keep !== undefined && lost.length > 0) file += `.${lost.length}.gaps`;
     await renameWhenUnshared(unfinished, file);
     new NodeDisk().syncDirectory(path.dirname(file));
     if (keep !== undefined) pruneSeries(file, ending, keep);
@@ -86,8 +86,8 @@ export function removeOnSignal(remove: () => void): () => void {
 
 /** Only files with such a name and the ending of the series are ever removed. Sorted by name, they are in the order of their time. */
 const NAME = /^cordwood-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z/;
-/** Follows the ending of a backup in a series that lacks data. */
-const GAPS = '.gaps';
+/** Follows the ending of a backup in a series that lacks data, with the number of its gaps. */
+const GAPS = /\.(\d+)\.gaps$/;
 
 /**
  * Returns the file for a backup at this moment. The directory must exist already, because otherwise its disk may not be
@@ -100,8 +100,8 @@ function nextInSeries(directory: string, ending: string): string {
 }
 
 /**
- * Removes the oldest backups of a series until `keep` are left. If the newest has gaps, the last whole one stays as well: it
- * may have the only copy of that data.
+ * Removes the oldest backups of a series until `keep` are left. One with fewer gaps than all later ones stays as well: it
+ * may have the only copy of some data.
  *
  * @param newest a file that is kept even if the clock has gone back and others have later names
  */
@@ -109,12 +109,15 @@ function pruneSeries(newest: string, ending: string, keep: number): void {
   const directory = path.dirname(newest);
   const others = fs
     .readdirSync(directory)
-    .filter((name) => NAME.test(name) && [ending, ending + GAPS].includes(name.replace(NAME, '')))
+    .filter((name) => NAME.test(name) && name.replace(NAME, '').replace(GAPS, '') === ending)
     .filter((name) => name !== path.basename(newest))
     .sort();
-  const removed = others.slice(0, Math.max(0, others.length - (keep - 1)));
-  const whole = newest.endsWith(GAPS) ? others.findLast((name) => !name.endsWith(GAPS)) : undefined;
-  for (const name of removed) if (name !== whole) fs.rmSync(path.join(directory, name), { force: true });
+  const gapsOf = (name: string): number => Number(GAPS.exec(name)?.[1] ?? 0);
+  let fewest = gapsOf(newest);
+  for (const [age, name] of others.toReversed().entries()) {
+    if (age >= keep - 1 && gapsOf(name) >= fewest) fs.rmSync(path.join(directory, name), { force: true });
+    fewest = Math.min(fewest, gapsOf(name));
+  }
 }
 
 /** Fetches a backup from the first node that can make one. It is durable under the name `file`. Resolves to what it lacks. */

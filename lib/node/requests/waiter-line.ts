@@ -178,6 +178,5 @@ export interface TakeRequest {
 export interface Waiter extends Omit<TakeRequest, 'waitMs' | 'waitedMs'> {
   readonly sinceMs: number;
   readonly dueMs: number;
-  /** Tells the client whether it can take something now, or that its time is over. */
   isOver: boolean;
 }

@@ -90,10 +90,10 @@ await t.test('a restore of a part lists the gaps, and copies all around them', a
   );
 });
 
-await t.test('--keep goes on pruning, and keeps the last whole backup', async (t) => {
+await t.test('--keep goes on pruning, and keeps each backup that has more than all later ones', async (t) => {
   const series = `${dir}/series`;
   mkdirSync(series);
-  const names = ['01.backup', '02.backup', '03.backup.gaps', '04.backup.gaps'].map(
+  const names = ['01.backup', '02.backup', '03.backup.1.gaps', '04.backup.1.gaps', '05.backup.99.gaps'].map(
     (name) => `cordwood-2020-01-${name.replace('.', 'T00-00-00-000Z.')}`,
   );
   for (const name of names) writeFileSync(`${series}/${name}`, 'old');
@@ -101,5 +101,11 @@ await t.test('--keep goes on pruning, and keeps the last whole backup', async (t
     code: 0,
     stderr: /--keep also keeps the last whole one/,
   });
-  t.match(readdirSync(series).sort(), { length: 3, 0: names[1], 1: names[3], 2: /\.backup\.gaps$/ });
+  t.match(readdirSync(series).sort(), {
+    length: 4,
+    0: names[1],
+    1: names[3],
+    2: names[4],
+    3: /\.backup\.\d+\.gaps$/,
+  });
 });

@@ -31,7 +31,8 @@ export class QueueInTransaction<Value = unknown> {
   #stored: Promise<number> | undefined;
   /** Pushes minus acknowledgements; NaN after a push with a key or a cancel, which may do nothing. */
   #added = 0;
-  #firstPush: Step | undefined;
+  /** The first of the last pushes that have no key. Their order with an ack matters to nothing but `maxJobs`. */
+  #firstPlainPush: Step | undefined;
 
   /** @internal Use `transaction.queue`. */
   constructor(attempt: Attempt, name: string) {
@@ -58,7 +59,8 @@ export class QueueInTransaction<Value = unknown> {
       this.#attempt.change(Queues.push, traceparent === undefined ? fields : { ...fields, traceparent });
     }
     this.#added += options.key === undefined ? 1 : NaN;
-    this.#firstPush ??= this.#attempt.changes.at(-1);
+    if (options.key !== undefined) this.#firstPlainPush = undefined;
+    else this.#firstPlainPush ??= this.#attempt.changes.at(-1);
   }
 
   /**
@@ -88,6 +90,7 @@ export class QueueInTransaction<Value = unknown> {
       [typeof keyOrId === 'number' ? 'id' : 'key']: keyOrId,
     });
     this.#added = NaN;
+    this.#firstPlainPush = undefined;
   }
 
   /** @internal Use `transaction.ack`. */
@@ -97,11 +100,10 @@ export class QueueInTransaction<Value = unknown> {
     const value = result === undefined ? undefined : attempt.encode(result);
     const fields = { name: this.name, id: job.id, token: job.token };
     attempt.change(Queues.ack, { ...fields, value });
-    // The ack frees its place and its key for the job that follows this one. Otherwise nobody could work off a queue at its
-    // limit, and a push with the same key would be taken for a repeat of the finished job.
+    // The ack makes room for the job that follows this one. Otherwise nobody could work off a queue at its limit.
     const { changes } = attempt;
-    if (this.#firstPush !== undefined)
-      changes.splice(changes.lastIndexOf(this.#firstPush), 0, changes.pop()!);
+    if (this.#firstPlainPush !== undefined)
+      changes.splice(changes.lastIndexOf(this.#firstPlainPush), 0, changes.pop()!);
     attempt.afterCommit.push(() => job.markSettled());
     // The key may have been used for another job, such as a duplicate of this one, which then is done, too.
     attempt.afterRepeat.push((calls) =>

@@ -260,16 +260,17 @@ t.test('a transaction replaces a job in a queue that is at its limit', async (t)
   );
 });
 
-t.test('a transaction pushes the next job with the key of the one that it acknowledges', async (t) => {
+t.test('in a transaction, a job has its key until the ack', async (t) => {
   const queue = client.queue<number>('poll');
   await queue.push(1, { key: 'k' });
   const job = (await queue.take())!;
   await client.transaction((tx) => {
+    // A crawler relies on this for a page that links to itself.
     tx.queue('poll').push(2, { key: 'k' });
-    tx.queue('poll').cancel('another');
     tx.ack(job);
+    tx.queue('poll').push(3, { key: 'k' });
   });
-  t.equal((await queue.take())?.value, 2);
+  t.equal((await queue.take())?.value, 3);
 });
 
 t.test('whoever waits for a debounced job hears that it may have been replaced', async (t) => {

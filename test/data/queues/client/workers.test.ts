@@ -53,7 +53,7 @@ t.test('a handler that hangs past its time limit frees its slot, and is reported
 
 t.test('the next job of a key waits for a handler that is past its time limit, in all workers', async (t) => {
   const queue = client.queue('overdue');
-  const options = { key: 'page', debounce: true, timeLimitMs: 500 };
+  const options = { key: 'page', debounce: true, timeLimitMs: 1500 };
   const seen: unknown[] = [];
   let finish!: () => void;
   await queue.push('old', options);
