@@ -16,20 +16,25 @@ export interface Refusal {
  * a late report still counts. Only a worker that has stopped gives up then. Resolves to null if it was carried out.
  */
 export async function insist(
-  job: { hasLapsed(): boolean },
+  job: { isReporting: boolean; hasLapsed(): boolean },
   stopped: AbortSignal,
   send: () => Promise<unknown>,
   mayBeSettled = false,
 ): Promise<Refusal | null> {
-  for (;;) {
-    try {
-      await send();
-      return null;
-    } catch (error) {
-      if (!isRetryable(error) || (stopped.aborted && job.hasLapsed())) return { error, mayBeSettled };
-      mayBeSettled ||= CordwoodError.is(error) && error.outcome === 'unknown';
-      await sleep(PAUSE_MS);
+  job.isReporting = true;
+  try {
+    for (;;) {
+      try {
+        await send();
+        return null;
+      } catch (error) {
+        if (!isRetryable(error) || (stopped.aborted && job.hasLapsed())) return { error, mayBeSettled };
+        mayBeSettled ||= CordwoodError.is(error) && error.outcome === 'unknown';
+        await sleep(PAUSE_MS);
+      }
     }
+  } finally {
+    job.isReporting = false;
   }
 }
 

@@ -19,6 +19,7 @@ import { hasCode, insist } from './insist.ts';
 import { JobLog } from './job-log.ts';
 import type { FailOptions } from './job-types.ts';
 import type { Standing } from './worker/outcomes.ts';
+import type { Renewals } from './worker/renewals.ts';
 import { wholeMs } from './push-options.ts';
 import type { SharedAcks } from './shared-acks.ts';
 
@@ -64,6 +65,7 @@ export interface JobKeeper {
   readonly alwaysSettles: boolean;
   /** Aborts when it takes no more jobs. */
   readonly stopped: AbortSignal;
+  readonly renewals: Renewals;
   readonly onOver: () => void;
 }
 
@@ -111,6 +113,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
   failure: { readonly error: unknown } | undefined;
   /** @internal Whether something listened when its signal aborted. */
   hasPassedStopOn = false;
+  /** @internal Whether a report on it is under way. Without meaning once it is settled. */
+  isReporting = false;
   readonly #origin: JobOrigin;
   #leaseMs: number;
   /** The length that the program has asked for last. The cluster remembers only that of the take. */
@@ -390,10 +394,15 @@ export class Job<Value = unknown> implements AsyncDisposable {
   renew(): void {
     if (this.#state !== null) return;
     clearTimeout(this.#renewal);
+    const renewals = this.#keeper?.renewals;
+    renewals?.sent(this);
+    const goOn = (isAnswered: boolean): void => {
+      if (isAnswered) renewals?.answered(this);
+      this.#renewIn(Math.min(this.#leaseMs / RENEWALS, isAnswered ? Infinity : RENEW_AGAIN_MS));
+    };
     this.extend().then(
-      () => this.#renewIn(this.#leaseMs / RENEWALS),
-      (error: unknown) =>
-        this.#renewIn(Math.min(this.#leaseMs / RENEWALS, isRetryable(error) ? RENEW_AGAIN_MS : Infinity)),
+      () => goOn(true),
+      (error: unknown) => goOn(!isRetryable(error)),
     );
     // A program that has not looked at the lease goes on with its job during an outage, so the renewals go on, too.
     if (this.#keeper?.alwaysSettles !== true && (this.isWatched || this.#limitMs < Infinity)) this.#watch();

@@ -193,7 +193,7 @@ export class WorkerCommands {
   }
 
   /**
-   * Acknowledges each of the jobs that the worker still has, and whose result nobody wants. Writes the places of the others,
+   * Acknowledges each of the jobs that the worker still has or had last, and whose result nobody wants. Writes the places of the others,
    * for which `ack` has more to do or to say. With `ofFailed`, it confirms notices in the same way.
    */
   ackMany(
@@ -226,7 +226,12 @@ export class WorkerCommands {
   }
 
   #finishPlain(job: JobCursor, token: number, nowMs: number): boolean {
-    const isPlain = isTakenWith(this.#jobs, job, token) && this.#jobs.keepResultMsOf(job) === 0;
+    const jobs = this.#jobs;
+    // The worker's next take follows this command, and would get a late job before an `ack` of its own arrived.
+    const mayAck =
+      isTakenWith(jobs, job, token) ||
+      (jobs.level >= QueueLevel.attempts && jobs.readAny(job) && wasLastTakenWith(job, token));
+    const isPlain = mayAck && jobs.keepResultMsOf(job) === 0;
     if (isPlain) this.#moves.finish(job, nowMs);
     return isPlain;
   }
@@ -289,8 +294,13 @@ export function refusalOfReport(
     return refuse(out, Status.notFound, `there is no job ${id}: it was acknowledged or discarded`);
   // If the work is done and nobody else has begun it, there is no reason to do it again.
   const mayBeLate = op === QueueOp.ack || (op === QueueOp.giveBack && jobs.level >= QueueLevel.attempts);
-  if (mayBeLate && token !== 0 && token === job.extras.lateToken) return null;
+  if (mayBeLate && wasLastTakenWith(job, token)) return null;
   return refuse(out, Status.conflict, `the lease of job ${id} has ended: the job is no longer yours`);
+}
+
+/** Whether the lease with this token has ended, and nobody has taken or replaced the job since. */
+function wasLastTakenWith(job: JobCursor, token: number): boolean {
+  return token !== 0 && token === job.extras.lateToken;
 }
 
 /** Reads the job `job.key`, and returns whether a worker has it with this token. */

@@ -51,3 +51,56 @@ t.test('an outage fails no job whose handler loses a lock or stops waiting', asy
   t.hasStrict(totals, { done: 4, failedTries: 0 });
   t.strictSame([...runs.values()], [2, 2, 2, 2]);
 });
+
+t.test('a worker that was cut off does not take the jobs that it has finished meanwhile', async (t) => {
+  const deployment = new Deployment({ seed: 1 });
+  const { network } = deployment.simulation;
+  const runs = new Map<string, number>();
+  const errors: unknown[] = [];
+  const onError = (error: unknown): number => errors.push(error);
+  // With the long timeout, the first ack and the take behind it are still waiting when the worker is back.
+  const workers = [
+    { concurrency: 3, timeoutMs: 1000 },
+    { concurrency: 10, timeoutMs: 1000 },
+    { concurrency: 10, timeoutMs: 5000 },
+    { concurrency: 1, timeoutMs: 60_000, workMs: 1200 },
+    { concurrency: 10, timeoutMs: 5000, keepResultMs: 60_000 },
+  ];
+  await deployment.run(async () => {
+    await deployment.ready();
+    const { place, runtime } = deployment.newProcess();
+    await deployment.within(runtime, async () => {
+      for (const [i, { concurrency, timeoutMs, keepResultMs, workMs = 3000 }] of workers.entries()) {
+        const client = await Client.connect({ addresses: deployment.addresses, timeoutMs });
+        await client.queue(`q${i}`).set({ keepResultMs, maxTries: 1 });
+        const handle = ({ value }: { value: string }): Promise<void> => {
+          runs.set(value, (runs.get(value) ?? 0) + 1);
+          return sleep(workMs);
+        };
+        void client.queue<string>(`q${i}`).work(handle, { concurrency, leaseMs: 3000, onError });
+      }
+    });
+    await deployment.administer(async (client) => {
+      await Promise.all(workers.map((_, i) => client.queue(`q${i}`).pushMany([`${i}a`, `${i}b`, `${i}c`])));
+    });
+    await deployment.until('each slot has a job, if there is one', () => runs.size === 13);
+    for (const { id } of deployment.nodes) {
+      network.cut(place, id);
+      network.cut(id, place);
+    }
+    network.breakPipes(place);
+    await deployment.sleep(12_000);
+    network.heal();
+    await deployment.sleep(15_000);
+    await deployment.administer(async (client) => {
+      for (const i of workers.keys()) await client.queue(`q${i}`).push(`${i}later`);
+    });
+    await deployment.until('all workers take jobs again', () => runs.size === 20);
+    await deployment.sleep(4000);
+    await deployment.administer(async (client) => {
+      for (const i of workers.keys()) t.equal((await client.queue(`q${i}`).stats())!.totals.done, 4);
+    });
+  });
+  t.strictSame([...runs].filter(([, count]) => count !== 1), []);
+  t.strictSame(errors, []);
+});

@@ -7,7 +7,7 @@ import type { JobSource, Taker } from '../job-source.ts';
 import type { TakeJobOptions } from '../job-types.ts';
 import type { Job } from '../job.ts';
 import { ACK_DELAY_MS, AckDelay } from './ack-delay.ts';
-import { LOOK_MS, type Suspects } from './suspects.ts';
+import { LOOK_MS } from './suspects.ts';
 
 /** How long a worker that has stopped waits for the answers to its takes. */
 const LAST_ANSWER_MS = 5000;
@@ -31,7 +31,8 @@ export interface SlotListener<Value> {
 export interface FreeSlotsDeps<Value> extends SlotListener<Value> {
   readonly source: JobSource<Value>;
   readonly options: TakeJobOptions;
-  readonly suspects: Pick<Suspects, 'pausesTakes'>;
+  /** Whether takes must wait for now. */
+  readonly isPaused: () => boolean;
   /** Aborts when no more jobs are taken. */
   readonly stopped: AbortSignal;
   /** Gets jobs whose slots have been reported as stopped. */
@@ -144,10 +145,10 @@ export class FreeSlots<Value> {
 
   /** Sends as few commands as can fill these slots. */
   #takeFor(slots: number, occasion: Occasion = 'other'): void {
-    const { source, batchSize = 1, stopped, suspects, onStopped } = this.#deps;
+    const { source, batchSize = 1, stopped, isPaused, onStopped } = this.#deps;
     const share = Math.max(1, Math.floor(source.mostAtOnce / batchSize));
     if (stopped.aborted) onStopped(slots);
-    else if (suspects.pausesTakes) setTimeout(() => this.#takeFor(slots), LOOK_MS);
+    else if (isPaused()) setTimeout(() => this.#takeFor(slots), LOOK_MS);
     else for (let left = slots; left > 0; left -= share) void this.#take(Math.min(left, share), occasion);
   }
 

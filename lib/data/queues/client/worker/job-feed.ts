@@ -10,6 +10,7 @@ import { FreeSlots, type SlotListener } from './free-slots.ts';
 import type { JobSource } from '../job-source.ts';
 import type { JobsOptions } from '../job-types.ts';
 import type { Job, JobKeeper } from '../job.ts';
+import { Renewals } from './renewals.ts';
 import { type Suspects, suspectsOf } from './suspects.ts';
 
 const CLOSE_GRACE_MS = 3000;
@@ -40,6 +41,7 @@ export class JobFeed<Value> {
   readonly suspects: Suspects;
   /** Reports that are under way. A close waits for them, also for those about jobs that are over. */
   #reports = 0;
+  readonly #renewals = new Renewals();
   readonly #slots: FreeSlots<Value>;
   readonly #listener: SlotListener<Value>;
   readonly #graceMs: number;
@@ -64,7 +66,7 @@ export class JobFeed<Value> {
       ...listener,
       source,
       options: others,
-      suspects: this.suspects,
+      isPaused: () => this.suspects.pausesTakes || this.#renewals.areOverdue,
       stopped: this.stopped,
       onJobs: (jobs, slots) => this.#accept(jobs, slots),
       onLateJobs: (jobs) => void this.track(giveBack(jobs)),
@@ -150,6 +152,7 @@ export class JobFeed<Value> {
     const keeper: JobKeeper = {
       alwaysSettles: this.#listener.taker?.byHand === false,
       stopped: this.stopped,
+      renewals: this.#renewals,
       onOver,
     };
     const nowMs = performance.now();

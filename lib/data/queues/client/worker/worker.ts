@@ -241,6 +241,7 @@ export class Worker<Value> {
     job.counts = true;
     if (!job.needsOnlyAck) return void this.#track(this.#reporter.ack(job, result));
     job.flushLog();
+    job.isReporting = true;
     this.#pending++;
     this.#source.acks.add(job, result, this.#onSharedAck, mayWait);
   }
