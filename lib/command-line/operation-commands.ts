@@ -8,7 +8,7 @@ import type { Field } from '../../protocol/operations/fields.ts';
 import type { Fields, Operation, Result } from '../../protocol/operations/operation.ts';
 import { withClient } from './with-client.ts';
 import { clusterOptions, namespaceOption, type ClusterOptions, idempotencyKey } from './cluster-options.ts';
-import { asUsage, ExitCode, NegativeAnswer } from './exit-codes.ts';
+import { asUsage, ExitCode, NegativeAnswer, UsageError } from './exit-codes.ts';
 import { warnIfShort } from './numbers.ts';
 import { readValues } from './input.ts';
 import { printLine, printOn, printValues } from './print.ts';
@@ -134,6 +134,10 @@ export async function runCommand(
   const request = asUsage(() => requestOf(operation, fields, 'command', flagOf));
   const { lists } = request.operation;
   await withClient(options, async (client, { timeoutMs }) => {
+    if (options.key !== undefined) {
+      const refusal = await dataTypeOf(operation)?.mistakenKey?.(client, request, options.key, { timeoutMs });
+      if (typeof refusal === 'string') throw new UsageError(refusal);
+    }
     const call = { timeoutMs, idempotencyKey: options.idempotencyKey ?? options.key };
     const isJson = options.json === true || options.jsonLines === true;
     const isOneObject = isJson && request.view.isOneObject === true && options.jsonLines !== true;

@@ -3,6 +3,7 @@ import { type DataType, defineDataType } from '../../operations/data-type.ts';
 import { listAllQueues } from './list-command.ts';
 import { Queues } from './operations.ts';
 import { QUEUE_ROLES } from './roles.ts';
+import { mistakenKey } from './mistaken-key.ts';
 import { job, result, schedule } from './runs.ts';
 import { QueuePart } from './state/queue-part.ts';
 
@@ -12,6 +13,7 @@ export const queues: DataType<QueuePart> = defineDataType({
   part: () => new QueuePart(),
   runs: { job, result, schedule },
   commandPages: { queues: listAllQueues },
+  mistakenKey,
   roles: QUEUE_ROLES,
   giveBack: Queues.giveBack,
   examples: (url) => [

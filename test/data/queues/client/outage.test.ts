@@ -101,6 +101,9 @@ t.test('a worker that was cut off does not take the jobs that it has finished me
       for (const i of workers.keys()) t.equal((await client.queue(`q${i}`).stats())!.totals.done, 4);
     });
   });
-  t.strictSame([...runs].filter(([, count]) => count !== 1), []);
+  t.strictSame(
+    [...runs].filter(([, count]) => count !== 1),
+    [],
+  );
   t.strictSame(errors, []);
 });

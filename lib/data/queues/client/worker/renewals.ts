@@ -23,7 +23,8 @@ export class Renewals {
     const nowMs = performance.now();
     for (const [job, sinceMs] of this.#sinceMs) {
       if (!isUnreported(job)) this.#sinceMs.delete(job);
-      else if (job.end === 'lost' || nowMs - sinceMs >= Math.min(OVERDUE_MS, job.leaseMs * OVERDUE_SHARE)) return true;
+      else if (job.end === 'lost' || nowMs - sinceMs >= Math.min(OVERDUE_MS, job.leaseMs * OVERDUE_SHARE))
+        return true;
     }
     return false;
   }
