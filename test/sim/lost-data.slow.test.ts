@@ -2,10 +2,11 @@
 import t from 'tap';
 import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { MapOp } from '../../lib/data/maps/operations.ts';
+import { collection, defineMachine, type StateMachine } from '../../lib/index.ts';
 import { pagedPartsOf } from '../../lib/machine/paged-parts.ts';
 import { RepairNotices, type RepairNoticesDeps } from '../../lib/node/repair/repair-notices.ts';
 import { decodeRepairNotice } from '../../protocol/peer/peer-repair.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { namespacePrefix } from '../../protocol/namespaces.ts';
 import { all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { valueOf } from './support/paged-cluster.ts';
@@ -134,6 +135,36 @@ t.test('a lost page of jobs goes with its queue', async (t) => {
   t.match(await cluster.one(client.queue('bad').take()), { value: 'new' });
   t.match(await cluster.one(client.queue('good').take()), { value: keyOf(0).padEnd(300) });
   await cluster.healed();
+});
+
+t.test('a lost page of a collection is discarded', async (t) => {
+  const machine = (): StateMachine =>
+    defineMachine({
+      name: 'notes',
+      collections: { notes: collection<string>() },
+      commands: { add: ({ notes }, key: string) => void notes.set(key, 'x'.repeat(300)) },
+      queries: { size: ({ notes }) => notes.size },
+    });
+  const cluster = new DamagedCluster(1, { machine });
+  const { client } = cluster;
+  const add = (n: number): Promise<unknown> => client.command(encodeValue(['add', keyOf(n)]));
+  const size = async (): Promise<number> =>
+    decodeValue((await cluster.one(client.query(encodeValue(['size', null])))).body) as number;
+  await cluster.done(upTo(40).map(add));
+  await cluster.saveAll();
+  t.equal(
+    rot(cluster.leader, (place) => isLeafOf(place, 0, '')),
+    1,
+  );
+  cluster.leader.crash(false);
+  await t.rejects(cluster.done([add(0)]), { code: 'DATA_LOST' });
+  t.match(await cluster.one(client.admin.discardLost()), {
+    discarded: { length: 1, 0: /collection "notes"/ },
+  });
+  const left = await size();
+  t.ok(left > 20 && left < 40, `${left} keys`);
+  await cluster.done(upTo(40).map(add));
+  t.equal(await size(), 40);
 });
 
 async function withMemberDown(): Promise<{ cluster: DamagedCluster; away: number }> {
