@@ -23,6 +23,12 @@ export interface Turn {
   readonly overlaps: boolean;
 }
 
+interface LingeringSender {
+  /** Whether calls were made in this turn. `holds` is asked about them at its end. */
+  readonly hasFreshCalls: boolean;
+  flush(): void;
+}
+
 /**
  * Decides whether commands wait for those of the next turns. At some thousand commands a second, most of what they cost the
  * cluster is the price of an entry: its syncs, and the threads that it wakes.
@@ -34,7 +40,7 @@ export interface Turn {
 export class Linger {
   readonly #runtime: Runtime;
   readonly #lingerMs: number;
-  readonly #send: () => void;
+  readonly #sender: LingeringSender;
   #credit = 0;
   #needed = FIRST_NEEDED;
   #lastMs = -Infinity;
@@ -43,11 +49,10 @@ export class Linger {
   #cancelTimer: (() => void) | null = null;
   #followsAnswer = false;
 
-  /** `send` is called if the stream pauses while commands wait. */
-  constructor(runtime: Runtime, lingerMs: number, send: () => void) {
+  constructor(runtime: Runtime, lingerMs: number, sender: LingeringSender) {
     this.#runtime = runtime;
     this.#lingerMs = lingerMs;
-    this.#send = send;
+    this.#sender = sender;
   }
 
   get isHolding(): boolean {
@@ -97,12 +102,16 @@ export class Linger {
   };
 
   readonly #expire = (): void => {
-    // A timer that is late shows that this thread has paused, and not the stream.
-    if (this.#runtime.now() < this.#untilMs + 2 * MAX_GAP_MS) this.#credit -= PAUSE_COST;
-    if (this.#credit < this.#needed) {
-      this.#credit = 0;
-      this.#needed = Math.min(2 * this.#needed, MAX_NEEDED);
-    }
-    this.#send();
+    const timer = this.#cancelTimer;
+    // If this thread has paused and not the stream, the calls that are overdue are made in this turn.
+    this.#runtime.defer(() => {
+      if (this.#cancelTimer !== timer || this.#sender.hasFreshCalls) return;
+      this.#credit -= PAUSE_COST;
+      if (this.#credit < this.#needed) {
+        this.#credit = 0;
+        this.#needed = Math.min(2 * this.#needed, MAX_NEEDED);
+      }
+      this.#sender.flush();
+    });
   };
 }

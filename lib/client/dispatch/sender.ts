@@ -72,7 +72,7 @@ export class Sender {
     pace: Pace,
   ) {
     this.pace = pace;
-    this.linger = new Linger(runtime, settings.lingerMs ?? 0, () => this.flush());
+    this.linger = new Linger(runtime, settings.lingerMs ?? 0, this);
     this.#routes = routes;
     this.#settings = settings;
     this.#runtime = runtime;
@@ -80,6 +80,10 @@ export class Sender {
     this.#link = link;
     this.#sessions = sessions;
     this.#now = runtime.now();
+  }
+
+  get hasFreshCalls(): boolean {
+    return this.#freshBytes > 0;
   }
 
   /** The time as it was last read in this turn, or the exact time. */
