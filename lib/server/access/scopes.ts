@@ -7,6 +7,7 @@ import {
 } from '../../../protocol/namespaces.ts';
 import { holdingsOf, type Requests } from '../../node/api/requests.ts';
 import type { DataType } from '../../operations/data-type.ts';
+import type { Grant } from '../../operations/grants.ts';
 import { Permissions } from '../../operations/permissions.ts';
 import { Scope } from '../../operations/scope.ts';
 import type { Finding } from '../../util/finding.ts';
@@ -101,8 +102,16 @@ export class Scopes {
 
   #findFaults(hasNamespaces: boolean): string[] {
     const identities = this.#identities;
+    // A file has thousands of users, but few kinds of them. Permissions for each would stall the node for seconds.
+    const byForm = new Map<string, Permissions>();
+    const permissionsLike = (caller: Caller): Permissions => {
+      const form = formOf(caller.only!);
+      if (!byForm.has(form)) byForm.set(form, this.#permissionsOf(caller));
+      return byForm.get(form)!;
+    };
     const faults = identities.confined.flatMap((caller) => {
-      const { namespace, permissions } = this.of(caller, undefined)!;
+      const { namespace } = caller;
+      const permissions = caller.only && permissionsLike(caller);
       const lacking = [...(permissions?.rightsOfRoles ?? [])].filter(
         (right) => caller.rights !== 0 && !mayDo(caller, right),
       );
@@ -140,6 +149,14 @@ export class Scopes {
     const { name, keeps } = holdingsOf(this.#node);
     return new Permissions(only!, this.#types, { name, keeps, calls: this.#node.replica?.machine.calls });
   }
+}
+
+/** Grants that differ only in their names have the same form, and so the same faults. */
+function formOf(grants: readonly Grant[]): string {
+  const forms = grants.map(({ kind, role, operations, name, prefix }) =>
+    JSON.stringify([kind, role, operations, (name ?? prefix) === undefined]),
+  );
+  return forms.join();
 }
 
 function aboutCount(namespaces: number): Finding[] {
