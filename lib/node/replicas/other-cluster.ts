@@ -57,7 +57,8 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   if (name === undefined) {
     // Notes of earlier versions have no name, and nothing that tells the volume from a copy.
     if (first === null || isOfName) return null;
-    if (own.hasNames) return { why: 'it was created with other settings or another clusterName', isCertain: false };
+    if (own.hasNames)
+      return { why: 'it was created with other settings or another clusterName', isCertain: false };
     const known = [...first.members.map(({ peerAddress }) => peerAddress), note.peerAddress ?? ''];
     const why = 'it was created with another clusterName and other addresses';
     return isApart(known) ? { why, isCertain: isCurrent } : null;
@@ -69,7 +70,8 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   const hasOneName = name === '' || own.clusterName === '';
   const why = `it has ${nameText(name)}, and this replica ${nameText(own.clusterName)}`;
   // Without two lists to compare, a step of renaming looks the same as a stranger that lacks its name.
-  if (hasOneName && !isApart(list)) return own.hasNames || list === undefined ? { why, isCertain: false } : null;
+  if (hasOneName && !isApart(list))
+    return own.hasNames || list === undefined ? { why, isCertain: false } : null;
   // A copy becomes a cluster of its own. And a stranger that was let in must not lock out the cluster that made the data.
   const mayBeOwn = !isCurrent && (note.volume !== mark || (isOfName && own.clusterName !== ''));
   const sharesAddress = list !== undefined && !own.hasNames && !isApart(list);

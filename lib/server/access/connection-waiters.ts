@@ -17,14 +17,19 @@ export class ConnectionWaiters implements Sink {
   readonly #node: Pick<Requests, 'query' | 'detach'>;
   readonly #connection: Sink;
   readonly #ids = new Set<number>();
+  readonly #onCount: (more: number) => void;
+  #counted = 0;
 
-  constructor(node: Pick<Requests, 'query' | 'detach'>, connection: Sink) {
+  /** @param onCount is told by how much the number of waiting requests has changed */
+  constructor(node: Pick<Requests, 'query' | 'detach'>, connection: Sink, onCount: (more: number) => void) {
+    this.#onCount = onCount;
     this.#node = node;
     this.#connection = connection;
   }
 
   query(bytes: Uint8Array, start: number, end: number): void {
     this.#ids.add(frameRequestId(bytes, start));
+    this.#count(this.#ids.size);
     this.#node.query(bytes, start, end, this);
   }
 
@@ -37,6 +42,7 @@ export class ConnectionWaiters implements Sink {
       at = end;
     }
     this.out.clear();
+    this.#count(Math.min(this.#counted, this.#ids.size));
     this.#connection.flush();
   }
 
@@ -53,5 +59,11 @@ export class ConnectionWaiters implements Sink {
   close(): void {
     this.#node.detach(this);
     this.out.clear();
+    this.#count(0);
+  }
+
+  #count(waiting: number): void {
+    this.#onCount(waiting - this.#counted);
+    this.#counted = waiting;
   }
 }

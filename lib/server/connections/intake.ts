@@ -300,6 +300,7 @@ export class Intake implements RequestHandler {
       (this.#waits ??= new ConnectionWaiters(
         { query: (...frame) => this.#target.query(...frame), detach: (sink) => node.detach(sink) },
         this.#connection,
+        (more) => this.#server.turns.countParked(more),
       )).query(bytes, start, end);
     else if (op !== null && auth.audit !== null && isRecorded(known))
       this.#sendRecorded(

@@ -28,6 +28,8 @@ export class ReadTurns {
   readonly #size: RoundSize;
   /** Number of unanswered requests, except those of clients that do not read their answers. */
   #unanswered = 0;
+  /** How many of them wait for something to take. */
+  #parked = 0;
   /** Connections that have unanswered requests. */
   readonly #busy = new Set<Resume>();
   /** Connections whose earlier requests are answered, or that are in the middle of a large one. */
@@ -62,6 +64,12 @@ export class ReadTurns {
     if (requests < 0 && this.waiting > 0) this.#plan();
   }
 
+  /** Adds requests, among those counted, that wait for something to take. A negative number: they no longer do. */
+  countParked(requests: number): void {
+    this.#parked += requests;
+    if (requests > 0 && this.waiting > 0) this.#plan();
+  }
+
   /** Whether a connection that has sent this much since its last turn must wait for the next. */
   mustWait(bytes: number): boolean {
     if (bytes < FREE_BYTES) return false;
@@ -81,8 +89,16 @@ export class ReadTurns {
     };
   }
 
+  /**
+   * Requests that wait for something to take are no work, and may stay for hours. If they counted, the idle consumers and
+   * watches of one app could keep the node from reading anybody's larger requests. They have a limit of the same size.
+   */
+  get #room(): number {
+    return this.#maxUnanswered - this.#unanswered + Math.min(this.#parked, this.#maxUnanswered);
+  }
+
   #hasRoom(): boolean {
-    return this.#unanswered < this.#maxUnanswered && !this.#node.saturated;
+    return this.#room > 0 && !this.#node.saturated;
   }
 
   #plan(): void {
@@ -99,7 +115,7 @@ export class ReadTurns {
       return;
     }
     const hadRoom = this.#hasRoom();
-    let room = this.#maxUnanswered - this.#unanswered;
+    let room = this.#room;
     let resumed = 0;
     for (; resumed < this.#size.count && room > 0 && this.waiting > 0 && this.#hasRoom(); resumed++) {
       const before = this.#unanswered;

@@ -6,9 +6,11 @@ import { Status } from '../../../protocol/constants.ts';
 
 t.test('a request that was refused is not answered once more', async (t) => {
   const out = new ByteWriter(64);
+  let waiting = 0;
   const waits = new ConnectionWaiters(
     { query: () => undefined, detach: () => undefined },
     { out, flush: () => {} },
+    (more) => (waiting += more),
   );
   for (const requestId of [5, 6]) {
     const request = new ByteWriter(64);
@@ -24,10 +26,12 @@ t.test('a request that was refused is not answered once more', async (t) => {
   encodeResponse(waits.out, 5, Status.ok);
   waits.flush();
   t.strictSame(answered(), [5]);
+  t.equal(waiting, 1);
   waits.refuse({ code: 'UNAUTHORIZED', message: 'no' });
   t.strictSame(answered(), [5, 6]);
   // The node finds out later that nobody waits there any more.
   encodeResponse(waits.out, 6, Status.ok);
   waits.flush();
   t.strictSame(answered(), [5, 6]);
+  t.equal(waiting, 0);
 });
