@@ -56,6 +56,11 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       if (survivor === null) leftOut.push(inspectDirectory(disk, directory));
       else survivors.push(survivor);
     }
+    if (survivors.length === 0)
+      throw new CordwoodError(
+        'BAD_OPTION',
+        'none of these directories can be recovered: keep them, and give that of another node or restore a backup',
+      );
     const plan = planRecovery(survivors);
     // Each node may have changes in its journal that no other one has, whatever has happened to its log.
     const withJournals = [...plan.ranked.map(({ report }) => report), ...leftOut].filter(
