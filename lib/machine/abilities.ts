@@ -51,6 +51,7 @@ export interface WaitingAbilities {
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
 export const READS: unique symbol = Symbol.for('cordwood.reads');
 export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
+export const NAME_VALUE: unique symbol = Symbol.for('cordwood.nameValue');
 export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
 export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRoom');
@@ -85,6 +86,12 @@ export interface StorageAbilities {
    * cannot, and then changes nothing; null if it can. Without a `revision`, it only says that.
    */
   [DISCARD]?(ranges: readonly LostRange[], revision: number | null): string | null;
+
+  /**
+   * @internal Names the value with this key in this map of its store as users know it; null if it has no such name. It must
+   * not change anything.
+   */
+  [NAME_VALUE]?(map: number, key: Uint8Array): string | null;
 
   /** @internal Says more than `makesRoom`, and is asked instead. It must not change anything. The bytes may be anything. */
   [CLASSIFY]?(bytes: Uint8Array, start: number, end: number): SpaceUse;

@@ -113,6 +113,28 @@ t.test('lost pages of keys are discarded, and counts and timers follow', async (
   await cluster.verify();
 });
 
+for (const options of [{}, { priority: 3 }, { key: 'k' }, { group: 'g' }])
+  t.test(`a lost job is named, and can be removed: ${JSON.stringify(options)}`, async (t) => {
+    const cluster = new DamagedCluster(1);
+    const queue = cluster.client.queue('mail');
+    const id = await cluster.one(queue.push(valueOf(1), options));
+    await cluster.saveAll();
+    t.ok(rot(cluster.leader, ({ span }) => span !== null) > 0);
+    await cluster.one(queue.push('next'));
+    await t.rejects(cluster.one(queue.job(id)), {
+      code: 'DATA_LOST',
+      message: new RegExp(`Cannot read job ${id} in the queue "mail": `),
+    });
+    if ('key' in options) {
+      // The key, which a discard must free, is stored with the value.
+      await t.rejects(cluster.one(queue.discard(id)), { code: 'DATA_LOST' });
+      await cluster.one(queue.drop());
+      await cluster.one(queue.push('next', options));
+    } else t.equal(await cluster.one(queue.discard(id)), 1);
+    t.match(await cluster.one(queue.take()), { value: 'next' });
+    await cluster.healed();
+  });
+
 t.test('a lost page of jobs goes with its queue', async (t) => {
   const cluster = new DamagedCluster(1);
   const { client, simulation } = cluster;

@@ -12,7 +12,7 @@ import type { Sink } from '../loop/replies.ts';
 import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import { mustLead } from '../members/config-change.ts';
 import type { PageRepair } from './page-repair.ts';
-import { type Store, storesOf } from './stores.ts';
+import { describePlace, type Store, storesOf } from './stores.ts';
 
 export interface DiscardResult {
   /** The ranges of keys that were given up, or would be in a dry run, in words for people. */
@@ -59,7 +59,7 @@ export async function discardLost(
   const [discarded, left]: [string[], string[]] = [[], []];
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
   for (const { store, place } of pageRepair.lost()) {
-    if (place.span !== null) left.push(`${wordsFor(store, place)}: overwrite or remove it`);
+    if (place.span !== null) left.push(`${describePlace(store, place)}: overwrite or remove it`);
     else if (byStore.has(store.name)) byStore.get(store.name)!.places.push(place);
     else byStore.set(store.name, { store, places: [place] });
   }
@@ -69,8 +69,8 @@ export async function discardLost(
     const objection =
       objectionOf(store, places) ?? (dryRun ? null : await propose(deps, store, places, limits));
     for (const place of places)
-      if (objection === null) discarded.push(wordsFor(store, place));
-      else left.push(`${wordsFor(store, place)}: ${objection}`);
+      if (objection === null) discarded.push(describePlace(store, place));
+      else left.push(`${describePlace(store, place)}: ${objection}`);
   }
   if (!dryRun && discarded.length > 0) deps.logger.warn({ discarded }, 'lost keys have been given up');
   return { discarded, left };
@@ -89,10 +89,6 @@ async function readKeys(
     return loop.now >= untilMs || pool.isRetired || steps.next().done === true;
   };
   await waitUntil(loop, isOver, { deadlineMs: Infinity }, '').finally(() => steps.return(false));
-}
-
-function wordsFor({ content, owner }: Store, place: Place): string {
-  return `${content.describe(place)} of ${owner}`;
 }
 
 function objectionOf({ part: { machine } }: Store, places: readonly Place[]): string | null {

@@ -6,7 +6,7 @@ import { pageFilePath } from '../../log/pages/page-directory.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
-import { type Store, storesOf } from './stores.ts';
+import { describePlace, type Store, storesOf } from './stores.ts';
 import type { UnchangedSlabs } from './unchanged-slabs.ts';
 
 // All times here are counted in election timeouts.
@@ -310,8 +310,7 @@ export class PageFetch {
     const { id, logger } = this.#deps.options;
     const said = [...denials.values()];
     const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));
-    const content = place === null ? 'a value below another damaged page' : store!.content.describe(place);
-    const what = store ? `${content} of ${store.owner}` : 'a page of the machine';
+    const what = store ? describePlace(store, place) : 'a page of the machine';
     const where =
       page.file.number === 0
         ? 'the backup from which the cluster was restored lacked it'

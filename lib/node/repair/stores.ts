@@ -1,6 +1,8 @@
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { PagedPool } from '../../bytes/paging/paged-pool.ts';
-import type { PoolContent } from '../../bytes/paging/pool-content.ts';
+import type { Place, PoolContent } from '../../bytes/paging/pool-content.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
+import { NAME_VALUE } from '../../machine/abilities.ts';
 import { type PagedPart, pagedPartsOf, wordsFor } from '../../machine/paged-parts.ts';
 import type { Askable } from '../../machine/router.ts';
 
@@ -26,4 +28,22 @@ export function storesOf(machine: Askable): Store[] {
       byName.set(name, byName.has(name) ? null : { name, owner: wordsFor(part), part, pool, content });
     }
   return [...byName.values()].filter((store) => store !== null);
+}
+
+/** Says for people what is at a place. */
+export function describePlace({ part, content, owner }: Store, place: Place | null): string {
+  if (place === null) return `a value below another damaged page of ${owner}`;
+  const name = place.span === null ? null : nameOfValue(part, place);
+  if (name === null) return `${content.describe(place)} of ${owner}`;
+  return part.namespace === undefined ? name : `${name} in the namespace "${part.namespace}"`;
+}
+
+function nameOfValue({ machine }: PagedPart, { owner, key }: Place): string | null {
+  try {
+    return machine[NAME_VALUE]?.(owner, key) ?? null;
+  } catch (error) {
+    // The name may be on a bad page, too.
+    if (error instanceof UnreadablePage) return null;
+    throw error;
+  }
 }

@@ -12,6 +12,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import {
   DISCARD,
+  NAME_VALUE,
   READS,
   ATTACH,
   CLASSIFY,
@@ -60,7 +61,7 @@ import { reportQueues } from './queries/queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
-import { objectionToDiscard } from './failed/lost-jobs.ts';
+import { nameOfJob, objectionToDiscard } from './failed/lost-jobs.ts';
 
 /**
  * Queues of jobs, for `combine`. A worker takes a job for a limited time, its lease, and acknowledges the job when it
@@ -141,6 +142,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     if (!jobs.findQueue(job, command.name) || job.queue.hasRules || job.queue.ready === 0) return;
     job.key.id = job.queue.get(Head.first);
     jobs.readNext(job, State.waiting);
+  }
+
+  /** @internal */
+  [NAME_VALUE](map: number, key: Uint8Array): string | null {
+    return nameOfJob(this.#jobs, this.#jobs.store.maps[map]!, key);
   }
 
   /** @internal */

@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../../../protocol/byte-writer.ts';
 import type { LostRange } from '../../../../bytes/keyed/discard.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
-import { textOf } from '../job-key.ts';
+import { ID_AT, JOB_AT, JobKey, KEY_END, textOf } from '../job-key.ts';
 import type { JobStore } from '../job-store.ts';
 import { State, STATES } from '../queue-head.ts';
 
@@ -23,6 +23,17 @@ export function objectionToDiscard(jobs: JobStore, ranges: readonly LostRange[])
   if (needed.size === 0) return null;
   const names = [...needed].slice(0, MAX_NAMED).map((name) => JSON.stringify(name));
   return `first drop the queues that may have data there: ${names.join(', ')}${needed.size > MAX_NAMED ? ', …' : ''}`;
+}
+
+/** Names the job, or the result, that has this key. Returns null for anything else, and if its queue has been dropped. */
+export function nameOfJob(jobs: JobStore, map: KeyedMap, stored: Uint8Array): string | null {
+  const isJob = map === jobs.ranked || STATES.some((state) => jobs.mapOf(state) === map);
+  if ((!isJob && map !== jobs.results) || stored.length !== KEY_END - JOB_AT) return null;
+  const [key, name] = [new JobKey(), new ByteWriter(64)];
+  key.bytes.set(stored, JOB_AT);
+  if (!jobs.names.get(name, key.bytes, JOB_AT, ID_AT)) return null;
+  const queue = JSON.stringify(name.buffer.subarray(0, name.position).toString());
+  return `${isJob ? '' : 'the result of '}job ${key.id} in the queue ${queue}`;
 }
 
 function* queuesIn(jobs: JobStore, map: KeyedMap, { key, before }: LostRange): Generator<string> {
