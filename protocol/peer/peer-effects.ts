@@ -23,7 +23,19 @@ export interface EffectsQuestion {
   readonly isWitness?: boolean | undefined;
   /** The id of that node. */
   readonly answerer?: number | undefined;
+  /** The sender applies nothing until it knows which of the two is right, so their sums may never meet. */
+  readonly isPaused?: boolean | undefined;
 }
+
+/**
+ * What speaks for the sender's result of an entry.
+ *
+ * - `confirmed`: a leader that has answered clients had the same.
+ * - `unconfirmed`: nothing.
+ * - `allDiffer`: the sender knows that no two nodes agree.
+ */
+export type Standing = (typeof STANDINGS)[number];
+const STANDINGS = ['confirmed', 'unconfirmed', 'allDiffer'] as const;
 
 /** The first entry of a question that differs. */
 export interface EffectsAnswer {
@@ -40,6 +52,8 @@ export interface EffectsAnswer {
   readonly askerHasAnswered?: boolean | undefined;
   /** The sender has given up its state, and has compared nothing. */
   readonly abstains?: boolean | undefined;
+  /** Absent with index 0, and from nodes of version 0.2.0. */
+  readonly standing?: Standing | undefined;
 }
 
 export function encodeEffectsQuestion(question: EffectsQuestion): Uint8Array {
@@ -60,6 +74,7 @@ export function decodeEffectsQuestion(bytes: Uint8Array, start: number, end: num
     answered: fields.has('answered') ? (answered as number[]) : undefined,
     isWitness: fields.get('isWitness') === true || undefined,
     answerer: fields.has('answerer') ? fields.integer('answerer') : undefined,
+    isPaused: fields.get('isPaused') === true || undefined,
   };
 }
 
@@ -81,6 +96,7 @@ export function decodeEffectsAnswer(bytes: Uint8Array, start: number, end: numbe
     senderHasAnswered: fields.get('senderHasAnswered') === true || undefined,
     askerHasAnswered: fields.get('askerHasAnswered') === true || undefined,
     abstains: fields.get('abstains') === true || undefined,
+    standing: STANDINGS.find((standing) => standing === fields.get('standing')),
   };
 }
 

@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { EffectsQuestion } from '../../../protocol/peer/peer-effects.ts';
+import type { EffectsQuestion, Standing } from '../../../protocol/peer/peer-effects.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
@@ -11,6 +11,7 @@ import { type Finding, problem, warning } from '../../util/finding.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
+import { ConfirmedEntries } from './confirmed-entries.ts';
 import { advice, type AnsweredBy, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
 import { TakeOverCheck } from './take-over-check.ts';
@@ -31,7 +32,7 @@ const FETCHING = "this node's state differs from what clients were told, so it f
 
 export interface AnswerCheckDeps extends Pick<
   CommonDeps,
-  'id' | 'core' | 'state' | 'registry' | 'reports' | 'connected' | 'options' | 'logger' | 'failed' | 'wake'
+  'id' | 'core' | 'log' | 'state' | 'registry' | 'reports' | 'connected' | 'options' | 'logger' | 'failed' | 'wake'
 > {
   readonly effectsExchange: Pick<
     EffectsExchange,
@@ -57,6 +58,10 @@ interface Dispute {
   others?: readonly Difference[] | null;
   /** No two nodes agree, so the machine is at fault and not a node. */
   isOfMachine?: boolean;
+  /** The voters that have yet to say whether they have answered the entry. Undefined unless this node has paused for it. */
+  awaited?: Set<NodeId>;
+  /** The pause has lasted for a heartbeat, and is in the log. */
+  isLogged?: boolean;
 }
 
 /**
@@ -84,6 +89,11 @@ export class AnswerCheck {
   #isCatchingUp: boolean;
   #hasStopped = false;
   readonly #takeOver: TakeOverCheck;
+  /** Null unless the machine is a user's. */
+  readonly #confirmed: ConfirmedEntries | null;
+  /** The term in which all disputes were last judged. */
+  #judgedTerm = 0;
+  #cancelInquiry: (() => void) | null = null;
 
   constructor(deps: AnswerCheckDeps) {
     this.#deps = deps;
@@ -92,6 +102,7 @@ export class AnswerCheck {
         this.#differing.has(peer) || (deps.effectsExchange.agreed.get(peer) ?? -1) >= index,
       isDisputed: () => this.#someDispute(isOpen),
     });
+    this.#confirmed = deps.state.effects ? new ConfirmedEntries(deps) : null;
     this.#startIndex = deps.state.appliedIndex;
     this.#isCatchingUp = Boolean(deps.state.effects);
     const divergence = deps.answerRecorder?.divergence;
@@ -149,7 +160,7 @@ export class AnswerCheck {
     // A peer that is slow to answer must not hold up the leader, which is nearly always right.
     const mayWait = this.#isCatchingUp || this.#deps.core.role !== 'leader';
     return this.#someDispute(
-      ({ difference, others }) => (difference === undefined && mayWait) || others === null,
+      (dispute) => (dispute.difference === undefined && mayWait) || dispute.others === null || isPaused(dispute),
     );
   }
 
@@ -180,6 +191,7 @@ export class AnswerCheck {
 
   close(): void {
     this.#takeOver.close();
+    this.#cancelInquiry?.();
   }
 
   /** Called when a snapshot has replaced the state. The node's own may be as wrong as that was. */
@@ -195,7 +207,13 @@ export class AnswerCheck {
 
   /** Called when the entry at `index` has been applied. */
   applied(index: Index): void {
+    this.#confirmed?.applied(index);
     this.#takeSum(index);
+    // The leader whose word was expected may be gone, and its successor must not answer first.
+    if (this.#differing.size > 0 && this.isOfUser && this.#judgedTerm !== this.#deps.core.term) {
+      this.#judgedTerm = this.#deps.core.term;
+      for (const [peer, dispute] of this.#differing) this.#judge(peer, dispute);
+    }
     this.#takeOver.review();
   }
 
@@ -216,7 +234,9 @@ export class AnswerCheck {
     if (this.isWrong) return this.#hasStopped ? [] : [problem('node', 'ANSWERS_DIFFER', FETCHING)];
     const members = this.#deps.core.config.members.filter(({ id }) => this.#differing.has(id));
     return members.map(({ id }) => {
-      const { report, difference, isOfMachine = false } = this.#differing.get(id)!;
+      const dispute = this.#differing.get(id)!;
+      const { report, difference, isOfMachine = false } = dispute;
+      if (isPaused(dispute)) return problem('node', 'ANSWERS_DIFFER', this.#whyPaused(id, dispute), { peer: id });
       const cause = isOfMachine ? advice.allDiffer() : 'one of the two is faulty';
       const text = `the answers of this node and of node ${id} differ at entry ${report.checkIndex}: ${cause}`;
       return warning('peer', 'ANSWERS_DIFFER', text + detailOf(difference), { peer: id });
@@ -225,6 +245,9 @@ export class AnswerCheck {
 
   /** Compares this node's sum with what node `from` has reported. */
   compare(from: NodeId, report: PeerReport): void {
+    const paused = this.#differing.get(from);
+    // A restart of the peer settles nothing.
+    if (paused !== undefined && isPaused(paused) && report.checkIndex < paused.difference!.index) return;
     // It has given up its state, or has only just started.
     if (report.checkIndex === 0 && !isContradiction(this.#differing.get(from)?.difference?.answeredBy))
       this.#differing.delete(from);
@@ -237,6 +260,7 @@ export class AnswerCheck {
       if (from === leader || role === 'leader') this.#isCatchingUp = false;
       this.#agreedIndex = Math.max(this.#agreedIndex, report.checkIndex);
       this.#deps.effectsExchange.agreed.set(from, report.checkIndex);
+      this.#confirmed?.agreed(from, report.checkIndex);
       this.#takeOver.review();
       return;
     }
@@ -270,12 +294,78 @@ export class AnswerCheck {
 
   handleQuestion(from: NodeId, question: EffectsQuestion): void {
     if (this.isWrong && question.isWitness === true) return;
-    const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong);
+    const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong, this.#standingOf);
     if (difference?.answeredBy === 'own') this.#corrected.add(from);
     if (difference === null) return;
     if (question.isWitness === true) this.#heed(from, question.answerer ?? from, difference);
     // Otherwise this node asks in turn, and learns the command and the key. But the asker is about to stop.
     else if (difference.answeredBy === 'both') this.#learn(from, difference);
+    else if (question.isPaused === true && !this.#differing.has(from)) {
+      const dispute: Dispute = { report: { checkIndex: difference.index, answersHash: 0 } };
+      this.#differing.set(from, dispute);
+      this.#ask(from, dispute, MAX_QUESTIONS);
+    }
+  }
+
+  readonly #standingOf = (index: Index): Standing => {
+    if (this.#someDispute(({ isOfMachine }) => isOfMachine === true)) return 'allDiffer';
+    return this.#confirmed?.has(index) === true ? 'confirmed' : 'unconfirmed';
+  };
+
+  /** Returns the voters whose word this node needs before it serves again. */
+  #awaitedFor(peer: NodeId, { difference, awaited }: Dispute): NodeId[] {
+    const { core, id: own } = this.#deps;
+    // A peer of an earlier release would not pause, and with a clock in a command, no voter's word would help.
+    if (difference?.answeredBy !== null || (difference.standing ?? 'allDiffer') === 'allDiffer') return [];
+    if (this.#standingOf(difference.index) !== 'unconfirmed' || !isVoter(core.config, peer)) return [];
+    if (awaited !== undefined) return core.config.voters.filter((id) => awaited.has(id));
+    // The leader of the current term shows its result by itself.
+    if (!this.#runsSameVersion(peer) || core.termAt(difference.index) === core.term) return [];
+    return core.config.voters.filter((id) => id !== own && id !== peer);
+  }
+
+  #whyPaused(peer: NodeId, { awaited, difference }: Dispute): string {
+    return advice.paused(peer, [...awaited!], this.#paths[1]) + detailOf(difference);
+  }
+
+  /** Asks with each heartbeat while this node pauses: it applies nothing, so there are no new sums to compare. */
+  #inquire(): void {
+    const { connected, options, wake } = this.#deps;
+    this.#cancelInquiry = null;
+    if (this.isWrong || !this.#someDispute(isPaused)) return;
+    this.#cancelInquiry = options.runtime.timer(options.heartbeatMs, () => {
+      for (const [peer, dispute] of this.#differing) {
+        // Members may have changed.
+        if (isPaused(dispute)) this.#judge(peer, dispute);
+        if (!isPaused(dispute) || dispute.isLogged === true) continue;
+        dispute.isLogged = true;
+        this.#deps.logger.error({ peer }, this.#whyPaused(peer, dispute));
+      }
+      this.#inquire();
+      wake();
+    });
+    for (const [peer, dispute] of this.#differing) {
+      if (!isPaused(dispute)) continue;
+      for (const id of [peer, ...dispute.awaited!]) if (connected.has(id)) this.#inquireOf(id, peer, dispute);
+    }
+  }
+
+  /** Asks node `id` about the entry of the dispute with `peer`. */
+  #inquireOf(id: NodeId, peer: NodeId, dispute: Dispute): void {
+    const { effectsExchange, reports, state, wake } = this.#deps;
+    const hasApplied = (reports.of(id)?.checkIndex ?? 0) >= dispute.difference!.index;
+    const done = (difference: Difference | null, gap?: string): void => {
+      if (gap === 'unanswered' || !isPaused(dispute) || this.#differing.get(peer) !== dispute) return;
+      if (id !== peer) {
+        // A node replays what it has answered before it connects, so its first word is final.
+        if (difference !== null && isContradiction(difference.answeredBy)) this.#learn(id, difference);
+        dispute.awaited!.delete(id);
+      } else if (difference !== null) dispute.difference = difference;
+      else if (gap === 'abstains' || hasApplied) this.#differing.delete(peer);
+      this.#judge(peer, dispute);
+      wake();
+    };
+    effectsExchange.ask(id, state.appliedIndex, done, id === peer || undefined);
   }
 
   /** The dispute is with the answerer: a witness is no second vote, and no operator must be told to start it. */
@@ -332,6 +422,7 @@ export class AnswerCheck {
       dispute.isOfMachine = true;
       this.#deps.logger.error({ peer }, advice.allDiffer() + detailOf(difference));
     }
+    const awaited = this.#awaitedFor(peer, dispute);
     const verdict = verdictOf({
       answeredBy,
       runsSameVersion,
@@ -341,9 +432,14 @@ export class AnswerCheck {
       wasMissed: this.#isCatchingUp && (isFound ? difference.index > this.#startIndex : this.#isAhead),
       isLeaderOnlyWitness:
         isFound && peer === core.leader && voters.some((id) => id !== own && !connected.has(id)),
+      awaitsVoter: awaited.length > 0,
+      isPeerConfirmed: difference?.standing === 'confirmed' && awaited.some((id) => !connected.has(id)),
       isLeader: isLeader && !this.#takeOver.isPending,
     });
-    if (verdict === 'stay') return;
+    const hasPaused = dispute.awaited !== undefined;
+    if (hasPaused || verdict === 'pause') dispute.awaited = new Set(verdict === 'pause' ? awaited : []);
+    if (verdict === 'pause' && this.#cancelInquiry === null) this.#inquire();
+    if (verdict === 'stay' || verdict === 'pause') return;
 
     const isProven = isFound && answeredBy === 'other';
     const index = isProven ? difference.index : dispute.report.checkIndex;
@@ -452,8 +548,12 @@ function isContradiction(answeredBy: AnsweredBy | undefined): boolean {
 }
 
 /** Whether the facts of a dispute are still being gathered. */
-function isOpen({ difference, others }: Dispute): boolean {
-  return difference === undefined || others === null;
+function isOpen(dispute: Dispute): boolean {
+  return dispute.difference === undefined || dispute.others === null || isPaused(dispute);
+}
+
+function isPaused({ awaited }: Dispute): boolean {
+  return awaited !== undefined && awaited.size > 0;
 }
 
 function detailOf(difference: Difference | null | undefined): string {

@@ -17,17 +17,22 @@ export interface DisputeFacts {
   readonly wasMissed: boolean;
   /** The peer leads, and a voter is down that may have answered the entry. */
   readonly isLeaderOnlyWitness: boolean;
+  /** Nothing confirms this node's result, and a voter that may have answered the entry has not said so or denied it. */
+  readonly awaitsVoter: boolean;
+  /** Such a voter is down, and the peer's result is confirmed. */
+  readonly isPeerConfirmed: boolean;
   /** It leads, and has begun to answer. */
   readonly isLeader: boolean;
 }
 
 /**
  * - `stay`: this node's history counts, or nothing shows that it does not.
+ * - `pause`: only another voter can tell. The node serves nothing meanwhile, and changes nothing on its disk.
  * - `repair`: it is wrong, and the node takes the leader's state while it runs.
  * - `stop`: it is wrong, and the node stops. It is repaired when it starts again.
  * - `undecidable`: clients were told both. The node stops until an operator has chosen.
  */
-export type Verdict = 'stay' | 'repair' | 'stop' | 'undecidable';
+export type Verdict = 'stay' | 'pause' | 'repair' | 'stop' | 'undecidable';
 
 /**
  * The history that a client was told wins. A majority decides only where nobody is known to have answered: during a
@@ -39,6 +44,7 @@ export function verdictOf(facts: DisputeFacts): Verdict {
   // No state is better than another, and replicas that fetched one after each command could never take over.
   if (runsSameVersion && facts.allDiffer) return 'stay';
   if (answeredBy === 'both') return 'undecidable';
+  if (answeredBy === null && facts.awaitsVoter) return facts.isPeerConfirmed ? 'repair' : 'pause';
   // No majority may form until that voter returns, and meanwhile each of the two would serve a state of its own.
   if (wasMissed && runsSameVersion && facts.isLeaderOnlyWitness) return 'repair';
   if (answeredBy === null && !(runsSameVersion ? isOutvoted : facts.isAheadAlone)) return 'stay';
@@ -56,6 +62,13 @@ export const advice = {
     'no two nodes agree, so the machine does not do the same on every node. Each node keeps and serves data of its own, and ' +
     'a new leader would contradict what clients were told. Make a backup at the leader now. Let commands use meta.timeMs ' +
     'in place of a clock, and take random values as input. Then restore that backup with the new code',
+
+  /** No node stops for this either. */
+  paused: (peer: NodeId, awaited: readonly NodeId[], directory: string): string =>
+    `this node and node ${peer} differ, and only node ${awaited.join(' or ')} can tell what clients were told, so this node ` +
+    `serves nothing. Nothing was deleted. Start node ${awaited.join(' and ')} with the code that it ran. If it is lost for ` +
+    `good, choose the history that is to stay: stop each node that has the other, remove its ${directory}, and start it with ` +
+    'the code of the chosen one. If all have the same code, a command uses a clock or random numbers: remove the lost member',
 
   betweenVersions: (peer: NodeId): string =>
     `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +

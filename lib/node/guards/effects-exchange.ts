@@ -4,6 +4,7 @@ import {
   type EffectsQuestion,
   encodeEffectsAnswer,
   encodeEffectsQuestion,
+  type Standing,
 } from '../../../protocol/peer/peer-effects.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { EFFECTS_LEVEL } from '../../machine/engine-levels.ts';
@@ -30,6 +31,8 @@ export interface Difference {
   /** Names the command and the key; empty if they are not known. */
   readonly text: string;
   readonly answeredBy: AnsweredBy;
+  /** That of the other's result, if it has said. */
+  readonly standing?: Standing | undefined;
 }
 
 /** `gap` says why nothing was compared. */
@@ -58,7 +61,7 @@ export class EffectsExchange {
    * Compares the entries up to `through` with those of `peer`. Unless the node closes, it calls `done` once, within an election timeout, and at once
    * if there is nothing to ask. It gets null if the difference was not found.
    */
-  ask(peer: NodeId, through: Index, done: Done): void {
+  ask(peer: NodeId, through: Index, done: Done, isPaused?: true): void {
     const { electionTimeoutMs, registry, runtime } = this.#deps;
     const run = this.#history.filter(({ index }) => index <= through).slice(-MAX_ENTRIES);
     if (run.length === 0 || !registry.supports(peer, engineFeature(EFFECTS_LEVEL))) {
@@ -79,7 +82,7 @@ export class EffectsExchange {
     const answered = run.filter(({ isAnswered }) => isAnswered).map(({ index }) => index);
     this.#send(
       peer,
-      encodeEffectsQuestion({ first: run[0]!.index, digests: run.map(({ digest }) => digest), answered }),
+      encodeEffectsQuestion({ first: run[0]!.index, digests: run.map(({ digest }) => digest), answered, isPaused }),
     );
   }
 
@@ -119,6 +122,7 @@ export class EffectsExchange {
     peer: NodeId,
     { first, digests, answered = [], isWitness }: EffectsQuestion,
     abstains: boolean,
+    standingOf: (index: Index) => Standing,
   ): Difference | null {
     const differing = (abstains ? [] : this.#history).filter(
       ({ index, digest }) => (digests[index - first] ?? digest) !== digest,
@@ -145,6 +149,7 @@ export class EffectsExchange {
           senderHasAnswered,
           askerHasAnswered,
           abstains: abstains || undefined,
+          standing: entry && standingOf(index),
         }),
       );
     if (entry === undefined) return null;
@@ -160,13 +165,13 @@ export class EffectsExchange {
   }
 
   #differenceIn(peer: NodeId, answer: EffectsAnswer): Difference | null {
-    const { index, changes, digest = null } = answer;
+    const { index, changes, digest = null, standing } = answer;
     const otherHasAnswered = answer.isAnswered || answer.senderHasAnswered === true;
     const own = this.#history.find((entry) => entry.index === index);
     const text = own && firstDifference(this.#deps.state.effects!.changesOf(own), changes, index);
     if (text) {
       const answeredBy = whoHasAnswered(own.isAnswered || answer.askerHasAnswered === true, otherHasAnswered);
-      return { index, digest, outcome: changes.map((change) => change.digest).join(), text, answeredBy };
+      return { index, digest, outcome: changes.map((change) => change.digest).join(), text, answeredBy, standing };
     }
     const answeredBy = whoHasAnswered(this.#hasAnsweredSince(peer), otherHasAnswered);
     // Both may have led since, and have answered only entries on which they agree.

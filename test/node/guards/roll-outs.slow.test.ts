@@ -286,6 +286,131 @@ t.test('a leader that dies right after its answer is still right when it returns
   t.strictSame(await cluster.balances(), [-50, -50, -50]);
 });
 
+/** The leader accepts an overdraft and dies. Of the others, `odd` refuses it. */
+async function unknownTruth(seed: number): Promise<[Cluster, leader: SimNode, same: SimNode, odd: SimNode]> {
+  const cluster = new Cluster(OLD, seed);
+  const [leader, same, odd] = await cluster.roles();
+  await cluster.replace(WITHOUT_VERSION, odd);
+  await cluster.send(['add', 0]);
+  assert.equal(await cluster.answerAndDie(leader, ['add', -50]), -50);
+  await cluster.simulation.run(1500);
+  return [cluster, leader, same, odd];
+}
+
+t.test('two nodes that differ serve nothing until the leader that answered returns', async (t) => {
+  const oddLeads = new Set<boolean>();
+  for (const seed of [1, 2, 3, 4]) {
+    const [cluster, leader, same, odd] = await unknownTruth(seed);
+    oddLeads.add(cluster.simulation.leader === odd);
+    t.strictSame(await cluster.balances(), ['none', 'none']);
+    for (const { raft, storage } of [same, odd]) {
+      t.match(
+        raft!.explain().findings.find(({ code }) => code === 'ANSWERS_DIFFER'),
+        { severity: 'problem', message: new RegExp(`Start node ${leader.id} .*key "ann"`) },
+      );
+      t.notOk(storage.answers.exists('/answers/diverged'));
+    }
+    const waiting = cluster.simulation.client({ timeoutMs: 30_000 }).send(['add', 70]);
+    if (seed > 2) {
+      await cluster.replace(WITHOUT_VERSION, odd);
+      await cluster.replace(OLD, same);
+      t.strictSame(await cluster.balances(), ['none', 'none'], 'restarts decide nothing');
+    }
+    await cluster.start(OLD, leader);
+    await cluster.supervise(OLD);
+    t.equal(await cluster.done(waiting), 20);
+    await cluster.simulation.run(200);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[20, 20, 20], 0]);
+  }
+  t.equal(oddLeads.size, 2, 'whichever of them leads');
+});
+
+t.test('if that leader is lost for good, an operator chooses', async (t) => {
+  for (const keepsOdd of [true, false]) {
+    const [cluster, , same, odd] = await unknownTruth(1);
+    const other = keepsOdd ? same : odd;
+    await cluster.stop(other);
+    const { answers } = other.storage;
+    for (const name of answers.readdir('/answers')) answers.unlink(`/answers/${name}`);
+    await cluster.start(keepsOdd ? WITHOUT_VERSION : OLD, other);
+    const balance = keepsOdd ? 70 : 20;
+    t.equal(await cluster.send(['add', 70]), balance);
+    await cluster.simulation.run(200);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[balance, balance], 0]);
+  }
+});
+
+t.test('a node that has missed the entry does not take the state of a leader that may be wrong', async (t) => {
+  const cluster = new Cluster(OLD);
+  const [leader, odd, behind] = await cluster.roles();
+  await cluster.replace(WITHOUT_VERSION, odd);
+  await cluster.stop(behind);
+  t.equal(await cluster.answerAndDie(leader, ['add', -50]), -50);
+  await cluster.start(OLD, behind);
+  t.strictSame(await cluster.balances(), ['none', 'none']);
+  await cluster.start(OLD, leader);
+  await cluster.supervise(OLD);
+  t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
+});
+
+t.test('a new leader that differs takes the state of a node that had agreed with the old one', async (t) => {
+  let hasLed = false;
+  for (let seed = 1; seed < 9 && !hasLed; seed++) {
+  const cluster = new Cluster(OLD, seed);
+  const { simulation } = cluster;
+  const [leader, witness, behind] = await cluster.roles();
+  // It stores the entry, but does not hear of its commit.
+  const index = leader.core.lastIndex + 1;
+  const answer = simulation.client().send(['add', -50]);
+  await simulation.until('it has the entry', () => (leader.core.progressOf(behind.id)?.match ?? 0) >= index, 1000);
+  behind.crash(false);
+  t.equal(await cluster.done(answer), -50);
+  await simulation.run(500);
+  leader.crash(false);
+  // Both ask for votes when they meet.
+  simulation.network.cut(witness.id, behind.id);
+  await cluster.start(WITHOUT_VERSION, behind);
+  simulation.network.heal();
+  await simulation.until('a leader', () => Boolean(simulation.leader), 3000);
+  hasLed = simulation.leader === behind;
+  await simulation.run(2000);
+  t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50], 0]);
+}
+t.ok(hasLed);
+});
+
+/** Stores another value on each node and each time, as a command does that reads a clock. */
+function withClock(): Code {
+  let now = 0;
+  return () =>
+    defineMachine({
+      name: 'stamps',
+      collections: { all: collection<number>() },
+      commands: { stamp: ({ all }) => (all.set('at', ++now), 'done') },
+    });
+}
+
+t.test('a machine with a clock keeps serving when its leader dies', async (t) => {
+  const cluster = new Cluster(withClock());
+  const [leader] = await cluster.roles();
+  await cluster.send(['stamp']);
+  await cluster.simulation.run(500);
+  t.equal(await cluster.answerAndDie(leader, ['stamp']), 'done');
+  await cluster.simulation.run(1500);
+  t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
+});
+
+t.test('if it dies right after the first such command, its removal ends the pause', async (t) => {
+  const cluster = new Cluster(withClock());
+  const [leader] = await cluster.roles();
+  await cluster.answerAndDie(leader, ['stamp']);
+  await cluster.simulation.run(1500);
+  t.equal(await cluster.send(['stamp']), 'TIMEOUT');
+  t.type(await cluster.done(cluster.simulation.client().admin.remove(leader.id)), 'object');
+  await cluster.simulation.run(1000);
+  t.strictSame([await cluster.send(['stamp']), [...cluster.errors.values()].map(String)], ['done', []]);
+});
+
 t.test('nodes that all close right after an answer, and start with other code, keep it', async (t) => {
   for (const [seed, code] of [WITHOUT_VERSION, WITHOUT_VERSION, TOO_EARLY].entries()) {
     const cluster = new Cluster(OLD, seed);

@@ -1,0 +1,49 @@
+import type { Index, NodeId, Term } from '../../core/types.ts';
+import { setNewest } from '../../util/recently-used.ts';
+import type { CommonDeps } from '../common-deps.ts';
+
+/** How many terms' leaders are remembered. */
+const MAX_TERMS = 16;
+
+export interface ConfirmedEntriesDeps extends Pick<CommonDeps, 'core' | 'log'> {
+  readonly effectsExchange: { readonly agreed: ReadonlyMap<NodeId, Index> };
+}
+
+/**
+ * Knows the entries with which this node has done the same as a leader that answered clients. For those, it can stand in
+ * for that leader while it is down.
+ */
+export class ConfirmedEntries {
+  readonly #deps: ConfirmedEntriesDeps;
+  readonly #leaders = new Map<Term, NodeId>();
+  #term: Term = 0;
+  /** All entries up to this one are confirmed. */
+  #index: Index;
+
+  constructor(deps: ConfirmedEntriesDeps) {
+    this.#deps = deps;
+    // Comparisons are not stored. But a node that knew of a difference would not have taken this snapshot.
+    this.#index = deps.log.snapshots.latest?.meta.index ?? 0;
+  }
+
+  has(index: Index): boolean {
+    if (index <= this.#index) return true;
+    const { core, effectsExchange } = this.#deps;
+    return (effectsExchange.agreed.get(this.#leaders.get(core.termAt(index)) ?? 0) ?? 0) >= index;
+  }
+
+  applied(index: Index): void {
+    const { core } = this.#deps;
+    if (core.role === 'leader' && index > core.termStartIndex) this.#index = index;
+    if (core.term === this.#term || core.leader === 0) return;
+    this.#term = core.term;
+    setNewest(this.#leaders, core.term, core.leader, MAX_TERMS);
+  }
+
+  /** Called when `peer` has had the same sum at `index`. A leader that is at its first entry has answered nothing yet. */
+  agreed(peer: NodeId, index: Index): void {
+    const { core } = this.#deps;
+    if (peer === core.leader && index > this.#index && core.termAt(index - 1) === core.term)
+      this.#index = index;
+  }
+}
