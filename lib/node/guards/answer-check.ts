@@ -360,8 +360,12 @@ export class AnswerCheck {
         // A node replays what it has answered before it connects, so its first word is final.
         if (difference !== null && isContradiction(difference.answeredBy)) this.#learn(id, difference);
         dispute.awaited!.delete(id);
-      } else if (difference !== null) dispute.difference = difference;
-      else if (gap === 'abstains' || hasApplied) this.#differing.delete(peer);
+      } else if (difference !== null) {
+        // The peer has run the entry again, with a third result.
+        const { index, outcome } = dispute.difference!;
+        if (difference.index === index && difference.outcome !== outcome) dispute.isOfMachine = true;
+        dispute.difference = difference;
+      } else if (gap === 'abstains' || hasApplied) this.#differing.delete(peer);
       this.#judge(peer, dispute);
       wake();
     };

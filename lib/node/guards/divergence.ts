@@ -68,7 +68,7 @@ export const advice = {
     `this node and node ${peer} differ, and only node ${awaited.join(' or ')} can tell what clients were told, so this node ` +
     `serves nothing. Nothing was deleted. Start node ${awaited.join(' and ')} with the code that it ran. If it is lost for ` +
     `good, choose the history that is to stay: stop each node that has the other, remove its ${directory}, and start it with ` +
-    'the code of the chosen one. If all have the same code, a command uses a clock or random numbers: remove the lost member',
+    'the code of the chosen one',
 
   betweenVersions: (peer: NodeId): string =>
     `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +

@@ -111,6 +111,13 @@ class Cluster {
     }
   }
 
+  async startWithoutAnswers(code: Code, node: SimNode): Promise<void> {
+    await this.stop(node);
+    const { answers } = node.storage;
+    for (const name of answers.readdir('/answers')) answers.unlink(`/answers/${name}`);
+    await this.start(code, node);
+  }
+
   /** Starts the nodes that stop, as a supervisor does, until all run. */
   async supervise(code: Code): Promise<void> {
     for (let i = 0; i < 2 || (i < 5 && this.errors.size > 0); i++)
@@ -328,11 +335,7 @@ t.test('two nodes that differ serve nothing until the leader that answered retur
 t.test('if that leader is lost for good, an operator chooses', async (t) => {
   for (const keepsOdd of [true, false]) {
     const [cluster, , same, odd] = await unknownTruth(1);
-    const other = keepsOdd ? same : odd;
-    await cluster.stop(other);
-    const { answers } = other.storage;
-    for (const name of answers.readdir('/answers')) answers.unlink(`/answers/${name}`);
-    await cluster.start(keepsOdd ? WITHOUT_VERSION : OLD, other);
+    await cluster.startWithoutAnswers(keepsOdd ? WITHOUT_VERSION : OLD, keepsOdd ? same : odd);
     const balance = keepsOdd ? 70 : 20;
     t.equal(await cluster.send(['add', 70]), balance);
     await cluster.simulation.run(200);
@@ -400,15 +403,20 @@ t.test('a machine with a clock keeps serving when its leader dies', async (t) =>
   t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
 });
 
-t.test('if it dies right after the first such command, its removal ends the pause', async (t) => {
-  const cluster = new Cluster(withClock());
-  const [leader] = await cluster.roles();
-  await cluster.answerAndDie(leader, ['stamp']);
-  await cluster.simulation.run(1500);
-  t.equal(await cluster.send(['stamp']), 'TIMEOUT');
-  t.type(await cluster.done(cluster.simulation.client().admin.remove(leader.id)), 'object');
-  await cluster.simulation.run(1000);
-  t.strictSame([await cluster.send(['stamp']), [...cluster.errors.values()].map(String)], ['done', []]);
+t.test('if it dies right after the first such command, the same advice ends the pause', async (t) => {
+  for (const restarted of [0, 1]) {
+    const code = withClock();
+    const cluster = new Cluster(code);
+    const [leader, ...others] = await cluster.roles();
+    await cluster.answerAndDie(leader, ['stamp']);
+    await cluster.simulation.run(1500);
+    t.equal(await cluster.send(['stamp']), 'TIMEOUT');
+    await cluster.startWithoutAnswers(code, others[restarted]!);
+    for (let i = 0; i < 2; i++) {
+      t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
+      await cluster.simulation.run(500);
+    }
+  }
 });
 
 t.test('nodes that all close right after an answer, and start with other code, keep it', async (t) => {
