@@ -346,6 +346,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   async #resign(): Promise<void> {
     await this.services.leave();
     await this.leadership.resign();
+    // A node that has agreed with this one's last sum can stand in for it while it is down.
+    if (this.answers.isOfUser) this.reportSender.send();
     // After its last snapshot, this node could no longer show what it has answered, and other code might outvote it.
     const limits = { deadlineMs: this.loop.now + this.options.electionTimeoutMs };
     if (!this.answers.isConfirmed)
