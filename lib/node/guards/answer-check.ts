@@ -32,7 +32,17 @@ const FETCHING = "this node's state differs from what clients were told, so it f
 
 export interface AnswerCheckDeps extends Pick<
   CommonDeps,
-  'id' | 'core' | 'log' | 'state' | 'registry' | 'reports' | 'connected' | 'options' | 'logger' | 'failed' | 'wake'
+  | 'id'
+  | 'core'
+  | 'log'
+  | 'state'
+  | 'registry'
+  | 'reports'
+  | 'connected'
+  | 'options'
+  | 'logger'
+  | 'failed'
+  | 'wake'
 > {
   readonly effectsExchange: Pick<
     EffectsExchange,
@@ -160,7 +170,8 @@ export class AnswerCheck {
     // A peer that is slow to answer must not hold up the leader, which is nearly always right.
     const mayWait = this.#isCatchingUp || this.#deps.core.role !== 'leader';
     return this.#someDispute(
-      (dispute) => (dispute.difference === undefined && mayWait) || dispute.others === null || isPaused(dispute),
+      (dispute) =>
+        (dispute.difference === undefined && mayWait) || dispute.others === null || isPaused(dispute),
     );
   }
 
@@ -236,7 +247,8 @@ export class AnswerCheck {
     return members.map(({ id }) => {
       const dispute = this.#differing.get(id)!;
       const { report, difference, isOfMachine = false } = dispute;
-      if (isPaused(dispute)) return problem('node', 'ANSWERS_DIFFER', this.#whyPaused(id, dispute), { peer: id });
+      if (isPaused(dispute))
+        return problem('node', 'ANSWERS_DIFFER', this.#whyPaused(id, dispute), { peer: id });
       const cause = isOfMachine ? advice.allDiffer() : 'one of the two is faulty';
       const text = `the answers of this node and of node ${id} differ at entry ${report.checkIndex}: ${cause}`;
       return warning('peer', 'ANSWERS_DIFFER', text + detailOf(difference), { peer: id });
@@ -294,7 +306,12 @@ export class AnswerCheck {
 
   handleQuestion(from: NodeId, question: EffectsQuestion): void {
     if (this.isWrong && question.isWitness === true) return;
-    const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong, this.#standingOf);
+    const difference = this.#deps.effectsExchange.handleQuestion(
+      from,
+      question,
+      this.isWrong,
+      this.#standingOf,
+    );
     if (difference?.answeredBy === 'own') this.#corrected.add(from);
     if (difference === null) return;
     if (question.isWitness === true) this.#heed(from, question.answerer ?? from, difference);

@@ -82,7 +82,12 @@ export class EffectsExchange {
     const answered = run.filter(({ isAnswered }) => isAnswered).map(({ index }) => index);
     this.#send(
       peer,
-      encodeEffectsQuestion({ first: run[0]!.index, digests: run.map(({ digest }) => digest), answered, isPaused }),
+      encodeEffectsQuestion({
+        first: run[0]!.index,
+        digests: run.map(({ digest }) => digest),
+        answered,
+        isPaused,
+      }),
     );
   }
 
@@ -171,7 +176,14 @@ export class EffectsExchange {
     const text = own && firstDifference(this.#deps.state.effects!.changesOf(own), changes, index);
     if (text) {
       const answeredBy = whoHasAnswered(own.isAnswered || answer.askerHasAnswered === true, otherHasAnswered);
-      return { index, digest, outcome: changes.map((change) => change.digest).join(), text, answeredBy, standing };
+      return {
+        index,
+        digest,
+        outcome: changes.map((change) => change.digest).join(),
+        text,
+        answeredBy,
+        standing,
+      };
     }
     const answeredBy = whoHasAnswered(this.#hasAnsweredSince(peer), otherHasAnswered);
     // Both may have led since, and have answered only entries on which they agree.

@@ -241,3 +241,50 @@ t.test('a job is acknowledged also when its transaction is a repeat', async (t) 
   t.match(await queue.status(), { waiting: 0, taken: 0, failed: 0 });
   t.equal(await client.counter('paid').get(), 1);
 });
+
+t.test('a transaction whose key an inner one has used does not drop its changes in silence', async (t) => {
+  const options = { idempotencyKey: 'shared' };
+  const outer = async (tx: Transaction): Promise<void> => {
+    await client.transaction((inner) => inner.counter('shared').add(1), options);
+    tx.counter('shared').add(10);
+  };
+  for (let i = 0; i < 2; i++)
+    await t.rejects(client.transaction(outer, options), { code: 'KEY_REUSED', message: /inside/ });
+  t.equal(await client.counter('shared').get(), 1);
+
+  let release!: () => void;
+  const released = new Promise<void>((resolve) => (release = resolve));
+  const pay = (ready: unknown): Promise<string> =>
+    client.transaction(async (tx) => (await ready, tx.counter('twice').add(1), 'paid'), {
+      idempotencyKey: 'twice',
+    });
+  const slow = pay(released);
+  await pay(null);
+  release();
+  t.strictSame([await slow, await client.counter('twice').get()], ['paid', 1], 'a repeat may overtake');
+});
+
+t.test('a generator function, and a promise in a value, are refused with a code', async (t) => {
+  const refusal = { name: 'TypeError', code: 'BAD_OPTION', outcome: 'not_applied' };
+  const generators = [
+    function* (tx: Transaction) {
+      yield tx.counter('never').add();
+    },
+    async function* (tx: Transaction) {
+      yield tx.counter('never').add(await tx.counter('never').get());
+    },
+  ];
+  for (const work of generators) await t.rejects(client.transaction<unknown>(work), refusal);
+  const value = { later: Promise.resolve(1) };
+  const uses: ((tx: Transaction) => unknown)[] = [
+    (tx) => tx.map('never').put('a', value),
+    (tx) => tx.stack('never').push(value),
+    (tx) => tx.queue('never').push(value),
+    () => value,
+  ];
+  for (const work of uses)
+    await t.rejects(client.transaction(work, { idempotencyKey: 'never' }), {
+      ...refusal,
+      message: /await it/,
+    });
+});

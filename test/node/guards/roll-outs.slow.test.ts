@@ -305,10 +305,9 @@ async function unknownTruth(seed: number): Promise<[Cluster, leader: SimNode, sa
 }
 
 t.test('two nodes that differ serve nothing until the leader that answered returns', async (t) => {
-  const oddLeads = new Set<boolean>();
   for (const seed of [1, 2, 3, 4]) {
     const [cluster, leader, same, odd] = await unknownTruth(seed);
-    oddLeads.add(cluster.simulation.leader === odd);
+    await cluster.lead(seed % 2 === 0 ? odd : same);
     t.strictSame(await cluster.balances(), ['none', 'none']);
     for (const { raft, storage } of [same, odd]) {
       t.match(
@@ -329,7 +328,6 @@ t.test('two nodes that differ serve nothing until the leader that answered retur
     await cluster.simulation.run(200);
     t.strictSame([await cluster.balances(), cluster.errors.size], [[20, 20, 20], 0]);
   }
-  t.equal(oddLeads.size, 2, 'whichever of them leads');
 });
 
 t.test('if that leader is lost for good, an operator chooses', async (t) => {
@@ -343,43 +341,50 @@ t.test('if that leader is lost for good, an operator chooses', async (t) => {
   }
 });
 
-t.test('a node that has missed the entry does not take the state of a leader that may be wrong', async (t) => {
-  const cluster = new Cluster(OLD);
-  const [leader, odd, behind] = await cluster.roles();
-  await cluster.replace(WITHOUT_VERSION, odd);
-  await cluster.stop(behind);
-  t.equal(await cluster.answerAndDie(leader, ['add', -50]), -50);
-  await cluster.start(OLD, behind);
-  t.strictSame(await cluster.balances(), ['none', 'none']);
-  await cluster.start(OLD, leader);
-  await cluster.supervise(OLD);
-  t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
-});
+t.test(
+  'a node that has missed the entry does not take the state of a leader that may be wrong',
+  async (t) => {
+    const cluster = new Cluster(OLD);
+    const [leader, odd, behind] = await cluster.roles();
+    await cluster.replace(WITHOUT_VERSION, odd);
+    await cluster.stop(behind);
+    t.equal(await cluster.answerAndDie(leader, ['add', -50]), -50);
+    await cluster.start(OLD, behind);
+    t.strictSame(await cluster.balances(), ['none', 'none']);
+    await cluster.start(OLD, leader);
+    await cluster.supervise(OLD);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
+  },
+);
 
 t.test('a new leader that differs takes the state of a node that had agreed with the old one', async (t) => {
   let hasLed = false;
   for (let seed = 1; seed < 9 && !hasLed; seed++) {
-  const cluster = new Cluster(OLD, seed);
-  const { simulation } = cluster;
-  const [leader, witness, behind] = await cluster.roles();
-  // It stores the entry, but does not hear of its commit.
-  const index = leader.core.lastIndex + 1;
-  const answer = simulation.client().send(['add', -50]);
-  await simulation.until('it has the entry', () => (leader.core.progressOf(behind.id)?.match ?? 0) >= index, 1000);
-  behind.crash(false);
-  t.equal(await cluster.done(answer), -50);
-  await simulation.run(500);
-  leader.crash(false);
-  // Both ask for votes when they meet.
-  simulation.network.cut(witness.id, behind.id);
-  await cluster.start(WITHOUT_VERSION, behind);
-  simulation.network.heal();
-  await simulation.until('a leader', () => Boolean(simulation.leader), 3000);
-  hasLed = simulation.leader === behind;
-  await simulation.run(2000);
-  t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50], 0]);
-}
-t.ok(hasLed);
+    const cluster = new Cluster(OLD, seed);
+    const { simulation } = cluster;
+    const [leader, witness, behind] = await cluster.roles();
+    // It stores the entry, but does not hear of its commit.
+    const index = leader.core.lastIndex + 1;
+    const answer = simulation.client().send(['add', -50]);
+    await simulation.until(
+      'it has the entry',
+      () => (leader.core.progressOf(behind.id)?.match ?? 0) >= index,
+      1000,
+    );
+    behind.crash(false);
+    t.equal(await cluster.done(answer), -50);
+    await simulation.run(500);
+    leader.crash(false);
+    // Both ask for votes when they meet.
+    simulation.network.cut(witness.id, behind.id);
+    await cluster.start(WITHOUT_VERSION, behind);
+    simulation.network.heal();
+    await simulation.until('a leader', () => Boolean(simulation.leader), 3000);
+    hasLed = simulation.leader === behind;
+    await simulation.run(2000);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50], 0]);
+  }
+  t.ok(hasLed);
 });
 
 /** Stores another value on each node and each time, as a command does that reads a clock. */

@@ -136,7 +136,7 @@ export class Attempt {
 
   /** Encodes a value now, because the function may change the object afterwards. */
   encode(value: unknown): Uint8Array {
-    const bytes = encodeValue(value);
+    const bytes = encodeArgument(value);
     this.#valueBytes += bytes.length;
     if (this.#valueBytes <= Limits.maxFrameBytes) return bytes;
     throw new CordwoodError('TOO_LARGE', 'a transaction writes at most 4 MiB: split it into several');
@@ -325,4 +325,13 @@ function tooManySteps(): CordwoodError {
     'LIMIT',
     `a transaction that writes has at most ${MAX_STEPS} reads and changes: split it into several`,
   );
+}
+
+/** Like `encodeValue`, but the error for a value without an encoding has a `code`. */
+export function encodeArgument(value: unknown): Uint8Array {
+  try {
+    return encodeValue(value);
+  } catch (error) {
+    throw error instanceof TypeError || error instanceof RangeError ? badArgument(error) : error;
+  }
 }

@@ -1,13 +1,13 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
-import { encodeValue, writeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { writeArrayHeader, writeBool, writeNil } from '../../../bytes/msgpack-in-place.ts';
 import type { Decode } from '../../../client/calls/call.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
 import { MAX_RESULT_BYTES, TransactionOp } from '../operations.ts';
-import type { Attempt } from './attempt.ts';
+import { type Attempt, encodeArgument } from './attempt.ts';
 import { isRepeat, type Origin } from './origin.ts';
 import { assertWhole, hasNewSteps, readRefusal, type Step, writeSteps } from './steps.ts';
 
@@ -120,7 +120,7 @@ function send(
 }
 
 function encodeResult(result: unknown): Uint8Array | undefined {
-  const bytes = result === undefined ? undefined : encodeValue(result);
+  const bytes = result === undefined ? undefined : encodeArgument(result);
   if (bytes === undefined || bytes.length <= MAX_RESULT_BYTES) return bytes;
   throw badArgument(new RangeError('the result of a transaction with an idempotency key has at most 64 KiB'));
 }

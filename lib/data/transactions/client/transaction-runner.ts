@@ -1,4 +1,5 @@
-import { CordwoodError } from '../../../../protocol/errors.ts';
+import { types } from 'node:util';
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { PinningCalls } from '../../../client/part-calls.ts';
 import {
   callback,
@@ -16,6 +17,7 @@ import { Attempt } from './attempt.ts';
 import { type Ending, endHold, submit } from './commit.ts';
 import { holdMsFor, SLOW_MS, tooSlowAdvice } from './hold-time.ts';
 import { fingerprintOf, hashOf, nonceOf, type Origin, targetsOf } from './origin.ts';
+import { RunningKeys } from './running-keys.ts';
 import { SideEffects } from './side-effects.ts';
 import { describe } from './steps.ts';
 import { type TimeLimit, TimeLimits } from './time-limit.ts';
@@ -69,6 +71,7 @@ export class TransactionRunner<Handle> {
   /** What is to be done in the next turn, for the functions that have ended in this one. */
   #endings: (() => void)[] = [];
   #begun = 0;
+  readonly #keys = new RunningKeys();
 
   /** `handleOf` makes what the functions get. */
   constructor(calls: PinningCalls, handleOf: (attempt: Attempt) => Handle) {
@@ -83,6 +86,10 @@ export class TransactionRunner<Handle> {
     options: TransactionOptions = NO_OPTIONS,
   ): Promise<Result> {
     if (typeof work !== 'function') checkOptions({ work }, { work: required(callback) });
+    if (types.isGeneratorFunction(work))
+      throw badArgument(
+        new TypeError('a generator function would never run as a transaction: use an async function'),
+      );
     if (options !== NO_OPTIONS) checkTransactionOptions(options);
     const calls = this.#calls;
     const { runtime } = calls;
@@ -96,6 +103,10 @@ export class TransactionRunner<Handle> {
     let ticket = 0;
     let hasTurn = false;
     let hasHold = false;
+    const use =
+      idempotencyKey === undefined
+        ? null
+        : this.#keys.begin(idempotencyKey, work, options.fingerprint !== undefined);
     try {
       const levels = idempotencyKey === undefined ? null : calls.whenLevelsKnown();
       if (levels !== null) await limit.race(levels);
@@ -103,12 +114,14 @@ export class TransactionRunner<Handle> {
         limit.assertNotOver();
         const attempt = new Attempt(this.#readers, limit, idempotencyKey !== undefined, beganMs);
         limit.attempt = attempt;
+        use?.beginAttempt();
         const ending = await this.#try(work, attempt, limit, effects);
         const mayHaveNested = this.#begun !== begun;
         const endedMs = runtime.now();
         if (effects !== undefined && effects.fault !== null) throw effects.fault;
         limit.assertNotOver();
         const isWriter = 'result' in ending && attempt.changes.length > 0;
+        if (isWriter) use?.assertNotTaken();
         const confirming = isWriter ? null : attempt.reader.confirm();
         if (confirming !== null) await limit.race(confirming);
         const { lost, isMixed } = attempt.reader;
@@ -134,7 +147,10 @@ export class TransactionRunner<Handle> {
           verdict = await submit(calls, attempt, ending, terms);
           hasHold = 'stale' in verdict && !verdict.isReserved;
         }
-        if ('result' in verdict) return verdict.result as Result;
+        if ('result' in verdict) {
+          use?.committed();
+          return verdict.result as Result;
+        }
         if ('thrown' in verdict) throw verdict.thrown;
         hasTurn = ticket !== 0 && isWriter && !verdict.isReserved;
         effects ??= new SideEffects(this, mayHaveNested);
@@ -157,6 +173,7 @@ export class TransactionRunner<Handle> {
       }
     } finally {
       if (hasHold) endHold(calls, ticket);
+      use?.end();
       line?.leave();
       this.#limits.end(limit);
     }
