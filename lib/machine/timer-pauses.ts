@@ -37,7 +37,7 @@ export class TimerPauses {
     this.#machine = machine;
   }
 
-  /** Says for people whose timers stand still. */
+  /** Names the owners of paused timers, for messages. */
   get owners(): string[] {
     if (this.allUntilMs > 0) return ['all data'];
     const { parts } = this;

@@ -31,6 +31,7 @@ export interface TreeMemory {
  */
 export class TreeContent implements PoolContent {
   readonly #memory: TreeMemory;
+  #searches = 0;
 
   constructor(memory: TreeMemory) {
     this.#memory = memory;
@@ -62,6 +63,7 @@ export class TreeContent implements PoolContent {
     const view = views.open();
     const roots = maps.map(({ tree }) => rootOf(tree));
     const unseen = pool.inventory();
+    const number = ++this.#searches;
     const visit = (slab: Slab, placeOf: () => Place): void => {
       if (slab < unseen.length) unseen.set(slab, UNUSED_NUMBER);
       if (left.delete(slab)) found(slab, placeOf());
@@ -76,7 +78,8 @@ export class TreeContent implements PoolContent {
             isWhole &&= isRead;
             yield;
           }
-      for (let slab = 0; isWhole && slab < unseen.length; slab++) {
+      // A later search has the same slabs in its inventory, and would free them a second time.
+      for (let slab = 0; isWhole && number === this.#searches && slab < unseen.length; slab++) {
         if (unseen.get(slab) !== UNUSED_NUMBER) pool.deferFree(slab);
         if (slab % (STEP_PAGES * STEP_PAGES) === 0) yield;
       }

@@ -5,13 +5,12 @@ import type { OperationRequest } from '../../operations/operation-request.ts';
 import { type RunOptions, runOperation } from '../../operations/run-operation.ts';
 import { Queues } from './operations.ts';
 
-const OF_MANY_JOBS = new Set(['discard', 'retry', 'promote']);
 /** Nodes of earlier versions cannot find a job, and some users may not. Their commands work as they did. */
 const CANNOT_TELL = new Set(['NOT_FOUND', 'UNSUPPORTED', 'UNAUTHORIZED', 'BAD_COMMAND', 'BAD_OPTION']);
 
 /**
  * Beside `--group` and `--reason`, `--key` looks like a filter, but it is an idempotency key. `queue discard mail --key ann`
- * would remove the failed jobs of everybody.
+ * would remove the failed jobs of everybody. `retry` and `promote` lose nothing, and keep working for scripts that mean it.
  */
 export async function mistakenKey(
   client: Client,
@@ -19,7 +18,7 @@ export async function mistakenKey(
   key: string,
   call: RunOptions,
 ): Promise<string | null> {
-  if (!OF_MANY_JOBS.has(operation.name) || id !== undefined) return null;
+  if (operation.name !== 'discard' || id !== undefined) return null;
   const asked = { operation: Queues.find, fields: { name, key, limit: 1 } };
   const found = await runOperation(client, asked, call).catch((error: unknown) => {
     if (CordwoodError.is(error) && CANNOT_TELL.has(error.code)) return null;
@@ -27,5 +26,5 @@ export async function mistakenKey(
   });
   const job = (found?.['jobs'] as Result[] | undefined)?.[0];
   if (job === undefined) return null;
-  return `--key is an idempotency key and chooses no job. To ${operation.name} the job that has this key, give its id, ${job['id'] as number}; otherwise write --idempotency-key`;
+  return `--key is an idempotency key and chooses no job. To discard the job that has this key, give its id, ${job['id'] as number}; otherwise write --idempotency-key`;
 }

@@ -31,6 +31,9 @@ export interface DiscardDeps extends Pick<
   };
 }
 
+const PARTLY_READABLE =
+  'other members may be able to read some of them: transfer the leadership to each in turn and try again, or restore a backup';
+
 /** On the leader: gives up the pages of keys that no member can read, so that these keys can be used again. */
 export async function discardLost(
   deps: DiscardDeps,
@@ -58,8 +61,9 @@ export async function discardLost(
     throw new CordwoodError('UNREACHABLE', `node ${down.id} may have a copy: start it, or remove it`);
   const [discarded, left]: [string[], string[]] = [[], []];
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
-  for (const { store, place } of pageRepair.lost()) {
+  for (const { store, place, mayBePartial } of pageRepair.lost()) {
     if (place.span !== null) left.push(`${describePlace(store, place)}: overwrite or remove it`);
+    else if (mayBePartial) left.push(`${describePlace(store, place)}: ${PARTLY_READABLE}`);
     else if (byStore.has(store.name)) byStore.get(store.name)!.places.push(place);
     else byStore.set(store.name, { store, places: [place] });
   }

@@ -25,6 +25,13 @@ export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'stat
   readonly snapshots: { readonly counts: { readonly running: boolean }; renewPages(through?: Index): void };
 }
 
+export interface LostPage {
+  readonly store: Store;
+  readonly place: Place;
+  /** Whether other members may be able to read much of what it holds. */
+  readonly mayBePartial: boolean;
+}
+
 interface Search {
   readonly steps: Generator<void, boolean, undefined>;
   readonly jobs: readonly PageJob[];
@@ -83,13 +90,15 @@ export class PageFetch {
     return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
   }
 
-  /** Returns the pages whose place is known, and that all other members have said they cannot read either. */
-  lost(): { readonly store: Store; readonly place: Place }[] {
-    return [...this.#jobs.values()].flatMap(({ page, place, store }) =>
-      place !== null && store && this.#deps.state.pager.bad.has(page) && this.isLackedBy(page)
-        ? { store, place }
-        : [],
-    );
+  /** Returns the pages whose place is known, and that no other member can supply in full. */
+  lost(): LostPage[] {
+    return [...this.#jobs.values()].flatMap(({ page, place, rest, store }) => {
+      if (place === null || !store || !this.#deps.state.pager.bad.has(page) || !this.isLackedBy(page)) return [];
+      const isSupplied = rest !== null && Buffer.compare(rest.key, place.key) !== 0;
+      // Peers are asked no further than the first key that they lack. The gap of a backup is the same on all of them.
+      const isUnasked = place.height > 0 && this.#questions.peers.length > 0 && page.file.number !== 0;
+      return { store, place, mayBePartial: isSupplied || isUnasked };
+    });
   }
 
   handle(peer: NodeId, answer: RepairAnswer): void {

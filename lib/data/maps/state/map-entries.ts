@@ -154,7 +154,7 @@ export class MapEntries {
  */
 const LARGE_MAPS_BYTES = 8 << 20;
 const CLEARED_PAGE_BYTES = 32 << 10;
-/** That much is in about so many leaves. */
+/** About how many leaves hold that much. */
 const CLEARED_LEAVES = 14;
 
 /** Returns copies of the first keys of `range`, `most` of them unless the step `isBrief`, and whether more may follow. */

@@ -113,7 +113,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   failure: { readonly error: unknown } | undefined;
   /** @internal Whether something listened when its signal aborted. */
   hasPassedStopOn = false;
-  /** @internal Whether a report on it is under way. Without meaning once it is settled. */
+  /** @internal Whether a report on it is under way. Meaningless once it is settled. */
   isReporting = false;
   readonly #origin: JobOrigin;
   #leaseMs: number;
