@@ -93,7 +93,8 @@ export class PageFetch {
   /** Returns the pages whose place is known, and that no other member can supply in full. */
   lost(): LostPage[] {
     return [...this.#jobs.values()].flatMap(({ page, place, rest, store }) => {
-      if (place === null || !store || !this.#deps.state.pager.bad.has(page) || !this.isLackedBy(page)) return [];
+      if (place === null || !store || !this.#deps.state.pager.bad.has(page) || !this.isLackedBy(page))
+        return [];
       const isSupplied = rest !== null && Buffer.compare(rest.key, place.key) !== 0;
       // Peers are asked no further than the first key that they lack. The gap of a backup is the same on all of them.
       const isUnasked = place.height > 0 && this.#questions.peers.length > 0 && page.file.number !== 0;
