@@ -9,7 +9,7 @@ import { MapOp, Maps } from '../maps/operations.ts';
 import { readableEntries } from '../maps/readable-entries.ts';
 import { queueCopy } from '../queues/copy.ts';
 import { Queues } from '../queues/operations.ts';
-import { type Head, idInList, listPrefix, RUN_STATES, RunKeys, storeName, REMOVING } from './layout.ts';
+import { awaitsChild, type Head, idInList, listPrefix, rejoinKey, RUN_STATES, RunKeys, type StepRecord, storeName, REMOVING, type UpkeepJob, upkeepName } from './layout.ts';
 
 /** Returns how a map or a queue with the runs of a workflow is copied; undefined for any other. */
 export function workflowCopy(kind: string, name: string): DataCopy | undefined {
@@ -49,7 +49,11 @@ const runs: DataCopy = {
       yield { body, items: 1, kept: ({ status }) => Number(status === Status.conflict) };
     }
     const all = entries((what) => onGap(`${what}, and with that the whole run`));
-    for (const entry of inOrderOfArrival(source, name, all)) if (!isHead(entry)) yield* put(entry);
+    let hasParents = false;
+    for (const entry of inOrderOfArrival(source, name, all)) {
+      hasParents ||= waitingParent(entry) !== undefined;
+      if (!isHead(entry)) yield* put(entry);
+    }
     let waits = true;
     for (const entry of entries(ignore)) {
       if (!isHead(entry)) continue;
@@ -57,8 +61,29 @@ const runs: DataCopy = {
         yield { ...step, waits };
       waits = false;
     }
+    if (hasParents && as.startsWith(storeName(''))) yield* rejoins(as, entries(ignore));
   },
 };
+
+/** Returns the id of the run if this is the record of a step that waits for a child. */
+function waitingParent({ key, value }: Result): string | undefined {
+  const [, id] = /^run\/(\P{Cc}+)\p{Cc}step\/\d+\/child\//u.exec(key as string) ?? [];
+  return id !== undefined && awaitsChild(decodeValue(value as Uint8Array) as StepRecord) ? id : undefined;
+}
+
+/** Lets the workers look at the children of these runs, which may have ended since the backup. That is harmless for a live run. */
+function* rejoins(map: string, entries: Iterable<Result>): Generator<CopyStep> {
+  const name = upkeepName(map.slice(storeName('').length));
+  let last: string | undefined;
+  for (const entry of entries) {
+    const run = waitingParent(entry);
+    if (run === undefined || run === last) continue;
+    const value = encodeValue({ task: 'rejoin', run } satisfies UpkeepJob);
+    const body = encoded(Queues.push, { name, value, key: rejoinKey(run), debounce: true });
+    yield { body, items: 0, waits: last === undefined };
+    last = run;
+  }
+}
 
 /**
  * A failed job stands for the run that has its id, and it gets a new one. Workers would take it for a job that has crashed

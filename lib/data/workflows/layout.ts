@@ -173,6 +173,10 @@ export function hasFailed({ state }: StepRecord): boolean {
   return state === 'failed' || state === 'timedOut';
 }
 
+export function awaitsChild({ child, order }: StepRecord): boolean {
+  return child !== undefined && order === undefined;
+}
+
 /** An event, or news for the step at a place: the end of its child, or the order to make its next attempt now. */
 export interface Message {
   readonly event?: string | undefined;
@@ -202,6 +206,8 @@ export type UpkeepJob =
     }
   /** Calls `onFailed`. It has all that this gets, because the run may be retried or removed before. */
   | { readonly task: 'report'; readonly run: string; readonly info: RunInfo }
+  /** Gives a run that has been restored the ends of its children. */
+  | { readonly task: 'rejoin'; readonly run: string }
   /** Gives a job to each run that has lost its own. `after` is a key of the lists. */
   | { readonly task: 'mend'; readonly after?: string | undefined }
   /** Wakes all runs, because new code may not wait for what they do. */
@@ -210,6 +216,10 @@ export type UpkeepJob =
 /** The key of a run's `close` or `expire`. */
 export function upkeepKey(id: string): string {
   return `run/${id}`;
+}
+
+export function rejoinKey(id: string): string {
+  return `rejoin/${id}`;
 }
 
 export const WAKE_KEY = 'wake';

@@ -286,6 +286,36 @@ await t.test('a merge restores the runs of a workflow whole, and leaves live one
   t.match(await into('--workflow', 'none'), { code: 1, stderr: /the backup has no workflow none/ });
 });
 
+await t.test('a restored parent hears of children that have ended since, or are gone', async (t) => {
+  const family = Client.local(node, { namespace: 'family' });
+  const child = family.workflow('child', (run) => run.waitFor('go'));
+  const parent = family.workflow('parent', (run, id: string) => run.child('child', child, null, { id }));
+  const errors: string[] = [];
+  const onError = (error: unknown): void => void errors.push(String(error));
+  const working = Promise.all([child.work({ onError }), parent.work({ onError })]);
+  t.teardown(() => family.close().then(() => working));
+  const ids = ['done', 'cancelled', 'gone'];
+  for (const id of ids) await parent.start(id, { id });
+  for (const id of ids) await until('the child', async () => (await child.get(id)) !== undefined);
+  const to = node.status().commitIndex;
+
+  await child.send('done', 'go', 1);
+  await parent.result('done');
+  for (const id of ids) await parent.delete(id);
+  await child.delete('gone');
+  await until('the backup', () => node.metrics().backup!.shippedIndex >= to);
+  const restore = (name: string): Promise<CommandResult> =>
+    into('--to', String(to), '--namespace', 'family', '--workflow', name, '--merge');
+  t.match(await restore('parent'), { code: 0 });
+  t.equal(await parent.result('done'), 1);
+  await t.rejects(parent.result('cancelled'), { code: 'RUN_FAILED', message: /"child" was cancelled/ });
+  await until('the report', () => errors.some((text) => text.includes('without its child, the run "gone"')));
+
+  t.match(await restore('child'), { code: 0 });
+  await child.send('gone', 'go', 2);
+  t.equal(await parent.result('gone'), 2);
+});
+
 await t.test('a token that is confined restores into its namespace', async (t) => {
   const [auth, tokenFile, token] = [`${dir}/auth.json`, `${dir}/token`, newToken('app').token];
   const tokens = [digestOf(token)];

@@ -7,6 +7,7 @@ import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
 import { describeRun } from '../errors.ts';
 import {
+  awaitsChild,
   hasFailed,
   type Head,
   listKey,
@@ -159,7 +160,7 @@ export async function cancelChildren(store: RunStore, id: string, head: Head): P
   const prefix = `${steps}${head.round ?? 0}/child/`;
   for (let after: string | undefined, more = true; more;) {
     const page = await store.page<StepRecord>(prefix, after, AT_ONCE);
-    const open = page.entries.filter(({ value }) => value.order === undefined && value.child !== undefined);
+    const open = page.entries.filter(({ value }) => awaitsChild(value));
     await Promise.all(
       open.map(({ key, value: { child } }) => {
         const parent = { workflow: store.workflow, id, nonce: head.nonce, place: key.slice(steps.length) };

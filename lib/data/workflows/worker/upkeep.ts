@@ -26,6 +26,7 @@ import type { WorkerContext } from './context.ts';
 import { wakeRuns } from './deployments.ts';
 import { RunLost } from './journal.ts';
 import { mendRuns } from './lost-jobs.ts';
+import { rejoinChildren } from './restored-parents.ts';
 import { failRun } from './run-job.ts';
 
 /* What the workers of a workflow do besides carrying out its code. */
@@ -84,6 +85,10 @@ async function carryOut(context: WorkerContext, job: Job<UpkeepJob>): Promise<vo
       return mendRuns(context, job, value.after);
     case 'report':
       return report(context, job, value.info);
+    case 'rejoin': {
+      const error = await rejoinChildren(context.store, value.run);
+      return error && postpone(context, job, error, REPORT_AGAIN_MS);
+    }
     case 'close':
     case 'expire': {
       const [entry] = (await context.store.page<Head>(new RunKeys(value.run).head, undefined, 1)).entries;

@@ -1,0 +1,53 @@
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { isChildOf, RunEdit } from '../client/run-edit.ts';
+import type { RunStore } from '../client/run-store.ts';
+import { describeRun } from '../errors.ts';
+import { awaitsChild, RunKeys, type StepRecord } from '../layout.ts';
+
+/* A child tells its parent of its end only once. A parent that is restored to an earlier time would wait for that forever. */
+
+const AT_ONCE = 100;
+
+/** Gives a run the ends of the children that it waits for. Resolves to an error if one of them is gone. */
+export async function rejoinChildren(store: RunStore, id: string): Promise<CordwoodError | undefined> {
+  const keys = new RunKeys(id);
+  const { head } = await store.head(id, keys);
+  if (head === undefined) return undefined;
+  const prefix = `${keys.steps}${head.round ?? 0}/child/`;
+  let missing: StepRecord['child'];
+  for (let after: string | undefined, more = true; more;) {
+    const page = await store.page<StepRecord>(prefix, after, AT_ONCE);
+    const open = page.entries.filter(({ value }) => awaitsChild(value));
+    const gone = await Promise.all(open.map(({ key }) => rejoin(store, id, key.slice(keys.steps.length))));
+    missing ??= gone.find((child) => child !== undefined);
+    [after, more] = [page.entries.at(-1)?.key, page.more];
+  }
+  // Starting it again would repeat finished steps, and its own restore may be under way.
+  return (
+    missing &&
+    new CordwoodError(
+      'NOT_FOUND',
+      `it was restored without its child, ${describeRun(missing.workflow, missing.id)}, and waits for that: ` +
+        'restore that workflow too, or cancel this run',
+    )
+  );
+}
+
+/** Resolves to the child at this place if that will never answer. */
+function rejoin(store: RunStore, id: string, place: string): Promise<StepRecord['child']> {
+  return store.commit(async (attempt) => {
+    const edit = new RunEdit(attempt, store.workflow, id);
+    const [head, record, message] = await Promise.all([
+      edit.readHead(),
+      edit.map.get(edit.keys.steps + place) as Promise<StepRecord | undefined>,
+      edit.map.get(`${edit.keys.inbox}child/${place}`),
+    ]);
+    if (head?.state !== 'running' && head?.state !== 'failed') return undefined;
+    if (record === undefined || !awaitsChild(record) || message !== undefined) return undefined;
+    const child = new RunEdit(attempt, record.child!.workflow, record.child!.id);
+    const own = await child.readAnyHead();
+    if (!isChildOf(own, { workflow: store.workflow, id, nonce: head.nonce, place })) return record.child;
+    if (own!.state !== 'running') await child.tellParent(own!);
+    return undefined;
+  });
+}
