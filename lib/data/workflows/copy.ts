@@ -9,7 +9,20 @@ import { MapOp, Maps } from '../maps/operations.ts';
 import { readableEntries } from '../maps/readable-entries.ts';
 import { queueCopy } from '../queues/copy.ts';
 import { Queues } from '../queues/operations.ts';
-import { awaitsChild, type Head, idInList, listPrefix, rejoinKey, RUN_STATES, RunKeys, type StepRecord, storeName, REMOVING, type UpkeepJob, upkeepName } from './layout.ts';
+import {
+  awaitsChild,
+  type Head,
+  idInList,
+  listPrefix,
+  rejoinKey,
+  RUN_STATES,
+  RunKeys,
+  type StepRecord,
+  storeName,
+  REMOVING,
+  type UpkeepJob,
+  upkeepName,
+} from './layout.ts';
 
 /** Returns how a map or a queue with the runs of a workflow is copied; undefined for any other. */
 export function workflowCopy(kind: string, name: string): DataCopy | undefined {

@@ -37,6 +37,18 @@ t.test('cancelling reaches the running step, the children and those who wait', a
   t.strictSame(errors.flat(), []);
 });
 
+t.test('cancelling reaches children and grandchildren while their parents have no worker', async (t) => {
+  const last = client.workflow('third', (run) => run.waitFor('never'));
+  const middle = client.workflow('second', (run) => run.child('next', last, null, { id: 'c' }));
+  const first = client.workflow('first', (run) => run.child('next', middle, null, { id: 'b' }));
+  const workers = [first, middle].map((one) => working(t, one));
+  await first.start(null, { id: 'a' });
+  await until('the grandchild', async () => (await last.get('c')) !== undefined);
+  for (const worker of workers) await worker.stop();
+  await first.cancel('a');
+  t.match([await middle.get('b'), await last.get('c')], [{ state: 'cancelled' }, { state: 'cancelled' }]);
+});
+
 t.test(
   'a parent hears that its child was cancelled or deleted, and ends the children that it leaves',
   async (t) => {

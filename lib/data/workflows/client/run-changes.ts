@@ -141,7 +141,10 @@ export async function cancelRun(
   const cancel = (hasRoom: boolean): Promise<boolean> =>
     store.edit(id, (edit) => edit.cancel(store.wallNow(), hasRoom, parent), call);
   try {
-    return await cancel(true);
+    const isCancelled = await cancel(true);
+    // What the caller cannot reach, as for lack of a role, is left to the workers.
+    if (isCancelled && parent === undefined) await cancelNearest(store, id, call).catch(() => undefined);
+    return isCancelled;
   } catch (error) {
     if (!isFull(error)) throw error;
   }
@@ -156,17 +159,56 @@ export async function cancelRun(
 
 /** Cancels the children that a run has not heard from. */
 export async function cancelChildren(store: RunStore, id: string, head: Head): Promise<void> {
+  for await (const children of openChildren(store, id, head))
+    await Promise.all(children.map((child) => cancelRun(child.store, child.id, undefined, child.parent)));
+}
+
+/**
+ * Cancels the nearest descendants of a cancelled run. Its `close` job does that too, but only when its workflow has a worker,
+ * and the workers of the children would go on with their steps until then. The number is limited to keep the call short.
+ */
+async function cancelNearest(root: RunStore, rootId: string, call: TransactionOptions = {}): Promise<void> {
+  const limits = { signal: call.signal, timeoutMs: call.timeoutMs };
+  const cancelled = [{ store: root, id: rootId }];
+  let left = AT_ONCE;
+  const reach = async ({ store, id, parent }: Child): Promise<void> => {
+    if (await cancelRun(store, id, limits, parent)) cancelled.push({ store, id });
+  };
+  for (const { store, id } of cancelled) {
+    const { head } = await store.head(id, new RunKeys(id), limits);
+    if (head?.state !== 'cancelled') continue;
+    for await (const children of openChildren(store, id, head, limits)) {
+      await Promise.all(children.slice(0, left).map(reach));
+      left -= children.length;
+      if (left <= 0) return;
+    }
+  }
+}
+
+interface Child {
+  readonly store: RunStore;
+  readonly id: string;
+  readonly parent: Parent;
+}
+
+/** Yields the children that a run has not heard from, page by page. */
+export async function* openChildren(
+  store: RunStore,
+  id: string,
+  head: Head,
+  query?: QueryOptions,
+): AsyncGenerator<Child[]> {
   const { steps } = new RunKeys(id);
   const prefix = `${steps}${head.round ?? 0}/child/`;
   for (let after: string | undefined, more = true; more;) {
-    const page = await store.page<StepRecord>(prefix, after, AT_ONCE);
-    const open = page.entries.filter(({ value }) => awaitsChild(value));
-    await Promise.all(
-      open.map(({ key, value: { child } }) => {
-        const parent = { workflow: store.workflow, id, nonce: head.nonce, place: key.slice(steps.length) };
-        return cancelRun(new RunStore(store.calls, child!.workflow), child!.id, undefined, parent);
-      }),
-    );
+    const page = await store.page<StepRecord>(prefix, after, AT_ONCE, query);
+    yield page.entries
+      .filter(({ value }) => awaitsChild(value))
+      .map(({ key, value: { child } }) => ({
+        store: new RunStore(store.calls, child!.workflow),
+        id: child!.id,
+        parent: { workflow: store.workflow, id, nonce: head.nonce, place: key.slice(steps.length) },
+      }));
     [after, more] = [page.entries.at(-1)?.key, page.more];
   }
 }

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { openChildren } from '../client/run-changes.ts';
 import { isChildOf, RunEdit } from '../client/run-edit.ts';
 import type { RunStore } from '../client/run-store.ts';
 import { describeRun } from '../errors.ts';
@@ -6,21 +7,14 @@ import { awaitsChild, RunKeys, type StepRecord } from '../layout.ts';
 
 /* A child tells its parent of its end only once. A parent that is restored to an earlier time would wait for that forever. */
 
-const AT_ONCE = 100;
-
 /** Gives a run the ends of the children that it waits for. Resolves to an error if one of them is gone. */
 export async function rejoinChildren(store: RunStore, id: string): Promise<CordwoodError | undefined> {
-  const keys = new RunKeys(id);
-  const { head } = await store.head(id, keys);
+  const { head } = await store.head(id, new RunKeys(id));
   if (head === undefined) return undefined;
-  const prefix = `${keys.steps}${head.round ?? 0}/child/`;
   let missing: StepRecord['child'];
-  for (let after: string | undefined, more = true; more;) {
-    const page = await store.page<StepRecord>(prefix, after, AT_ONCE);
-    const open = page.entries.filter(({ value }) => awaitsChild(value));
-    const gone = await Promise.all(open.map(({ key }) => rejoin(store, id, key.slice(keys.steps.length))));
+  for await (const children of openChildren(store, id, head)) {
+    const gone = await Promise.all(children.map(({ parent }) => rejoin(store, id, parent.place)));
     missing ??= gone.find((child) => child !== undefined);
-    [after, more] = [page.entries.at(-1)?.key, page.more];
   }
   // Starting it again would repeat finished steps, and its own restore may be under way.
   return (
