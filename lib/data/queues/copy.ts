@@ -26,6 +26,7 @@ import { QueuePart } from './state/queue-part.ts';
 const STATES = ['failed', 'taken', 'waiting', 'delayed'];
 const LAST_ID = JOB_IDS_END - 1;
 const ASKED_AT_ONCE = 256;
+const ALREADY_THERE: CopyStep = { body: new Uint8Array(0), items: 1, adds: true };
 
 /**
  * Jobs get new ids, and those that the queue still has are left out. Those that workers had wait again, and only failed ones keep their count of attempts. Settings,
@@ -76,6 +77,15 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
       pausedGroups++;
     }
     if (pausedGroups > 0) onNote(`it has ${counted(pausedGroups, 'paused group')}, as it had then`);
+    const hasLevel = (): boolean => client.partCalls.level('queue') >= QueueLevel.attempts;
+    const stepOf = (push: Fields): CopyStep => {
+      const fields: Fields = { ...changed(push), name: as };
+      // The time of a run is no reason to end an upgrade. A failed job does that anyway.
+      const dueMs = hasLevel() || fields['failedTries'] !== undefined ? fields['dueMs'] : undefined;
+      return { body: encoded(Queues.push, { ...fields, dueMs }), items: 1, adds: true };
+    };
+    // They come last: one that found its key free would take it, and the job that has it now would be dropped.
+    const waitingForKeys: { id: number; isLive: boolean }[] = [];
     for (const state of STATES)
       for await (const { id, isLive } of compared(
         source,
@@ -85,10 +95,12 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
       )) {
         const push = unlessLost(() => part.pushOf(name, id));
         if (push instanceof UnreadablePage) onGap(`the job ${id}`);
-        else if (push !== null && isLive) yield { body: new Uint8Array(0), items: 1, adds: true };
-        else if (push !== null)
-          yield { body: encoded(Queues.push, { ...changed(push), name: as }), items: 1, adds: true };
+        else if (push?.['waitsForKey'] === true) waitingForKeys.push({ id, isLive });
+        else if (push !== null && isLive) yield ALREADY_THERE;
+        else if (push !== null) yield stepOf(push);
       }
+    for (const { id, isLive } of waitingForKeys)
+      yield isLive ? ALREADY_THERE : stepOf(part.pushOf(name, id)!);
     if (unset['maxJobs'])
       yield {
         ...setup(Queues.set, { name: as, settings: listOf({ maxJobs: unset['maxJobs'] }) }),
@@ -97,7 +109,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     for (const each of schedulesIn(runOn(source, Queues.schedules, { name }))) {
       const { name: schedule, rule, value, nextMs } = each;
       // Counted from now, a weekly job that is due in an hour would come a week late. But that is no reason to end an upgrade.
-      const keepsTimes = typeof rule === 'number' && client.partCalls.level('queue') >= QueueLevel.attempts;
+      const keepsTimes = typeof rule === 'number' && hasLevel();
       const fromMs = keepsTimes ? nextMs : undefined;
       if (!scheduled.has(schedule)) yield setup(Queues.schedule, { name: as, schedule, rule, value, fromMs });
     }

@@ -75,6 +75,10 @@ const AS_FAILED = [
   integer('failedTries', { max: MAX_TRIES, since }),
   text('reason', { min: 0, max: MAX_REASON_BYTES, since }),
 ].map((field) => optional(field));
+/** For the same: a schedule has added the job for this time; it was retried while another job had its key. */
+const AS_BEFORE = [integer('dueMs', { max: 2 ** 43, since }), flag('waitsForKey', { since })].map((field) =>
+  optional(field),
+);
 /** For the same: ids continue as in a restored cluster, because the namespace may have given higher ones before a drop. */
 const skipsIds = optional(flag('skipsIds', { since }));
 const pairs = values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE });
@@ -136,6 +140,7 @@ export const Queues: Operations<
         ...BACKOFF_OPTIONS,
         maxWaitMs,
         ...AS_FAILED,
+        ...AS_BEFORE,
       ],
       {
         inTransactions: true,

@@ -271,6 +271,14 @@ export class JobMoves {
     this.#bury(job, nowMs, reason, isSuperseded);
   }
 
+  /** Makes a job that was just pushed without its key wait for that, as it did in a backup. */
+  markRetried(job: JobCursor, nowMs: number, key: Uint8Array): void {
+    const { formerKeys } = this.#jobs;
+    formerKeys.keep(job, { ...job.editRecord().read(), key });
+    formerKeys.noteRetryable(job, key);
+    this.#revive(job, nowMs);
+  }
+
   /** Moves a failed job back to the waiting ones, with its count of attempts reset. Returns false if it is superseded. */
   retry(job: JobCursor, nowMs: number): boolean {
     job.tries = 0;

@@ -44,7 +44,9 @@ export class PushCommands {
     const fault = faultOfPush(op, command);
     if (fault !== null) return refuse(out, Status.badCommand, fault);
     let delayMs = runAtMs.isGiven ? Math.max(0, runAtMs.number - nowMs) : command.delayMs.number;
-    const sameId = key !== null && isThere ? jobs.keys.idOf(job.key.queue, key) : 0;
+    const holderId = key !== null && isThere ? jobs.keys.idOf(job.key.queue, key) : 0;
+    const isHeld = holderId > 0 && command.waitsForKey.number === 1;
+    const sameId = isHeld ? 0 : holderId;
     if (sameId > 0) {
       job.key.id = sameId;
       if (!isDebounced && !jobs.isCancelled(job.key)) return this.#join(job, command, out);
@@ -73,10 +75,12 @@ export class PushCommands {
     this.#readOptions(job, command, count);
     for (let at = value.start, i = 0; i < count; i++) {
       const next = count === 1 ? value.end : msgpackEnd(bytes, at, value.end, Limits.maxValueDepth);
-      moves.push(job, nowMs, delayMs, key, bytes, at, next);
+      moves.push(job, nowMs, delayMs, isHeld ? null : key, bytes, at, next);
       if (hasNotes) noteOptions(job, command, firstPushMs);
       at = next;
     }
+    if (isOne && command.dueMs.isGiven) job.editRecord().set(Note.dueMs, command.dueMs.number);
+    if (isHeld) moves.markRetried(job, nowMs, command.key.text);
     if (isFailed)
       moves.markFailed(
         job,
@@ -154,10 +158,12 @@ function noteOptions(
 /** Says which options of a push do not go together; null if all do. */
 export function faultOfPush(
   op: number,
-  { debounce, delayMs, key, maxWaitMs, runAtMs }: QueueCommand,
+  { debounce, delayMs, failedTries, key, maxWaitMs, runAtMs, waitsForKey }: QueueCommand,
 ): string | null {
   if (op === QueueOp.push && debounce.number === 1 && !key.isGiven) return 'A debounced job needs a key.';
   if (op === QueueOp.push && maxWaitMs.isGiven && debounce.number === 0)
     return 'Only a debounced job has a longest wait.';
+  if (op === QueueOp.push && waitsForKey.number === 1 && (debounce.number === 1 || failedTries.isGiven))
+    return 'A job that waits for its key is neither debounced nor failed.';
   return runAtMs.isGiven && delayMs.isGiven ? 'Give either a delay or a time to run at.' : null;
 }

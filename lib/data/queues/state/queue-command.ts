@@ -54,6 +54,8 @@ export class QueueCommand extends CommandReader {
   readonly from: Slot = this.slot('from');
   readonly pattern: Slot = this.slot('pattern');
   readonly failedTries: Slot = this.slot('failedTries');
+  readonly dueMs: Slot = this.slot('dueMs');
+  readonly waitsForKey: Slot = this.slot('waitsForKey');
   readonly skipsIds: Slot = this.slot('skipsIds');
 
   /** Whether the command that is being applied begins with `DETAILED_TAKE`. */

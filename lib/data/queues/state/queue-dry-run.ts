@@ -124,14 +124,16 @@ export class QueueDryRun implements DryRun {
   }
 
   #push(pending: Pending, op: number, count: number, out: ByteWriter): number {
-    const { debounce, key } = this.#command;
+    const { debounce, key, waitsForKey } = this.#command;
     const { queue, key: place } = this.#job;
     if (op === QueueOp.push && key.isGiven) {
       pending.hasKeyedPush = true;
       const id = this.#jobs.keys.idOf(place.queue, key);
       place.id = id;
       const isSuccessor =
-        (debounce.number === 1 && this.#jobs.read(this.#job, State.taken)) || this.#jobs.isCancelled(place);
+        waitsForKey.number === 1 ||
+        (debounce.number === 1 && this.#jobs.read(this.#job, State.taken)) ||
+        this.#jobs.isCancelled(place);
       // Cancelling a successor hands its key back to the running job.
       const mayBeFree = pending.acknowledged.has(id) || pending.cancelled.size > 0;
       if (id > 0 && !mayBeFree && !isSuccessor) return Status.ok;

@@ -48,7 +48,41 @@ t.test('a copy of a queue has the last value of each key, and every job that wai
     if (push !== null) copy.send(Table.push, { ...push, value: decodeValue(push['value'] as Uint8Array) });
   }
   t.strictSame(await copy.carryOut(Table.retry), { retried: 0 });
-  t.strictSame(copy.drain(), ['draft 3', 'Tuesday', 'Monday']);
+  await copy.restart();
+  const running = [copy.take()!, copy.take()!];
+  t.match(running, [{ value: 'draft 3' }, { value: 'Tuesday' }]);
+  t.equal(copy.take(), null, 'the retried job waits for its key');
+  for (const job of running) copy.ack(job);
+  t.strictSame(copy.drain(), ['Monday']);
+});
+
+t.test('a copy leaves out a retried job that was replaced while it waited for its key', async (t) => {
+  const jobs = new RecordedJobs();
+  const id = jobs.addFailed('down', { key: 'page' }, 'draft 1');
+  jobs.add('draft 2', { key: 'page' });
+  jobs.send(Table.retry, { id });
+  jobs.add('draft 3', SAVE);
+  t.equal(jobs.part.pushOf('q', id), null);
+});
+
+t.test('copied runs of a schedule keep their times', async (t) => {
+  const [jobs, copy] = [new RecordedJobs().withQueue({ maxTries: 1 }), new RecordedJobs()];
+  jobs.send(Table.schedule, { schedule: 's', rule: 1000, value: null });
+  const runs = [1, 2].map((run) => {
+    jobs.pass(1000);
+    const job = jobs.take()!;
+    if (run === 1) jobs.fail(job, 'down');
+    return job;
+  });
+  for (const { id } of runs) copy.send(Table.push, { ...jobs.part.pushOf('q', id), value: null });
+  t.strictSame(await copy.carryOut(Table.retry), { retried: 1 });
+  for (const { dueMs } of runs.reverse()) {
+    const job = copy.take()!;
+    t.type(dueMs, 'number');
+    t.equal(job.dueMs, dueMs);
+    t.equal(copy.take(), null);
+    copy.ack(job);
+  }
 });
 
 t.test('a job after a cancelled one waits until that has stopped', async (t) => {

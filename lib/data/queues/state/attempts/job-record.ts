@@ -12,7 +12,7 @@ export const Note = {
   jitterPercent: 1,
   /** When the first of the debounced pushes came that this job stands for, until it is taken. */
   firstPushMs: 2,
-  /** For the job of a schedule that has failed permanently: the time that it is for. */
+  /** For the job of a schedule that has failed permanently or was restored: the time that it is for. */
   dueMs: 3,
   /** The most jobs in a take that has this one, since its batch has failed. */
   maxBatch: 4,

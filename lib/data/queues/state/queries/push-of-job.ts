@@ -15,8 +15,9 @@ export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | nu
   // The push of its successor would find the key in use, and the newer value would be dropped.
   if (state === State.taken && jobs.successors.partnerOf(job.key) > 0) return null;
   const textOf = (text: Uint8Array): string | undefined => Buffer.from(text).toString() || undefined;
-  // So would a retried job that waits for its key.
-  const key = job.isKeyed || state === State.failed ? textOf(jobs.keyOf(job)) : undefined;
+  const key = textOf(jobs.keyOf(job));
+  const waitsForKey = key !== undefined && !job.isKeyed && state === State.delayed;
+  if (waitsForKey && jobs.formerKeys.isSuperseded(job)) return null;
   jobs.readBody(job);
   const reason = body.buffer.toString('utf8', job.prefix.start, job.valueAt);
   return {
@@ -32,6 +33,8 @@ export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | nu
     traceparent: textOf(extras.notes().trace),
     maxBackoffMs: record.get(Note.maxBackoffMs) ?? undefined,
     jitterPercent: record.get(Note.jitterPercent) ?? undefined,
+    dueMs: jobs.dueMsOf(job) ?? undefined,
+    ...(waitsForKey && { waitsForKey }),
     ...(state === State.failed && { failedTries: job.tries, reason }),
     ...(state === State.failed && jobs.formerKeys.isSuperseded(job) && { debounce: true }),
   };
