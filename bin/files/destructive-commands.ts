@@ -3,6 +3,7 @@ import { COPY_IMPORTS } from '../../lib/built-in/copy-imports.ts';
 import { opOf } from '../../lib/bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../lib/bytes/namespace-reader.ts';
 import { EntryKind, type Index } from '../../lib/core/types.ts';
+import { droppedBy } from '../../lib/data/crdts/state/index.ts';
 import { NamespaceOp } from '../../lib/data/namespaces/operations.ts';
 import { TransactionOp } from '../../lib/data/transactions/operations.ts';
 import { keyEnd } from '../../lib/machine/sessions/command-runner.ts';
@@ -52,7 +53,7 @@ export class DestructiveCommands {
     this.#describers = describers;
   }
 
-  /** Tells it the number of the last drop of a CRDT before the records that follow. */
+  /** Tells it the number of the last decision about CRDTs before the records that follow. */
   beginAfter(decision: number): void {
     this.#lastDecision = decision;
   }
@@ -67,10 +68,13 @@ export class DestructiveCommands {
       const end = start + recordBodyBytes(records, at);
       if (recordKind(records, at) === EntryKind.batch) this.#readBatch(records, start, end, index, timeMs);
       else if (recordKind(records, at) === EntryKind.config) {
-        const decision = decodeConfig(records, start, end).decisions?.at(-1)?.number ?? 0;
-        if (decision > this.#lastDecision)
-          this.found.push({ index, timeMs, namespace: DEFAULT_NAMESPACE, command: 'drop of a CRDT' });
-        this.#lastDecision = Math.max(decision, this.#lastDecision);
+        for (const { number, what } of decodeConfig(records, start, end).decisions ?? []) {
+          // Most decisions delete nothing, such as that after the restart of a node.
+          const dropped = number > this.#lastDecision ? droppedBy(what) : null;
+          if (dropped !== null)
+            this.found.push({ index, timeMs, namespace: DEFAULT_NAMESPACE, command: `drop of the CRDT ${dropped}` });
+          this.#lastDecision = Math.max(number, this.#lastDecision);
+        }
       }
     }
   }

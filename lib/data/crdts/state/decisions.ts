@@ -35,6 +35,12 @@ export function encodeDrop(kind: MergedKind, name: string): Uint8Array {
   return new ByteWriter(32).u8(kind).bytes(Buffer.from(name)).take();
 }
 
+/** Returns what a decision drops, such as `counter likes`; null for the other decisions. */
+export function droppedBy(content: Uint8Array): string | null {
+  const [kind] = Object.entries(MergedKind).find(([, number]) => number === content[0]) ?? [];
+  return kind === undefined ? null : `${kind} ${Buffer.from(content.subarray(1)).toString()}`;
+}
+
 /** Encodes the decision that names dropped by decisions up to `number` can be forgotten. */
 export function encodeSettle(number: number): Uint8Array {
   return new ByteWriter(32).u8(What.settle).u64(number).take();

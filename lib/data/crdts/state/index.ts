@@ -4,7 +4,7 @@
  * `lib/data/crdts/service` keeps it on disk and exchanges it with the other nodes.
  */
 export { Census } from './census.ts';
-export { encodeDrop } from './decisions.ts';
+export { droppedBy, encodeDrop } from './decisions.ts';
 export type { CrdtView } from './merge-state.ts';
 export { CrdtData, type CrdtOptions } from './crdt-data.ts';
 export { replicaId } from './replicas.ts';
