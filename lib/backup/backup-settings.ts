@@ -53,6 +53,8 @@ export interface ResolvedBackup extends OpenStore {
 }
 
 export const DAY_MS = 86_400_000;
+/** In the data directory. */
+const VOLUME_NOTE = 'backup-volume';
 
 const RULES: Rules<Omit<BackupSettings, 'key' | 'url' | 'credentials'>> = {
   store: having('a store', 'put', 'get', 'list', 'delete'),
@@ -91,9 +93,11 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
     throw badOption('backupTo', 'must be outside the data directory, with which it would be lost');
   const keys =
     key !== undefined ? parseKeys(key, 'backupTo.key') : keyFile !== undefined ? readKeyFile(keyFile) : [];
-  // Such a node has no memory of its own that there ever was a backup.
-  const marked = restoreIfEmpty &&
-    opened.directory !== undefined && { store: new DirectoryStore(opened.directory, true) };
+  // A node that restores itself has no memory of its own that there ever was a backup.
+  const noteFile = restoreIfEmpty ? undefined : path.resolve(dataDir, VOLUME_NOTE);
+  const marked = opened.directory !== undefined && {
+    store: new DirectoryStore(opened.directory, restoreIfEmpty, noteFile),
+  };
   const isBesideData = async (): Promise<boolean> =>
     opened.directory !== undefined &&
     Promise.all([opened.directory, dataDir].map(deviceOf)).then(

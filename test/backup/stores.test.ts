@@ -135,15 +135,21 @@ await t.test(
     const volume = mkdtempSync(`${MEMORY}/cordwood-`);
     t.teardown(() => rmSync(volume, { recursive: true, force: true }));
     symlinkSync(volume, mount);
-    const store = new DirectoryStore(mount);
+    const restarted = (directory = mount): DirectoryStore => new DirectoryStore(directory, false, `${mount}.note`);
+    const store = restarted();
     const put = (name: string): Promise<void> => store.put(`histories/${name}`, new Uint8Array(1));
     for (const name of ['a', 'b']) await put(name);
     rmSync(`${volume}/histories`, { recursive: true });
+    await t.resolves(restarted().list('histories/', ''));
     await t.resolves(put('c'), 'one that was emptied is');
     rmSync(mount);
     mkdirSync(mount);
     await t.rejects(put('d'), /may not be mounted/);
     await t.rejects(store.get('histories/c'), /may not be mounted/);
     await t.rejects(store.list('histories/', ''), /may not be mounted/);
+    await t.rejects(restarted().list('histories/', ''), /may not be mounted/, 'also after a restart');
+    await t.resolves(restarted(`${mount}-new`).list('histories/', ''), 'another directory is a new backup');
+    mkdirSync(`${mount}/histories`);
+    await t.resolves(restarted().list('histories/', ''), 'and so is one that was prepared');
   },
 );

@@ -17,12 +17,17 @@ const NO_DIRECTORY_SYNC = ['EISDIR', 'EPERM', 'EACCES', 'EINVAL', 'ENOTSUP', 'EN
 export class DirectoryStore implements BackupStore {
   readonly #root: string;
   readonly #needsMark: boolean;
+  readonly #noteFile: string | undefined;
   /** Of the file system on which the mark was last seen. */
   #device: number | null = null;
   #isSwept = false;
 
-  /** `needsMark`: a directory that was not prepared for a backup is unavailable, and not empty. */
-  constructor(directory: string, needsMark = false) {
+  /**
+   * `needsMark`: a directory that was not prepared for a backup is unavailable, and not empty. `noteFile` remembers where the
+   * volume was mounted, for a host that comes up without it.
+   */
+  constructor(directory: string, needsMark = false, noteFile?: string) {
+    this.#noteFile = noteFile;
     this.#root = path.resolve(directory);
     this.#needsMark = needsMark;
   }
@@ -66,11 +71,36 @@ export class DirectoryStore implements BackupStore {
   async #checkMark(): Promise<void> {
     const mark = path.join(this.#root, MARK);
     const status = await fs.stat(mark).catch(ignoring(['ENOENT'], null));
-    if (status !== null) this.#device = status.dev;
-    else if (this.#needsMark || (this.#device !== null && this.#device !== (await deviceOf(this.#root))))
+    if (status !== null) {
+      const isNew = this.#device !== status.dev;
+      this.#device = status.dev;
+      // A full disk must not stop the backup.
+      if (isNew) await this.#noteVolume().catch(() => undefined);
+    } else if (this.#needsMark || (await this.#isOnAnotherVolume()))
       throw new Error(
         `it has no folder "${MARK}", so its volume may not be mounted. To begin a new backup there, create ${mark}`,
       );
+  }
+
+  async #noteVolume(): Promise<void> {
+    const file = this.#noteFile;
+    if (file === undefined || this.#device === (await deviceOf(path.dirname(file)))) return;
+    await fs.writeFile(file, await this.#note());
+  }
+
+  async #isOnAnotherVolume(): Promise<boolean> {
+    if (this.#device !== null) return this.#device !== (await deviceOf(this.#root));
+    if (this.#noteFile === undefined) return false;
+    const noted = await fs.readFile(this.#noteFile, 'utf8').catch(ignoring(['ENOENT'], ''));
+    return noted.startsWith(`${this.#root}\n`) && noted !== (await this.#note());
+  }
+
+  /** Names the directory and its mount point. The number of a device can change with each mount. */
+  async #note(): Promise<string> {
+    const device = await deviceOf(this.#root);
+    let top = this.#root;
+    while (top !== path.dirname(top) && (await deviceOf(path.dirname(top))) === device) top = path.dirname(top);
+    return `${this.#root}\n${top}\n`;
   }
 
   async *#walk(folder: string, prefix: string, after: string): AsyncGenerator<string> {
