@@ -72,7 +72,12 @@ export class DestructiveCommands {
           // Most decisions delete nothing, such as that after the restart of a node.
           const dropped = number > this.#lastDecision ? droppedBy(what) : null;
           if (dropped !== null)
-            this.found.push({ index, timeMs, namespace: DEFAULT_NAMESPACE, command: `drop of the CRDT ${dropped}` });
+            this.found.push({
+              index,
+              timeMs,
+              namespace: DEFAULT_NAMESPACE,
+              command: `drop of the CRDT ${dropped}`,
+            });
           this.#lastDecision = Math.max(number, this.#lastDecision);
         }
       }

@@ -71,6 +71,15 @@ export class Claims {
     return (await this.#repository.find(`${nameOf(number)}.released`)) !== null;
   }
 
+  /** Tells the holder that a successor cannot read the backup. The holder only lists objects, and misses an altered one. */
+  reportDamage({ number }: Claim): Promise<void> {
+    return this.#repository.put(`${nameOf(number)}.damaged`, NOTHING);
+  }
+
+  async hasDamageReport({ number }: Pick<Claim, 'number'>): Promise<boolean> {
+    return (await this.#repository.find(`${nameOf(number)}.damaged`)) !== null;
+  }
+
   async #holderOf(number: number): Promise<string | null> {
     const content = await this.#repository.find(nameOf(number));
     return content && Buffer.from(content).toString();

@@ -62,8 +62,8 @@ export async function findRestorePoint(repository: Repository, target: Target): 
   const { base, chain, end } = route;
   const image = await readBase(repository, history, base);
   // An entry's state lasts until the next entry, and CRDTs change meanwhile.
-  const next = target.index === undefined ? undefined : await markAfter(reader, chain, end);
-  const untilMs = target.timeMs ?? (next?.timeMs ?? Infinity) - 1;
+  const untilMs =
+    target.timeMs ?? (target.index === undefined ? Infinity : await lastMomentOf(reader, chain, end));
   const copy = await latestJournal(repository, history, route, image.about.hasJournal, untilMs);
   const used = chain.filter(({ first, index }) => index > base.index && first <= end.index);
   /** Retention goes on while a restore reads, and what it has deleted is no damage. */
@@ -202,13 +202,22 @@ async function endIn(reader: PieceReader, chain: Chain, base: Base, target: Targ
   const isWanted = (mark: Mark): boolean => mark.timeMs <= timeMs && mark.index <= index;
   const whole = chain.findLastIndex(isWanted);
   const next = chain[whole + 1];
-  const end = (next && (await reader.marksOf(next)).findLast(isWanted)) ?? chain[whole] ?? base;
+  const marks = next === undefined || next.first > index ? [] : await reader.marksOf(next);
+  const end = marks.findLast(isWanted) ?? chain[whole] ?? base;
   return end.index > base.index ? end : base;
 }
 
-async function markAfter(reader: PieceReader, chain: Chain, { index }: Mark): Promise<Mark | undefined> {
+/** Resolves to the last moment at which `end` was the latest entry, as far as the backup shows. */
+async function lastMomentOf(reader: PieceReader, chain: Chain, { index, timeMs }: Mark): Promise<number> {
   const piece = chain.find((each) => each.index > index);
-  return piece && (await reader.marksOf(piece))[index + 1 - piece.first];
+  if (piece === undefined) return Infinity;
+  try {
+    return ((await reader.marksOf(piece))[index + 1 - piece.first]?.timeMs ?? Infinity) - 1;
+  } catch (error) {
+    // The state right before a damaged piece is the very one that its owner wants.
+    if (CordwoodError.is(error) && error.code === 'BACKUP_DAMAGED') return timeMs;
+    throw error;
+  }
 }
 
 /** Only the writers of the route count: a copy of the cluster has other data. */

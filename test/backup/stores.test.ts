@@ -135,7 +135,8 @@ await t.test(
     const volume = mkdtempSync(`${MEMORY}/cordwood-`);
     t.teardown(() => rmSync(volume, { recursive: true, force: true }));
     symlinkSync(volume, mount);
-    const restarted = (directory = mount): DirectoryStore => new DirectoryStore(directory, false, `${mount}.note`);
+    const restarted = (directory = mount): DirectoryStore =>
+      new DirectoryStore(directory, false, `${mount}.note`);
     const store = restarted();
     const put = (name: string): Promise<void> => store.put(`histories/${name}`, new Uint8Array(1));
     for (const name of ['a', 'b']) await put(name);

@@ -99,7 +99,8 @@ export class DirectoryStore implements BackupStore {
   async #note(): Promise<string> {
     const device = await deviceOf(this.#root);
     let top = this.#root;
-    while (top !== path.dirname(top) && (await deviceOf(path.dirname(top))) === device) top = path.dirname(top);
+    while (top !== path.dirname(top) && (await deviceOf(path.dirname(top))) === device)
+      top = path.dirname(top);
     return `${this.#root}\n${top}\n`;
   }
 

@@ -1,3 +1,4 @@
+import { Claims } from '../../backup/claims.ts';
 import { PART_BYTES } from '../../backup/images.ts';
 import { contentOfPiece, lastMarkIn, sealPiece } from '../../backup/log-pieces.ts';
 import {
@@ -138,7 +139,9 @@ export class HistoryWriter {
     const why =
       base === undefined
         ? 'the store has none'
-        : await checkRestorable(this.#repository, this.history, base, this.head!.index);
+        : (await new Claims(this.#repository).hasDamageReport({ number: this.claim }))
+          ? 'another node could not read the backup'
+          : await checkRestorable(this.#repository, this.history, base, this.head!.index);
     if (typeof why !== 'string') return;
     this.#hasBase = false;
     await this.#shipBase(why, this.#left.signal);

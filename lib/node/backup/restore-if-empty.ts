@@ -34,7 +34,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
     /^several clusters/,
     'A node has no such option: move the folders of the other histories out of the backup',
   ],
-  [/The last state before/, `${STOP_PREDECESSOR}. Otherwise ${BY_HAND}`],
+  [/The last state before|^the object (?!claims)/, `${STOP_PREDECESSOR}. Otherwise ${BY_HAND}`],
   [/^two copies|is not encrypted/, `To go on, ${BY_HAND}`],
 ];
 
@@ -92,24 +92,47 @@ export async function restoreIfEmpty(
   }
 }
 
-/** A node that could not restore, because of a wrong key or a missing object, must not stop the one that is serving. */
+/** A node that could not restore, because of a wrong key or a damaged object, must not stop the one that is serving. */
 async function checkBeforeClaim(
   repository: Repository,
   machine: string,
   check: (config: Config) => void,
+): Promise<void> {
+  const claims = new Claims(repository);
+  const latest = await claims.latest();
+  const serving = latest === null || (await claims.isReleased(latest)) ? null : latest;
+  try {
+    await checkBackup(repository, machine, check, serving !== null);
+  } catch (error) {
+    if (serving !== null && CordwoodError.is(error) && error.code === 'BACKUP_DAMAGED')
+      await claims.reportDamage(serving).catch(() => undefined);
+    throw error;
+  }
+}
+
+/** `readsAll` costs a second download, which is worth it while a predecessor may have the only whole copy. */
+async function checkBackup(
+  repository: Repository,
+  machine: string,
+  check: (config: Config) => void,
+  readsAll: boolean,
 ): Promise<void> {
   const extents = await listExtents(repository);
   if (extents.length === 0) return checkNeverShipped(repository);
   const { chosen, passedOver } = chooseHistory(extents, {}, repository.shown);
   // Nobody is there to read a warning.
   if (passedOver.length > 0) throw severalHistories(repository.shown, [chosen, ...passedOver]);
-  const { about } = (await findRestorePoint(repository, {})).base;
+  const point = await findRestorePoint(repository, {});
+  const { about } = point.base;
   if (about.machine !== machine)
     throw new CordwoodError(
       'INCOMPATIBLE_VERSION',
       `the backup is of the machine "${about.machine}", not "${machine}"`,
     );
   check(about.meta.config);
+  if (!readsAll) return;
+  for (const items of [point.base.content(), point.entries(), point.journal?.content()])
+    while (items !== undefined && (await items.next()).done !== true);
 }
 
 function checkConfig(config: Config, { features }: ResolvedOptions): void {

@@ -156,6 +156,32 @@ await t.test(
   },
 );
 
+await t.test('an altered object does not stop the node with the data, which replaces it', async (t) => {
+  const dir = testDir(t);
+  const store = new MemoryStore();
+  const settings = { store, restoreIfEmpty: true };
+  const first = await start(t, `${dir}/1`, settings);
+  await shipped(first);
+  const indexes: number[] = [];
+  for (const value of [1, 2, 3]) {
+    await first.client.map('orders').put('a', value);
+    await shipped(first);
+    indexes.push(first.node.metrics().backup!.shippedIndex);
+  }
+  const name = store.namesIn('log').at(-2)!;
+  store.objects.set(name, store.objects.get(name)!.subarray(0, -1));
+  const { end } = await findRestorePoint(store.repository(), { index: indexes[0]! });
+  t.equal(end.index, indexes[0], 'the state right before it can be restored');
+  await t.rejects(start(t, `${dir}/2`, settings), {
+    code: 'BACKUP_DAMAGED',
+    message: /altered.*stop it in an orderly way/,
+  });
+  await first.client.map('orders').put('a', 4);
+  t.equal(first.node.failure, null);
+  await first.close();
+  t.equal(await (await start(t, `${dir}/2`, settings)).client.map('orders').get('a'), 4);
+});
+
 await t.test('a copy of the directory that starts first does not take over the history', async (t) => {
   const dir = testDir(t);
   const store = new MemoryStore();
