@@ -76,6 +76,8 @@ export class HistoryWriter {
   #upkeepMs = -Infinity;
   #isLookDue = false;
   #lookMs = -Infinity;
+  /** A report of damage stays in the store, and one base is enough for it. */
+  #hasHeededReport = false;
 
   /** `behindSinceMs`: see the getter. */
   constructor(leader: LeaderTerm, { history, head, claim }: Destination, behindSinceMs: number) {
@@ -140,7 +142,7 @@ export class HistoryWriter {
       base === undefined
         ? 'the store has none'
         : (await new Claims(this.#repository).hasDamageReport({ number: this.claim }))
-          ? 'another node could not read the backup'
+          ? REPORTED
           : await checkRestorable(this.#repository, this.history, base, this.head!.index);
     if (typeof why !== 'string') return;
     this.#hasBase = false;
@@ -151,6 +153,12 @@ export class HistoryWriter {
   async #lacksBase(repository: Repository): Promise<boolean> {
     const newest = this.base?.index ?? 0;
     return !(await Bases.all(repository, this.history)).some(({ index }) => index >= newest);
+  }
+
+  /** The node that has reported it could not start, so this one may go on serving for a long time. */
+  async #hasNewReport(repository: Repository): Promise<boolean> {
+    if (!this.#leader.settings.restoreIfEmpty || this.#hasHeededReport) return false;
+    return new Claims(repository).hasDamageReport({ number: this.claim });
   }
 
   #askForLook(): void {
@@ -297,10 +305,12 @@ export class HistoryWriter {
       }
       this.#isLookDue = false;
       this.#lookMs = runtime.now();
-      const look = (): Promise<boolean> => this.#lacksBase(repository);
+      const look = async (): Promise<boolean> =>
+        (await this.#lacksBase(repository)) || this.#hasNewReport(repository);
       if (!this.#isUpkeepDue && !(await leader.persist(CHECKING, BASE_RETRY_MS, signal, look))) continue;
       const why = await leader.persist(CHECKING, BASE_RETRY_MS, signal, () => this.#check(repository));
       if (why !== null) await this.#shipBase(why, signal);
+      this.#hasHeededReport ||= why === REPORTED;
       this.#upkeepMs = runtime.now();
       // The log may have outgrown this base during its upload, and no further piece may come to notice that.
       this.#isUpkeepDue = why !== null && this.#isOutgrown;
@@ -330,6 +340,7 @@ export class HistoryWriter {
     }
     const base = bases.findLast(({ index }) => index <= leader.node.core.commitIndex);
     if (base === undefined) return 'the store has none';
+    if (await this.#hasNewReport(repository)) return REPORTED;
     const weight = await checkRestorable(repository, history, base, shipped);
     if (typeof weight === 'string') return weight;
     this.base = base;
@@ -365,5 +376,6 @@ export class HistoryWriter {
 
 /** The one reason for leaving a history after which that goes on. */
 export const SHARED = 'a copy of this cluster writes to it';
+const REPORTED = 'another node could not read the backup';
 const CHECKING = 'checking the backup';
 const DELETING = 'deleting old objects';

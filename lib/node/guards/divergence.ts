@@ -65,7 +65,7 @@ export const advice = {
 
   /** No node stops for this either. */
   paused: (peer: NodeId, awaited: readonly NodeId[], directory: string): string =>
-    `this node and node ${peer} differ, and only node ${awaited.join(' or ')} can tell what clients were told, so this node ` +
+    `this node and node ${peer} differ, and node ${awaited.join(' or ')} may have answered clients, so this node ` +
     `serves nothing. Nothing was deleted. Start node ${awaited.join(' and ')} with the code that it ran. If it is lost for ` +
     `good, choose the history that is to stay: stop each node that has the other, remove its ${directory}, and start it with ` +
     'the code of the chosen one',

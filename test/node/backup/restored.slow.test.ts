@@ -2,9 +2,10 @@ import { cpSync, existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { inspect } from 'node:util';
 import t, { type Test } from 'tap';
 import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
+import { Claims } from '../../../lib/backup/claims.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import type { BackupStore } from '../../../lib/backup/stores/backup-store.ts';
-import { Client, RaftNode } from '../../../lib/index.ts';
+import { Client, type Logger, RaftNode } from '../../../lib/index.ts';
 import { KEY, MemoryStore, OTHER_KEY } from '../../backup/support/memory-store.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
@@ -15,11 +16,12 @@ interface Running {
   readonly close: () => Promise<void>;
 }
 
-async function start(t: Test, dataDir: string, backupTo: BackupSettings): Promise<Running> {
+async function start(t: Test, dataDir: string, backupTo: BackupSettings, logger?: Logger): Promise<Running> {
   const node = await RaftNode.start({
     id: 1,
     cluster: ['127.0.0.1:0'],
     dataDir,
+    logger,
     backupTo: { intervalMs: 10, ...backupTo },
   });
   const client = Client.local(node);
@@ -155,6 +157,19 @@ await t.test(
     await t.rejects(start(t, `${dir}/3`, settings), { code: 'BACKUP_DAMAGED', message: /no base/ });
   },
 );
+
+await t.test('a node that goes on serving ships a base when another has reported damage', async (t) => {
+  const store = new MemoryStore();
+  const reasons: unknown[] = [];
+  const note = ({ why }: { why?: unknown }): void => void reasons.push(why);
+  const logger = { debug: note, info: note, warn: note, error: note };
+  const running = await start(t, testDir(t), { store, restoreIfEmpty: true, keepMs: 1000 }, logger);
+  await shipped(running);
+  const claims = new Claims(store.repository());
+  await claims.reportDamage((await claims.latest())!);
+  await until('a base', () => reasons.includes('another node could not read the backup'));
+  t.equal(running.node.failure, null);
+});
 
 await t.test('an altered object does not stop the node with the data, which replaces it', async (t) => {
   const dir = testDir(t);

@@ -179,7 +179,8 @@ async function cancelNearest(root: RunStore, rootId: string, call: TransactionOp
     if (head?.state !== 'cancelled') continue;
     for await (const children of openChildren(store, id, head, limits)) {
       await Promise.all(children.slice(0, left).map(reach));
-      left -= children.length;
+      // A page of children that have all ended takes a read, too.
+      left -= Math.max(children.length, 1);
       if (left <= 0) return;
     }
   }
