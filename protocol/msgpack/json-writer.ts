@@ -30,9 +30,9 @@ export function msgpackToJson(bytes: Uint8Array, before = '', after = ''): Buffe
   to = 0;
   keyDepth = 0;
   if (source.length > KEPT_BYTES) out = Buffer.allocUnsafeSlow(2 * source.length);
-  put(before);
+  putUtf8(before);
   value();
-  put(after);
+  putUtf8(after);
   // Releases the value's memory.
   source = Buffer.alloc(0);
   if (out.length <= KEPT_BYTES) return Buffer.from(out.subarray(0, to));
@@ -52,6 +52,13 @@ function ensure(bytes: number): void {
 function put(text: string): void {
   ensure(text.length);
   for (let i = 0; i < text.length; i++) out[to++] = text.charCodeAt(i);
+}
+
+/** Writes any text. What surrounds a value may be a user's, such as the key of an entry or the group of a job. */
+function putUtf8(text: string): void {
+  if (text === '') return;
+  ensure(Buffer.byteLength(text));
+  to += out.write(text, to);
 }
 
 function byte(code: number): void {

@@ -213,3 +213,15 @@ t.test('delays may be fractions or past, times may be dates, and a paused queue 
   const { json } = await call('PUT', '/times/schedules/s', { cron: '*/90 * * * *', value: 1 });
   t.match(json['warning'], /matches only the minute 0/);
 });
+
+t.test('keys, groups and reasons that are not ASCII come back as they were sent', async (t) => {
+  // The low byte of U+0122 is a quotation mark.
+  const text = 'Ģirts Müller 日本 🪵';
+  await call('POST', '/texts/push', { value: 1, key: text, group: text, maxTries: 1 });
+  const job = (await call('POST', '/texts/take')).json;
+  t.equal(job['group'], text);
+  await call('POST', `/texts/jobs/${String(job['id'])}/fail`, { token: job['token'], reason: text });
+  t.hasStrict((await call('GET', `/texts/find?key=${encodeURIComponent(text)}`)).json, {
+    jobs: [{ key: text, group: text, reason: text, attempts: [{ reason: text }] }],
+  });
+});

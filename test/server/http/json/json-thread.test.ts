@@ -42,6 +42,14 @@ t.test('large JSON has the same result in the thread', async (t) => {
   t.equal(Buffer.from(await toUtf8(euros, 'iso-8859-1')).toString(), '€é'.repeat(50_000));
 });
 
+t.test('the text around a value is written as UTF-8, whatever the size of either', async (t) => {
+  for (const value of ['x', 'x'.repeat(100_000)])
+    for (const key of ['Müller 日本 🪵', '日'.repeat(100_000)]) {
+      const json = await writeJson(encodeValue(value), `["${key}",`, `,"${key}"]`);
+      t.ok(Buffer.from(JSON.stringify([key, value, key])).equals(json));
+    }
+});
+
 t.test('errors of the thread are those of the reader', async (t) => {
   const rest = '1,'.repeat(100_000);
   await t.rejects(readJson(Buffer.from(`[${rest}]`), MAX_DEPTH), SyntaxError);
