@@ -113,6 +113,36 @@ t.test(
   },
 );
 
+t.test('a child that has failed is kept for as long as its parent can be retried', async (t) => {
+  const paid: string[] = [];
+  let isBroken = true;
+  const child = client.workflow('item', { keepMs: 1000 }, async (run) => {
+    await run.step('pay', () => paid.push(run.id));
+    await run.step('ship', () => {
+      if (isBroken) throw new UnrecoverableError('no van');
+    });
+  });
+  const flow = client.workflow('cart', { keepMs: 10 * DAY_MS }, (run) =>
+    run.child('item', child, null, { id: run.id }),
+  );
+  working(t, child);
+  working(t, flow);
+  const ids = ['failed', 'left', 'mended'];
+  for (const id of ids) await flow.start(null, { id });
+  for (const id of ids) await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
+  isBroken = false;
+  await child.retry('mended');
+  await child.result('mended');
+  await clock.advance(8 * DAY_MS);
+  for (const id of ['failed', 'mended']) {
+    await flow.retry(id);
+    await flow.result(id);
+  }
+  t.strictSame(paid.toSorted(), ids);
+  await clock.advance(4 * DAY_MS);
+  await until('the children are gone', async () => (await all(child.list())).length === 0);
+});
+
 t.test('a retry repeats no step that a refund has followed, unless it is named', async (t) => {
   const calls: string[] = [];
   const flow = client.workflow('saga', async (run) => {
@@ -255,6 +285,30 @@ t.test('new code may add, remove and reorder steps, also the wait at which a run
   working(t, after);
   t.strictSame(await after.result(id), ['c', 'new', 'a']);
   t.strictSame(calls, ['a', 'b', 'c', 'new']);
+});
+
+t.test('the stored winner of a race outlasts a deployment that changes its branches', async (t) => {
+  const define = (version: number) =>
+    client.workflow('approval', { version }, async (run) => {
+      const approve = async (): Promise<string> => {
+        await run.step('check', () => 0);
+        if (version > 0) await run.step('audit', () => 0);
+        return 'approved';
+      };
+      const first = await Promise.race([approve(), run.sleep('deadline', DAY_MS).then(() => 'late')]);
+      const winner = await run.step('winner', () => first);
+      await run.waitFor('end');
+      return winner;
+    });
+  const [before, after] = [define(0), define(1)];
+  const old = working(t, before);
+  const id = await before.start(null);
+  await parked(before);
+  await clock.advance(2 * DAY_MS);
+  await old.stop();
+  working(t, after);
+  await after.send(id, 'end', null);
+  t.equal(await after.result(id), 'approved');
 });
 
 t.test('a run that old code has parked during a rollout reaches the new code', async (t) => {

@@ -7,6 +7,7 @@ import type { Job } from '../../queues/client/job.ts';
 import type { OnFailed } from '../../queues/client/worker/failed-jobs.ts';
 import { QueueOp } from '../../queues/operations.ts';
 import { cancelChildren, removeRun } from '../client/run-changes.ts';
+import { RunStore } from '../client/run-store.ts';
 import { cut } from '../errors.ts';
 import {
   CODE_KEY,
@@ -16,6 +17,7 @@ import {
   listKey,
   type RunJob,
   RunKeys,
+  type StepRecord,
   type UpkeepJob,
   upkeepKey,
   upkeepName,
@@ -36,6 +38,8 @@ const NEWER_FORMAT_MS = 5000;
 const MIN_PAUSE_MS = 1000;
 const MAX_PAUSE_MS = 60_000;
 const REPORT_AGAIN_MS = 30_000;
+/** How often a child that is kept for its parent looks whether that has ended. */
+const KEPT_CHILD_MS = 86_400_000;
 
 /** No task fails permanently, whatever is wrong: without it, a parent would wait forever. */
 export async function handleUpkeep(context: WorkerContext, job: Job<UpkeepJob>): Promise<void> {
@@ -132,7 +136,25 @@ async function close(
   });
 }
 
+/**
+ * Whether a retry of its parent would continue this child, or take the result that it has got since its failure. Without the
+ * child, that would start a new one, whose steps have other keys: a card would be charged twice.
+ */
+async function isNeededForRetry({ calls }: RunStore, id: string, head: Head): Promise<boolean> {
+  const { parent, state } = head;
+  if (parent === undefined || state === 'cancelled' || head.isRemoved === true) return false;
+  const store = new RunStore(calls, parent.workflow);
+  const keys = new RunKeys(parent.id);
+  const key = keys.steps + parent.place;
+  const [entry] = (await store.page<StepRecord>(key, undefined, 1)).entries;
+  if (entry?.key !== key || entry.value.child?.id !== id) return false;
+  if (state === 'done' && entry.value.state !== 'failed') return false;
+  const { head: above } = await store.head(parent.id, keys);
+  return above?.nonce === parent.nonce && (above.state === 'running' || above.state === 'failed');
+}
+
 async function expire({ store }: WorkerContext, job: Job, { id, head, revision }: Found): Promise<void> {
+  if (await isNeededForRetry(store, id, head)) return job.giveBack(KEPT_CHILD_MS);
   // A failed run may have children, and the others may have more keys than a transaction can clear.
   const isRemoved =
     head.state !== 'failed' &&
