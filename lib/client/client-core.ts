@@ -271,6 +271,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       write: (options, decode, writeBody) =>
         refusal() ?? this.#requests.write(options, 64, decode, writeBody),
       timeoutMs: this.#dispatcher.settings.timeoutMs,
+      hasRate: () => this.#dispatcher.sender.pace.isLimited,
       isHeldBack: () => this.#dispatcher.calls.clock.isPaused,
       pin: () => this.#dispatcher.pin(),
       readAtLeader: (decode, writeBody) => refusal() ?? this.#dispatcher.readAtLeader(decode, writeBody),

@@ -58,6 +58,8 @@ export interface PartCalls {
   ) => Promise<boolean>;
   /** See `CallMaker.defer`, or with `mayWait` `CallMaker.postpone`. */
   readonly beforeNextCall: (makeCall: () => void, mayWait?: boolean) => void;
+  /** Whether the client's token has a rate, so that a call may wait for long before it is sent. */
+  readonly hasRate?: (() => boolean) | undefined;
   /** See `Sender.expectMany`. */
   readonly expectMany?: (() => void) | undefined;
   readonly read: <T>(

@@ -1,5 +1,7 @@
 // The client library under a rate: its calls take longer, none fails, and leases are renewed in time.
+import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t from 'tap';
+import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { shareOneNode } from '../../data/namespaces/support/tenants.ts';
 import { until } from '../../support/until.ts';
@@ -99,3 +101,39 @@ t.test('a client learns of a rate that it gets while it is connected', async (t)
   await Promise.allSettled(pushed);
   await t.rejects(pushed.at(-1)!, { code: 'ABORTED', outcome: 'not_applied' });
 });
+
+t.test(
+  'jobs stay held when a take, or the report of a BullMQ worker, waits for longer than a lease',
+  async (t) => {
+    const app = await (await shared.user('hurried', { requestsPerSecond: 50 })).connect();
+    await operator.queue('late').push('x');
+    await operator.create('backlog');
+    setDefaultBackendFactory(createCordwoodBackend);
+    const queue = new Queue('late', { connection: operator });
+    await queue.add('once', {});
+    let pushes: Promise<unknown> | undefined;
+    let runs = 0;
+    const worker = new Worker(
+      'late',
+      async () => {
+        runs++;
+        pushes ??= Promise.all(upTo(5_000).map((i) => app.push('backlog', i)));
+      },
+      { connection: app, lockDuration: 5_000 },
+    );
+    const errors: string[] = [];
+    worker.on('error', ({ message }) => errors.push(message));
+    await until('the job has run', () => runs > 0);
+    const taken = app.queue('late').take({ leaseMs: 5_000 });
+    await until('the leases have passed', async () => (await operator.size('backlog')) > 350);
+    file.users['hurried']!.requestsPerSecond = 1_000_000;
+    await shared.reload();
+    t.notOk((await taken)!.signal.aborted);
+    await until(
+      'the report is answered',
+      async () => errors.length > 0 || (await queue.getCompletedCount()) > 0,
+    );
+    t.strictSame({ runs, errors }, { runs: 1, errors: [] });
+    await Promise.all([pushes, worker.close(), queue.close()]);
+  },
+);

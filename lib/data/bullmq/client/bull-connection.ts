@@ -5,7 +5,7 @@ import { Client } from '../../../client/client.ts';
 import { type AbortListener, forgetAbort, listenForAbort } from '../../../client/calls/abort-signals.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CallOptions, ClientOptions, QueryOptions } from '../../../client/options.ts';
-import type { PartCalls } from '../../../client/part-calls.ts';
+import type { PartCalls, PinningCalls } from '../../../client/part-calls.ts';
 import { MAX_TIMER_MS } from '../../../util/check-options.ts';
 import { systemRuntime } from '../../../util/runtime.ts';
 import type { Commands, Queries } from '../state/bull-part.ts';
@@ -52,7 +52,7 @@ export class BullConnection {
   #client: Client | null;
   #connecting: { readonly client: Promise<Client>; readonly stop: AbortController } | null = null;
   /** Of `#client`. One from an earlier copy of this package knows no levels. */
-  #calls: Partial<PartCalls> | undefined;
+  #calls: Partial<PinningCalls> | undefined;
   #cancelWatch = (): void => undefined;
 
   private constructor(given: ConnectionOption) {
@@ -77,6 +77,16 @@ export class BullConnection {
   /** Whether that level is known to be in force. Its commands would otherwise finalize an upgrade. */
   get hasBoundedSteps(): boolean {
     return ((this.#calls ??= this.#client?.partCalls)?.level?.('bullmq') ?? 0) >= BullLevel.boundedSteps;
+  }
+
+  /** Whether the client's token has a rate. */
+  get hasRate(): boolean {
+    return (this.#calls ??= this.#client?.partCalls)?.hasRate?.() === true;
+  }
+
+  /** Whether that rate holds calls back now. */
+  get isHeldBack(): boolean {
+    return this.#calls?.isHeldBack?.() === true;
   }
 
   /** Resolves when `hasBoundedSteps` can be trusted, or when the cluster has not answered in time. */

@@ -77,6 +77,11 @@ export class FreeSlots {
   }
 }
 
+/** Whether a token is of a worker's own loop, and not of a program that takes jobs by hand. */
+export function isLoopToken(token: string): boolean {
+  return LOOP_TOKEN.test(token);
+}
+
 /** Returns the empty string if the token is a program's own. */
 function tokenAfter(token: string, steps: number): string {
   const match = LOOP_TOKEN.exec(token);

@@ -13,7 +13,8 @@ import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
 import type { JobConsumer, NoJob, StoredJob } from '../state/calls.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
-import { FreeSlots } from './free-slots.ts';
+import { FreeSlots, isLoopToken } from './free-slots.ts';
+import { HeldBackLocks } from './held-back-locks.ts';
 import { LostLocks } from './lost-locks.ts';
 import type { Role } from './queue-link.ts';
 import { QueueReads } from './queue-reads.ts';
@@ -69,6 +70,8 @@ const TIGHT_ERROR_BYTES = 100;
 
 /** The commands that end an attempt. Their first inputs are the job's id and the token of its lock. */
 const ENDS_ATTEMPT: ReadonlySet<keyof Commands> = new Set(['complete', 'fail', 'postpone', 'retry'] as const);
+/** These also give up the lock, and begin with the same inputs. */
+const UNLOCKS: ReadonlySet<keyof Commands> = new Set([...ENDS_ATTEMPT, 'awaitChildren', 'giveBack'] as const);
 
 /** The inputs of a command. `errorBytes` limits the texts of an error among them. */
 type Inputs<Name extends keyof Commands> = (errorBytes?: number) => InputsOf<Commands[Name]>;
@@ -78,6 +81,11 @@ export class WorkerCalls extends QueueReads {
   protected readonly options: BackendOptions;
   readonly #lostLocks = new LostLocks();
   readonly #slots: FreeSlots;
+  readonly #heldBack = new HeldBackLocks({
+    isHeldBack: () => this.connection.isHeldBack,
+    lockMs: () => this.#lockMs,
+    extend: async (ids, tokens) => this.send('extendLocks', ids, tokens, this.#lockMs),
+  });
   #dropping: Promise<unknown> | null = null;
 
   constructor(connection: BullConnection, name: string, options: BackendOptions, role: Role) {
@@ -91,6 +99,7 @@ export class WorkerCalls extends QueueReads {
 
   override close(force?: boolean): Promise<void> {
     this.#slots.release();
+    this.#heldBack.clear();
     return super.close(force);
   }
 
@@ -105,7 +114,15 @@ export class WorkerCalls extends QueueReads {
     if (signal!.aborted) throw connectionClosed();
     const next = this.#slots.jobFor(token) ?? (await this.#take(token, name));
     this.#slots.took(token, next.length > 2);
+    this.#handOut(next, token);
     return toNext(next);
+  }
+
+  /** Under a rate, keeps the lock of a job that BullMQ is going to keep, too. */
+  #handOut(next: readonly unknown[], token: string): void {
+    if (next.length <= 2 || !this.connection.hasRate || this.closing !== undefined) return;
+    if (isLoopToken(token) && (this.options as WorkerOptions).skipLockRenewal !== true)
+      this.#heldBack.add((next as StoredJob)[0], token);
   }
 
   async #take(token: string, name: string | undefined): Promise<StoredJob | NoJob> {
@@ -120,6 +137,7 @@ export class WorkerCalls extends QueueReads {
   /** Returns the result of a command with which a job leaves its slot, or throws BullMQ's error. */
   #ended<T>(result: T, command: string, jobId: string | undefined, token: string): Accepted<T> {
     if (!Array.isArray(result) || result.length === 2) this.#slots.free(token);
+    else this.#handOut(result, token);
     return this.#lostLocks.accepted(result, command, jobId);
   }
 
@@ -335,15 +353,23 @@ export class WorkerCalls extends QueueReads {
     name: Name,
     inputs: Inputs<Name>,
   ): Promise<ReturnType<Commands[Name]>> {
+    let lock: readonly [id: string, token: string] | undefined;
     try {
-      return await this.send(name, ...inputs());
+      const given = inputs();
+      if (UNLOCKS.has(name)) {
+        lock = given as unknown as [string, string];
+        if (this.connection.hasRate) this.#heldBack.add(lock[0], lock[1]);
+      }
+      return await this.send(name, ...given);
     } catch (first) {
       if (this.role !== 'worker') throw first;
-      return this.#repeat(name, inputs, first).catch((error: unknown) => {
+      return await this.#repeat(name, inputs, first).catch((error: unknown) => {
         if (isClosed(error) || (isOfJob(error) && name !== 'take')) throw error;
         this.report(error);
         throw connectionClosed(error);
       });
+    } finally {
+      if (lock !== undefined) this.#heldBack.delete(lock[0], lock[1]);
     }
   }
 

@@ -65,7 +65,7 @@ export class JobSource<Value> implements JobOrigin {
    * Sends `take`, or with a count `takeMany`.
    *
    * @param renewsLate whether leases are renewed first if the answer comes late, as after a failover. It then does not
-   *   show how much of them is left.
+   *   show how much of them is left. Under a rate, they always are.
    */
   async take(
     count: number | undefined,
@@ -98,7 +98,7 @@ export class JobSource<Value> implements JobOrigin {
     // Not while the answer is decoded, because a schema is code of the program.
     if (this.typed !== undefined)
       for (const job of jobs) Object.assign(job, { value: this.typed(job.value) });
-    if (!renewsLate) return jobs;
+    if (!renewsLate && this.calls.hasRate?.() !== true) return jobs;
     const nowMs = performance.now();
     // If this fails, the signal of the job aborts in time.
     if (jobs.some((job) => job.renewalInMs(nowMs) < 0))
