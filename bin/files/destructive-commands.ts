@@ -1,9 +1,8 @@
 import { recordsIn } from '../../lib/backup/log-pieces.ts';
-import { COPY_IMPORTS } from '../../lib/built-in/copy-imports.ts';
+import { COPY_IMPORTS, DECISION_IMPORTS, type DroppedBy } from '../../lib/built-in/copy-imports.ts';
 import { opOf } from '../../lib/bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../lib/bytes/namespace-reader.ts';
 import { EntryKind, type Index } from '../../lib/core/types.ts';
-import { droppedBy } from '../../lib/data/crdts/state/index.ts';
 import { NamespaceOp } from '../../lib/data/namespaces/operations.ts';
 import { TransactionOp } from '../../lib/data/transactions/operations.ts';
 import { keyEnd } from '../../lib/machine/sessions/command-runner.ts';
@@ -34,6 +33,7 @@ const SAME_MS = 5000;
 export class DestructiveCommands {
   readonly found: DestructiveCommand[] = [];
   readonly #describers: ReadonlyMap<number, DataCopy['describe']>;
+  readonly #droppedBy: DroppedBy;
   readonly #wrapper = new NamespaceReader();
   readonly #lastSeenMs = new Map<string, number>();
   #lastIndex: Index = 0;
@@ -44,13 +44,17 @@ export class DestructiveCommands {
     const describers = new Map(
       copies.flatMap(({ copy }) => copy.destructive.map((op) => [op, copy.describe] as const)),
     );
+    const deciders = await Promise.all(DECISION_IMPORTS.map((load) => load()));
     return new DestructiveCommands(
       describers.set(NamespaceOp.drop, ([, name]) => `namespace drop ${String(name)}`),
+      (decision) =>
+        deciders.map(({ droppedBy }) => droppedBy(decision)).find((name) => name !== null) ?? null,
     );
   }
 
-  private constructor(describers: ReadonlyMap<number, DataCopy['describe']>) {
+  private constructor(describers: ReadonlyMap<number, DataCopy['describe']>, droppedBy: DroppedBy) {
     this.#describers = describers;
+    this.#droppedBy = droppedBy;
   }
 
   /** Tells it the number of the last decision about CRDTs before the records that follow. */
@@ -70,7 +74,7 @@ export class DestructiveCommands {
       else if (recordKind(records, at) === EntryKind.config) {
         for (const { number, what } of decodeConfig(records, start, end).decisions ?? []) {
           // Most decisions delete nothing, such as that after the restart of a node.
-          const dropped = number > this.#lastDecision ? droppedBy(what) : null;
+          const dropped = number > this.#lastDecision ? this.#droppedBy(what) : null;
           if (dropped !== null)
             this.found.push({
               index,

@@ -25,6 +25,9 @@ const HABITS: ReadonlySet<string> = new Set(
   ].flatMap((line) => line.split(' ')),
 );
 
+/** A change that ignored one of these would be made although its condition does not hold. */
+const CONDITIONS = ['ifLock', 'ifRevision'];
+
 /**
  * Refuses a parameter that the request does not have, but that was meant to have an effect: with `?ttl=` in place of
  * `?ttlMs=`, a key would stay forever. Others are ignored, because programs and proxies add their own.
@@ -56,7 +59,8 @@ export class RequestFields {
     this.#fields = new Map(fields.map((field) => [jsonName(field), field]));
     this.#known = [...this.#fields.keys()];
     const related = Object.values(operation.table.operations).flatMap(({ takes }) => takes);
-    this.#foreign = related.filter(({ isOptional }) => isOptional).map(jsonName);
+    const conditions = operation.right === 'read' ? [] : CONDITIONS;
+    this.#foreign = [...related.filter(({ isOptional }) => isOptional).map(jsonName), ...conditions];
   }
 
   /** Adds the parameters of the address, except for those in `besides`. */

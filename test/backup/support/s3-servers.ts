@@ -41,8 +41,9 @@ export async function startSeaweed(t: Test, directory: string): Promise<string> 
     '-filer',
     '-s3',
     '-s3.port.iceberg=0',
-    `-filer.localSocket=${directory}/filer.sock`,
-    `-s3.localSocket=${directory}/s3.sock`,
+    // Relative to the working directory, whose own path may be too long for a socket.
+    '-filer.localSocket=filer.sock',
+    '-s3.localSocket=s3.sock',
     ...names.map((name, i) => `-${name}=${ports[i]}`),
   ];
   const env = { ...process.env, ...VARIABLES };

@@ -46,12 +46,22 @@ t.test('what cannot take part is refused by name', async (t) => {
     [{ op: 'maps.put', name: 'm', key: 'k' }, /"value" of maps.put is missing/],
     [{ op: 'maps.put', name: 'm', key: 'k', value: 1, ifRevision: 0 }, /as conditions of their own/],
     [{ op: 'stacks.pop', name: 'log', waitMs: 5 }, /no "waitMs"/],
+    [{ op: 'maps.clearAtOnce', name: 'm', prefix: null }, /"prefix" must be a string/],
   ];
   for (const [change, message] of wrong) {
     const reply = await post({ changes: [change] });
     t.equal(reply.status, 400);
     t.match(errorOf(reply), { message });
   }
+});
+
+t.test('a condition in the address is refused by changes that cannot obey it', async (t) => {
+  const body = JSON.stringify({ changes: [{ op: 'maps.put', name: 'm', key: 'k', value: 1 }] });
+  for (const condition of ['ifLock=leader:5', 'ifRevision=7']) {
+    t.equal((await ask(port, `/v1/transactions?${condition}`, { body })).status, 400);
+    t.equal((await ask(port, `/v1/queues/q/push?${condition}`, { body: '{"value":1}' })).status, 400);
+  }
+  t.equal((await ask(port, '/v1/maps/m/k')).status, 404);
 });
 
 t.test('the same over RESP', async (t) => {
