@@ -9,7 +9,7 @@ import { definedTables } from '../../operations/data-type.ts';
 import { malformed, requestOf } from '../../operations/operation-request.ts';
 import { resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
 import { hashOf, isRepeat, nonceOf, type Origin, targetsOf } from './client/origin.ts';
-import { assertWhole, hasNewSteps, nameOfStep, readRefusal, type Step, writeSteps } from './client/steps.ts';
+import { assertWhole, hasNewSteps, nameOfStep, readRefusal, Step, writeSteps } from './client/steps.ts';
 import { ORIGIN_LEVEL, TransactionOp, Transactions } from './operations.ts';
 
 /** Commits conditions and changes that came as JSON. */
@@ -95,5 +95,11 @@ function stepOf(named: Operation, members: Fields): Step {
       throw malformed('"prefix" must be a string; leave it out to delete all keys');
     fields[field.name] = content;
   }
-  return requestOf(named, fields, 'http', ({ name, json }) => `"${json ?? name}" of ${nameOfStep(named)}`);
+  const request = requestOf(
+    named,
+    fields,
+    'http',
+    ({ name, json }) => `"${json ?? name}" of ${nameOfStep(named)}`,
+  );
+  return new Step(request.operation, request.fields);
 }

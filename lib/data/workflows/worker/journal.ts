@@ -15,7 +15,7 @@ import { hasCode, PAUSE_MS } from '../../queues/client/insist.ts';
 import type { Job } from '../../queues/client/job.ts';
 import { QueueOp, Queues } from '../../queues/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
-import { readRefusal } from '../../transactions/client/steps.ts';
+import { readRefusal, Step } from '../../transactions/client/steps.ts';
 import { TransactionOp } from '../../transactions/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
 import type { Entry, Page, RunStore } from '../client/run-store.ts';
@@ -135,7 +135,7 @@ export class Journal {
     const { name } = store;
     const decode: Decode<void> = (status, bytes, start, end) => {
       if (status === Status.ok) return;
-      const steps = [Queues.expectJob, Maps.put].map((operation) => ({ operation, fields: { name } }));
+      const steps = [Queues.expectJob, Maps.put].map((operation) => new Step(operation, { name }));
       throw readRefusal(status, bytes, start, end, steps).error;
     };
     const writeBody = (out: ByteWriter): void => {
