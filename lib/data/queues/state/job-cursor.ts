@@ -50,6 +50,11 @@ export class JobCursor {
     this.group = new GroupCursor(queue.rules);
   }
 
+  /** When a taken job was taken, unless its lease was renewed or cut short by a time limit. */
+  get leaseBeganMs(): number {
+    return Math.max(0, this.timeMs - this.leaseMs);
+  }
+
   /** Whether the job that was read has a record. For a plain job, that needs no lookup. */
   get hasRecord(): boolean {
     return (this.extras.isStored || this.state === null) && this.record.exists;

@@ -395,6 +395,7 @@ export class JobStore {
   /** Changes when the lease of a taken job ends. Unlike `move`, it does not copy the value. */
   extend(job: JobCursor, endMs: number): void {
     const { key } = job;
+    if (this.level >= QueueLevel.attempts) this.takes.keep(job.token, job.leaseBeganMs);
     this.timers.delete(key, job.timeMs);
     this.#taken.touch(key.bytes, JOB_AT, KEY_END);
     const { page, headAt } = this.#taken.entry;

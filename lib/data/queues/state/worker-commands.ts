@@ -100,7 +100,8 @@ export class WorkerCommands {
       return false;
     }
     patchWideArrayHeader(out, start, count);
-    this.#noteTake(job, command, meta, count, true);
+    this.#jobs.holders.add(job.key.queue, meta.revision, count);
+    this.#noteTake(command, meta, count);
     return true;
   }
 
@@ -108,19 +109,13 @@ export class WorkerCommands {
   leaseOne(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
     if (!this.#moves.readNext(job)) return false;
     this.#lease(job, command, out, meta, command.asksForDetails || command.worker.isGiven);
-    this.#noteTake(job, command, meta, 1, command.asksForDetails);
+    if (command.asksForDetails) this.#jobs.holders.add(job.key.queue, meta.revision, 1);
+    if (command.worker.isGiven || job.leaseBeganMs !== meta.timeMs) this.#noteTake(command, meta, 1);
     return true;
   }
 
-  #noteTake(
-    job: JobCursor,
-    { worker }: QueueCommand,
-    meta: ChangeMeta,
-    count: number,
-    hasSession: boolean,
-  ): void {
-    const { holders, level, takes } = this.#jobs;
-    if (hasSession) holders.add(job.key.queue, meta.revision, count);
+  #noteTake({ worker }: QueueCommand, meta: ChangeMeta, count: number): void {
+    const { level, takes } = this.#jobs;
     if (level >= QueueLevel.attempts) takes.add(meta.revision, count, meta.timeMs, worker);
   }
 

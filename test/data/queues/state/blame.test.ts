@@ -157,6 +157,17 @@ t.test('a job that is given back for a reason keeps its place in a queue without
   t.strictSame(jobs.drain(), [0, 1]);
 });
 
+t.test('a take without a name has its time, also after renewals', async (t) => {
+  const jobs = withJobs(1, {});
+  const [job, startedMs] = [jobs.take()!, jobs.timeMs];
+  for (const durationMs of [100, 200, 300]) {
+    jobs.pass(100);
+    t.match(jobs.inspect(1).attempts, [{ outcome: 'running', startedMs, durationMs }]);
+    jobs.report(Table.extend, job);
+    await jobs.restart();
+  }
+});
+
 t.test('each attempt has its time, worker, reason and lines', async (t) => {
   const jobs = withJobs(1, { backoffMs: 0 });
   const startedMs = jobs.timeMs;
@@ -279,12 +290,14 @@ t.test('jobs from before the level go on, and none of this happens until then', 
   jobs.pass(LEASE_MS);
   t.strictSame(jobs.counts, [1, 0, 0, 2]);
   t.throws(() => jobs.report(Table.giveBack, late!), { code: 'CONFLICT' });
-  const running = jobs.take()!;
+  const [running, startedMs] = [jobs.take()!, jobs.timeMs];
   await jobs.restart();
   jobs.upgrade();
   await jobs.restart();
   jobs.fail(running, 'after the upgrade');
-  t.strictSame(jobs.inspect(3).attempts, [{ outcome: 'failed', reason: 'after the upgrade', lines: [] }]);
+  t.strictSame(jobs.inspect(3).attempts, [
+    { outcome: 'failed', startedMs, durationMs: 0, reason: 'after the upgrade', lines: [] },
+  ]);
   jobs.set({ maxFailed: 2 });
   jobs.pass(0);
   t.strictSame(await jobs.carryOut(Table.retry), { retried: 2 });

@@ -15,7 +15,7 @@ export class AttemptLog {
   read(job: JobCursor): History {
     const history = job.record.read();
     if (job.state !== State.taken || history.attempts.at(-1)?.outcome === 'running') return history;
-    const { takenMs: startedMs = 0, worker = NOTHING } = this.#takes.find(job.token) ?? {};
+    const { takenMs: startedMs = job.leaseBeganMs, worker = NOTHING } = this.#takes.find(job.token) ?? {};
     history.attempts.push({
       outcome: 'running',
       startedMs,

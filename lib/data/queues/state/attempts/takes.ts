@@ -1,7 +1,7 @@
 import { ByteWriter, viewOf } from '../../../../../protocol/byte-writer.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { get48, set48 } from '../../../../machine/shared/due-times.ts';
-import type { Text } from '../job-key.ts';
+import { type Text, textOf } from '../job-key.ts';
 
 /** `| jobs u16 | company u16 | flags u8 | takenMs u48 |`. The value is the name of the worker. */
 export const TAKE_HEAD_BYTES = 11;
@@ -10,6 +10,7 @@ const MAX_COMPANY = 0xffff;
 /** With more takes than this, the others of a worker are not looked for. It affects results, so it must never change. */
 const MAX_SEARCHED = 20_000;
 const KEY_BYTES = 8;
+const NO_NAME = textOf(new Uint8Array(0));
 
 /** What is known of the jobs of a take, as bits. */
 export const Sign = {
@@ -30,6 +31,7 @@ export interface Take {
 /**
  * The commands that took jobs which are still taken, by their token. They tell when and where each attempt began, and which
  * jobs one worker had. There is one entry for each command, so that a job in a batch costs nothing for it.
+ * A single job that is taken without a name needs none until its lease changes, because the lease shows when it began.
  */
 export class Takes {
   /** How many entries `companyOf` has looked at. The caller resets it. */
@@ -55,6 +57,11 @@ export class Takes {
     set48(page, headAt + TIME_AT, nowMs);
   }
 
+  /** Gives a take its entry if it has none. */
+  keep(token: number, takenMs: number): void {
+    if (!this.#map.find(this.#keyOf(token), 0, KEY_BYTES)) this.add(token, 1, takenMs, NO_NAME);
+  }
+
   /** Notes that a job is no longer taken. */
   release(token: number): void {
     if (token !== this.#token) this.#subtract();
@@ -69,7 +76,7 @@ export class Takes {
     this.#subtract();
   }
 
-  /** Returns null for a take from before takes were recorded. */
+  /** Returns null for a take that has no entry. */
   find(token: number): Take | null {
     const name = this.#name;
     name.clear();
