@@ -12,9 +12,9 @@ const DELETED = [
   ...['lib/data/crdts', 'test/data/crdts'],
   // They check that a backup has every data type.
   ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
-  // They check what drops and the vacuum do to these two.
+  // They check what drops, the vacuum and a token's rate do to these two.
   ...['test/bin/files/destructive-commands.test.ts', 'test/data/namespaces/state/namespace-part.test.ts'],
-  'test/sim/vacuum.slow.test.ts',
+  ...['test/sim/vacuum.slow.test.ts', 'test/server/access/paced-clients.slow.test.ts'],
 ];
 const LISTS = [
   ...['data-types', 'protocol-imports', 'command-imports', 'copy-imports', 'client'].map(
