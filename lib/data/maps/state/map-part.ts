@@ -57,6 +57,7 @@ import {
   ZERO_IN_NAME,
 } from './map-entries.ts';
 import { MapCommand, namesLock, readLock } from './map-command.ts';
+import { growthOfChange, growthOfCommand, makesRoom } from './map-growth.ts';
 import { getEntry, listEntries } from './map-reads.ts';
 import { WatchHistory } from './watch-history.ts';
 import { withFactory } from '../../../machine/factories.ts';
@@ -153,11 +154,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.#command.reader.makesRoom(bytes, start, end)) return true;
-    const op = this.#command.reader.command(bytes, start, end);
-    return op === MapOp.put
-      ? this.#isRenewal()
-      : op === MapOp.transact && this.#command.putBytes(bytes) === 0;
+    return makesRoom(this.#entries, this.#command, bytes, start, end);
   }
 
   /** @internal */
@@ -169,35 +166,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [GROWTH](bytes: Uint8Array, start: number, end: number): number {
-    const op = this.#command.reader.command(bytes, start, end);
-    if (op === MapOp.put || op === MapOp.delete)
-      return this.#command.completeKey(this.#command.keyInMap)
-        ? this.#storedGrowth(op === MapOp.put)
-        : Infinity;
-    if (op === MapOp.clearAtOnce && this.#command.completeKey(this.#command.prefix))
-      return -firstBytes(this.#withPrefix());
-    if (op !== MapOp.transact) return this.#command.reader.makesRoom(bytes, start, end) ? 0 : Infinity;
-    if (this.#command.putBytes(bytes) < 0) return Infinity;
-    // Only the last change of each key counts.
-    const byKey = new Map<string, number>();
-    this.#command.eachStep(bytes, this.#command.steps, (isPut) =>
-      byKey.set(
-        this.#command.key.bytes.toString('latin1', TIME_BYTES, this.#command.key.end),
-        this.#storedGrowth(isPut),
-      ),
-    );
-    return [...byKey.values()].reduce((sum, growth) => sum + growth, 0);
+    return growthOfCommand(this.#entries, this.#command, bytes, start, end);
   }
 
   /** The revision after which a watcher has missed nothing. Before a restore, it may have seen changes that are gone. */
   get #since(): number {
     return Math.max(this.#changes.since, this.#context?.restoredRevision ?? 0);
-  }
-
-  /** Whether the put that was read prolongs an entry and adds nothing. If that were refused, kept entries would end. */
-  #isRenewal(): boolean {
-    if (!this.#command.ttl.isGiven || !this.#command.completeKey(this.#command.keyInMap)) return false;
-    return this.#growth(true) <= 0 && this.#entries.entryEndMs > 0;
   }
 
   override activate(feature: string): void {
@@ -481,7 +455,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #changeOne(isPut: boolean, bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
     const status = this.#admit(this.#command.keyInMap, bytes, out);
     if (status !== Status.ok) return status;
-    if (isPut && this.#exceedsLimit(this.#command.entryBytes()) && this.#growth(true) > 0)
+    if (
+      isPut &&
+      this.#exceedsLimit(this.#command.entryBytes()) &&
+      growthOfChange(this.#entries, this.#command, true) > 0
+    )
       return overLimit(out);
     if (this.#command.ifRevision.isGiven && !this.#isAsExpected()) return this.#conflict(out);
     if (!isPut && this.#entries.revisionOf(this.#command.key) === 0) {
@@ -509,7 +487,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
       return this.#conflict(out, `Condition ${checked} does not hold: `);
     if (this.#exceedsLimit(putBytes)) {
       let growth = 0;
-      this.#command.eachStep(bytes, this.#command.steps, (isPut) => (growth += this.#growth(isPut)));
+      this.#command.eachStep(
+        bytes,
+        this.#command.steps,
+        (isPut) => (growth += growthOfChange(this.#entries, this.#command, isPut)),
+      );
       if (growth > 0) return overLimit(out);
     }
     this.#command.eachStep(bytes, this.#command.steps, (isPut) => {
@@ -587,22 +569,6 @@ export class MapPart extends LeveledMachine implements MachinePart {
     this.#entries.delete(this.#command.key);
   }
 
-  /** Returns by how many bytes the put or deletion that was read enlarges the entries. */
-  #growth(isPut: boolean): number {
-    const { entries } = this.#entries;
-    const before =
-      this.#entries.revisionOf(this.#command.key) === 0
-        ? 0
-        : this.#command.key.end + entries.entry.valueBytes;
-    return (isPut ? this.#command.entryBytes() : 0) - before;
-  }
-
-  /** Like `#growth`, with the head of an entry that comes or goes. */
-  #storedGrowth(isPut: boolean): number {
-    const exists = this.#entries.revisionOf(this.#command.key) > 0;
-    return this.#growth(isPut) + HEAD_BYTES * (Number(isPut) - Number(exists));
-  }
-
   #isAsExpected(): boolean {
     return this.#entries.revisionOf(this.#command.key) === this.#command.ifRevision.number;
   }
@@ -615,13 +581,6 @@ export class MapPart extends LeveledMachine implements MachinePart {
     writeText(out, `${what}${now}, and ${expected}`);
     return Status.conflict;
   }
-}
-
-/** Returns the size of the first entries. A lower bound for all is enough, and reads few pages. */
-function firstBytes(cursor: KeyedCursor): number {
-  let bytes = 0;
-  for (let i = 0; i < 100 && cursor.next(); i++) bytes += cursor.entry.keyBytes + cursor.entry.valueBytes;
-  return bytes;
 }
 
 function tooManyCleared(out: ByteWriter): number {
