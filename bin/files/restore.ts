@@ -106,6 +106,7 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
     owner: SERVICES.find(({ journal }) => journal !== undefined)?.journal ?? null,
     check: (config: Config) => checkPausable(cluster, config),
     onBytes: (bytes: number) => disk.add(bytes),
+    warn: toStderr,
   };
   await writeCluster(cluster, options, {
     origin: describePoint(point),

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../protocol/errors.ts';
+import type { Base } from './object-names.ts';
 import type { Repository } from './repository.ts';
 
 const FOLDER = 'claims/';
@@ -71,13 +72,16 @@ export class Claims {
     return (await this.#repository.find(`${nameOf(number)}.released`)) !== null;
   }
 
-  /** Tells the holder that a successor cannot read the backup. The holder only lists objects, and misses an altered one. */
-  reportDamage({ number }: Claim): Promise<void> {
-    return this.#repository.put(`${nameOf(number)}.damaged`, NOTHING);
+  /**
+   * Tells the holder that a successor cannot read `base` or the log after it. The holder only lists objects, and misses an
+   * altered one. A newer base settles the report, which a bucket may not let anybody delete.
+   */
+  reportDamage({ number }: Claim, { takenMs }: Pick<Base, 'takenMs'>): Promise<void> {
+    return this.#repository.put(`${nameOf(number)}.damaged-${takenMs}`, NOTHING);
   }
 
-  async hasDamageReport({ number }: Pick<Claim, 'number'>): Promise<boolean> {
-    return (await this.#repository.find(`${nameOf(number)}.damaged`)) !== null;
+  async hasDamageReport({ number }: Pick<Claim, 'number'>, { takenMs }: Base): Promise<boolean> {
+    return (await this.#repository.find(`${nameOf(number)}.damaged-${takenMs}`)) !== null;
   }
 
   async #holderOf(number: number): Promise<string | null> {

@@ -38,6 +38,8 @@ export interface AboutBase {
   readonly keyId: string | null;
   /** Whether a copy of the journal was taken at the same moment. */
   readonly hasJournal: boolean;
+  /** Whether its machine is a user's, so that the entries after it should have their answers. */
+  readonly hasAnswers?: boolean;
 }
 
 export interface Image<About> {

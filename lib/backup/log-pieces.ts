@@ -1,9 +1,10 @@
 import { ByteWriter, readU32, readU64 } from '../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../protocol/constants.ts';
 import type { LoggedCommand } from '../../protocol/peer/peer-repair.ts';
-import { recordBodyBytes, recordBytes, recordIndex } from '../../protocol/record.ts';
+import { recordBodyBytes, recordBytes, recordIndex, recordTerm } from '../../protocol/record.ts';
 import type { Index } from '../core/types.ts';
-import type { LogSlice } from '../log/log-store.ts';
+import type { AnswerRecord } from '../log/directory/answer-files.ts';
+import type { AnsweredSlice } from '../log/directory/new-directory.ts';
 import { verifyRecord } from '../log/segments/log-record.ts';
 import { damaged } from './envelope.ts';
 import { type History, type Mark, markAt, type Piece, Pieces } from './object-names.ts';
@@ -29,13 +30,14 @@ export function lastMarkIn(bytes: Uint8Array): Mark {
 }
 
 const REFUSAL_BYTES = 12;
+const ANSWER_HEADER_BYTES = 8;
 
 /** A piece with more content is uploaded as parts, all at once: one stream to a bucket is slower than a bulk load. */
 const WHOLE_BYTES = 4 << 20;
 const PART_BYTES = 2 << 20;
 
-function sizeOf({ bytes, refusals = 0 }: Piece): number {
-  return bytes + REFUSAL_BYTES * refusals;
+function sizeOf({ bytes, refusals = 0, answerBytes = 0 }: Piece): number {
+  return bytes + REFUSAL_BYTES * refusals + answerBytes;
 }
 
 /** Returns the names of the parts of a piece; none if its own object has its content. */
@@ -62,12 +64,35 @@ export async function sealPiece(
   return { parts, own };
 }
 
-/** The refusals are in the same piece as their entries, so neither can be there without the other. */
-export function contentOfPiece(records: Uint8Array, refused: readonly LoggedCommand[]): Uint8Array {
-  if (refused.length === 0) return records;
-  const out = new ByteWriter(records.length + REFUSAL_BYTES * refused.length).bytes(records);
+/** Refusals and answers are in the same piece as their entries, so none can be there without the others. */
+export function contentOfPiece(
+  records: Uint8Array,
+  refused: readonly LoggedCommand[],
+  answers: readonly AnswerRecord[],
+): { content: Uint8Array; sizes: Pick<Piece, 'bytes' | 'refusals' | 'answerBytes'> } {
+  const answerBytes = answers.reduce((sum, { digests }) => sum + ANSWER_HEADER_BYTES + digests.length, 0);
+  const sizes = { bytes: records.length, refusals: refused.length, answerBytes };
+  if (refused.length + answers.length === 0) return { content: records, sizes };
+  const out = new ByteWriter(records.length + REFUSAL_BYTES * refused.length + answerBytes).bytes(records);
   for (const { index, offset } of refused) out.u64(index).u32(offset);
-  return out.take();
+  const first = recordIndex(records, 0);
+  for (const { index, digests } of answers)
+    out
+      .u32(index - first)
+      .u32(digests.length)
+      .bytes(digests);
+  return { content: out.take(), sizes };
+}
+
+/** `starts`: where the records begin in `content`. */
+function* answersIn(piece: Piece, content: Uint8Array, starts: readonly number[]): Generator<AnswerRecord> {
+  for (let at = content.length - (piece.answerBytes ?? 0), end = 0; at < content.length; at = end) {
+    const place = readU32(content, at);
+    end = at + ANSWER_HEADER_BYTES + readU32(content, at + 4);
+    const digests = content.subarray(at + ANSWER_HEADER_BYTES, end);
+    const term = recordTerm(content, starts[place]!);
+    yield { index: piece.first + place, term, isWhole: true, isAnswered: false, digests };
+  }
 }
 
 /** Whether a piece has more than the empty entries of new leaders and timers. */
@@ -110,8 +135,12 @@ export class PieceReader {
 
   /** Resolves to the records of a piece, verified. */
   async read(piece: Piece): Promise<Uint8Array> {
+    return this.#recordsOf(piece, await this.#contentOf(piece));
+  }
+
+  #recordsOf(piece: Piece, content: Uint8Array): Uint8Array {
     const name = Pieces.nameOf(this.#history, piece);
-    const bytes = (await this.#contentOf(piece)).subarray(0, piece.bytes);
+    const bytes = content.subarray(0, piece.bytes);
     let next = piece.first;
     for (let at = 0, size = 0; at < bytes.length; at += size) {
       size = verifyRecord(bytes, at, bytes.length);
@@ -125,7 +154,7 @@ export class PieceReader {
   async refusalsIn(pieces: readonly Piece[]): Promise<LoggedCommand[]> {
     const refused: LoggedCommand[] = [];
     const read = async (piece: Piece): Promise<Uint8Array> =>
-      (await this.#contentOf(piece)).subarray(piece.bytes);
+      (await this.#contentOf(piece)).subarray(piece.bytes, piece.bytes + REFUSAL_BYTES * piece.refusals!);
     for await (const bytes of pipelined(
       pieces.filter(({ refusals }) => refusals),
       downloadsLike,
@@ -160,16 +189,18 @@ export class PieceReader {
   }
 
   /** Yields the entries of a chain from `first` to `last`. */
-  async *entries(chain: Chain, first: Index, last: Index): AsyncGenerator<LogSlice, void, undefined> {
+  async *entries(chain: Chain, first: Index, last: Index): AsyncGenerator<AnsweredSlice, void, undefined> {
     const needed = first > last ? [] : chain.filter((piece) => piece.index >= first && piece.first <= last);
     yield* pipelined(needed, downloadsLike, async (piece) => {
-      const bytes = await this.read(piece);
+      const content = await this.#contentOf(piece);
+      const bytes = this.#recordsOf(piece, content);
       const starts = [...recordsIn(bytes)];
       const [from, to] = [Math.max(first, piece.first), Math.min(last, piece.index)];
       return {
         first: from,
         last: to,
         bytes: bytes.subarray(starts[from - piece.first], starts[to + 1 - piece.first]),
+        answers: [...answersIn(piece, content, starts)].filter(({ index }) => from <= index && index <= to),
       };
     });
   }

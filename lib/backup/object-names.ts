@@ -35,6 +35,8 @@ export interface Piece extends Mark, Writer {
   readonly bytes: number;
   /** How many of its commands the cluster has refused for lost data. Default: 0. */
   readonly refusals?: number;
+  /** Of the digests of what a user's machine did with them. Default: 0. */
+  readonly answerBytes?: number;
 }
 
 /** The state after the marked entry, as it was at `takenMs` on the cluster's clock. */
@@ -138,14 +140,14 @@ export class ObjectKind<Fields extends Partial<Record<keyof Fields, number>>> {
   readonly #fields: readonly (keyof Fields)[];
   /** Leading digits of the first number name folders, so that a directory never has very many files. */
   readonly #digits: readonly number[];
-  /** A further number at the end, which is left out if it is 0. */
-  readonly #rare: keyof Fields | undefined;
+  /** Further numbers, of which zeros at the end are left out. */
+  readonly #rare: readonly (keyof Fields)[];
 
   constructor(
     folder: string,
     fields: readonly (keyof Fields)[],
     digits: readonly number[],
-    rare?: keyof Fields,
+    rare: readonly (keyof Fields)[] = [],
   ) {
     this.#rare = rare;
     this.#folder = folder;
@@ -155,7 +157,8 @@ export class ObjectKind<Fields extends Partial<Record<keyof Fields, number>>> {
 
   nameOf(history: History, object: Fields): string {
     const [first, ...rest] = this.#fields.map((field): number => object[field]!);
-    if (this.#rare !== undefined && object[this.#rare]) rest.push(object[this.#rare]!);
+    const rare = this.#rare.map((field): number => object[field] ?? 0);
+    rest.push(...rare.slice(0, rare.findLastIndex((number) => number !== 0) + 1));
     return [this.#start(history, first!), ...rest].join('-');
   }
 
@@ -164,12 +167,9 @@ export class ObjectKind<Fields extends Partial<Record<keyof Fields, number>>> {
     const prefix = `${history.folder}${this.#folder}/`;
     for await (const name of repository.names(prefix, from > 0 ? this.#start(history, from) : '')) {
       const numbers = name.slice(name.lastIndexOf('/') + 1).split('-');
-      const hasRare = this.#rare !== undefined && numbers.length > this.#fields.length;
+      const rare = this.#rare.slice(0, Math.max(0, numbers.length - this.#fields.length));
       const object = Object.fromEntries(
-        (hasRare ? [...this.#fields, this.#rare] : this.#fields).map((field, i) => [
-          field,
-          Number(numbers[i]),
-        ]),
+        [...this.#fields, ...rare].map((field, i) => [field, Number(numbers[i])]),
       ) as Fields;
       // Desktops and tools that copy leave files of their own.
       if (this.nameOf(history, object) === name && !name.includes('NaN')) yield object;
@@ -213,13 +213,13 @@ export const Pieces: ObjectKind<Piece> = new ObjectKind<Piece>(
   'log',
   [...MARK, 'first', 'crcBefore', 'bytes', ...WRITER],
   [8, 12],
-  'refusals',
+  ['refusals', 'answerBytes'],
 );
 export const Bases: ObjectKind<Base> = new ObjectKind<Base>(
   'bases',
   [...MARK, 'takenMs', 'bytes', ...WRITER],
   [],
-  'gaps',
+  ['gaps'],
 );
 export const Journals: ObjectKind<JournalCopy> = new ObjectKind<JournalCopy>(
   'journals',

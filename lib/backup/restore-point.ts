@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../protocol/errors.ts';
-import type { LogSlice } from '../log/log-store.ts';
+import type { AnsweredSlice } from '../log/directory/new-directory.ts';
 import { withRefusals } from '../machine/sessions/state-snapshot.ts';
 import { chooseHistory, type Extent, listExtents, type Target, timeText } from './choose-history.ts';
 import { type AboutBase, type Image, readBase, readJournal } from './images.ts';
@@ -32,7 +32,7 @@ export interface RestorePoint {
   readonly bytes: number;
   /** The latest copy of the data outside the log; null if there was none. */
   readonly journal: (Image<object> & JournalCopy) | null;
-  entries(): AsyncGenerator<LogSlice, void, undefined>;
+  entries(): AsyncGenerator<AnsweredSlice, void, undefined>;
 }
 
 interface Route {

@@ -56,6 +56,7 @@ export class AnswerFiles {
   readonly #disk: Disk;
   /** Begins each checksum, so that the files of another node count as empty. */
   readonly #owner: number;
+  readonly #isSynced: boolean;
   /** The last index in each file that is complete, by its name, oldest first. */
   readonly #files = new Map<string, Index>();
   #lastNumber = 0;
@@ -63,7 +64,9 @@ export class AnswerFiles {
   readonly #pending = new ByteWriter(4096);
   #lastIndex: Index = 0;
 
-  constructor(disk: Disk, path: string, owner: number) {
+  /** `isSynced`: each file is synced when it is complete. */
+  constructor(disk: Disk, path: string, owner: number, isSynced = false) {
+    this.#isSynced = isSynced;
     this.#disk = disk;
     this.path = path;
     this.#owner = owner;
@@ -78,18 +81,35 @@ export class AnswerFiles {
     for (const name of names.sort()) {
       this.#lastNumber = Number(name);
       this.#files.set(name, 0);
-      const bytes = readSmallFile(disk, `${this.path}/${name}`, MAX_FILE_BYTES);
-      for (let at = 0; at + HEADER_BYTES <= bytes.length;) {
-        const end = at + HEADER_BYTES + readU32(bytes, at + 4);
-        if (end > bytes.length || crcOf(bytes, at + 4, end, this.#owner) !== readU32(bytes, at)) break;
-        const index = readU64(bytes, at + 8);
-        this.#files.set(name, index);
-        const digests = bytes.subarray(at + HEADER_BYTES, end);
-        const flags = readU32(bytes, at + 24);
-        const [isWhole, isAnswered] = [(flags & WHOLE) !== 0, (flags & ANSWERED) !== 0];
-        yield { index, term: readU64(bytes, at + 16), isWhole, isAnswered, digests };
-        at = end;
+      for (const record of this.#recordsIn(name, 0)) {
+        this.#files.set(name, record.index);
+        yield record;
       }
+    }
+  }
+
+  /** Returns the records that there are of whole entries from `first` to `last`, in that order. */
+  between(first: Index, last: Index): AnswerRecord[] {
+    const names = [...this.#files].filter(([, end]) => end >= first).map(([name]) => name);
+    const found = new Map<Index, AnswerRecord>();
+    for (const name of this.#open === null ? names : [...names, this.#open.name]) {
+      for (const record of this.#recordsIn(name, first))
+        if (record.isWhole && record.index <= last) found.set(record.index, record);
+      if (found.size > last - first) break;
+    }
+    return [...found.values()].sort((a, b) => a.index - b.index);
+  }
+
+  *#recordsIn(name: string, first: Index): Generator<AnswerRecord, void, undefined> {
+    const bytes = readSmallFile(this.#disk, `${this.path}/${name}`, MAX_FILE_BYTES);
+    for (let at = 0, end = 0; at + HEADER_BYTES <= bytes.length; at = end) {
+      end = at + HEADER_BYTES + readU32(bytes, at + 4);
+      if (first > 0 && readU32(bytes, at + 8) + 2 ** 32 * readU32(bytes, at + 12) < first) continue;
+      if (end > bytes.length || crcOf(bytes, at + 4, end, this.#owner) !== readU32(bytes, at)) break;
+      const digests = bytes.subarray(at + HEADER_BYTES, end);
+      const flags = readU32(bytes, at + 24);
+      const [isWhole, isAnswered] = [(flags & WHOLE) !== 0, (flags & ANSWERED) !== 0];
+      yield { index: readU64(bytes, at + 8), term: readU64(bytes, at + 16), isWhole, isAnswered, digests };
     }
   }
 
@@ -166,6 +186,7 @@ export class AnswerFiles {
     if (file === null) return;
     this.#open = null;
     this.#files.set(file.name, this.#lastIndex);
+    if (this.#isSynced) this.#disk.datasync(file.fd);
     this.#disk.close(file.fd);
   }
 

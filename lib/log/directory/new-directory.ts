@@ -5,6 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { HardState, SnapshotMeta } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { NodeDisk } from '../disk/node-disk.ts';
+import { AnswerFiles, type AnswerRecord } from './answer-files.ts';
 import { type Identity, IDENTITY_FILE, writeIdentity } from './identity.ts';
 import { isLockFile } from '../directory-lock/lock-claim.ts';
 import { LogEngine } from '../engine/log-engine.ts';
@@ -13,6 +14,7 @@ import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { attempt } from '../disk/disk-error.ts';
 import {
+  ANSWERS_DIRECTORY,
   LOG_DIRECTORY,
   JOURNAL_DIRECTORY,
   ownerOf,
@@ -36,11 +38,16 @@ export interface Beginning {
   readonly journal?: (() => Iterable<Uint8Array>) | null;
 }
 
+/** Entries, and what a user's machine did with them. The first start refuses code that does something else. */
+export interface AnsweredSlice extends LogSlice {
+  readonly answers?: readonly AnswerRecord[];
+}
+
 /** A `Beginning` that arrives over a network. Its parts are read in this order, so the later ones may depend on earlier. */
 export interface StreamedBeginning {
   readonly hardState: HardState;
   readonly snapshot: { readonly meta: SnapshotMeta; content(): AsyncIterable<Uint8Array> } | null;
-  entries(): AsyncIterable<LogSlice>;
+  entries(): AsyncIterable<AnsweredSlice>;
   journal(): Promise<Beginning['journal']>;
 }
 
@@ -59,8 +66,10 @@ const PARTS = [
   LOG_DIRECTORY,
   VOTE_FILE,
   JOURNAL_DIRECTORY,
+  ANSWERS_DIRECTORY,
   IDENTITY_FILE,
 ];
+const OPTIONAL_PARTS: ReadonlySet<string> = new Set([PAGE_DIRECTORY, JOURNAL_DIRECTORY, ANSWERS_DIRECTORY]);
 
 /** Names that file systems and desktops create in an empty volume, and that do not count as content. */
 const HARMLESS_NAMES: ReadonlySet<string> = new Set([
@@ -142,8 +151,7 @@ function* stepsOfDirectory(
     yield { path: unfinished, owner: ownerOf(identity) };
     writeIdentity(disk, unfinished, identity);
     for (const part of PARTS) {
-      if ((part === JOURNAL_DIRECTORY || part === PAGE_DIRECTORY) && !disk.exists(`${unfinished}/${part}`))
-        continue;
+      if (OPTIONAL_PARTS.has(part) && !disk.exists(`${unfinished}/${part}`)) continue;
       // Otherwise a crash could preserve this name although an earlier one is lost.
       if (part === IDENTITY_FILE) disk.syncDirectory(directory);
       disk.rename(`${unfinished}/${part}`, `${directory}/${part}`);
@@ -184,10 +192,13 @@ export async function streamBeginning(
     files.commit(handle);
   }
   const log = beginLog(disk, directory, owner, hardState, snapshot?.meta);
+  const answers = new AnswerFiles(disk, `${directory}/${ANSWERS_DIRECTORY}`, owner, true);
   let waiting: LogSlice[] = [];
   let waitingBytes = 0;
   for await (const slice of beginning.entries()) {
     waiting.push(slice);
+    for (const record of slice.answers ?? []) answers.add(record);
+    answers.flush();
     // Each write is synced, and there may be a slice for every second of a day.
     if ((waitingBytes += slice.bytes.length) < WRITE_BYTES) continue;
     log.add(waiting);
@@ -195,6 +206,8 @@ export async function streamBeginning(
   }
   log.add(waiting);
   log.end();
+  answers.close();
+  if (disk.exists(answers.path)) disk.syncDirectory(answers.path);
   writeJournal(disk, directory, owner, (await beginning.journal()) ?? null);
 }
 

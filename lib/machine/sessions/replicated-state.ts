@@ -75,6 +75,8 @@ export class ReplicatedState {
   refused: readonly LoggedCommand[] = [];
   /** @internal */
   refusals: Refusals = NO_REFUSALS;
+  /** @internal Those from before `REFUSALS_LEVEL`, which only this process remembers. */
+  unsavedRefusals: Refusals = NO_REFUSALS;
   /** What is refused of the entry that is being applied; null if nothing is. */
   #refusedNow: readonly LoggedCommand[] | null = null;
   readonly #runner: CommandRunner;
@@ -471,11 +473,15 @@ export class ReplicatedState {
       },
     );
     this.#runner.restore(sessions, keyed, head.timeMs);
+    const isSkipped = head.appliedIndex > this.#appliedIndex;
     this.#appliedIndex = head.appliedIndex;
     this.#batches.answersHash = head.answersHash;
     this.refusals = head.refusals ?? NO_REFUSALS;
     this.#changes.restore(head.revision, head.features, head.restored);
     this.#changes.pauses.set(head.pauses ?? []);
+    // Only data in page files can be lost.
+    if (isSkipped && pages.length > 0 && this.engineLevel < REFUSALS_LEVEL)
+      this.unsavedRefusals = { commands: [], forgottenIndex: head.appliedIndex };
     this.#failure.clear();
     pager.isChanging = false;
     this.#followPools();
@@ -544,6 +550,8 @@ export class ReplicatedState {
     if (this.#refusedNow !== null) {
       const keeps = this.engineLevel >= REFUSALS_LEVEL;
       this.refusals = afterRefusal(this.refusals, this.#appliedIndex, this.#refusedNow, keeps);
+      if (!keeps)
+        this.unsavedRefusals = afterRefusal(this.unsavedRefusals, this.#appliedIndex, this.#refusedNow, true);
     }
     this.pager.isChanging = false;
     const { effects, timeMs } = this;

@@ -8,6 +8,7 @@ import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { ClaimKeeper } from './claim-keeper.ts';
 import { beginHistory, type Destination, endRest, findHistory, markFollower } from './find-history.ts';
 import { HistoryWriter, SHARED } from './history-writer.ts';
+import { LagMemory } from './lag-memory.ts';
 import { LeaderTerm } from './leader-term.ts';
 import { OwnLog } from './own-log.ts';
 import { Troubles } from './troubles.ts';
@@ -15,6 +16,8 @@ import { Troubles } from './troubles.ts';
 /** Beyond the interval, data may wait this long before it is a warning, and before it is a problem. */
 const LATE_MS = 10_000;
 const STOPPED_MS = 300_000;
+/** How often a leader notes on its disk whether data has waited that long. */
+const NOTE_MS = 5_000;
 /** How often a follower asks the store, while it keeps log that it could drop. */
 const PEEK_MS = 10_000;
 /** The same until it has found the history, which a new cluster has in a moment. */
@@ -34,6 +37,7 @@ class BackupService implements NodeService {
   readonly #troubles: Troubles;
   readonly #repository: Repository;
   readonly #claims: ClaimKeeper | null;
+  readonly #memory: LagMemory;
   readonly #stopped = new AbortController();
   /** Those of this term and of earlier ones that are finishing. Each resolves to whether all was shipped. */
   readonly #shipments = new Set<Promise<boolean>>();
@@ -60,6 +64,8 @@ class BackupService implements NodeService {
       runtime: node.runtime,
       onFailure: this.#troubles.requestFailed,
     });
+    this.#memory = new LagMemory(node.environment.lagFile);
+    if (node.answerRecorder !== null) node.answerRecorder.keepsAfter = () => node.core.prevIndex;
     this.#claims = settings.restoreIfEmpty ? new ClaimKeeper(node, this.#repository, this.#troubles) : null;
   }
 
@@ -83,7 +89,8 @@ class BackupService implements NodeService {
     if (term !== 0) this.#writer?.turn();
     else if (nowMs >= this.#nextPeekMs) {
       const isNew = this.#marked === null && core.role === 'follower' && core.commitIndex > 0;
-      if (isNew || (log.snapshots.latest?.meta.index ?? 0) > this.#knownIndex) void this.#peek();
+      const wasBehind = this.#memory.lag !== null && this.#shipments.size === 0 && core.role === 'follower';
+      if (isNew || wasBehind || (log.snapshots.latest?.meta.index ?? 0) > this.#knownIndex) void this.#peek();
     }
   }
 
@@ -94,8 +101,7 @@ class BackupService implements NodeService {
 
   backupStatus(): BackupStatus {
     const writer = this.#writer;
-    const sinceMs =
-      writer !== null ? writer.behindSinceMs : this.#leader !== null ? this.#behindSinceMs : null;
+    const sinceMs = this.#lagsSinceMs;
     return {
       isShipping: this.#leader !== null,
       lagMs: sinceMs === null ? 0 : Math.max(0, this.#node.clock.read() - sinceMs),
@@ -108,6 +114,11 @@ class BackupService implements NodeService {
     };
   }
 
+  get #lagsSinceMs(): number | null {
+    if (this.#leader === null) return this.#memory.lag?.sinceMs ?? null;
+    return this.#writer === null ? this.#behindSinceMs : this.#writer.behindSinceMs;
+  }
+
   *findings(): Generator<Finding> {
     const { intervalMs, shown } = this.#settings;
     const { isShipping, lagMs, shippedIndex } = this.backupStatus();
@@ -116,7 +127,8 @@ class BackupService implements NodeService {
     const data = { lagMs, shippedIndex };
     if (lagMs > intervalMs + LATE_MS) {
       const slow = shippedIndex === 0 ? 'the first base is not complete yet' : 'the store is slow';
-      const why = trouble ?? this.#troubles.lastReason ?? slow;
+      const other = isShipping ? slow : 'this node could not ship that while it led, and no later leader has';
+      const why = trouble ?? this.#troubles.lastReason ?? other;
       const message = `the backup lacks the last ${Math.round(lagMs / 1000)} s: ${why}`;
       yield (lagMs > STOPPED_MS ? problem : warning)('backup', 'BACKUP_BEHIND', message, { data });
     } else if (trouble !== null) yield warning('backup', 'BACKUP_FAILING', `backup: ${trouble}`, { data });
@@ -156,10 +168,16 @@ class BackupService implements NodeService {
   #beginTerm(): void {
     const leader = new LeaderTerm(this.#node, this.#settings, this.#repository, this.#troubles);
     this.#leader = leader;
-    this.#behindSinceMs = this.#node.clock.read();
+    this.#behindSinceMs = this.#memory.lag?.sinceMs ?? this.#node.clock.read();
+    void this.#noteLags(leader);
     // It repeats whatever fails, and rejects only when the term is over.
     const shipment = this.#ship(leader)
       .catch(() => false)
+      .then((isShipped) => {
+        if (isShipped && (this.#memory.lag?.index ?? 0) <= leader.lastIndex) this.#memory.clear();
+        else if (this.#leader === null) this.#memory.save();
+        return isShipped;
+      })
       .finally(() => {
         leader.stop();
         this.#shipments.delete(shipment);
@@ -167,7 +185,25 @@ class BackupService implements NodeService {
     this.#shipments.add(shipment);
   }
 
+  async #noteLags({ ended }: LeaderTerm): Promise<void> {
+    const { applier, clock, runtime } = this.#node;
+    for (;;) {
+      await pause(runtime, NOTE_MS, ended);
+      if (ended.aborted) return;
+      const sinceMs = this.#lagsSinceMs ?? Infinity;
+      const isLate = clock.read() - sinceMs >= this.#settings.intervalMs + NOTE_MS;
+      this.#memory.lag = isLate ? { sinceMs, index: applier.applied } : null;
+      this.#memory.save();
+    }
+  }
+
   #endTerm(): void {
+    if (this.#leader !== null) {
+      const sinceMs = this.#lagsSinceMs;
+      this.#memory.lag = sinceMs === null ? null : { sinceMs, index: this.#leader.lastIndex };
+      this.#peekPauseMs = FIRST_PEEK_MS;
+      if (this.#nextPeekMs < Infinity) this.#nextPeekMs = 0;
+    }
     this.#writeWith(null);
     this.#leader?.end();
     this.#leader = null;
@@ -181,8 +217,13 @@ class BackupService implements NodeService {
     let find = (): Promise<Destination> => findHistory(leader, claim);
     for (;;) {
       const destination = await leader.persist(FINDING, 5_000, signal, find);
-      const writer = new HistoryWriter(leader, destination, this.#behindSinceMs);
       const { history, head } = destination;
+      // The oldest entry that is not shipped may be of an earlier leader.
+      const waiting =
+        head !== null && head.index < leader.lastIndex
+          ? await leader.log.markOf(head.index + 1).catch(() => null)
+          : null;
+      const writer = new HistoryWriter(leader, destination, waiting?.timeMs ?? this.#behindSinceMs);
       this.#marked = history.name;
       logger.info(
         { to: this.#settings.shown, history: history.name, after: head?.index },
@@ -236,12 +277,14 @@ class BackupService implements NodeService {
         const standing = await log.compare(committed, bases, 0);
         if (standing.is !== 'own') continue;
         this.#knownIndex = Math.max(this.#knownIndex, standing.head.index);
+        if (this.#leader === null && standing.head.index >= (this.#memory.lag?.index ?? Infinity))
+          this.#memory.clear();
         if (this.#marked !== history.name) await markFollower(repository, history, this.#node);
         this.#marked = history.name;
         break;
       }
       if (this.#knownIndex === before)
-        pauseMs = this.#peekPauseMs = Math.min(2 * this.#peekPauseMs, 360 * PEEK_MS);
+        pauseMs = this.#peekPauseMs = Math.min(2 * this.#peekPauseMs, (this.#memory.lag ? 1 : 360) * PEEK_MS);
       else this.#peekPauseMs = PEEK_MS;
       this.#troubles.succeeded(task);
     } catch (error) {

@@ -1,5 +1,5 @@
 import { Claims } from '../../backup/claims.ts';
-import { PART_BYTES } from '../../backup/images.ts';
+import { PART_BYTES, readBase } from '../../backup/images.ts';
 import { contentOfPiece, lastMarkIn, sealPiece } from '../../backup/log-pieces.ts';
 import {
   type Base,
@@ -14,6 +14,7 @@ import {
 import type { Repository, Sealed } from '../../backup/repository.ts';
 import { deleteExpired } from '../../backup/retention.ts';
 import type { Index } from '../../core/types.ts';
+import { isVersion } from '../../machine/features.ts';
 import { pause } from '../../util/runtime.ts';
 import { DAY_MS } from '../../backup/backup-settings.ts';
 import { Bell } from './bell.ts';
@@ -33,6 +34,13 @@ export const LOOK_MS = 60_000;
 /** Longest pauses between attempts. A base costs much more than a piece. */
 const PIECE_RETRY_MS = 1_000;
 const BASE_RETRY_MS = 60_000;
+
+/** The leader does not read objects back, so even an unchanged base is replaced after this time: it may have been altered. */
+export const OLDEST_BASE_MS: number = 7 * DAY_MS;
+/** Up to this size, a user's machine gets a base whenever its code may have changed. */
+const CHEAP_BASE_BYTES = 64 << 20;
+/** A successor waits only a few seconds for the node that it replaces. */
+const LAST_BASE_MS = 2_000;
 
 /** A piece that is ready for its upload. It was cut at `cutMs`, when the log ended at `last`. */
 interface Cut {
@@ -76,8 +84,8 @@ export class HistoryWriter {
   #upkeepMs = -Infinity;
   #isLookDue = false;
   #lookMs = -Infinity;
-  /** A report of damage stays in the store, and one base is enough for it. */
-  #hasHeededReport = false;
+  /** The versions of a user's machines in `base`, see `versionsIn`. */
+  #baseVersions = '';
 
   /** `behindSinceMs`: see the getter. */
   constructor(leader: LeaderTerm, { history, head, claim }: Destination, behindSinceMs: number) {
@@ -141,24 +149,34 @@ export class HistoryWriter {
     const why =
       base === undefined
         ? 'the store has none'
-        : (await new Claims(this.#repository).hasDamageReport({ number: this.claim }))
+        : (await this.#isReported(this.#repository, base))
           ? REPORTED
           : await checkRestorable(this.#repository, this.history, base, this.head!.index);
-    if (typeof why !== 'string') return;
+    if (typeof why !== 'string') {
+      if (why > 0 && this.#leader.node.state.effects !== null) await this.#tryLastBase();
+      return;
+    }
     this.#hasBase = false;
     await this.#shipBase(why, this.#left.signal);
   }
 
+  /** It does for the successor what the last snapshot does on a disk: code that has changed finds nothing to replay. */
+  async #tryLastBase(): Promise<void> {
+    const over = new AbortController();
+    void pause(this.#leader.node.runtime, LAST_BASE_MS, this.#left.signal).then(() => over.abort());
+    await this.#images.shipBase(over.signal, { taken: () => undefined, read: () => undefined });
+  }
+
   /** Uploads succeed in a folder or a bucket that somebody has emptied, and are of no use there. */
   async #lacksBase(repository: Repository): Promise<boolean> {
-    const newest = this.base?.index ?? 0;
-    return !(await Bases.all(repository, this.history)).some(({ index }) => index >= newest);
+    const base = (await Bases.all(repository, this.history)).at(-1);
+    return base === undefined || base.index < (this.base?.index ?? 0) || this.#isReported(repository, base);
   }
 
   /** The node that has reported it could not start, so this one may go on serving for a long time. */
-  async #hasNewReport(repository: Repository): Promise<boolean> {
-    if (!this.#leader.settings.restoreIfEmpty || this.#hasHeededReport) return false;
-    return new Claims(repository).hasDamageReport({ number: this.claim });
+  async #isReported(repository: Repository, base: Base): Promise<boolean> {
+    if (!this.#leader.settings.restoreIfEmpty) return false;
+    return new Claims(repository).hasDamageReport({ number: this.claim }, base);
   }
 
   #askForLook(): void {
@@ -228,9 +246,9 @@ export class HistoryWriter {
       const mark = lastMarkIn(records);
       const refused = leader.refusalsIn(first, mark.index);
       if (refused === null) return null;
-      const sizes = { bytes: records.length, refusals: refused.length };
+      const answers = leader.node.answerRecorder?.between(first, mark.index) ?? [];
+      const { content, sizes } = contentOfPiece(records, refused, answers);
       const piece = { ...mark, first, crcBefore: before.crc, ...sizes, ...this.#writer };
-      const content = contentOfPiece(records, refused);
       const sealed = await sealPiece(this.#repository, this.history, piece, content);
       return { mark, piece, sealed, last, cutMs };
     });
@@ -242,7 +260,7 @@ export class HistoryWriter {
     const { runtime } = leader.node;
     const cut = await (this.#next ?? this.#cutAfter(this.head!));
     if (cut === null) {
-      this.#leave(`the log no longer has entry ${this.head!.index + 1}`);
+      this.#leave(`this node no longer has entry ${this.head!.index + 1}, or what was refused of it`);
       return false;
     }
     const { mark, piece, sealed, last, cutMs } = cut;
@@ -279,12 +297,20 @@ export class HistoryWriter {
 
   #whyBase(): string | null {
     const { base } = this;
+    const { clock, log, state } = this.#leader.node;
+    if (base === null) return null;
+    const ageMs = clock.read() - base.takenMs;
     // Copies of the journal count as changes, because only a newer base lets them expire.
-    if (base === null || (this.#weight === 0 && this.#images.lastTakenMs <= base.takenMs)) return null;
-    if (base.gaps && this.#leader.node.state.pager.bad.isEmpty)
-      return 'the last one has gaps, and no data is lost now';
+    if (this.#weight === 0 && this.#images.lastTakenMs <= base.takenMs)
+      return ageMs >= OLDEST_BASE_MS ? 'the last one is old' : null;
+    if (base.gaps && state.pager.bad.isEmpty) return 'the last one has gaps, and no data is lost now';
+    // The next release may lack the old behaviour.
+    if (versionsIn(state.features) !== this.#baseVersions) return 'a version of the machine has begun';
+    // After a restart from a snapshot, code may differ without a new version. Then no code can replay the whole log.
+    const isOfOtherCode = state.effects !== null && base.index < (log.recovery.snapshot?.index ?? 0);
+    if (isOfOtherCode && base.bytes <= CHEAP_BASE_BYTES) return 'the code of the machine may have changed';
     if (this.#isOutgrown) return 'the log has outgrown the last one';
-    return this.#leader.node.clock.read() - base.takenMs >= this.#periodMs ? 'the last one is old' : null;
+    return ageMs >= this.#periodMs ? 'the last one is old' : null;
   }
 
   /** It runs only after a piece and when the cluster falls idle, and then makes one request an hour. */
@@ -305,15 +331,14 @@ export class HistoryWriter {
       }
       this.#isLookDue = false;
       this.#lookMs = runtime.now();
-      const look = async (): Promise<boolean> =>
-        (await this.#lacksBase(repository)) || this.#hasNewReport(repository);
+      const look = (): Promise<boolean> => this.#lacksBase(repository);
       if (!this.#isUpkeepDue && !(await leader.persist(CHECKING, BASE_RETRY_MS, signal, look))) continue;
       const why = await leader.persist(CHECKING, BASE_RETRY_MS, signal, () => this.#check(repository));
       if (why !== null) await this.#shipBase(why, signal);
-      this.#hasHeededReport ||= why === REPORTED;
       this.#upkeepMs = runtime.now();
-      // The log may have outgrown this base during its upload, and no further piece may come to notice that.
-      this.#isUpkeepDue = why !== null && this.#isOutgrown;
+      // The log may have outgrown this base during its upload, or a version begun, and no further piece may come.
+      const hasNewVersion = versionsIn(leader.node.state.features) !== this.#baseVersions;
+      this.#isUpkeepDue = why !== null && (this.#isOutgrown || hasNewVersion);
       const nowMs = Math.min(clock.read(), runtime.wallNow());
       // Not repeated until it works: a bucket may forbid deletions, and bases must go on.
       await deleteExpired(repository, this.history, nowMs, leader.settings.keepMs).then(
@@ -340,9 +365,12 @@ export class HistoryWriter {
     }
     const base = bases.findLast(({ index }) => index <= leader.node.core.commitIndex);
     if (base === undefined) return 'the store has none';
-    if (await this.#hasNewReport(repository)) return REPORTED;
+    if (await this.#isReported(repository, base)) return REPORTED;
     const weight = await checkRestorable(repository, history, base, shipped);
     if (typeof weight === 'string') return weight;
+    const isKnown = versionsIn(leader.node.state.features) === '' || base.takenMs === this.base?.takenMs;
+    if (!isKnown)
+      this.#baseVersions = versionsIn((await readBase(repository, history, base)).about.meta.config.features);
     this.base = base;
     this.#weight = weight;
     return this.#whyBase();
@@ -355,9 +383,11 @@ export class HistoryWriter {
       this.#pieceBell.ring();
     };
     let weightBefore = 0;
+    let versions = '';
     const base = await leader.persist('shipping a base', BASE_RETRY_MS, signal, () =>
       this.#images.shipBase(signal, {
-        taken: (mark) => {
+        taken: (mark, features) => {
+          versions = versionsIn(features);
           weightBefore = this.#weight;
           if (!this.#shipsPieces) this.head = mark;
         },
@@ -366,12 +396,17 @@ export class HistoryWriter {
     );
     const { index, bytes } = (this.base = base);
     leader.node.logger.info({ history: this.history.name, index, bytes, why }, 'backup: a base was shipped');
+    this.#baseVersions = versions;
     this.shippedBytes += bytes;
     this.#weight -= weightBefore;
     if (!this.#hasBase) this.#waitingSinceMs = leader.lastIndex > this.head!.index ? this.head!.timeMs : null;
     this.#hasBase = true;
     beginPieces();
   }
+}
+
+function versionsIn(features: readonly string[] = []): string {
+  return features.filter(isVersion).sort().join();
 }
 
 /** The one reason for leaving a history after which that goes on. */

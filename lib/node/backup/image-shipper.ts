@@ -14,7 +14,7 @@ const LONGEST_JOURNAL_MS = 300_000;
 /** What happens while a base is written. */
 export interface BaseEvents {
   /** The state after this entry has been captured. */
-  readonly taken: (mark: Mark) => void;
+  readonly taken: (mark: Mark, features: readonly string[] | undefined) => void;
   /** So much of it has been read. */
   readonly read: (bytes: number) => void;
 }
@@ -64,12 +64,19 @@ export class ImageShipper {
       views.push(view);
       const mark = await leader.log.markOf(index);
       if (mark === null) throw new CordwoodError('BUSY', 'the log was compacted while a base was taken');
-      events.taken(mark);
+      events.taken(mark, meta.config.features);
       const copy = { takenMs, ...this.#writer };
       if (journal !== null)
         await writeJournal(repository, this.#history, copy, this.#chunks(journal, signal));
       const { keyId } = repository;
-      const about = { clusterId, machine: state.machine.name, meta, keyId, hasJournal: journal !== null };
+      const about = {
+        clusterId,
+        machine: state.machine.name,
+        meta,
+        keyId,
+        hasJournal: journal !== null,
+        hasAnswers: state.effects !== null,
+      };
       const lost: string[] = [];
       const chunks = this.#chunks(view, signal, events.read, lost);
       const base = await writeBase(repository, this.#history, { ...mark, ...copy }, about, chunks, lost);

@@ -52,9 +52,11 @@ export class LeaderTerm {
   /** Returns the refusals among entries that have been applied; null if they are no longer known. */
   refusalsIn(first: Index, last: Index): LoggedCommand[] | null {
     // The state forgets the latest ones at a rewind, until a snapshot has them.
-    const { refusals, refused } = this.node.state;
-    if (first <= refusals.forgottenIndex) return null;
-    return unionOf(refusals.commands, refused).filter(({ index }) => first <= index && index <= last);
+    const { refusals, refused, unsavedRefusals } = this.node.state;
+    if (first <= Math.max(refusals.forgottenIndex, unsavedRefusals.forgottenIndex)) return null;
+    return unionOf(refusals.commands, [...unsavedRefusals.commands, ...refused]).filter(
+      ({ index }) => first <= index && index <= last,
+    );
   }
 
   end(): void {

@@ -85,7 +85,7 @@ export async function restoreIfEmpty(
       new NodeDisk(),
       directory,
       identity,
-      beginningAt(point, successor, { owner, check }),
+      beginningAt(point, successor, { owner, check, warn: (text) => logger.warn({}, text) }),
     );
   } finally {
     await lock.release();
@@ -101,11 +101,16 @@ async function checkBeforeClaim(
   const claims = new Claims(repository);
   const latest = await claims.latest();
   const serving = latest === null || (await claims.isReleased(latest)) ? null : latest;
+  const extents = await listExtents(repository);
+  if (extents.length === 0) return checkNeverShipped(repository);
+  const { chosen, passedOver } = chooseHistory(extents, {}, repository.shown);
+  // Nobody is there to read a warning.
+  if (passedOver.length > 0) throw severalHistories(repository.shown, [chosen, ...passedOver]);
   try {
     await checkBackup(repository, machine, check, serving !== null);
   } catch (error) {
     if (serving !== null && CordwoodError.is(error) && error.code === 'BACKUP_DAMAGED')
-      await claims.reportDamage(serving).catch(() => undefined);
+      await claims.reportDamage(serving, chosen.bases.at(-1)!).catch(() => undefined);
     throw error;
   }
 }
@@ -117,11 +122,6 @@ async function checkBackup(
   check: (config: Config) => void,
   readsAll: boolean,
 ): Promise<void> {
-  const extents = await listExtents(repository);
-  if (extents.length === 0) return checkNeverShipped(repository);
-  const { chosen, passedOver } = chooseHistory(extents, {}, repository.shown);
-  // Nobody is there to read a warning.
-  if (passedOver.length > 0) throw severalHistories(repository.shown, [chosen, ...passedOver]);
   const point = await findRestorePoint(repository, {});
   const { about } = point.base;
   if (about.machine !== machine)

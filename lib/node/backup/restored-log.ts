@@ -51,6 +51,8 @@ export interface RestoreSteps {
   /** Is given the old cluster's last configuration, and may refuse it. */
   readonly check?: ((config: Config) => void) | undefined;
   readonly onBytes?: ((bytes: number) => void) | undefined;
+  /** Is told if the replay of some entries cannot be checked. */
+  readonly warn?: ((text: string) => void) | undefined;
 }
 
 /** Returns what a directory of `successor` holds when it is restored from `point`. The node applies the entries. */
@@ -60,7 +62,7 @@ export function beginningAt(
   steps: RestoreSteps,
 ): StreamedBeginning {
   const { base, end, journal } = point;
-  const { owner, check, onBytes } = steps;
+  const { owner, check, onBytes, warn } = steps;
   const term = end.term + 1;
   let { config } = base.about.meta;
   return {
@@ -75,12 +77,19 @@ export function beginningAt(
       },
     },
     async *entries() {
+      let unchecked = 0;
       for await (const slice of point.entries()) {
+        unchecked += slice.last + 1 - slice.first - (slice.answers?.length ?? 0);
         config = lastConfigIn(slice.bytes) ?? config;
         onBytes?.(slice.bytes.length);
         yield slice;
       }
       check?.(config);
+      if (base.about.hasAnswers === true && unchecked > 0)
+        warn?.(
+          `the backup lacks the answers to ${unchecked} of its entries, so their replay cannot be checked: ` +
+            'start first with the code that ran them',
+        );
       yield firstEntries(successor, config, term, end);
     },
     async journal() {

@@ -1,5 +1,5 @@
 import type { Index, Term } from '../../core/types.ts';
-import type { AnswerFiles, Divergence } from '../../log/directory/answer-files.ts';
+import type { AnswerFiles, AnswerRecord, Divergence } from '../../log/directory/answer-files.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { Effects } from '../../machine/effects.ts';
 import type { Logger } from '../../util/logger.ts';
@@ -20,6 +20,8 @@ export interface AnswerRecorderDeps {
 export class AnswerRecorder {
   /** Set from when the state is found to be wrong until it has been replaced, also across restarts. */
   divergence: Divergence | null;
+  /** Returns the entry after which the records are still needed, although a snapshot may cover them. */
+  keepsAfter: () => Index = () => Infinity;
   readonly #deps: AnswerRecorderDeps;
   #coveredIndex: Index = 0;
   #isFailing = false;
@@ -40,11 +42,22 @@ export class AnswerRecorder {
     if (isWhole || digests.length > 0) files.add({ index, term, isWhole, isAnswered, digests });
   }
 
+  /** See `AnswerFiles.between`. A file that cannot be read must not stop the backup of the entries themselves. */
+  between(first: Index, last: Index): AnswerRecord[] {
+    try {
+      return this.#deps.files.between(first, last);
+    } catch (error) {
+      const text = 'the answers of commands cannot be read, so a restore would not check them';
+      this.#deps.logger.warn({ err: error, first, last }, text);
+      return [];
+    }
+  }
+
   /** Must be called before the answers of the added entries leave. */
   flush(): void {
     this.#try(() => {
       const { files } = this.#deps;
-      const covered = this.#snapshotIndex;
+      const covered = this.#unneededIndex;
       if (covered > this.#coveredIndex) files.removeThrough((this.#coveredIndex = covered));
       files.flush();
     });
@@ -65,12 +78,12 @@ export class AnswerRecorder {
   close(): void {
     this.#try(() => {
       this.#deps.files.close();
-      this.#deps.files.removeThrough(this.#snapshotIndex);
+      this.#deps.files.removeThrough(this.#unneededIndex);
     });
   }
 
-  get #snapshotIndex(): Index {
-    return this.#deps.log.snapshots.latest?.meta.index ?? 0;
+  get #unneededIndex(): Index {
+    return Math.min(this.#deps.log.snapshots.latest?.meta.index ?? 0, this.keepsAfter());
   }
 
   #try(action: () => void): void {

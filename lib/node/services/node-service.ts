@@ -2,6 +2,7 @@ import type { Right } from '../../../protocol/constants.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
 import type { Config, Index, NodeId } from '../../core/types.ts';
 import type { DirectoryReport } from '../../log/directory/inspect-directory.ts';
+import type { LagFile } from '../../log/directory/lag-file.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import type { JournalFiles } from '../../log/directory/journal-files.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
@@ -10,6 +11,7 @@ import type { JoiningNodes } from '../auto-id/joining-nodes.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { WaitLimits } from '../loop/turn-loop.ts';
@@ -66,10 +68,16 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly memory: MemoryGuard;
   /** A state that is wrong, or may be, must not be saved anywhere. */
   readonly answers: { readonly holdsSnapshots: boolean };
+  /** Null unless the machine is a user's. */
+  readonly answerRecorder: AnswerRecorder | null;
   /** Absent if the node's environment has no place for a journal. */
   readonly journalFiles: JournalFiles | undefined;
   readonly pipeline: Pick<Pipeline, 'proposeEmpty'>;
-  readonly environment: { readonly parent?: string | undefined; readonly place?: number | undefined };
+  readonly environment: {
+    readonly parent?: string | undefined;
+    readonly place?: number | undefined;
+    readonly lagFile?: LagFile;
+  };
   /** Not yet there while the services are created. */
   readonly services: { backup(): SnapshotView | null; backupVersion(): number | null };
 }
@@ -170,9 +178,12 @@ export interface AdminCall {
 
 /** How far the continuous backup has come, as far as one node knows. */
 export interface BackupStatus {
-  /** Whether this node leads, and so ships. The next four are 0 or null on other nodes. */
+  /** Whether this node leads, and so ships. `history`, `shippedIndex` and `baseMs` are 0 or null on other nodes. */
   readonly isShipping: boolean;
-  /** The age of the oldest committed change that a restore would lack; 0 if there is none. */
+  /**
+   * The age of the oldest committed change that a restore would lack; 0 if there is none. A follower knows only of those that
+   * it could not ship while it led.
+   */
   readonly lagMs: number;
   /** The name of the history that it writes to. */
   readonly history: string | null;

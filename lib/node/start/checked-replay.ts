@@ -159,7 +159,8 @@ function differs(change: ChangeEffect | undefined, place: number, index: Index, 
     'INCOMPATIBLE_VERSION',
     `With this code, ${nameOfChange(change, place, index)} would answer or write something else than when it ran` +
       `${keys.length > 0 ? `; it now writes ${keys.join(', ')}` : ''}. Nothing was changed. Start the node once with the ` +
-      'code that it ran before, and stop it with node.close(): then nothing is left to replay. If the code is the same, the ' +
+      'code that it ran before, and stop it with node.close(): then nothing is left to replay. After a restore, that is the ' +
+      'code of the restored time. If the code is the same, the ' +
       `command uses a clock or random numbers; to accept what it does now, remove ${path}.`,
   );
 }

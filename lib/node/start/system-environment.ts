@@ -1,6 +1,7 @@
 import { statSync } from 'node:fs';
 import { crc32 } from '../../../protocol/crc.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
+import { LagFile } from '../../log/directory/lag-file.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { inheritedJournal } from '../../log/directory/journal-files.ts';
 import { NodeDisk } from '../../log/disk/node-disk.ts';
@@ -105,6 +106,7 @@ export async function openSystemEnvironment(
         inherited: () => inheritedJournal(new NodeDisk(), directory.path, identity.clusterId),
       },
       answers: new AnswerFiles(new NodeDisk(), `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
+      lagFile: new LagFile(new NodeDisk(), directory.path),
       findings: () => [...findings, ...(secure?.findings() ?? [])],
       release: (keepsPage) => {
         leaveMemory();

@@ -21,6 +21,7 @@ import { decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
+import { LagFile } from '../../log/directory/lag-file.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { nobody } from '../../node/options/options.ts';
@@ -335,6 +336,7 @@ export class SimNode {
       // Only for a node that is waiting to be added.
       ...(join === true ? { bootstrap: nobody } : {}),
       memory: new PeerFile(disk, DATA_PATH),
+      lagFile: new LagFile(disk, DATA_PATH),
       log,
       ram: this.memory,
       ...(simulation.onDiverged && { answers: new AnswerFiles(storage.answers, '/answers', id) }),

@@ -3,6 +3,9 @@ import t from 'tap';
 import { listExtents } from '../../../lib/backup/choose-history.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { REFUSALS_LEVEL } from '../../../lib/machine/engine-levels.ts';
+import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
 import { afterRefusal, NO_REFUSALS } from '../../../lib/machine/sessions/refusals.ts';
 import { askMachine } from '../../../lib/machine/state-machine.ts';
 import { encoded } from '../../../lib/operations/data-copy.ts';
@@ -13,10 +16,13 @@ import { PagedCluster, valueOf } from '../../sim/support/paged-cluster.ts';
 import { rot } from '../../sim/support/rot.ts';
 
 /** Starts a cluster whose stack "bad" has four values, which are in the backup, and then rot on all nodes. */
-async function rotten(nodes: number, keepMs: number) {
+async function rotten(nodes: number, keepMs: number, features?: readonly string[]) {
   const store = new MemoryStore();
   const backupTo = { store, intervalMs: 100, keepMs };
-  const cluster = new PagedCluster(nodes, { options: { snapshotLogBytes: 1 << 30, backupTo } });
+  const cluster = new PagedCluster(nodes, {
+    options: { snapshotLogBytes: 1 << 30, backupTo },
+    features: () => features,
+  });
   const { simulation } = cluster;
   const client = simulation.client({ timeoutMs: 60_000 });
   const shipped = async (): Promise<number> => {
@@ -61,6 +67,25 @@ for (const nodes of [1, 3])
       t.equal((await stateAt(point)).hash(), cluster.leader.raft!.state.hash());
     },
   );
+
+for (const restarts of [false, true])
+  await t.test(`before an upgrade is finalized, refusals are ${restarts ? 'lost' : 'shipped'}`, async (t) => {
+    const features = [...supportedFeatures(builtInMachine()), ...CLUSTER_FEATURES].map((feature) =>
+      feature.startsWith(engineFeature(2).slice(0, -1)) ? engineFeature(REFUSALS_LEVEL - 1) : feature,
+    );
+    const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000, features);
+    t.equal(cluster.leader.raft!.state.engineLevel, REFUSALS_LEVEL - 1);
+    store.before = () => Promise.reject(new Error('it answers 503'));
+    await cluster.done([client.push('good', 8)]);
+    await simulation.run(500);
+    for (let i = 0; i < 2; i++) await t.rejects(cluster.done([client.pop('bad')]), { code: 'DATA_LOST' });
+    if (restarts) await cluster.save(cluster.leader).then(() => cluster.leader.crash(true));
+    store.before = () => undefined;
+    await cluster.done([client.push('good', 9)]);
+    const point = await findRestorePoint(store.repository(), { index: await shipped() });
+    t.equal(point.history.generation, restarts ? 2 : 1, 'entries whose refusals are unknown are not shipped');
+    if (!restarts) t.equal((await stateAt(point)).answersHash, cluster.leader.raft!.state.answersHash);
+  });
 
 await t.test('a restore does not run the timers that the cluster could not', async (t) => {
   const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000);

@@ -2,6 +2,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { inspect } from 'node:util';
 import t, { type Test } from 'tap';
 import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
+import { listExtents } from '../../../lib/backup/choose-history.ts';
 import { Claims } from '../../../lib/backup/claims.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import type { BackupStore } from '../../../lib/backup/stores/backup-store.ts';
@@ -166,8 +167,14 @@ await t.test('a node that goes on serving ships a base when another has reported
   const running = await start(t, testDir(t), { store, restoreIfEmpty: true, keepMs: 1000 }, logger);
   await shipped(running);
   const claims = new Claims(store.repository());
-  await claims.reportDamage((await claims.latest())!);
-  await until('a base', () => reasons.includes('another node could not read the backup'));
+  for (const count of [1, 2]) {
+    await until(`base ${count} for a report`, async () => {
+      // A base that is due anyway settles a report, too.
+      const [extent] = await listExtents(store.repository());
+      await claims.reportDamage((await claims.latest())!, extent!.bases.at(-1)!);
+      return reasons.filter((why) => why === 'another node could not read the backup').length >= count;
+    });
+  }
   t.equal(running.node.failure, null);
 });
 

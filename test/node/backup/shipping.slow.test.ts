@@ -2,7 +2,7 @@ import t from 'tap';
 import { type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { checkRestorable } from '../../../lib/node/backup/history-check.ts';
-import { LOOK_MS, REST_MS } from '../../../lib/node/backup/history-writer.ts';
+import { LOOK_MS, OLDEST_BASE_MS, REST_MS } from '../../../lib/node/backup/history-writer.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { KEY, MemoryStore, stateAt } from '../../backup/support/memory-store.ts';
 import { ShippingCluster } from '../../backup/support/shipping-cluster.ts';
@@ -100,6 +100,49 @@ await t.test(
     });
   },
 );
+
+for (const [nodes, methods] of [
+  [3, /put/],
+  [3, /./],
+  [1, /./],
+] as const)
+  await t.test(`the lag outlasts leaders: ${nodes} nodes, and ${methods} fails`, async (t) => {
+    const cluster = new ShippingCluster({ nodes });
+    const { simulation, store } = cluster;
+    await cluster.write(1);
+    await cluster.shipped();
+    store.before = (method) => (methods.test(method) ? Promise.reject(new Error('503')) : undefined);
+    await cluster.write(1);
+    const lags = (): number[] => simulation.nodes.map(({ raft }) => raft!.metrics().backup!.lagMs);
+    await simulation.run(11_000);
+    for (let round = 0; round < 2; round++) {
+      const leader = simulation.leader!;
+      leader.crash(true);
+      await simulation.run(2000);
+      leader.start();
+      await simulation.run(2000);
+    }
+    t.ok(Math.max(...lags()) >= 19_000, lags().join());
+    if (!methods.test('list')) t.ok(cluster.status!.lagMs >= 19_000, 'the list tells the leader itself');
+    store.before = () => undefined;
+    await simulation.until('no lag', () => lags().every((lagMs) => lagMs === 0), 30_000);
+    const isNoted = (): boolean =>
+      simulation.nodes.some(({ storage }) => storage.disk.files().some((file) => file.endsWith('unshipped')));
+    await simulation.until('no note of it', () => !isNoted(), 30_000);
+  });
+
+await t.test('a base that nothing has changed is replaced after a week', async (t) => {
+  const cluster = new ShippingCluster({ nodes: 1 });
+  const { simulation, store } = cluster;
+  await cluster.shipped();
+  const node = simulation.leader!;
+  node.crash(true);
+  node.jumpWallClock(OLDEST_BASE_MS);
+  node.start();
+  await simulation.until('a second base', () => store.namesIn('bases').length === 2, 10_000);
+  await simulation.run(2000);
+  t.equal(store.namesIn('bases').length, 2);
+});
 
 await t.test('a log that is far ahead is shipped in order, in parts that go up together', async (t) => {
   const cluster = new ShippingCluster({ nodes: 1, options: { snapshotLogBytes: 64 << 20 } });
