@@ -196,6 +196,8 @@ export interface Recovery {
   readonly damage: LogDamage | null;
   /** Damage in a part of the log that the snapshot covers. That part is removed, and the log is whole without it. */
   readonly covered: LogDamage | null;
+  /** Files that were damaged, and have been repaired from their parity. */
+  readonly repaired?: readonly string[];
   /** The log is whole, but may once have been longer: its recorded length is greater, or the record is lost. */
   readonly doubt: LogDamage | null;
   /**

@@ -156,7 +156,7 @@ for (const fate of ['hands over', 'crashes'])
       id === leader.id && step === 'snapshot' ? 150 : diskMs(id, step, bytes);
     const created = new Set<string>();
     away.storage.disk.onCall = ({ operation, path }) => {
-      if (operation === 'write' && path.endsWith('.tmp') && path.includes('.snap')) created.add(path);
+      if (operation === 'write' && /\.snap\.\d+\.tmp$/.test(path)) created.add(path);
       return undefined;
     };
     away.start();

@@ -6,7 +6,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
 import { type DirectoryLock, lockDirectory, type LockRemark } from '../directory-lock/directory-lock.ts';
-import { diskError, diskErrorCode, PATH_FAULTS } from '../disk/disk-error.ts';
+import { attempt, diskError, diskErrorCode, PATH_FAULTS } from '../disk/disk-error.ts';
 import { type Disk, untilRoom } from '../disk/disk.ts';
 import { LogEngine } from '../engine/log-engine.ts';
 import { Reserve } from '../engine/preallocation.ts';
@@ -14,6 +14,8 @@ import { recoverLog } from '../recovery/log-recovery.ts';
 import { makeDirectory, NodeDisk } from '../disk/node-disk.ts';
 import { ownerOfSegments, segmentsIn } from '../segments/segment-reader.ts';
 import { VoteFile } from '../recovery/vote-file.ts';
+import { PARITY_SUFFIX, removeParity } from '../parity/parity-file.ts';
+import { repairCheckedFile } from './checked-file.ts';
 import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
 import { UNFINISHED } from './new-directory.ts';
@@ -21,6 +23,9 @@ import { hasJournal, LOG_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../direc
 import { defaultLogSizes, type LogSizes } from '../log-store.ts';
 
 const WATCH_MS = 2_000;
+/** The small files are scrubbed at one of this many checks. */
+const CHECKS_PER_SCRUB = 15;
+const SMALL_FILES = [IDENTITY_FILE, PEER_FILE];
 
 export interface DataDirectoryOptions {
   /** Created if it is missing, readable by its owner only. */
@@ -64,6 +69,7 @@ export class DataDirectory {
   readonly lockRemark: LockRemark | null;
   readonly #lock: DirectoryLock;
   #nextCheck: NodeJS.Timeout | undefined;
+  #checks = 0;
   #isClosed = false;
 
   /**
@@ -129,17 +135,29 @@ export class DataDirectory {
   /**
    * Checks at intervals whether the directory is still in its place and locked, and calls `onLost` once if not. If it were
    * moved or removed, the node would continue to use files that no later start finds, and create new files in whatever is
-   * now at the path.
+   * now at the path. Now and then it also calls `repairSmallFiles`.
    */
-  watch(onLost: (error: CordwoodError) => void): void {
+  watch(onLost: (error: CordwoodError) => void, onRepaired?: (file: string) => void): void {
     const check = async (): Promise<void> => {
+      const isScrubDue = ++this.#checks % CHECKS_PER_SCRUB === 0;
+      // This brings the files into the kernel's cache, so that the node does not wait for the disk below.
+      for (const name of isScrubDue ? SMALL_FILES : [])
+        await Promise.allSettled(['', PARITY_SUFFIX].map((end) => readFile(`${this.path}/${name}${end}`)));
       const lost = await this.#whyLost();
       if (this.#isClosed) return;
+      if (isScrubDue && lost === null) for (const file of this.repairSmallFiles()) onRepaired?.(file);
       // The next check is planned only now, so that checks do not pile up on a disk that hangs.
-      if (lost === null) this.watch(onLost);
+      if (lost === null) this.watch(onLost, onRepaired);
       else onLost(lost);
     };
     this.#nextCheck = setTimeout(() => void check(), WATCH_MS).unref();
+  }
+
+  /** Repairs `identity` and `peers` from their parity, or the other way round. Returns the files that were damaged. */
+  repairSmallFiles(): string[] {
+    const disk = new NodeDisk();
+    const files = SMALL_FILES.map((name) => `${this.path}/${name}`);
+    return files.filter((file) => attempt(() => repairCheckedFile(disk, file)));
   }
 
   /** Releases the directory; the log must be closed first. Idempotent. */
@@ -319,6 +337,7 @@ export function unusable(error: unknown, directory: string): unknown {
 function forgetUnused(disk: Disk, directory: string, clusterId: string): boolean {
   const identity = readIdentity(disk, directory);
   if (identity.clusterId === clusterId || !isUnused(disk, directory, identity)) return false;
+  removeParity(disk, `${directory}/${IDENTITY_FILE}`);
   disk.unlink(`${directory}/${IDENTITY_FILE}`);
   disk.syncDirectory(directory);
   return true;

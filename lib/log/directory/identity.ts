@@ -1,7 +1,7 @@
-import { crc32 } from '../../../protocol/crc.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
-import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
+import type { Disk } from '../disk/disk.ts';
+import { decodeCheckedLine, encodeCheckedLine, readCheckedFile, writeCheckedFile } from './checked-file.ts';
 
 /**
  * The node and cluster a directory belongs to. Written when the directory is created, and again when the cluster
@@ -29,25 +29,8 @@ export interface Identity {
 
 export const IDENTITY_FILE = 'identity';
 const IDENTITY_VERSION = 1;
-const MAX_IDENTITY_BYTES = 1 << 20;
 /** Begins the format of directories whose cluster uses features. */
 const WITH_FEATURES = '2 ';
-
-/** Encodes a small file of the directory: one line of JSON, then the CRC-32 of that line in hex. */
-export function encodeCheckedLine(value: object): Uint8Array {
-  const line = JSON.stringify(value);
-  return Buffer.from(`${line}\n${checksumOf(line)}\n`);
-}
-
-/** Decodes the output of `encodeCheckedLine`; undefined: it does not verify. */
-export function decodeCheckedLine(bytes: Uint8Array): unknown {
-  const [line = '', sum = '', ...rest] = Buffer.from(bytes).toString('utf8').split('\n');
-  return checksumOf(line) === sum && rest.join('') === '' ? JSON.parse(line) : undefined;
-}
-
-function checksumOf(line: string): string {
-  return crc32(line).toString(16).padStart(8, '0');
-}
 
 export function encodeIdentity(identity: Identity): Uint8Array {
   return encodeCheckedLine({ format: formatOf(identity), ...identity });
@@ -88,10 +71,10 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
 
 export function readIdentity(disk: Disk, path: string): Identity {
   const file = `${path}/${IDENTITY_FILE}`;
-  return decodeIdentity(readSmallFile(disk, file, MAX_IDENTITY_BYTES), file);
+  return decodeIdentity(readCheckedFile(disk, file), file);
 }
 
 /** Writes the identity and makes it durable: the last step of creating a directory. */
 export function writeIdentity(disk: Disk, path: string, identity: Identity): void {
-  replaceSmallFile(disk, path, IDENTITY_FILE, encodeIdentity(identity));
+  writeCheckedFile(disk, path, IDENTITY_FILE, encodeIdentity(identity));
 }

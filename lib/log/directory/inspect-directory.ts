@@ -15,10 +15,12 @@ import {
   type SnapshotMeta,
   type Term,
 } from '../../core/types.ts';
+import { attempt } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import type { LogDamage } from '../log-store.ts';
+import { hasDamagedParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { HARD_STATE_KIND, decodeHardState, measureRecord } from '../segments/log-record.ts';
@@ -30,6 +32,7 @@ import {
   SegmentReader,
   segmentsIn,
 } from '../segments/segment-reader.ts';
+import { needsParity } from './checked-file.ts';
 import { type Identity, IDENTITY_FILE, readIdentity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
 import {
@@ -39,6 +42,9 @@ import {
   ownerOf,
   SNAPSHOT_DIRECTORY,
 } from '../directory-layout.ts';
+
+/** The reason of a problem that costs no data. */
+export const REPAIRABLE = 'it is damaged, but a start repairs it, and nothing is lost';
 
 /** Everything that can be found out about a data directory without changing it. Offsets and sizes in bytes. */
 export interface DirectoryReport {
@@ -100,6 +106,8 @@ export function inspectDirectory(
     : null;
   const met = readOrReport(problems, `${path}/${PEER_FILE}`, () => new PeerFile(disk, path));
   if (met?.damage) problems.push({ file: `${path}/${PEER_FILE}`, offset: 0, reason: met.damage });
+  for (const file of [`${path}/${IDENTITY_FILE}`, `${path}/${PEER_FILE}`])
+    problems.push(...harmlessDamageOf(disk, file, attempt(() => needsParity(disk, file)) === true));
 
   return {
     path,
@@ -142,6 +150,8 @@ function inspectFiles(
   for (const { path: file, reason } of unreadable) {
     if (log?.file !== file) problems.push({ file, offset: 0, reason });
   }
+  for (const { file, snapshot, isMended = false } of snapshots)
+    if (snapshot !== null) problems.push(...harmlessDamageOf(disk, file, isMended));
   for (const { path: file, reason } of snapshots.flatMap(({ damagedPages }) => damagedPages))
     problems.push({ file, offset: 0, reason });
   const doubt = votes === '' ? null : (doubtIn(votes, `${path}/${VOTE_FILE}`) ?? rottenCopy(disk, votes));
@@ -183,6 +193,15 @@ function readOrReport<T>(problems: LogDamage[], file: string, read: () => T): T 
     problems.push({ file, offset: 0, reason: messageOf(error) });
     return null;
   }
+}
+
+/** What a start repairs, because a file and its parity make up for each other. */
+function harmlessDamageOf(disk: Disk, path: string, isMended: boolean): LogDamage[] {
+  const files = [
+    ...(isMended ? [path] : []),
+    ...(hasDamagedParity(disk, path) ? [path + PARITY_SUFFIX] : []),
+  ];
+  return files.map((file) => ({ file, offset: 0, reason: REPAIRABLE }));
 }
 
 function rottenCopy(disk: Disk, votes: VoteFile | string): LogDamage | null {

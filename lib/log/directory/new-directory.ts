@@ -10,6 +10,7 @@ import { type Identity, IDENTITY_FILE, writeIdentity } from './identity.ts';
 import { isLockFile } from '../directory-lock/lock-claim.ts';
 import { LogEngine } from '../engine/log-engine.ts';
 import { defaultLogSizes, type IncomingPages, type LogSlice } from '../log-store.ts';
+import { PARITY_SUFFIX } from '../parity/parity-file.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { attempt } from '../disk/disk-error.ts';
@@ -67,9 +68,15 @@ const PARTS = [
   VOTE_FILE,
   JOURNAL_DIRECTORY,
   ANSWERS_DIRECTORY,
+  IDENTITY_FILE + PARITY_SUFFIX,
   IDENTITY_FILE,
 ];
-const OPTIONAL_PARTS: ReadonlySet<string> = new Set([PAGE_DIRECTORY, JOURNAL_DIRECTORY, ANSWERS_DIRECTORY]);
+const OPTIONAL_PARTS: ReadonlySet<string> = new Set([
+  PAGE_DIRECTORY,
+  JOURNAL_DIRECTORY,
+  ANSWERS_DIRECTORY,
+  IDENTITY_FILE + PARITY_SUFFIX,
+]);
 
 /** Names that file systems and desktops create in an empty volume, and that do not count as content. */
 const HARMLESS_NAMES: ReadonlySet<string> = new Set([

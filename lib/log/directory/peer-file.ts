@@ -1,12 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
-import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
-import { decodeCheckedLine, encodeCheckedLine } from './identity.ts';
+import type { Disk } from '../disk/disk.ts';
+import { decodeCheckedLine, encodeCheckedLine, readCheckedFile, writeCheckedFile } from './checked-file.ts';
 
 export const PEER_FILE = 'peers';
 const VERSION = 1;
-const MAX_BYTES = 8 << 20;
 /** How many assigned numbers are stored. If there are more, all numbers below the stored ones count as assigned. */
 const MAX_GIVEN = 64;
 
@@ -91,7 +90,7 @@ export class PeerFile {
   #replace(next: Remembered): void {
     const given = next.given.size === 0 ? {} : { given: sorted(next.given) };
     const bytes = encodeCheckedLine({ format: VERSION, peers: sorted(next.peers), ...given });
-    replaceSmallFile(this.#disk, this.#directory, PEER_FILE, bytes);
+    writeCheckedFile(this.#disk, this.#directory, PEER_FILE, bytes);
     this.#known = next;
   }
 }
@@ -105,7 +104,7 @@ function read(disk: Disk, directory: string): Remembered | string {
   let bytes: Uint8Array;
   try {
     if (!disk.exists(file)) return NOTHING;
-    bytes = readSmallFile(disk, file, MAX_BYTES);
+    bytes = readCheckedFile(disk, file);
   } catch (error) {
     const code = diskErrorCode(error);
     if (code !== 'EIO' && code !== 'EFBIG') throw error;

@@ -2,6 +2,7 @@ import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import type { Recovery, StoredSnapshot } from '../log-store.ts';
 import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
+import { removeParity } from '../parity/parity-file.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
 import { type RecoveredLog, recoverFromSnapshot, recoverTail } from '../recovery/log-recovery.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
@@ -79,6 +80,7 @@ export function openLogFiles(
       ...describe(engine, recovered, snapshots.latest),
       damage,
       doubt,
+      ...(snapshots.repaired === undefined ? {} : { repaired: [snapshots.repaired] }),
       ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
       hardStateKnown: recovered.damage === null || typeof votes !== 'string',
     },
@@ -89,7 +91,10 @@ export function openLogFiles(
 /** Removes snapshots that cannot be read. They are not needed: the log reaches back far enough. */
 function dropUnreadable(disk: Disk, directory: string, snapshots: RecoveredSnapshots): void {
   if (snapshots.unreadable.length === 0) return;
-  for (const { path } of snapshots.unreadable) disk.unlink(path);
+  for (const { path } of snapshots.unreadable) {
+    removeParity(disk, path);
+    disk.unlink(path);
+  }
   disk.syncDirectory(directory);
 }
 

@@ -9,6 +9,7 @@ import type { LogDamage } from '../log-store.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
 import type { Segment } from '../segments/log-image.ts';
 import { PageFileReader } from '../pages/named-pages.ts';
+import { checkParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import { dataPathOf, SnapshotFileReader } from '../snapshots/snapshot-file.ts';
 import { snapshotsIn } from '../snapshots/snapshot-files.ts';
 
@@ -70,7 +71,10 @@ export class Scrubber {
       // If the directory cannot be listed now, it is checked in the next round.
       const snapshots = attempt(() => snapshotsIn(this.#disk, this.#snapshots)) ?? [];
       for (const segment of segments) yield* this.#check(segment.path, this.#readSegment(segment));
-      for (const path of snapshots) yield* this.#check(path, this.#readSnapshot(path));
+      for (const path of snapshots) {
+        yield* this.#check(path, this.#readSnapshot(path));
+        yield* this.#check(path + PARITY_SUFFIX, this.#readParity(path));
+      }
       yield* this.#checkPages();
       try {
         this.#engine.checkVotes(this.#disk, (reason, file) => this.#report({ file, offset: 0, reason }));
@@ -94,6 +98,8 @@ export class Scrubber {
       else if (diskErrorCode(error) === 'EIO') reason = UNREADABLE;
     }
     if (reason !== null) this.#report({ file, offset: this.#offset, reason });
+    // On an idle node, the snapshot that replaces a damaged one has the same name, and may rot in its turn.
+    else for (const key of this.#reported) if (key.startsWith(`${file} `)) this.#reported.delete(key);
   }
 
   *#readSegment(segment: Segment): Generator<void, string | null> {
@@ -133,6 +139,14 @@ export class Scrubber {
       if (this.#disk.exists(path)) throw error;
     } finally {
       reader.close();
+    }
+    return null;
+  }
+
+  *#readParity(path: string): Generator<void, string | null> {
+    for (const isWhole of checkParity(this.#disk, path)) {
+      if (!isWhole) return 'the parity of the snapshot does not verify';
+      yield;
     }
     return null;
   }

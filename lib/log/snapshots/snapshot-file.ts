@@ -5,9 +5,11 @@ import { copyBytes, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
-import { type Disk, readAt, readFully, writeFully } from '../disk/disk.ts';
+import { diskErrorCode } from '../disk/disk-error.ts';
+import { type Disk, readFully, withFile, writeFully } from '../disk/disk.ts';
 import type { StoredSnapshot } from '../log-store.ts';
 import { decodePageList, encodePageList, pageBytesOf, PageStreamReader } from '../pages/named-pages.ts';
+import { MendedFile } from '../parity/mended-file.ts';
 import {
   CHUNK_BYTES,
   CHUNK_HEADER_BYTES,
@@ -49,18 +51,41 @@ export class SnapshotFileReader {
   #chunkNumber = -1;
   readonly #pages: PageStreamReader;
   readonly #streamBytes: number;
+  #mended: MendedFile | null;
+  #mayMend = false;
+
+  /** Opens a snapshot of a data directory. Where the file turns out to be damaged, its parity stands in. */
+  static withParity(disk: Disk, path: string): SnapshotFileReader {
+    try {
+      const reader = new SnapshotFileReader(disk, path);
+      reader.#mayMend = true;
+      return reader;
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      const mended = withFile(disk, disk.open(path, 'read'), (fd) => MendedFile.of(disk, path, fd));
+      if (mended === null) throw error;
+      return new SnapshotFileReader(disk, path, false, null, mended);
+    }
+  }
 
   /**
    * `bypassCache`: the whole file will be read once, so it is read from the disk itself if possible, and not from the
    * kernel's cache. `part`: the snapshot is only this part of the file.
    */
-  constructor(disk: Disk, path: string, bypassCache = false, part: FilePart | null = null) {
+  constructor(
+    disk: Disk,
+    path: string,
+    bypassCache = false,
+    part: FilePart | null = null,
+    mended: MendedFile | null = null,
+  ) {
+    this.#mended = mended;
     this.#disk = disk;
     this.#start = part?.start ?? 0;
     this.path = path;
     this.#fd = bypassCache ? disk.openDirect(path, 'read') : disk.open(path, 'read');
     try {
-      this.fileBytes = part === null ? disk.size(this.#fd) : part.end - part.start;
+      this.fileBytes = part === null ? (mended?.fileBytes ?? disk.size(this.#fd)) : part.end - part.start;
       const first = this.#bytes(0, SNAPSHOT_HEADER_BYTES);
       const headerBytes = snapshotHeaderBytes(first);
       const header = decodeSnapshotHeader(headerBytes === 0 ? first : this.#bytes(0, headerBytes));
@@ -90,6 +115,11 @@ export class SnapshotFileReader {
       disk.close(this.#fd);
       throw error;
     }
+  }
+
+  /** Null unless the parity has been needed. */
+  get mended(): MendedFile | null {
+    return this.#mended;
   }
 
   /** Lets `read` pass on these page files as they are. */
@@ -135,6 +165,17 @@ export class SnapshotFileReader {
 
   /** Reads the content of a chunk, which is valid until the next one is loaded. */
   #loadChunk(number: number): Uint8Array {
+    try {
+      return this.#readChunk(number);
+    } catch (error) {
+      if (!this.#mayMend || !isDamage(error)) throw error;
+      this.#mayMend = false;
+      this.#mended = MendedFile.of(this.#disk, this.path, this.#fd);
+      return this.#readChunk(number);
+    }
+  }
+
+  #readChunk(number: number): Uint8Array {
     const start = number * this.#chunkBytes;
     const length = Math.min(this.#chunkBytes, this.snapshot.sizeBytes - start);
     const content = this.#chunk.subarray(CHUNK_HEADER_BYTES, CHUNK_HEADER_BYTES + length);
@@ -142,7 +183,7 @@ export class SnapshotFileReader {
     this.#chunkNumber = -1;
     const position = this.#contentOffset + number * (this.#chunkBytes + CHUNK_HEADER_BYTES);
     const wanted = CHUNK_HEADER_BYTES + length;
-    const got = readFully(this.#disk, this.#fd, this.#chunk, 0, wanted, this.#start + position);
+    const got = this.#fill(this.#chunk.subarray(0, wanted), position);
     if (
       got !== wanted ||
       readU32(this.#chunk, 0) !== length ||
@@ -157,7 +198,15 @@ export class SnapshotFileReader {
   #bytes(position: number, length: number): Uint8Array {
     if (position < 0 || position + length > this.fileBytes)
       throw new CordwoodError('SNAPSHOT_DAMAGED', `${this.path} is cut short`);
-    return readAt(this.#disk, this.#fd, this.#start + position, length);
+    const bytes = new Uint8Array(length);
+    return bytes.subarray(0, this.#fill(bytes, position));
+  }
+
+  #fill(into: Uint8Array, position: number): number {
+    if (this.#mended === null)
+      return readFully(this.#disk, this.#fd, into, 0, into.length, this.#start + position);
+    this.#mended.read(this.#fd, into, position);
+    return into.length;
   }
 }
 
@@ -207,6 +256,10 @@ export class SnapshotFileWriter {
   close(): void {
     this.#disk.close(this.#fd);
   }
+}
+
+function isDamage(error: unknown): boolean {
+  return diskErrorCode(error) === 'SNAPSHOT_DAMAGED' || diskErrorCode(error) === 'EIO';
 }
 
 function damaged(path: string, reason: string): CordwoodError {
@@ -297,7 +350,7 @@ export function* contentOfFile(
   file: string,
   damagedSlots: readonly number[] = [],
 ): Generator<Uint8Array, void, undefined> {
-  const reader = new SnapshotFileReader(disk, file);
+  const reader = SnapshotFileReader.withParity(disk, file);
   reader.acceptDamageIn(damagedSlots);
   try {
     yield* contentOf(reader);

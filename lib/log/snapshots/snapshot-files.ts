@@ -8,6 +8,7 @@ import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import type { IncomingPages, StoredSnapshot } from '../log-store.ts';
 import { checkPageSizes, PageStreamWriter, syncPageFile, verifyPageFile } from '../pages/named-pages.ts';
 import { pageFilePath } from '../pages/page-directory.ts';
+import { PARITY_SUFFIX, removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
 import { dataPathOf, SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.ts';
 import { parseSnapshotName, snapshotName } from './snapshot-format.ts';
 
@@ -17,6 +18,8 @@ export interface RecoveredSnapshots {
   readonly latest: StoredSnapshot | null;
   /** Snapshot files that do not verify, newest first, each with the reason. */
   readonly unreadable: readonly { readonly path: string; readonly reason: string; readonly index: number }[];
+  /** The file of `latest`, if it was damaged and its parity has made up for that. */
+  readonly repaired?: string;
 }
 
 /** One file in `snapshots/`, after it has been read to its end. */
@@ -27,13 +30,15 @@ export interface SnapshotReport {
   readonly snapshot: StoredSnapshot | null;
   /** Why it cannot, or else what is wrong with the first of `damagedPages`. */
   readonly problem: string | null;
+  /** Set if the file is damaged, and its parity makes up for that. */
+  readonly isMended?: true;
   /** Its page files that are missing or do not verify. The snapshot can be used, without what the bad records held. */
   readonly damagedPages: readonly { readonly slot: number; readonly path: string; readonly reason: string }[];
 }
 
 /**
  * Examines `snapshots/` at the start: removes unfinished files and finds the newest snapshot that verifies from first
- * to last byte. Most of its page files must be there, but they are verified only as they are read.
+ * to last byte, after a repair from its parity if need be. Most of its page files must be there, but they are verified only as they are read.
  */
 export function recoverSnapshots(disk: Disk, directory: string, owner: number): RecoveredSnapshots {
   removeUnfinished(disk, directory);
@@ -44,7 +49,8 @@ export function recoverSnapshots(disk: Disk, directory: string, owner: number): 
   }
   // A snapshot whose name survived only in the kernel's memory must not be relied on.
   disk.syncDirectory(directory);
-  return summarize(reports);
+  const last = reports.at(-1);
+  return { ...summarize(reports), ...(last?.isMended && { repaired: last.file }) };
 }
 
 /** Removes unfinished files of writers that no longer exist. */
@@ -76,13 +82,16 @@ export function snapshotsIn(disk: Disk, directory: string): string[] {
   return names.map((name) => `${directory}/${name}`);
 }
 
-/** Reads a whole snapshot; `deep` checks its digest and its page files too. Throws only errors that say nothing about the file. */
+/**
+ * Reads a whole snapshot. `deep` checks its digest and its page files too, and changes nothing; otherwise the file and its
+ * parity are repaired. Throws only errors that say nothing about the file.
+ */
 function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): SnapshotReport {
   let reader: SnapshotFileReader | null = null;
   try {
-    reader = new SnapshotFileReader(disk, file);
+    reader = SnapshotFileReader.withParity(disk, file);
     reader.verify(deep);
-    const { snapshot, fileBytes } = reader;
+    const { snapshot, fileBytes, mended } = reader;
     if (basename(file) !== snapshotName(snapshot.meta.index, snapshot.meta.term) || reader.owner !== owner)
       throw new CordwoodError(
         'SNAPSHOT_DAMAGED',
@@ -92,7 +101,10 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
     // A few files are damage that can be repaired. If most are gone, the directory has not been copied or mounted whole.
     if (!deep) checkPageSizes(disk, dataPathOf(file), pages, Math.ceil(pages.length / 2) - 1);
     const damagedPages = deep ? pages.flatMap((page) => damageOf(disk, dataPathOf(file), page)) : [];
-    return { file, snapshot, fileBytes, problem: damagedPages[0]?.reason ?? null, damagedPages };
+    // While the file stays damaged, its parity is all that the next start has.
+    if (!deep && (mended?.save() ?? true)) renewParity(disk, file);
+    const problem = damagedPages[0]?.reason ?? null;
+    return { file, snapshot, fileBytes, problem, damagedPages, ...(mended && { isMended: true }) };
   } catch (error) {
     if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;
     return {
@@ -222,6 +234,7 @@ export class SnapshotFiles {
         );
       }
       if (pages.length > 0) this.#disk.syncDirectory(`${this.#dataPath}/${PAGE_DIRECTORY}`);
+      removeParity(this.#disk, this.#path(meta));
       this.#inDoubt.add(handle);
       this.#disk.rename(file.path, this.#path(meta));
     } catch (error) {
@@ -232,6 +245,8 @@ export class SnapshotFiles {
     this.#inDoubt.delete(handle);
     if (this.latest === null || this.latest.meta.index <= meta.index) this.latest = stored;
     this.#removeOld();
+    // Last, because the old snapshot may have taken the space.
+    if (this.latest === stored) writeParity(this.#disk, this.#path(meta));
     return stored;
   }
 
@@ -250,7 +265,7 @@ export class SnapshotFiles {
     meta: SnapshotMeta,
     damagedSlots: readonly number[] = [],
   ): { handle: number; snapshot: StoredSnapshot } {
-    const reader = new SnapshotFileReader(this.#disk, this.#path(meta));
+    const reader = SnapshotFileReader.withParity(this.#disk, this.#path(meta));
     reader.acceptDamageIn(damagedSlots);
     const handle = this.#nextHandle++;
     this.#readers.set(handle, reader);
@@ -292,8 +307,11 @@ export class SnapshotFiles {
     const keep = new Set([...this.#readers.values()].map((reader) => reader.path));
     keep.add(this.#path(this.latest.meta));
     try {
-      for (const path of snapshotsIn(this.#disk, this.#directory))
-        if (!keep.has(path)) this.#disk.unlink(path);
+      for (const name of this.#disk.readdir(this.#directory)) {
+        const own = basename(name, PARITY_SUFFIX);
+        if (parseSnapshotName(own) !== undefined && !keep.has(`${this.#directory}/${own}`))
+          this.#disk.unlink(`${this.#directory}/${name}`);
+      }
     } catch {
       // A remaining old file affects neither the new snapshot nor the readers of the old one.
     }

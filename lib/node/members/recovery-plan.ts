@@ -1,3 +1,4 @@
+import { REPAIRABLE } from '../../log/directory/inspect-directory.ts';
 import { pageFileNumber } from '../../log/pages/page-directory.ts';
 import { canElect, canWrite, isVoter, memberIds } from '../../core/quorum.ts';
 import type { Config, NodeId, Term } from '../../core/types.ts';
@@ -64,7 +65,9 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
   // Nodes with damaged pages start, and repair each other.
   const whole = new Set(
     kept
-      .filter(({ report }) => report.problems.every(({ file }) => pageFileNumber(file) !== null))
+      .filter(({ report }) =>
+        report.problems.every(({ file, reason }) => pageFileNumber(file) !== null || reason === REPAIRABLE),
+      )
       .map(({ identity }) => identity.nodeId),
   );
   const { outgoing, outgoingCopies } = config;

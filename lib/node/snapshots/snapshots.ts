@@ -1,3 +1,4 @@
+import { basename } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
@@ -62,6 +63,9 @@ export class Snapshots {
   #triedIndex: Index = 0;
   #last: LastAttempt = { endedMs: -Infinity, tookMs: 0, failure: null };
   #isClosed = false;
+  /** The files that the next snapshot for damage replaces. */
+  readonly #damagedFiles = new Set<string>();
+  #replacedFiles = 0;
   /** A large state is reported again when it has doubled, not with each snapshot. */
   #reportFromBytes = LARGE_STATE_BYTES;
 
@@ -80,6 +84,11 @@ export class Snapshots {
   /** See `SnapshotSchedule.freedBytes`. */
   get freedBytes(): number {
     return this.#schedule.freedBytes;
+  }
+
+  /** How many damaged files have been replaced. */
+  get replacedFiles(): number {
+    return this.#replacedFiles;
   }
 
   get hasFailed(): boolean {
@@ -110,6 +119,7 @@ export class Snapshots {
   renew(damage: LogDamage): void {
     const text = 'damage at rest: data on the disk is damaged, so a new snapshot is taken to replace it';
     this.#deps.options.logger.error({ ...damage }, text);
+    this.#damagedFiles.add(basename(damage.file));
     this.renewPages(damage.coveredBy);
   }
 
@@ -303,6 +313,10 @@ export class Snapshots {
     logger.info({ index, reason }, 'snapshot taken');
     if (takenChannel.hasSubscribers) takenChannel.publish({ node: id, index, term });
     this.#compaction.compact(this.#renewal.begunFor === null ? 'old' : 'all');
+    if (this.#renewal.due === null) {
+      this.#replacedFiles += this.#damagedFiles.size;
+      this.#damagedFiles.clear();
+    }
     this.#renewal.succeeded();
     this.#deps.pageRepair.saved();
   }

@@ -30,6 +30,9 @@ import { replayChecked } from './checked-replay.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
 import type { EarlyEvents } from './early-events.ts';
 
+export const REPAIRED_FROM_PARITY =
+  'damage at rest: a file has been repaired from its parity, and nothing is lost';
+
 /** The environment in which a node runs: files and a network, real or simulated. */
 export interface Environment {
   readonly clusterId: string;
@@ -51,6 +54,8 @@ export interface Environment {
   connect(events: TransportEvents, policy: PeerPolicy): Promise<Transport>;
   /** Returns the findings of the node's surroundings, such as a certificate that expires soon. */
   findings?(): readonly Finding[];
+  /** How often one of the directory's small files has been repaired. */
+  repairedFiles?(): number;
   /** The certificates for connections with other nodes. Absent if there are none. */
   readonly certificates?: CertificateStore | undefined;
   /** The files in which a service may keep data of its own. Absent if there can be none. */
@@ -144,6 +149,7 @@ async function assemble(
   const { covered } = log.recovery;
   if (covered !== null)
     logger.error({ ...covered }, 'removing a damaged part of the log, which a snapshot covers');
+  for (const file of log.recovery.repaired ?? []) logger.error({ file }, REPAIRED_FROM_PARITY);
   const bootstrap = environment.bootstrap ?? resolved.bootstrap;
   const known = newestConfig(log.recovery, bootstrap);
   const alone = isAlone(id, known, memory);

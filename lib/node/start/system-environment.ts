@@ -18,7 +18,7 @@ import { checkOrWarn, clusterIdOf } from '../peers/cluster-list.ts';
 import { ASK_TIMEOUT_MS, introducer } from '../peers/introduce.ts';
 import { openPeerTls } from '../peers/open-peer-tls.ts';
 import { aboutOpenPeerPort } from '../peers/security-findings.ts';
-import type { Environment, StartPaging } from './bootstrap.ts';
+import { REPAIRED_FROM_PARITY, type Environment, type StartPaging } from './bootstrap.ts';
 import { connectPeers } from './connect-peers.ts';
 import { joinCluster } from './join-cluster.ts';
 import { takeOver } from './take-over.ts';
@@ -78,7 +78,13 @@ export async function openSystemEnvironment(
     const log = await openLogStore({ directory, events, sizes, onProgress });
     undo.unshift(() => log.close());
     if (!directory.isNew) checkOrWarn(directory.path, identity, log.recovery, resolved);
-    directory.watch((error) => events.onFailure(error));
+    let repairedFiles = 0;
+    const onRepaired = (file: string): void => {
+      repairedFiles++;
+      logger.error({ file }, REPAIRED_FROM_PARITY);
+    };
+    for (const file of directory.repairSmallFiles()) onRepaired(file);
+    directory.watch((error) => events.onFailure(error), onRepaired);
     return {
       clusterId: identity.clusterId,
       incarnation: identity.incarnation,
@@ -107,6 +113,7 @@ export async function openSystemEnvironment(
       },
       answers: new AnswerFiles(new NodeDisk(), `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
       lagFile: new LagFile(new NodeDisk(), directory.path),
+      repairedFiles: () => repairedFiles,
       findings: () => [...findings, ...(secure?.findings() ?? [])],
       release: (keepsPage) => {
         leaveMemory();

@@ -30,6 +30,7 @@ export interface DescribedNode extends CommonDeps {
   readonly startedMs: number;
   readonly environment: Partial<Reporter> & {
     readonly certificates?: Pick<CertificateStore, 'current'> | undefined;
+    repairedFiles?(): number;
   };
   readonly failure: Error | null;
 

@@ -100,6 +100,10 @@ export class NodeView {
       integrity: {
         verifiedMs: log.stats.verifiedMs ?? 0,
         ...this.#node.pageRepair.counts,
+        repairedFiles:
+          (log.recovery.repaired?.length ?? 0) +
+          (this.#node.environment.repairedFiles?.() ?? 0) +
+          snapshots.replacedFiles,
         catchUpBytes: catchUpBytesOf(this.#node),
         answersDiffer: [...this.#node.answers.findings()].length > 0,
       },

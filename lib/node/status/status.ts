@@ -163,6 +163,8 @@ export interface IntegrityStatus {
   /** What other nodes have supplied for damaged pages. */
   readonly repairedPages: number;
   readonly repairedBytes: number;
+  /** Damaged files that the node has rebuilt from their parity, or replaced with a snapshot. */
+  readonly repairedFiles: number;
   /** How often the node has gone back to its snapshot, to repair a page of its own or of a peer. */
   readonly rewinds: number;
   /** The free space that the node needs to receive a copy of all data; 0 if it is the only member. */

@@ -156,6 +156,11 @@ function describeIntegrity(to: MetricSink, status: IntegrityStatus): void {
   );
   to.counter('cordwood_page_repaired_bytes_total', 'Bytes that were fetched for them.', status.repairedBytes);
   to.counter(
+    'cordwood_files_repaired_total',
+    'Damaged files that the node has rebuilt or replaced.',
+    status.repairedFiles,
+  );
+  to.counter(
     'cordwood_rewinds_total',
     'Times that a repair has made the node apply its log again.',
     status.rewinds,

@@ -193,6 +193,7 @@ t.test('three directories made one by one are one new cluster with the same stac
       const rotten = readFileSync(snapshot);
       rotten[rotten.length >> 1]! ^= 4;
       writeFileSync(snapshot, rotten);
+      writeFileSync(`${snapshot}.parity`, '');
       two.start();
       await until('it follows', async () => (await two.status())?.leader);
       t.ok(await until('it logs why', () => two.logTail().includes('in quarantine')));

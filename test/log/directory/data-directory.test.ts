@@ -126,6 +126,7 @@ t.test('an identity that is missing, truncated or another node’s is refused', 
   const foreign = encodeIdentity({ ...directory.identity, nodeId: 2 });
 
   fs.rmSync(`${path}/identity`);
+  fs.rmSync(`${path}/identity.parity`);
   fs.rmSync(`${path}/log`, { recursive: true });
   await t.rejects(DataDirectory.open(options(path)), { code: 'LOG_DAMAGED', message: /identity/ });
   for (const length of [0, 1, good.length >> 1, good.length - 2]) {
@@ -134,6 +135,26 @@ t.test('an identity that is missing, truncated or another node’s is refused', 
   }
   fs.writeFileSync(`${path}/identity`, foreign);
   await t.rejects(DataDirectory.open(options(path)), { code: 'WRONG_NODE' });
+});
+
+t.test('identity and peers are repaired from their parity, and it from them', async (t) => {
+  const path = testDir(t);
+  const first = await DataDirectory.open(options(path));
+  first.peers.remember(2, 'two');
+  await first.close();
+  const files = ['identity', 'peers'].flatMap((name) => [`${path}/${name}`, `${path}/${name}.parity`]);
+  const read = (): Buffer[] => files.map((file) => fs.readFileSync(file));
+  const whole = read();
+  for (const [i, bytes] of read().entries()) {
+    bytes[bytes.length - 12 - 16 * (i % 2)]! ^= 1;
+    fs.writeFileSync(files[i]!, bytes);
+  }
+  const second = await DataDirectory.open(options(path));
+  t.strictSame(second.identity, first.identity);
+  t.equal(second.peers.incarnationOf(2), 'two');
+  t.strictSame(second.repairSmallFiles(), [files[0], files[2]]);
+  t.strictSame(read(), whole);
+  await second.close();
 });
 
 t.test('with the identity of an earlier directory, the node cannot start', async (t) => {

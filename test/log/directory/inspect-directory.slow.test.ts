@@ -91,7 +91,7 @@ t.test('a missing file and a missing end of the log are reported', async (t) => 
   makeDirectory(dir);
   const whole = filesOf(dir);
   for (const [file, bytes] of whole) {
-    if (file.endsWith('.spare') || file.endsWith('reserve')) continue;
+    if (file.endsWith('.spare') || file.endsWith('reserve') || file.endsWith('.parity')) continue;
     fs.rmSync(file);
     t.ok(inspectDirectory(disk, dir).problems.length > 0, `without ${path.relative(dir, file)}`);
     fs.writeFileSync(file, bytes);
@@ -105,7 +105,8 @@ t.test('a missing file and a missing end of the log are reported', async (t) => 
 t.test('an inspection and a start come to the same result', async (t) => {
   const dir = path.join(testDir(t), '1');
   makeDirectory(dir);
-  const whole = filesOf(dir);
+  // Snapshots that are cut short would be repaired.
+  const whole = [...filesOf(dir)].filter(([name]) => !name.endsWith('.parity'));
   const { identity } = inspectDirectory(disk, dir);
   const owner = ownerOf(identity!);
   const choose = randomFrom(2);
@@ -116,7 +117,7 @@ t.test('an inspection and a start come to the same result', async (t) => {
       fs.mkdirSync(path.dirname(file), { recursive: true });
       fs.writeFileSync(file, bytes);
     }
-    const [file, bytes] = [...whole].filter(([name]) => /\.log$|\.snap$|vote$/.test(name))[choose(3)]!;
+    const [file, bytes] = whole.filter(([name]) => /\.log$|\.snap$|vote$/.test(name))[choose(3)]!;
     fs.truncateSync(file, Math.max(0, bytes.length - choose(2) * choose(bytes.length)));
     const { problems } = inspectDirectory(disk, dir);
     const random = (into: Uint8Array): void => void into.fill(5);

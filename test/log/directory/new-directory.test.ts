@@ -24,6 +24,7 @@ const CHANGES = [
 /** A disk on which the nth change fails. */
 class FailingDisk extends NodeDisk {
   calls = 0;
+  failedIn = '';
   readonly openFiles = new Set<number>();
 
   override close(fd: number): void {
@@ -37,7 +38,11 @@ class FailingDisk extends NodeDisk {
       const original = (NodeDisk.prototype[name] as (...args: unknown[]) => unknown).bind(this);
       Object.defineProperty(this, name, {
         value: (...args: unknown[]) => {
-          if (++this.calls === failAt) throw Object.assign(new Error('no more'), { code: 'EIO' });
+          if (++this.calls === failAt) {
+            const error = Object.assign(new Error('no more'), { code: 'EIO' });
+            this.failedIn = error.stack!;
+            throw error;
+          }
           const result = original(...args);
           if (name === 'open') this.openFiles.add(result as number);
           return result;
@@ -79,7 +84,8 @@ t.test('whichever step fails, the target is either empty or complete', async (t)
     } else seen.nothing++;
     t.strictSame(fs.readdirSync(base), [], 'and nothing beside it');
     if (disk.calls < failAt) break;
-    t.ok(failed, `the failure of step ${failAt} is not passed over`);
+    // The first start writes parity that is missing.
+    t.ok(failed || disk.failedIn.includes('writeParity'), `the failure of step ${failAt} is not passed over`);
   }
   t.ok(seen.nothing > 30 && seen.whole >= 1, JSON.stringify(seen));
 });
@@ -120,8 +126,15 @@ t.test('after a crash, a directory is complete, or not used until it is complete
     images.push(image);
   };
   writeNewDirectory(disk, target, whose, beginning);
-  t.strictSame(fs.readdirSync(target).sort(), ['identity', 'log', 'lost+found', 'snapshots', 'vote']);
-  t.equal(images.length, 4);
+  t.strictSame(fs.readdirSync(target).sort(), [
+    'identity',
+    'identity.parity',
+    'log',
+    'lost+found',
+    'snapshots',
+    'vote',
+  ]);
+  t.equal(images.length, 5);
   const options = { ...whose, path: '' };
   for (const image of images.slice(0, -1)) {
     await t.rejects(DataDirectory.open({ ...options, path: image }), {

@@ -55,6 +55,8 @@ t.test('a damaged file is detected', async (t) => {
   const fd = disk.open('data/peers', 'write');
   disk.write(fd, [Uint8Array.of(0x20)], 5);
   disk.close(fd);
+  t.equal(new PeerFile(disk, 'data').incarnationOf(2), 'two', 'its parity makes up for it');
+  disk.unlink('data/peers.parity');
   const rotten = new PeerFile(disk, 'data');
   t.match(rotten.damage, /data\/peers does not verify/);
   t.equal(rotten.incarnationOf(2), undefined, 'nothing of it is believed');

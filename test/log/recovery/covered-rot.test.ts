@@ -151,6 +151,7 @@ t.test('if it is not certain that a segment is superfluous, a start changes noth
 
   const twice = rotten();
   const snapshot = twice.files().find((path) => path.endsWith('.snap'))!;
+  twice.unlink(`${snapshot}.parity`);
   twice.corrupt(snapshot, 500, 1);
   refuses(t, twice, 'the snapshot has rotted as well');
 

@@ -17,7 +17,11 @@ const table = crashTable();
 const seen = new Map<string, ReadonlySet<string>>();
 
 function saw(operation: string, steps: Iterable<string>): void {
-  seen.set(operation, new Set([...(seen.get(operation) ?? []), ...steps]));
+  for (const step of steps) {
+    // These steps are the same for all files that have parity, so the table lists them once.
+    const name = step.includes('.parity') ? 'parity' : operation;
+    seen.set(name, new Set(seen.get(name)).add(step.replace(/\S+\.parity/, 'NAME.parity')));
+  }
 }
 
 for (const { operation, lives } of logStories) {

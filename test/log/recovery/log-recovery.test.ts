@@ -212,6 +212,7 @@ t.test('missing entries between snapshot and log count as damage', async (t) => 
   without.unlink(snapshot);
   t.match(open(without).recovery.damage?.reason, /neither in a snapshot nor in the log/);
   const rotten = disk.clone();
+  rotten.unlink(`${snapshot}.parity`);
   rotten.corrupt(snapshot, 40, 1);
   t.equal(open(rotten).recovery.damage?.file, snapshot);
 });
@@ -224,6 +225,7 @@ t.test('a rotten snapshot is not needed while the log contains its entries', asy
   snapshots.write(handle, new Uint8Array(1000).fill(3));
   snapshots.commit(handle);
   const path = disk.files().find((name) => name.endsWith('.snap'))!;
+  disk.unlink(`${path}.parity`);
   const length = disk.content(path).length;
   for (let offset = 0; offset < length; offset += 7) {
     const rotten = disk.clone();

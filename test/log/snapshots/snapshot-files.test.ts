@@ -103,11 +103,11 @@ t.test('a newer snapshot replaces the older one, which readers keep until they c
   const reader = files.open(stored.meta);
   files.commit(files.create(metaOf(8)));
   t.equal(files.latest?.meta.index, 8);
-  t.equal(disk.files().length, 2);
+  t.equal(disk.files().length, 4, 'each has its parity');
   t.equal(Buffer.from(files.read(reader.handle, 0, 100)).toString(), 'old');
   files.release(reader.handle);
   files.release(reader.handle);
-  t.equal(disk.files().length, 1);
+  t.equal(disk.files().length, 2);
   t.throws(() => files.read(reader.handle, 0, 1), { code: 'CLOSED' });
 });
 
@@ -168,7 +168,7 @@ t.test('a snapshot that cannot begin on a full disk leaves no file and no descri
   t.equal(closed().length, 3);
 });
 
-t.test('every flipped byte is detected', async (t) => {
+t.test('every flipped byte is repaired, or without parity detected', async (t) => {
   const { disk, files } = make();
   const handle = files.create(metaOf(3));
   files.write(handle, content(700, 1));
@@ -178,6 +178,11 @@ t.test('every flipped byte is detected', async (t) => {
   for (let offset = 0; offset < length; offset++) {
     const rotten = disk.clone();
     rotten.corrupt(path, offset, 1 << (offset % 8));
+    const mended = rotten.clone();
+    const { repaired } = recoverSnapshots(mended, DIR, OWNER);
+    if (repaired !== path || Buffer.compare(mended.content(path), disk.content(path)) !== 0)
+      t.fail(`the flip at ${offset} was not repaired`);
+    rotten.unlink(`${path}.parity`);
     const { latest, unreadable } = recoverSnapshots(rotten, DIR, OWNER);
     if (latest !== null || unreadable.length !== 1) t.fail(`the flip at ${offset} went unnoticed`);
   }

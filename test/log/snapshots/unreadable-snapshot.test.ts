@@ -3,7 +3,7 @@ import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { config, entry, open, writeOf } from '../support/log-model.ts';
 
-/** A log with entries 1 to 4, and a snapshot at `index` that has rotted. */
+/** A log with entries 1 to 4, and a snapshot at `index` that has rotted and has no parity. */
 function withRottenSnapshot(index: number): MemoryDisk {
   const disk = new MemoryDisk();
   const { engine } = open(disk);
@@ -21,6 +21,7 @@ function withRottenSnapshot(index: number): MemoryDisk {
   files.commit(handle);
   engine.close();
   const name = disk.files().find((path) => path.startsWith('/d/snapshots/'))!;
+  disk.unlink(`${name}.parity`);
   disk.corrupt(name, disk.content(name).length >> 1, 1);
   return disk;
 }

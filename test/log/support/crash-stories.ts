@@ -325,13 +325,29 @@ const restart: CrashStory = {
       });
       return life;
     },
-    // A snapshot that has rotted, and is not needed.
+    // A snapshot that is repaired from its parity.
+    () => {
+      const life = long();
+      life.takeSnapshot(4, 300);
+      life.close();
+      life.disk.corrupt(
+        life.disk.files().find((name) => name.endsWith('.snap'))!,
+        200,
+        1,
+      );
+      life.during(() => {
+        life.open();
+      });
+      return life;
+    },
+    // A snapshot that has rotted at the same place as its parity, and is not needed.
     () => {
       const life = long();
       life.takeSnapshot(4, 300);
       life.close();
       const path = life.disk.files().find((name) => name.endsWith('.snap'))!;
       life.disk.corrupt(path, 200, 1);
+      life.disk.corrupt(`${path}.parity`, 24 + 8 + 200, 1);
       life.expect({ snapshot: 0 });
       life.acknowledge();
       life.during(() => {

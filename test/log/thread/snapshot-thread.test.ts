@@ -46,7 +46,7 @@ t.test('if a snapshot thread dies, its calls fail, and the next call starts anot
   await third.abort();
   await reader.close();
   const names = fs.readdirSync(path);
-  t.equal(names.length, 1, 'what it has committed is still there');
+  t.equal(names.length, 2, 'what it has committed is still there, with its parity');
   t.equal(done.meta.index, 1);
   t.equal(store.bytes, fs.statSync(`${path}/${names[0]!}`).size);
   await thread.close();
@@ -92,7 +92,7 @@ t.test(
       await writer.commit();
       while (thread.isRunning) await setTimeout(1);
     }
-    t.equal(fs.readdirSync(path).length, 1, 'the older snapshot is removed');
+    t.equal(fs.readdirSync(path).length, 2, 'the older snapshot is removed with its parity');
     const reader = await thread.store.open(thread.store.latest!);
     t.equal(reader.snapshot.meta.index, 2);
     await reader.close();

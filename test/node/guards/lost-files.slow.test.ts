@@ -95,6 +95,8 @@ for (const stop of ['stopped', 'died'] as const) {
         if (content === undefined) continue;
         putBack(disk, good);
         put(disk, path, content);
+        // Otherwise most of these faults would be repaired at once.
+        if (disk.exists(`${path}.parity`)) put(disk, `${path}.parity`, null);
         const name = `${kindOf(path)} ${what}`;
         errors.length = 0;
         const node = await cluster.tryBoot(victim);

@@ -229,6 +229,7 @@ t.test('a leader with damaged files still brings a follower up to date', async (
   const disk = cluster.disks[leader.id - 1]!;
   for (const path of disk.files())
     if (path.endsWith('.snap')) disk.corrupt(path, Math.floor(disk.content(path).length / 2), 1);
+    else if (path.endsWith('.snap.parity')) disk.unlink(path);
   const node = await cluster.boot(behind);
   await until(
     'the node to catch up',

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { attempt, systemError } from '../../../lib/log/disk/disk-error.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { isValueOf, rot } from '../support/rot.ts';
+import { isValueOf, rot, rotSnapshot } from '../support/rot.ts';
 import type { Deployment } from './deployment.ts';
 import type { ClusterEvent } from './pair-run.ts';
 
@@ -41,6 +41,24 @@ export const diskEvents: readonly ClusterEvent[] = [
           rot(node, ({ owner }, { name }) => (owner + name.length + shift) % nodes.length !== i);
         await deployment.sleep(1000);
       });
+    },
+  },
+  {
+    name: 'rot in all snapshots',
+    isBrief: true,
+    losesNodes: true,
+    emptiesCaches: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes, rng } = deployment;
+      for (const node of nodes) {
+        node.run(() => node.raft!.snapshot());
+        await deployment.sleep(300);
+      }
+      for (const node of nodes) node.crash(false);
+      for (const node of nodes) rotSnapshot(node, rng.between(0, 1));
+      for (const node of nodes) node.start();
+      await deployment.ready();
     },
   },
   {

@@ -1,7 +1,9 @@
 // Damage that is aimed at what pages hold, since their layout differs from node to node.
 import { positionOf, RECORD_HEADER_BYTES } from '../../../lib/bytes/paging/page-record.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
+import { SNAPSHOT_DIRECTORY } from '../../../lib/log/directory-layout.ts';
 import { pageFilePath } from '../../../lib/log/pages/page-directory.ts';
+import { snapshotsIn } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { type Store, storesOf } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
@@ -30,4 +32,13 @@ export function rot({ raft, storage }: SimNode, isHit: (place: Place, store: Sto
 /** Whether a place is that of a value whose key ends with `text`. */
 export function isValueOf({ key, span }: Place, text: string): boolean {
   return span !== null && Buffer.from(key).toString('latin1').endsWith(text);
+}
+
+/** Damages 4 KiB of a node's newest snapshot file, from this share of its length on. */
+export function rotSnapshot({ storage }: SimNode, share: number): void {
+  const { disk } = storage;
+  const path = snapshotsIn(disk, `${DATA_PATH}/${SNAPSHOT_DIRECTORY}`).at(-1)!;
+  const { length } = disk.content(path);
+  const start = Math.floor(share * length);
+  for (let at = start; at < Math.min(length, start + 4096); at++) disk.corrupt(path, at, 0x55);
 }

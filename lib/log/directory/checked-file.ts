@@ -1,0 +1,71 @@
+import { crc32 } from '../../../protocol/crc.ts';
+import { diskErrorCode } from '../disk/disk-error.ts';
+import { type Disk, readSmallFile, replaceSmallFile, withFile } from '../disk/disk.ts';
+import { MendedFile } from '../parity/mended-file.ts';
+import { removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
+
+const MAX_BYTES = 8 << 20;
+
+/** Encodes a small file of the directory: one line of JSON, then the CRC-32 of that line in hex. */
+export function encodeCheckedLine(value: object): Uint8Array {
+  const line = JSON.stringify(value);
+  return Buffer.from(`${line}\n${checksumOf(line)}\n`);
+}
+
+/** Decodes the output of `encodeCheckedLine`; undefined: it does not verify. */
+export function decodeCheckedLine(bytes: Uint8Array): unknown {
+  const [line = '', sum = '', ...rest] = Buffer.from(bytes).toString('utf8').split('\n');
+  return checksumOf(line) === sum && rest.join('') === '' ? JSON.parse(line) : undefined;
+}
+
+function checksumOf(line: string): string {
+  return crc32(line).toString(16).padStart(8, '0');
+}
+
+/** Replaces such a file as `replaceSmallFile` does, and gives it a parity file. */
+export function writeCheckedFile(disk: Disk, directory: string, name: string, content: Uint8Array): void {
+  removeParity(disk, `${directory}/${name}`);
+  replaceSmallFile(disk, directory, name, content);
+  writeParity(disk, `${directory}/${name}`);
+}
+
+/** Reads such a file, with the help of its parity if it is damaged. If that is not enough, it is read as it is. */
+export function readCheckedFile(disk: Disk, path: string): Uint8Array {
+  const bytes = readIfWhole(disk, path) ?? mend(disk, path)?.bytes;
+  return bytes ?? readSmallFile(disk, path, MAX_BYTES);
+}
+
+/** Rewrites whichever is damaged: the file, or its parity. Returns whether it was the file. */
+export function repairCheckedFile(disk: Disk, path: string): boolean {
+  if (!disk.exists(path)) return false;
+  const isWhole = readIfWhole(disk, path) !== null;
+  const isRepaired = !isWhole && mend(disk, path)?.file.save() === true;
+  if (isWhole || isRepaired) renewParity(disk, path);
+  return isRepaired;
+}
+
+/** Whether the file can be read only with the help of its parity. */
+export function needsParity(disk: Disk, path: string): boolean {
+  return disk.exists(path) && readIfWhole(disk, path) === null && mend(disk, path) !== null;
+}
+
+function readIfWhole(disk: Disk, path: string): Uint8Array | null {
+  try {
+    const bytes = readSmallFile(disk, path, MAX_BYTES);
+    return decodeCheckedLine(bytes) === undefined ? null : bytes;
+  } catch (error) {
+    if (diskErrorCode(error) !== 'EIO' && diskErrorCode(error) !== 'EFBIG') throw error;
+    return null;
+  }
+}
+
+function mend(disk: Disk, path: string): { file: MendedFile; bytes: Uint8Array } | null {
+  return withFile(disk, disk.open(path, 'read'), (fd) => {
+    if (disk.size(fd) > MAX_BYTES) return null;
+    const file = MendedFile.of(disk, path, fd);
+    if (file === null) return null;
+    const bytes = new Uint8Array(file.fileBytes);
+    file.read(fd, bytes, 0);
+    return decodeCheckedLine(bytes) === undefined ? null : { file, bytes };
+  });
+}

@@ -1,0 +1,169 @@
+import { createHash } from 'node:crypto';
+import { dirname } from 'node:path';
+import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
+import { crc32 } from '../../../protocol/crc.ts';
+import { attempt } from '../disk/disk-error.ts';
+import { type Disk, readAt, readFully, sizeOfFile, withFile, writeFully } from '../disk/disk.ts';
+
+/**
+ * `NAME.parity` lets a node rebuild damaged parts of `NAME`, a file that is never changed in place.
+ * ```
+ * header   0       4     8         12        16          24
+ *          | magic | crc | version | tail    | fileBytes |
+ * stripe   | crc u32 | blockCrc u32 … | parity … |          for each 16 MiB of the file
+ * ```
+ * A stripe is cut into rows of 1 MiB, and its parity is their XOR. So the parity of a small file is a copy of it.
+ * `tail` is a hash of the end of the file, where it has its own checksum, and so tells it from others of the same name.
+ */
+export const PARITY_SUFFIX = '.parity';
+export const BLOCK_BYTES = 4096;
+export const ROW_BYTES: number = 1 << 20;
+const ROWS = 16;
+const STRIPE_BYTES = ROWS * ROW_BYTES;
+/** Parity is written only if the disk has this many times its size free: the log needs the last space more. */
+const SPARE_FACTOR = 4;
+const HEADER_BYTES = 24;
+const TAIL_BYTES = 256;
+const MAGIC = 0x41505743; // "CWPA"
+const VERSION = 1;
+
+/** A part of a file, and where its record is in the parity file. */
+export interface Stripe {
+  readonly start: number;
+  readonly bytes: number;
+  readonly recordAt: number;
+  readonly recordBytes: number;
+  /** Where the parity begins in the record. */
+  readonly parityAt: number;
+}
+
+export function* stripesOf(fileBytes: number): Generator<Stripe> {
+  for (let start = 0, recordAt = HEADER_BYTES; start < fileBytes; start += STRIPE_BYTES) {
+    const bytes = Math.min(STRIPE_BYTES, fileBytes - start);
+    const parityAt = 4 + 4 * Math.ceil(bytes / BLOCK_BYTES);
+    const recordBytes = parityAt + Math.min(bytes, ROW_BYTES);
+    yield { start, bytes, recordAt, recordBytes, parityAt };
+    recordAt += recordBytes;
+  }
+}
+
+/** Where the record of a stripe has the checksum of the block at `offset` of that stripe. */
+export function blockCrcAt(offset: number): number {
+  return 4 + (4 * offset) / BLOCK_BYTES;
+}
+
+/** Both arrays begin at a multiple of four bytes. */
+export function xorInto(target: Uint8Array, bytes: Uint8Array): void {
+  const words = bytes.length >>> 2;
+  const to = new Int32Array(target.buffer, target.byteOffset, words);
+  const from = new Int32Array(bytes.buffer, bytes.byteOffset, words);
+  for (let i = 0; i < words; i++) to[i]! ^= from[i]!;
+  for (let at = 4 * words; at < bytes.length; at++) target[at]! ^= bytes[at]!;
+}
+
+/** Writes the parity of a file that is whole. Never throws: the file counts without it, and the next start tries again. */
+export function writeParity(disk: Disk, path: string): void {
+  const temporary = `${path}${PARITY_SUFFIX}.tmp`;
+  const discard = (): unknown => disk.exists(temporary) && disk.unlink(temporary);
+  try {
+    discard();
+    const fileBytes = sizeOfFile(disk, path);
+    if (
+      disk.space(dirname(path)).freeBytes <
+      SPARE_FACTOR * (Math.min(fileBytes, ROW_BYTES) + fileBytes / ROWS)
+    )
+      return;
+    withFile(disk, disk.openDirect(path, 'read'), (source) =>
+      withFile(disk, disk.open(temporary, 'create'), (target) => encode(disk, source, target)),
+    );
+    disk.rename(temporary, path + PARITY_SUFFIX);
+    disk.syncDirectory(dirname(path));
+  } catch {
+    attempt(discard);
+  }
+}
+
+/** Call this before a file is replaced. With the parity of its predecessor, a repair would bring that back. */
+export function removeParity(disk: Disk, path: string): void {
+  if (disk.exists(path + PARITY_SUFFIX)) disk.unlink(path + PARITY_SUFFIX);
+}
+
+/** Gives a file that is whole a new parity file, unless it has one that verifies. Never throws. */
+export function renewParity(disk: Disk, path: string): void {
+  const isCurrent = attempt(() => {
+    const header = withFile(disk, disk.open(path, 'read'), (fd) => encodeHeader(disk, fd));
+    return (
+      Buffer.compare(header, readParity(disk, path, 0, HEADER_BYTES)) === 0 && !hasDamagedParity(disk, path)
+    );
+  });
+  if (isCurrent !== true) writeParity(disk, path);
+}
+
+/** False if `path` has no parity at all, as after an earlier version has written it. */
+export function hasDamagedParity(disk: Disk, path: string): boolean {
+  return (
+    disk.exists(path + PARITY_SUFFIX) && attempt(() => [...checkParity(disk, path)].every(Boolean)) !== true
+  );
+}
+
+/** Yields whether the header of the parity of `path` verifies, and then each stripe. No file stays open in between. */
+export function* checkParity(disk: Disk, path: string): Generator<boolean, void> {
+  const header = readParity(disk, path, 0, HEADER_BYTES);
+  const fileBytes = fileBytesIn(header);
+  yield fileBytes !== null;
+  for (const { recordAt, recordBytes } of stripesOf(fileBytes ?? 0)) {
+    const record = readParity(disk, path, recordAt, recordBytes);
+    const isWhole = record.length === recordBytes && readU32(record, 0) === crc32(record.subarray(4));
+    // The file has been replaced meanwhile.
+    if (!isWhole && Buffer.compare(header, readParity(disk, path, 0, HEADER_BYTES)) !== 0) return;
+    yield isWhole;
+  }
+}
+
+/** The size that `path` had when its parity was written; null if the header of that does not verify. */
+export function protectedBytesOf(disk: Disk, path: string): number | null {
+  return attempt(() => fileBytesIn(readParity(disk, path, 0, HEADER_BYTES)));
+}
+
+function readParity(disk: Disk, path: string, position: number, length: number): Uint8Array {
+  return withFile(disk, disk.open(path + PARITY_SUFFIX, 'read'), (fd) => readAt(disk, fd, position, length));
+}
+
+function encode(disk: Disk, source: number, target: number): void {
+  const fileBytes = disk.size(source);
+  const row = new Uint8Array(Math.min(fileBytes, ROW_BYTES));
+  writeFully(disk, target, [encodeHeader(disk, source)], 0);
+  for (const { start, bytes, recordAt, recordBytes, parityAt } of stripesOf(fileBytes)) {
+    const record = new Uint8Array(recordBytes);
+    for (let rowAt = 0; rowAt < bytes; rowAt += ROW_BYTES) {
+      const length = readFully(disk, source, row, 0, Math.min(ROW_BYTES, bytes - rowAt), start + rowAt);
+      const content = row.subarray(0, length);
+      xorInto(record.subarray(parityAt), content);
+      for (let at = 0; at < length; at += BLOCK_BYTES)
+        writeU32(record, blockCrcAt(rowAt + at), crc32(content.subarray(at, at + BLOCK_BYTES)));
+    }
+    writeU32(record, 0, crc32(record.subarray(4)));
+    writeFully(disk, target, [record], recordAt);
+    // After each stripe, because the log's next sync would wait for all that has piled up.
+    disk.datasync(target);
+  }
+}
+
+function encodeHeader(disk: Disk, source: number): Uint8Array {
+  const fileBytes = disk.size(source);
+  const header = new Uint8Array(HEADER_BYTES);
+  writeU32(header, 0, MAGIC);
+  writeU32(header, 8, VERSION);
+  // Not a CRC: over bytes that include their own CRC, that may be the same for all files.
+  const tail = readAt(disk, source, Math.max(0, fileBytes - TAIL_BYTES), TAIL_BYTES);
+  header.set(createHash('sha256').update(tail).digest().subarray(0, 4), 12);
+  writeU64(header, 16, fileBytes);
+  writeU32(header, 4, crc32(header.subarray(8)));
+  return header;
+}
+
+function fileBytesIn(header: Uint8Array): number | null {
+  if (header.length < HEADER_BYTES || readU32(header, 0) !== MAGIC) return null;
+  const isKnown = readU32(header, 4) === crc32(header.subarray(8)) && readU32(header, 8) === VERSION;
+  return isKnown ? readU64(header, 16) : null;
+}
