@@ -80,8 +80,11 @@ export class ReadViews {
   }
 
   /** Returns the view of a reader, which may have been closed. */
-  of(connection: ByteWriter, reader: number): ReadView | undefined {
-    return this.#readers.get(connection)?.get(reader);
+  of(connection: ByteWriter, reader: number, timeMs: number): ReadView | undefined {
+    const view = this.#readers.get(connection)?.get(reader);
+    // In an idle cluster, no entry calls `review`.
+    if (view !== undefined && timeMs - view.openedMs > MAX_VIEW_AGE_MS) this.#close(view, 'viewTooOld');
+    return view;
   }
 
   /** Gives a view to a reader that has none. */

@@ -24,6 +24,8 @@ export interface ApplyMeta {
 /** Facts about a change in a cluster that numbers its changes. */
 export interface ChangeMeta extends ApplyMeta {
   readonly revision: number;
+  /** @internal In a transaction: the parts whose timers wait. What they would have removed by now is still there. */
+  readonly heldTimers?: readonly string[];
 }
 
 /** Facts about a query. */

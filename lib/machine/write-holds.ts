@@ -1,6 +1,6 @@
 import { arrayLength, headerBytes, msgpackEnd, strLength } from '../bytes/msgpack-in-place.ts';
 
-/** Keys of one part, from the first to the last, as Latin-1 text of their bytes. */
+/** Keys of one part, from the first to the last, as Latin-1 text of their bytes. Those of a map begin with its name and a zero. */
 export interface KeySpan {
   readonly part: object;
   readonly from: string;
@@ -21,19 +21,31 @@ export interface Footprint {
 export const NO_FOOTPRINT: Footprint = { spans: [] };
 export const RENEWAL_FOOTPRINT: Footprint = { spans: [], isRenewal: true };
 
-/** Returns the footprint of a request `[op, name, …]` that concerns all that has this name. */
-export function footprintOfName(part: object, bytes: Uint8Array, start: number, end: number): Footprint {
-  const at =
-    arrayLength(bytes, start, end) < 2 ? -1 : msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
-  const length = at < 0 ? -1 : strLength(bytes, at, end);
-  if (length < 0) return { spans: [] };
-  const from = at + headerBytes(bytes[at]!);
-  const name = Buffer.from(bytes.subarray(from, Math.min(from + length, end))).toString('latin1');
-  return { spans: [{ part, from: name, to: name }] };
+/** Returns the footprint of a request `[op, name, …]` that concerns all that has this name, or one of its first `names`. */
+export function footprintOfName(
+  part: object,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  names = 1,
+): Footprint {
+  const spans: KeySpan[] = [];
+  if (arrayLength(bytes, start, end) <= names) return { spans };
+  for (let at = start + headerBytes(bytes[start]!); spans.length < names;) {
+    at = msgpackEnd(bytes, at, end, 0);
+    const length = at < 0 ? -1 : strLength(bytes, at, end);
+    if (length < 0) break;
+    const from = at + headerBytes(bytes[at]!);
+    const name = Buffer.from(bytes.subarray(from, Math.min(from + length, end))).toString('latin1');
+    spans.push({ part, from: name, to: name });
+  }
+  return { spans };
 }
 
 const MAX_HOLDS = 1024;
 const MAX_SPANS = 50_000;
+/** It follows every byte. */
+const HIGHEST = '\u0100';
 
 interface Hold {
   /** Its place in the line. */
@@ -41,8 +53,10 @@ interface Hold {
   readonly untilMs: number;
   readonly size: number;
   /** Sorted, and without overlaps. */
-  readonly byPart: ReadonlyMap<object, readonly KeySpan[]>;
+  readonly byPart: SpansByPart;
 }
+
+type SpansByPart = ReadonlyMap<object, readonly KeySpan[]>;
 
 /**
  * What the transactions that keep losing have read. The leader holds back other writes to it (`HeldRivals`), so that the
@@ -73,20 +87,27 @@ export class WriteHolds {
     return this.#holds.has(ticket);
   }
 
-  /** A ticket that has a hold keeps its place. */
-  claim(ticket: number, spans: readonly KeySpan[], untilMs: number): void {
+  /**
+   * A ticket that has a hold keeps its place and its keys. `stale` is what the attempt has lost at. If the hold did not cover
+   * that, the next attempt will probably read other keys again, as one does that takes the first entry of a map. So it widens.
+   */
+  claim(ticket: number, read: readonly KeySpan[], untilMs: number, stale: readonly KeySpan[] = []): void {
     const old = this.#holds.get(ticket);
-    const growth = spans.length - (old?.size ?? 0);
-    if (this.#spans + growth > MAX_SPANS || (old === undefined && this.#holds.size === MAX_HOLDS)) return;
-    const byPart = new Map<object, KeySpan[]>();
-    for (const span of spans) {
-      let ofPart = byPart.get(span.part);
-      if (ofPart === undefined) byPart.set(span.part, (ofPart = []));
-      if (span.from <= span.to) ofPart.push(span);
+    if (old === undefined && this.#holds.size === MAX_HOLDS) return;
+    let spans = read;
+    if (old !== undefined) {
+      const isNew = (span: KeySpan): boolean => !covers(old, span);
+      const added = read.filter(isNew);
+      const hasMoved = stale.some(isNew);
+      spans = [...old.byPart.values(), added, hasMoved ? added.map((span) => widened(old, span)) : []].flat();
     }
-    for (const [part, ofPart] of byPart) byPart.set(part, merged(ofPart));
-    this.#holds.set(ticket, { number: old?.number ?? ++this.newest, untilMs, size: spans.length, byPart });
-    this.#spans += growth;
+    const room = MAX_SPANS - this.#spans + (old?.size ?? 0);
+    let byPart = sortedByPart(spans);
+    if (sizeOf(byPart) > room) byPart = sortedByPart(spans.flatMap((span) => [span, withItsMap(span)]));
+    const size = sizeOf(byPart);
+    if (size > room) return;
+    this.#holds.set(ticket, { number: old?.number ?? ++this.newest, untilMs, size, byPart });
+    this.#spans += size - (old?.size ?? 0);
     this.version++;
   }
 
@@ -128,15 +149,72 @@ function merged(spans: KeySpan[]): KeySpan[] {
   return result;
 }
 
-/** A binary search: comparing 10,000 changes with each of 10,000 ranges would keep the leader from its heartbeats. */
+function sortedByPart(spans: readonly KeySpan[]): SpansByPart {
+  const byPart = new Map<object, KeySpan[]>();
+  for (const span of spans) {
+    let ofPart = byPart.get(span.part);
+    if (ofPart === undefined) byPart.set(span.part, (ofPart = []));
+    if (span.from <= span.to) ofPart.push(span);
+  }
+  for (const [part, ofPart] of byPart) byPart.set(part, merged(ofPart));
+  return byPart;
+}
+
+function sizeOf(byPart: SpansByPart): number {
+  let size = 0;
+  for (const { length } of byPart.values()) size += length;
+  return size;
+}
+
+/**
+ * Returns the whole map of a key. For a name that the hold lacks, such as `hits/12:01` after `hits/12:00`, it returns all
+ * names that begin like both. It never returns a whole part, which would reach the data of unrelated apps.
+ */
+function widened({ byPart }: Hold, span: KeySpan): KeySpan {
+  const held = byPart.get(span.part) ?? [];
+  const at = firstUpTo(held, span.from);
+  const shared = Math.max(...[at - 1, at].map((near) => sharedLength(span.from, held[near]?.from ?? '')));
+  const prefix = span.from.slice(0, shared);
+  return prefix === '' || prefix.includes('\0') ? withItsMap(span) : withPrefix(span.part, prefix);
+}
+
+function withItsMap(span: KeySpan): KeySpan {
+  const nameEnd = span.from.indexOf('\0');
+  return nameEnd < 0 ? span : withPrefix(span.part, span.from.slice(0, nameEnd + 1));
+}
+
+function withPrefix(part: object, prefix: string): KeySpan {
+  return { part, from: prefix, to: prefix + HIGHEST };
+}
+
+function sharedLength(one: string, other: string): number {
+  let length = 0;
+  while (length < one.length && one[length] === other[length]) length++;
+  return length;
+}
+
 function overlaps({ byPart }: Hold, { part, from, to }: KeySpan): boolean {
   const held = byPart.get(part);
-  if (held === undefined) return false;
+  const first = held?.[firstUpTo(held, from)];
+  return first !== undefined && first.from <= to;
+}
+
+function covers({ byPart }: Hold, { part, from, to }: KeySpan): boolean {
+  const held = byPart.get(part);
+  const first = held?.[firstUpTo(held, from)];
+  return first !== undefined && first.from <= from && to <= first.to;
+}
+
+/**
+ * Returns the place of the first span that ends at `key` or later. A binary search: comparing 10,000 changes with each of
+ * 10,000 ranges would keep the leader from its heartbeats.
+ */
+function firstUpTo(spans: readonly KeySpan[], key: string): number {
   let low = 0;
-  for (let high = held.length; low < high;) {
+  for (let high = spans.length; low < high;) {
     const middle = (low + high) >>> 1;
-    if (held[middle]!.to < from) low = middle + 1;
+    if (spans[middle]!.to < key) low = middle + 1;
     else high = middle;
   }
-  return low < held.length && held[low]!.from <= to;
+  return low;
 }

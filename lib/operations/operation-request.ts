@@ -58,9 +58,16 @@ export function requestOf(
   const view = viewOf(operation, api);
   const fields: Record<string, unknown> = Object.assign({}, view.defaults, given);
   for (const field of operation.takes) {
+    if (field.ifNull !== undefined && fields[field.name] === null)
+      throw malformed(`${label(field)} ${field.ifNull}`);
     if (field.name in fields) continue;
     if (field.isOptional !== true) throw malformed(`${label(field)} is missing`);
     if (field.fallback !== undefined) fields[field.name] = field.fallback;
+  }
+  const { needsOneOf } = operation;
+  if (needsOneOf?.every((name) => (fields[name] ?? null) === null) === true) {
+    const needed = operation.takes.filter(({ name }) => needsOneOf.includes(name));
+    throw malformed(`${needed.map(label).join(' or ')} is missing`);
   }
   return { operation, fields, view };
 }

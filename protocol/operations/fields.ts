@@ -43,6 +43,11 @@ export interface FieldDetails {
   readonly isRounded?: boolean | undefined;
   /** A number of milliseconds since 1970, which callers may also write in ISO 8601. */
   readonly isDate?: boolean | undefined;
+  /**
+   * For an optional field whose absence does harm: why null, which may be a variable that was never set, does not count as
+   * leaving it out. It follows the field's name in the error.
+   */
+  readonly ifNull?: string | undefined;
   /** The texts that it may be. */
   readonly choices?: readonly string[] | undefined;
   /** The level that added the field to the end of an operation that was there before. */

@@ -54,6 +54,8 @@ export interface EffectsAnswer {
   readonly abstains?: boolean | undefined;
   /** Absent with index 0, and from nodes of version 0.2.0. */
   readonly standing?: Standing | undefined;
+  /** The nodes that have led since the entry was made. Absent if the sender does not know them all. */
+  readonly leaders?: readonly number[] | undefined;
 }
 
 export function encodeEffectsQuestion(question: EffectsQuestion): Uint8Array {
@@ -87,7 +89,7 @@ export function decodeEffectsAnswer(bytes: Uint8Array, start: number, end: numbe
   const fields = decodeMap(bytes, start, end, 'effectsAnswer');
   const changes = fields.get('changes');
   if (!Array.isArray(changes) || !changes.every(isChange)) throw peerError('changes are malformed');
-  const digest = fields.get('digest');
+  const [digest, leaders] = [fields.get('digest'), fields.get('leaders')];
   return {
     index: fields.integer('index'),
     isAnswered: fields.flag('isAnswered'),
@@ -97,6 +99,7 @@ export function decodeEffectsAnswer(bytes: Uint8Array, start: number, end: numbe
     askerHasAnswered: fields.get('askerHasAnswered') === true || undefined,
     abstains: fields.get('abstains') === true || undefined,
     standing: STANDINGS.find((standing) => standing === fields.get('standing')),
+    leaders: Array.isArray(leaders) && leaders.every(Number.isInteger) ? (leaders as number[]) : undefined,
   };
 }
 

@@ -73,6 +73,7 @@ const key = text('key', { max: MAX_MAP_KEY_BYTES, help: 'the key' });
 const ifRevision = optional(
   integer('ifRevision', {
     help: 'only if the entry still has this revision; 0: only if there is no such key',
+    ifNull: 'must be a revision, or 0 if there must be no such key',
   }),
 );
 const ttlMs = optional(time('ttlMs', { min: 1, max: MAX_TTL_MS, help: 'the entry expires after this time' }));
@@ -88,7 +89,12 @@ const keepTtl = optional(
 const last = optional(text('last', { max: MAX_MAP_KEY_BYTES }));
 const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
 /** Never empty: that may come from a variable that is not set, and would delete everything. */
-const cleared = { ...prefix, min: 1, help: 'delete only keys that begin with this' };
+const cleared = {
+  ...prefix,
+  min: 1,
+  help: 'delete only keys that begin with this',
+  ifNull: 'must be a string; leave it out to delete all keys',
+};
 const withValues = optional(
   flag('withValues', { word: 'values', json: 'values', help: 'also list the values, after another tab' }),
 );

@@ -65,6 +65,7 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         optional(value({ max: MAX_RESULT_BYTES })),
         optional(time('holdMs', { min: 1, max: MAX_HOLD_MS, since: HOLDS_LEVEL })),
         optional({ ...value({ max: MAX_ORIGIN_BYTES, since: ORIGIN_LEVEL }), name: 'origin' }),
+        optional(flag('holdsTimers', { since: HOLDS_LEVEL })),
       ],
       {
         summary: 'change several data types, all or nothing',

@@ -90,9 +90,6 @@ function stepOf(named: Operation, members: Fields): Step {
       throw malformed(`${nameOfStep(named)} takes ${all}, and no ${JSON.stringify(member.slice(0, 64))}`);
     }
     if (field.type === 'values' && !Array.isArray(content)) throw malformed(`"${member}" must be a list`);
-    // A variable that was never set must not clear the whole map.
-    if (member === 'prefix' && content === null && named.right === 'write')
-      throw malformed('"prefix" must be a string; leave it out to delete all keys');
     fields[field.name] = content;
   }
   const request = requestOf(

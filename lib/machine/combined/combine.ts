@@ -66,6 +66,13 @@ export interface Siblings {
   isActive(member: StateMachine | MachinePart): boolean;
   /** @internal All of them. */
   readonly members?: readonly (StateMachine | MachinePart)[];
+  /** @internal Lets the timers of each member wait as long as `holds` says, which must be replicated state. */
+  holdTimers?(holds: HeldTimers): void;
+}
+
+/** @internal */
+export interface HeldTimers {
+  untilMs(member: string): number;
 }
 
 /** Highest op number: ops are looked up in a table. */
@@ -162,6 +169,7 @@ class CombinedMachine implements StateMachine {
   #hasShared = false;
   readonly #starts = new Int32Array(64);
   #pauses: PartPauses | undefined;
+  #heldTimers: HeldTimers | undefined;
 
   constructor(options: CombineOptions) {
     checkMembers(options);
@@ -209,6 +217,7 @@ class CombinedMachine implements StateMachine {
         ownerOf: (bytes, start, end) => this.#partFor(bytes, start, end) ?? this.#base,
         isActive: (member) => this.#active.includes(adapt(member)),
         members: this.#all,
+        holdTimers: (holds) => void (this.#heldTimers = holds),
       });
   }
 
@@ -283,7 +292,7 @@ class CombinedMachine implements StateMachine {
     const paused = this.#pauses?.parts;
     let earliest: number | null = null;
     for (const machine of this.#active) {
-      const due = paused?.get(machine) ?? machine.dueMs?.() ?? null;
+      const due = paused?.get(machine) ?? this.#dueMsOf(machine);
       if (due !== null && (earliest === null || due < earliest)) earliest = due;
     }
     return earliest;
@@ -292,9 +301,15 @@ class CombinedMachine implements StateMachine {
   tick(meta: TickMeta): void {
     for (const machine of this.#active) {
       if (machine.tick === undefined || this.#pauses?.parts?.has(machine) === true) continue;
-      const due = machine.dueMs?.() ?? null;
+      const due = this.#dueMsOf(machine);
       if (meta.newLeader || (due !== null && due <= meta.timeMs)) machine.tick(meta);
     }
+  }
+
+  #dueMsOf(machine: Member): number | null {
+    const due = machine.dueMs?.() ?? null;
+    const heldMs = due === null ? 0 : (this.#heldTimers?.untilMs(machine.name) ?? 0);
+    return heldMs === 0 ? due : Math.max(due!, heldMs);
   }
 
   featureOf(bytes: Uint8Array, start: number, end: number): string | null {

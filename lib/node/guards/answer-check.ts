@@ -306,12 +306,10 @@ export class AnswerCheck {
 
   handleQuestion(from: NodeId, question: EffectsQuestion): void {
     if (this.isWrong && question.isWitness === true) return;
-    const difference = this.#deps.effectsExchange.handleQuestion(
-      from,
-      question,
-      this.isWrong,
-      this.#standingOf,
-    );
+    const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong, (index) => ({
+      standing: this.#standingOf(index),
+      leaders: this.#confirmed?.leadersSince(index),
+    }));
     if (difference?.answeredBy === 'own') this.#corrected.add(from);
     if (difference === null) return;
     if (question.isWitness === true) this.#heed(from, question.answerer ?? from, difference);
@@ -324,13 +322,13 @@ export class AnswerCheck {
     }
   }
 
-  readonly #standingOf = (index: Index): Standing => {
+  #standingOf(index: Index): Standing {
     if (this.#someDispute(({ isOfMachine }) => isOfMachine === true)) return 'allDiffer';
     return this.#confirmed?.has(index) === true ? 'confirmed' : 'unconfirmed';
-  };
+  }
 
-  /** Returns the voters whose word this node needs before it serves again. */
-  #awaitedFor(peer: NodeId, { difference, awaited }: Dispute): NodeId[] {
+  /** Returns the voters that have yet to say what they have done with the entry of a dispute. */
+  #unheardIn(peer: NodeId, { difference, awaited }: Dispute): NodeId[] {
     const { core, id: own } = this.#deps;
     // A peer of an earlier release would not pause, and with a clock in a command, no voter's word would help.
     if (difference?.answeredBy !== null || (difference.standing ?? 'allDiffer') === 'allDiffer') return [];
@@ -339,6 +337,14 @@ export class AnswerCheck {
     // The leader of the current term shows its result by itself.
     if (!this.#runsSameVersion(peer) || core.termAt(difference.index) === core.term) return [];
     return core.config.voters.filter((id) => id !== own && id !== peer);
+  }
+
+  /** Returns those whose word this node needs before it serves again: one that is down only if it may have answered. */
+  #awaitedAmong(unheard: NodeId[], { difference }: Dispute): NodeId[] {
+    const { connected, core } = this.#deps;
+    if (unheard.length === 0 || core.leader === 0 || difference!.standing === 'confirmed') return unheard;
+    const leaders = this.#confirmed?.leadersSince(difference!.index) ?? difference!.leaders ?? unheard;
+    return unheard.filter((id) => leaders.includes(id) || connected.has(id));
   }
 
   #whyPaused(peer: NodeId, { awaited, difference }: Dispute): string {
@@ -410,7 +416,7 @@ export class AnswerCheck {
   }
 
   #judge(peer: NodeId, dispute: Dispute): void {
-    const { connected, core, id: own } = this.#deps;
+    const { connected, core, id: own, options } = this.#deps;
     const { difference } = dispute;
     if (difference === undefined || this.isWrong || this.#differing.get(peer) !== dispute) return;
     if (difference === null && this.#mayHaveAnswered(peer, dispute)) return;
@@ -438,12 +444,13 @@ export class AnswerCheck {
       ? hasMajority(against)
       : hasMajority(this.#votesAgainst(dispute)) && !(isBacked && this.isOfUser);
     const isFound = difference !== null && difference.index > 0;
-    const allDiffer = !isOutvoted && others.length > alike.length;
+    const allDiffer = !isOutvoted && others.length > alike.length && !options.strictAnswers;
     if (allDiffer && runsSameVersion && dispute.isOfMachine !== true) {
       dispute.isOfMachine = true;
       this.#deps.logger.error({ peer }, advice.allDiffer() + detailOf(difference));
     }
-    const awaited = this.#awaitedFor(peer, dispute);
+    const unheard = this.#unheardIn(peer, dispute);
+    const awaited = this.#awaitedAmong(unheard, dispute);
     const verdict = verdictOf({
       answeredBy,
       runsSameVersion,
@@ -455,6 +462,7 @@ export class AnswerCheck {
         isFound && peer === core.leader && voters.some((id) => id !== own && !connected.has(id)),
       awaitsVoter: awaited.length > 0,
       isPeerConfirmed: difference?.standing === 'confirmed' && awaited.some((id) => !connected.has(id)),
+      isLeaderUnopposed: peer === core.leader && awaited.length < unheard.length,
       isLeader: isLeader && !this.#takeOver.isPending,
     });
     const hasPaused = dispute.awaited !== undefined;

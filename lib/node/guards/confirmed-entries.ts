@@ -32,6 +32,34 @@ export class ConfirmedEntries {
     return (effectsExchange.agreed.get(this.#leaders.get(core.termAt(index)) ?? 0) ?? 0) >= index;
   }
 
+  /**
+   * Returns the nodes that may have answered an entry; undefined if this process has not seen them all. A leader answers
+   * nothing before its own first entry is committed, so only the terms in the log count.
+   */
+  leadersSince(index: Index): NodeId[] | undefined {
+    const { core } = this.#deps;
+    if (core.leader === 0 || core.termAt(core.lastIndex) !== core.term) return undefined;
+    const leaders = new Set([core.leader]);
+    for (let at = index; core.termAt(at) !== core.term; at = this.#nextTermAfter(at)) {
+      const leader = this.#leaders.get(core.termAt(at));
+      if (leader === undefined) return undefined;
+      leaders.add(leader);
+    }
+    return [...leaders];
+  }
+
+  /** Returns the first later index that has another term. There must be one. */
+  #nextTermAfter(index: Index): Index {
+    const { core } = this.#deps;
+    let [low, high] = [index + 1, core.lastIndex];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      if (core.termAt(middle) === core.termAt(index)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
   applied(index: Index): void {
     const { core } = this.#deps;
     if (core.role === 'leader' && index > core.termStartIndex) this.#index = index;

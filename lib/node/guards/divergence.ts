@@ -21,6 +21,8 @@ export interface DisputeFacts {
   readonly awaitsVoter: boolean;
   /** Such a voter is down, and the peer's result is confirmed. */
   readonly isPeerConfirmed: boolean;
+  /** The peer leads, and the voters that are down have not led since the entry was made, so they cannot have answered it. */
+  readonly isLeaderUnopposed: boolean;
   /** It leads, and has begun to answer. */
   readonly isLeader: boolean;
 }
@@ -45,6 +47,8 @@ export function verdictOf(facts: DisputeFacts): Verdict {
   if (runsSameVersion && facts.allDiffer) return 'stay';
   if (answeredBy === 'both') return 'undecidable';
   if (answeredBy === null && facts.awaitsVoter) return facts.isPeerConfirmed ? 'repair' : 'pause';
+  // Nobody was told either result, and clients will be told the leader's.
+  if (answeredBy === null && facts.isLeaderUnopposed) return 'repair';
   // No majority may form until that voter returns, and meanwhile each of the two would serve a state of its own.
   if (wasMissed && runsSameVersion && facts.isLeaderOnlyWitness) return 'repair';
   if (answeredBy === null && !(runsSameVersion ? isOutvoted : facts.isAheadAlone)) return 'stay';

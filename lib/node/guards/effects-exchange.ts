@@ -33,6 +33,8 @@ export interface Difference {
   readonly answeredBy: AnsweredBy;
   /** That of the other's result, if it has said. */
   readonly standing?: Standing | undefined;
+  /** Who has led since that entry, if the other knows. */
+  readonly leaders?: readonly NodeId[] | undefined;
 }
 
 /** `gap` says why nothing was compared. */
@@ -127,7 +129,7 @@ export class EffectsExchange {
     peer: NodeId,
     { first, digests, answered = [], isWitness }: EffectsQuestion,
     abstains: boolean,
-    standingOf: (index: Index) => Standing,
+    factsOf: (index: Index) => Pick<EffectsAnswer, 'standing' | 'leaders'>,
   ): Difference | null {
     const differing = (abstains ? [] : this.#history).filter(
       ({ index, digest }) => (digests[index - first] ?? digest) !== digest,
@@ -154,7 +156,7 @@ export class EffectsExchange {
           senderHasAnswered,
           askerHasAnswered,
           abstains: abstains || undefined,
-          standing: entry && standingOf(index),
+          ...(entry && factsOf(index)),
         }),
       );
     if (entry === undefined) return null;
@@ -170,7 +172,7 @@ export class EffectsExchange {
   }
 
   #differenceIn(peer: NodeId, answer: EffectsAnswer): Difference | null {
-    const { index, changes, digest = null, standing } = answer;
+    const { index, changes, digest = null, standing, leaders } = answer;
     const otherHasAnswered = answer.isAnswered || answer.senderHasAnswered === true;
     const own = this.#history.find((entry) => entry.index === index);
     const text = own && firstDifference(this.#deps.state.effects!.changesOf(own), changes, index);
@@ -183,6 +185,7 @@ export class EffectsExchange {
         text,
         answeredBy,
         standing,
+        leaders,
       };
     }
     const answeredBy = whoHasAnswered(this.#hasAnsweredSince(peer), otherHasAnswered);

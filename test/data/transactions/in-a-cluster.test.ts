@@ -1,111 +1,11 @@
 // Views and holds on three simulated nodes.
 import t from 'tap';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { Client, Transaction } from '../../../lib/client/index.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { MAX_STEPS } from '../../../lib/data/transactions/operations.ts';
-import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
-import { Simulation, type SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { RELEASE_0_2 } from '../../sim/pairs/releases.ts';
-
-const ACCOUNTS = 100;
-const TOTAL = 100 * ACCOUNTS;
-const keyOf = (n: number): string => `${n % ACCOUNTS}`.padStart(3, '0');
-
-const viewsOf = ({ raft }: SimNode) => (raft?.replica as ReplicatedState | undefined)?.views;
-
-class Bank {
-  readonly simulation: Simulation;
-  /** How often the function of the report has run. */
-  runs = 0;
-  writes = 0;
-  #isWriting = false;
-  #writer: Promise<void> = Promise.resolve();
-
-  constructor(more: Partial<SimulationOptions> = {}) {
-    this.simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine(), ...more });
-  }
-
-  async open(): Promise<this> {
-    const changes = Array.from({ length: ACCOUNTS }, (_, n) => ({ key: keyOf(n), value: 100 }));
-    await this.done(this.simulation.client({ timeoutMs: 30_000 }).map('accounts').transact({ changes }));
-    return this;
-  }
-
-  get leader(): SimNode {
-    return this.simulation.leader!;
-  }
-
-  get follower(): SimNode {
-    return this.simulation.nodes.find((node) => node !== this.leader)!;
-  }
-
-  get views(): number {
-    return this.simulation.nodes.reduce((sum, node) => sum + (viewsOf(node)?.count ?? 0), 0);
-  }
-
-  clientOf({ id }: SimNode): Client {
-    return this.simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
-  }
-
-  async done<T>(promise: Promise<T>): Promise<T> {
-    let isOver = false;
-    void promise.catch(String).then(() => (isOver = true));
-    await this.simulation.until('an answer', () => isOver, 60_000);
-    return promise;
-  }
-
-  sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => this.simulation.events.after(ms, resolve));
-  }
-
-  /** Writes one after the other, until `stop`. */
-  write(step: (n: number) => Promise<unknown>): void {
-    this.#isWriting = true;
-    this.#writer = (async () => {
-      while (this.#isWriting) await step(this.writes++);
-    })();
-  }
-
-  transfer(client: Client): void {
-    this.write((n) =>
-      client.transaction(async (tx) => {
-        const accounts = tx.map<number>('accounts');
-        for (const [key, by] of [
-          [keyOf(n), -1],
-          [keyOf(7 * n + 50), 1],
-        ] as const)
-          accounts.put(key, (await accounts.get(key))! + by);
-      }),
-    );
-  }
-
-  stopped(): Promise<void> {
-    this.#isWriting = false;
-    return this.#writer;
-  }
-
-  stop(): Promise<void> {
-    return this.done(this.stopped());
-  }
-
-  /** Adds up all accounts, and calls `halfway` in its first attempt. */
-  report(halfway: (tx: Transaction) => unknown = () => this.sleep(200), stores = false) {
-    this.runs = 0;
-    return async (tx: Transaction): Promise<number> => {
-      const isFirst = ++this.runs === 1;
-      let sum = 0;
-      for await (const { key, value } of tx.map<number>('accounts').list()) {
-        sum += value;
-        if (key === '010') await (isFirst ? halfway(tx) : this.sleep(200));
-      }
-      if (stores) tx.map('reports').put('today', sum);
-      return sum;
-    };
-  }
-}
+import { Bank, TOTAL, viewsOf } from './support/bank.ts';
 
 t.test(
   'a report on a follower runs once, adds no entry, and needs the leader only for its first read',

@@ -68,3 +68,29 @@ t.test('a replica that starts from a snapshot has the reservations', async (t) =
   await second.part.restore(Readable.from(chunks), view.version ?? first.part.version);
   t.strictSame(second.run(TransactionOp.commit, ...steps), [Status.conflict, [0, ['reserved']]]);
 });
+
+t.test('timers wait for a ticket, also after a restore, and never for longer than one hold', async (t) => {
+  let run = start();
+  const lose = (ticket: number): unknown => {
+    const steps = [[[MapOp.expect, 'm', 'k', 9999]], [[MapOp.put, 'm', 'other', 1]]];
+    return run.run(TransactionOp.commit, ...steps, false, ticket, 1, null, 1000, null, true);
+  };
+  const lateMs = (): number => run.part.dueMs!()! - endMs;
+  const endMs = run.timeMs + 100;
+  run.run(MapOp.put, 'm', 'k', 1, null, 100);
+  lose(7);
+  t.equal(lateMs(), 900);
+  const chunks = Array.from(run.part.snapshot().chunks(), (chunk) => Buffer.from(chunk));
+  const { timeMs, part } = run;
+  run = start();
+  await run.part.restore(Readable.from(chunks), part.version);
+  for (const feature of part.features!) run.part.activate!(feature);
+  run.timeMs = timeMs;
+  t.equal(lateMs(), 900);
+  run.run(TransactionOp.commit, [], [], true, 7);
+  t.equal(lateMs(), 0, 'they go on when it ends');
+  for (let ticket = 1; ticket < 30; ticket++, run.timeMs += 100) {
+    lose(ticket);
+    t.ok(lateMs() <= 1000);
+  }
+});

@@ -46,13 +46,38 @@ t.test('what cannot take part is refused by name', async (t) => {
     [{ op: 'maps.put', name: 'm', key: 'k' }, /"value" of maps.put is missing/],
     [{ op: 'maps.put', name: 'm', key: 'k', value: 1, ifRevision: 0 }, /as conditions of their own/],
     [{ op: 'stacks.pop', name: 'log', waitMs: 5 }, /no "waitMs"/],
-    [{ op: 'maps.clearAtOnce', name: 'm', prefix: null }, /"prefix" must be a string/],
+    [{ op: 'maps.clearAtOnce', name: 'm', prefix: null }, /"prefix" of maps.clearAtOnce must be a string/],
+    [
+      { op: 'maps.put', name: 'm', key: 'k', value: 1, ifRevision: null },
+      /"ifRevision" .* must be a revision/,
+    ],
+    [{ op: 'maps.delete', name: 'm', key: 'k', ifRevision: null }, /"ifRevision" .* must be a revision/],
   ];
   for (const [change, message] of wrong) {
     const reply = await post({ changes: [change] });
     t.equal(reply.status, 400);
     t.match(errorOf(reply), { message });
   }
+});
+
+t.test('a condition that checks nothing is refused', async (t) => {
+  for (const fields of [{}, { size: null }]) {
+    const reply = await post({ conditions: [{ op: 'stacks.expect', name: 'log', ...fields }], changes: [] });
+    t.match(errorOf(reply), { code: 'MALFORMED', message: /"size" .* or "values" .* is missing/ });
+  }
+  const change = { map: 'm', key: 'k', value: 1 };
+  for (const [method, path, body] of [
+    ['PUT', '/v1/maps/m/k', { value: 1, ifRevision: null }],
+    ['DELETE', '/v1/maps/m/k', { ifRevision: null }],
+    ['DELETE', '/v1/maps/m', { prefix: null }],
+    ['POST', '/v1/maps', { changes: [{ ...change, ifRevision: null }] }],
+    ['POST', '/v1/maps', { conditions: [{ map: 'm', key: 'k', revision: null }], changes: [change] }],
+  ] as const)
+    t.equal(
+      (await ask(port, path, { method, body: JSON.stringify(body) })).status,
+      400,
+      JSON.stringify(body),
+    );
 });
 
 t.test('a condition in the address is refused by changes that cannot obey it', async (t) => {

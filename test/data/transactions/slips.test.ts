@@ -252,6 +252,18 @@ t.test('a transaction whose key an inner one has used does not drop its changes 
     await t.rejects(client.transaction(outer, options), { code: 'KEY_REUSED', message: /inside/ });
   t.equal(await client.counter('shared').get(), 1);
 
+  for (const fingerprint of [undefined, 'request']) {
+    const name = `helper ${fingerprint}`;
+    const inRequest = (work: (tx: Transaction) => unknown): Promise<unknown> =>
+      client.transaction((tx) => work(tx), { idempotencyKey: name, fingerprint });
+    const nested = inRequest(async (tx) => {
+      await inRequest((inner) => inner.counter(name).add(1));
+      tx.counter(name).add(10);
+    });
+    await t.rejects(nested, { code: 'KEY_REUSED', message: /inside/ }, 'with the same source');
+    t.equal(await client.counter(name).get(), 1);
+  }
+
   let release!: () => void;
   const released = new Promise<void>((resolve) => (release = resolve));
   const pay = (ready: unknown): Promise<string> =>

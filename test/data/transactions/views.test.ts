@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { decode, encode } from '@msgpack/msgpack';
 import t from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';
 import { FrozenMap } from '../../../lib/bytes/keyed/frozen-map.ts';
 import { poolsOf } from '../../../lib/bytes/slab-pool.ts';
@@ -12,7 +13,7 @@ import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
 import { MAX_VIEW_AGE_MS } from '../../../lib/machine/read-views.ts';
-import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
+import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeQuery } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, ReadLevel, Status } from '../../../protocol/constants.ts';
@@ -155,6 +156,20 @@ t.test('views end at their limits and with their connection, and give their memo
   t.strictSame(second.read(1, get, quiet, 'quiet'), ['viewTooOld', MAX_VIEW_AGE_MS]);
   t.equal(state.views.count, 0);
   t.ok(allocated() <= before + (64 << 10), 'the pages of closed views were used again');
+});
+
+t.test('the age of a view counts without entries, too, and from its own beginning', async (t) => {
+  const state = new ReplicatedState(builtInMachine());
+  const connection = new Connection(state);
+  const get = [MapOp.get, 'm', 'k'];
+  let nowMs = 0;
+  state.clock = { read: () => nowMs };
+  const [index] = connection.read(1, get) as [number];
+  nowMs += MAX_VIEW_AGE_MS;
+  connection.read(2, get);
+  nowMs++;
+  t.strictSame(connection.read(1, get, index), ['viewTooOld', MAX_VIEW_AGE_MS]);
+  t.strictSame(connection.read(2, get, index), [index, 0, Status.notFound, null]);
 });
 
 t.test('a view that a leader has opened unconfirmed stays so if its first query runs again', async (t) => {

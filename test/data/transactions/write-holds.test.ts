@@ -45,3 +45,18 @@ t.test('a write is not compared with each range of a hold', async (t) => {
   t.equal(holds.blockedUntilMs({ spans }, holds.newest), 0);
   t.ok(looks <= 20 * spans.length, `${looks} comparisons`);
 });
+
+t.test('a hold widens only when its transaction loses at something else', async (t) => {
+  const at = (key: string): KeySpan => ({ part, from: key, to: key });
+  const holds = new WriteHolds();
+  const keys = ['jobs\0a', 'jobs\0b', 'jobs\0z', 'jobs2\0a', 'hits/12\0a', 'hits/13\0a', 'users\0a'];
+  const loseAt = (stale: string, ...others: string[]): string[] => {
+    holds.claim(1, [stale, ...others].map(at), 1000, [at(stale)]);
+    return keys.filter((key) => holds.blockedUntilMs({ spans: [at(key)] }, holds.newest) > 0);
+  };
+  t.strictSame(loseAt('jobs\0a'), keys.slice(0, 1));
+  t.strictSame(loseAt('jobs\0a', 'jobs\0b'), keys.slice(0, 2));
+  t.strictSame(loseAt('jobs\0c'), keys.slice(0, 3));
+  t.strictSame(loseAt('hits/10\0a'), keys.slice(0, 3));
+  t.strictSame(loseAt('hits/11\0a'), [...keys.slice(0, 3), ...keys.slice(4, 6)]);
+});

@@ -330,6 +330,29 @@ t.test('two nodes that differ serve nothing until the leader that answered retur
   }
 });
 
+t.test('they do not wait for a voter that has never led', async (t) => {
+  for (const seed of [1, 2, 3, 4]) {
+    const cluster = new Cluster(OLD, seed);
+    const [leader, odd, absent] = await cluster.roles();
+    await cluster.replace(WITHOUT_VERSION, odd);
+    await cluster.stop(absent);
+    await cluster.send(['add', 100]);
+    await cluster.simulation.run(200);
+    const client = cluster.simulation.client();
+    await cluster.done(client.send(['add', 0]));
+    const { lastIndex } = odd.core;
+    client.send(['add', -150]).catch(String);
+    while (odd.core.lastIndex === lastIndex) await cluster.simulation.run(0.1);
+    leader.crash(false);
+    await cluster.done(client.close());
+    await cluster.start(OLD, leader);
+    const balance = await cluster.send(['add', 70]);
+    t.ok(balance === 20 || balance === 170, String(balance));
+    await cluster.simulation.run(200);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[balance, balance], 0]);
+  }
+});
+
 t.test('if that leader is lost for good, an operator chooses', async (t) => {
   for (const keepsOdd of [true, false]) {
     const [cluster, , same, odd] = await unknownTruth(1);
@@ -395,6 +418,7 @@ function withClock(): Code {
       name: 'stamps',
       collections: { all: collection<number>() },
       commands: { stamp: ({ all }) => (all.set('at', ++now), 'done') },
+      queries: { balance: ({ all }) => all.get('at') },
     });
 }
 
@@ -406,6 +430,22 @@ t.test('a machine with a clock keeps serving when its leader dies', async (t) =>
   t.equal(await cluster.answerAndDie(leader, ['stamp']), 'done');
   await cluster.simulation.run(1500);
   t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
+});
+
+t.test('with strictAnswers, no node serves another time than the leader has stored', async (t) => {
+  const code = withClock();
+  const cluster = new Cluster(code, 1, { strictAnswers: true });
+  const [leader] = await cluster.roles();
+  for (let i = 0; i < 3; i++) {
+    await cluster.send(['stamp']);
+    const told = (await cluster.balances())[leader.id - 1];
+    await cluster.simulation.run(1500);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[told, told, told], 0]);
+  }
+  const [told] = await cluster.balances();
+  leader.crash(false);
+  await cluster.simulation.run(1500);
+  t.strictSame(await cluster.balances(), [told, told]);
 });
 
 t.test('if it dies right after the first such command, the same advice ends the pause', async (t) => {

@@ -52,6 +52,7 @@ export class CounterInTransaction {
     const { name } = this;
     const value = await this.#attempt.read<number>(Counters.get, { name });
     this.#attempt.expect(Counters.expect, { name, value });
+    this.#attempt.dependsOnTimers ||= value !== 0;
     return value;
   }
 }

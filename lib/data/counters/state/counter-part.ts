@@ -112,13 +112,14 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta?: ChangeMeta): number {
     // Programs that call this themselves have never had to give a time.
     const nowMs = meta?.timeMs ?? 0;
+    const overMs = meta === undefined ? 0 : this.#overMs(meta);
     switch (this.#reader.command(bytes, start, end)) {
       case CounterOp.add:
-        return this.#add(out, nowMs);
+        return this.#add(out, overMs);
       case CounterOp.addExpiring:
-        return this.#addExpiring(out, nowMs);
+        return this.#addExpiring(out, nowMs, overMs);
       case CounterOp.delete:
-        return this.#remove(out, nowMs);
+        return this.#remove(out, overMs);
       default:
         return this.#reader.refuse(out);
     }
@@ -155,7 +156,8 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     return footprintOfName(this, bytes, start, end);
   }
 
-  dryRun({ timeMs }: ChangeMeta): DryRun {
+  dryRun(meta: ChangeMeta): DryRun {
+    const overMs = this.#overMs(meta);
     const reader = this.#reader;
     const { values, ends } = this.#counters;
     /** The values after the changes so far; null: there is no such counter. */
@@ -163,7 +165,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     let newBytes = 0;
     // A change finds a counter gone whose time is over, even if the tick that deletes it is still to come.
     const stored = (): number | null =>
-      (this.#find(ends) ?? Infinity) <= timeMs ? null : this.#find(values);
+      (this.#find(ends) ?? Infinity) <= overMs ? null : this.#find(values);
     return {
       condition: (bytes, start, end, out) => {
         if (opOf(bytes, start, end) !== CounterOp.expect) return null;
@@ -256,23 +258,29 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     return this.level.inForce < CounterLevel.unlimited && this.#counters.values.bytes + moreBytes > MAX_BYTES;
   }
 
-  #add(out: ByteWriter, nowMs: number): number {
-    const sum = this.#sum(nowMs);
+  /** Returns the time up to which counters count as expired. */
+  #overMs({ timeMs, heldTimers }: ChangeMeta): number {
+    return heldTimers?.includes(this.name) === true ? 0 : timeMs;
+  }
+
+  #add(out: ByteWriter, overMs: number): number {
+    const sum = this.#sum(overMs);
     writeValue(out, typeof sum === 'number' ? sum : FIRST_SENTENCES[sum]);
     return typeof sum === 'number' ? Status.ok : Status.limit;
   }
 
-  #addExpiring(out: ByteWriter, nowMs: number): number {
-    const sum = this.#sum(nowMs);
+  #addExpiring(out: ByteWriter, nowMs: number, overMs: number): number {
+    const sum = this.#sum(overMs);
     if (typeof sum !== 'number') return refuseWith(out, Status.limit, sum);
     writeArrayHeader(out, 2);
     writeValue(out, sum);
-    writeUint(out, (this.#find(this.#counters.ends) ?? this.#endAt(nowMs + this.#ttl.number)) - nowMs);
+    const endMs = this.#find(this.#counters.ends) ?? this.#endAt(nowMs + this.#ttl.number);
+    writeUint(out, Math.max(endMs - nowMs, 0));
     return Status.ok;
   }
 
-  #remove(out: ByteWriter, nowMs: number): number {
-    this.#expire(nowMs);
+  #remove(out: ByteWriter, overMs: number): number {
+    this.#expire(overMs);
     const value = this.#find(this.#counters.values);
     writeValue(out, value);
     if (value === null) return Status.notFound;
@@ -281,8 +289,8 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   }
 
   /** Adds `by` to the counter, and returns its new value, or the code of a refusal. */
-  #sum(nowMs: number): number | keyof typeof FIRST_SENTENCES {
-    this.#expire(nowMs);
+  #sum(overMs: number): number | keyof typeof FIRST_SENTENCES {
+    this.#expire(overMs);
     const { values } = this.#counters;
     const { start, end } = this.#name;
     const isNew = !values.touch(this.#key, start, end);
@@ -299,9 +307,9 @@ export class CounterPart extends LeveledMachine implements MachinePart {
    * Deletes the counter if its time is over. The tick that does so may still be to come, and a limit for each second must
    * not count into the next one.
    */
-  #expire(nowMs: number): void {
+  #expire(overMs: number): void {
     const { ends } = this.#counters;
-    if (ends.count > 0 && (this.#find(ends) ?? Infinity) <= nowMs) this.#delete();
+    if (ends.count > 0 && (this.#find(ends) ?? Infinity) <= overMs) this.#delete();
   }
 
   /** Lets the counter expire, and returns `endMs`. */

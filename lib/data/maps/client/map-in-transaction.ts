@@ -224,6 +224,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
           new PlainFields(name, key, undefined, stored?.revision ?? 0),
           writeExpect,
         );
+        if (stored?.endMs !== undefined) attempt.dependsOnTimers = true;
         if (!attempt.mayCache(CACHED_KEY_BYTES + (stored?.value.length ?? 0))) read.delete(key);
         return stored;
       });

@@ -23,6 +23,7 @@ interface Page {
   readonly entries: readonly {
     readonly key: string;
     readonly revision: number;
+    readonly endMs?: number;
     readonly value: Uint8Array;
   }[];
 }
@@ -104,6 +105,7 @@ export class RangeInTransaction {
       ? this.#attempt.read(Maps.listBack, { name, prefix, after, last: from, limit }, decodePage)
       : this.#attempt.read(Maps.list, { name, prefix, after: from, limit }, decodePage));
     this.#page = page;
+    this.#attempt.dependsOnTimers ||= page.entries.some(({ endMs }) => endMs !== undefined);
     this.#at = 0;
     this.#pageLength = Math.min(4 * limit, LONGEST_PAGE);
     this.#passed = { name, prefix, after: from, last: from, count: 0, revision: page.revision };

@@ -1,3 +1,4 @@
+import { warnOnce } from '../../../util/warn-once.ts';
 import { MapOp, Maps } from '../operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { badArgument } from '../../../../protocol/errors.ts';
@@ -105,6 +106,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
     return this.#calls.write(withoutFields(options, OF_PUT), decodeRevision, (out) => {
       assertLastOptions(options);
       const { ifRevision, ttlMs, ifLock } = options ?? NO_OPTIONS;
+      warnIfNull(ifRevision);
       // Earlier releases refuse the field, even if it is false.
       const keepTtl = options?.keepTtl === false ? undefined : options?.keepTtl;
       if (ifRevision === undefined && ttlMs === undefined && ifLock === undefined && keepTtl === undefined) {
@@ -138,6 +140,7 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
    * @throws CordwoodError `CONFLICT` if the entry does not have the revision `ifRevision`
    */
   delete(key: string, options?: DeleteOptions): Promise<boolean> {
+    warnIfNull(options?.ifRevision);
     const fields = { name: this.name, key, ifRevision: options?.ifRevision, ifLock: options?.ifLock };
     return call(this.#calls, Maps.delete, fields, withoutFields(options, CONDITIONS));
   }
@@ -238,4 +241,13 @@ function checkTransaction(transaction: MapTransaction): void {
   transaction.changes.forEach((change, i) => {
     assertKnown(change, CHANGE, `changes[${i}].`);
   });
+}
+
+/** Programs pass null for "no condition", and always could. Others mean "no such key", and would overwrite one in silence. */
+function warnIfNull(ifRevision: unknown): void {
+  if (ifRevision !== null) return;
+  warnOnce(
+    'CORDWOOD_NULL_REVISION',
+    'ifRevision is null, so the change has no condition. Give 0 if there must be no such key, or leave it out',
+  );
 }

@@ -125,6 +125,7 @@ export class QueueInTransaction<Value = unknown> {
       .catch(unlessNotFound);
     const size = status === undefined ? 0 : status.waiting + status.delayed + status.taken;
     this.#attempt.expect(Queues.expect, { name, size });
+    this.#attempt.dependsOnTimers = true;
     return size;
   }
 }

@@ -222,7 +222,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   /** @internal */
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
-    return footprintOfName(this, bytes, start, end);
+    return footprintOfName(this, bytes, start, end, opOf(bytes, start, end) === StackOp.rename ? 2 : 1);
   }
 
   dryRun(): DryRun {

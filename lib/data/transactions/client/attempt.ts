@@ -63,6 +63,8 @@ export class Attempt {
   readonly hasKey: boolean;
   /** @internal Whether it has read too much to keep the conditions, which is no fault as long as it only reads. */
   isOverflowing = false;
+  /** @internal Whether a timer may change what it has read, as when an entry expires. */
+  dependsOnTimers = false;
   /** @internal How many handles hold data for which they have not added a condition yet. */
   unchecked = 0;
   readonly #calls: PinningCalls;

@@ -22,6 +22,7 @@ export interface CommitTerms {
   readonly signal: AbortSignal | undefined;
   readonly ticket: number;
   readonly holdMs: number;
+  readonly holdsTimers: boolean;
   readonly origin: Origin | undefined;
   /** Whether the last commit has reserved the next turn, which only a command ends. */
   readonly hasTurn: boolean;
@@ -63,7 +64,7 @@ function send(
   terms: CommitTerms,
   observed: readonly Step[],
 ): Promise<Verdict> {
-  const { idempotencyKey, signal, ticket, holdMs, origin } = terms;
+  const { idempotencyKey, signal, ticket, holdMs, holdsTimers, origin } = terms;
   const hasFailed = 'thrown' in ending;
   const conditions =
     hasFailed || attempt.required.length === 0 ? observed : [...observed, ...attempt.required];
@@ -73,7 +74,7 @@ function send(
   const result = idempotencyKey === undefined || hasFailed ? undefined : encodeResult(ending.result);
   // Nodes of earlier releases refuse the later fields, even if they are nil.
   const isNew = holdMs > 0 || origin !== undefined || hasNewSteps(changes);
-  const elements = isNew ? 9 : result !== undefined ? 7 : ticket !== 0 ? 6 : 4;
+  const elements = holdsTimers ? 10 : isNew ? 9 : result !== undefined ? 7 : ticket !== 0 ? 6 : 4;
   const writeBody = (out: ByteWriter): void => {
     writeArrayHeader(out, isCommand ? elements : 2);
     writeSteps(out.u8(isCommand ? TransactionOp.commit : TransactionOp.validate), conditions);
@@ -88,6 +89,7 @@ function send(
     if (!isNew) return;
     writeValue(out, holdMs === 0 ? null : holdMs);
     writeValue(out, origin ?? null);
+    if (holdsTimers) writeBool(out, true);
   };
   const decode: Decode<Verdict> = (status, bytes, start, end) => {
     if (status === Status.empty) return ending;

@@ -34,6 +34,15 @@ export function hashOf(content: string | Uint8Array): number {
   return createHash('sha256').update(content).digest().readUIntBE(0, 6);
 }
 
+/** A closure is a new function each time, but mostly with the source of the last one. */
+let lastSource = { text: '', hash: 0 };
+
+export function sourceHashOf(work: object): number {
+  const text = Function.prototype.toString.call(work);
+  if (text !== lastSource.text) lastSource = { text, hash: hashOf(text) };
+  return lastSource.hash;
+}
+
 /** A request that is sent again may have its properties in another order. Told to use a new key, its sender would pay twice. */
 export function fingerprintOf(value: unknown): number {
   const bytes = encodeValue(value);

@@ -1,4 +1,13 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { sourceHashOf } from './origin.ts';
+
+/** What tells a transaction from another with the same idempotency key. */
+export interface KeyUser {
+  readonly work: object;
+  readonly hasFingerprint: boolean;
+  /** The watch on the function that it was called from, if there is one. */
+  readonly around: object | undefined;
+}
 
 /**
  * The idempotency keys of a client's running transactions. The cluster takes a transaction for the repeat of an inner one
@@ -8,14 +17,9 @@ export class RunningKeys {
   /** The oldest running transaction with each key. */
   readonly #oldest = new Map<string, KeyUse>();
 
-  begin(key: string, work: object, hasFingerprint: boolean): KeyUse {
+  begin(key: string, user: KeyUser): KeyUse {
     const outer = this.#oldest.get(key);
-    const use = new KeyUse(
-      work,
-      hasFingerprint,
-      outer,
-      () => outer === undefined && this.#oldest.delete(key),
-    );
+    const use = new KeyUse(user, outer, () => outer === undefined && this.#oldest.delete(key));
     if (outer === undefined) this.#oldest.set(key, use);
     return use;
   }
@@ -24,31 +28,41 @@ export class RunningKeys {
 /** One transaction's use of its key. */
 export class KeyUse {
   readonly end: () => unknown;
-  readonly #work: object;
-  readonly #hasFingerprint: boolean;
+  /**
+   * Whether a transaction with the key was committed that may have been inside this attempt, or a repeat that has overtaken it.
+   * Behind a helper such as `(tx) => work(tx)`, all have the same source. Only an attempt that is watched can tell.
+   */
+  isInDoubt = false;
+  readonly #user: KeyUser;
   readonly #outer: KeyUse | undefined;
+  #watch: object | undefined;
   #isTaken = false;
 
-  constructor(work: object, hasFingerprint: boolean, outer: KeyUse | undefined, end: () => unknown) {
-    this.#work = work;
-    this.#hasFingerprint = hasFingerprint;
+  constructor(user: KeyUser, outer: KeyUse | undefined, end: () => unknown) {
+    this.#user = user;
     this.#outer = outer;
     this.end = end;
   }
 
   /** An inner transaction would run again in this attempt. */
-  beginAttempt(): void {
-    this.#isTaken = false;
+  beginAttempt(watch: object | undefined): void {
+    this.#watch = watch;
+    this.#isTaken = this.isInDoubt = false;
   }
 
   committed(): void {
     const outer = this.#outer;
-    // The cluster compares fingerprints. And with the same source, this is a repeat that has overtaken the first call.
-    if (outer === undefined || (this.#hasFingerprint && outer.#hasFingerprint)) return;
-    if (sourceOf(this.#work) !== sourceOf(outer.#work)) outer.#isTaken = true;
+    if (outer === undefined) return;
+    const { work, hasFingerprint, around } = this.#user;
+    // The cluster compares fingerprints, and with equal ones the source may differ.
+    const isOther =
+      !(hasFingerprint && outer.#user.hasFingerprint) &&
+      sourceHashOf(work) !== sourceHashOf(outer.#user.work);
+    if (isOther || (around !== undefined && around === outer.#watch)) outer.#isTaken = true;
+    else outer.isInDoubt = outer.#watch === undefined;
   }
 
-  /** @throws CordwoodError `KEY_REUSED` if another function was committed with the key during this attempt */
+  /** @throws CordwoodError `KEY_REUSED` if another transaction was committed with the key during this attempt */
   assertNotTaken(): void {
     if (!this.#isTaken) return;
     throw new CordwoodError(
@@ -57,8 +71,4 @@ export class KeyUse {
         'changed nothing. Pass tx to the inner function, or give each a key of its own',
     );
   }
-}
-
-function sourceOf(work: object): string {
-  return Function.prototype.toString.call(work);
 }

@@ -16,7 +16,7 @@ import { HOLDS_LEVEL, ORIGIN_LEVEL } from '../operations.ts';
 import { Attempt } from './attempt.ts';
 import { type Ending, endHold, submit } from './commit.ts';
 import { holdMsFor, SLOW_MS, tooSlowAdvice } from './hold-time.ts';
-import { fingerprintOf, hashOf, nonceOf, type Origin, targetsOf } from './origin.ts';
+import { fingerprintOf, nonceOf, type Origin, sourceHashOf, targetsOf } from './origin.ts';
 import { RunningKeys } from './running-keys.ts';
 import { SideEffects } from './side-effects.ts';
 import { describe } from './steps.ts';
@@ -106,7 +106,11 @@ export class TransactionRunner<Handle> {
     const use =
       idempotencyKey === undefined
         ? null
-        : this.#keys.begin(idempotencyKey, work, options.fingerprint !== undefined);
+        : this.#keys.begin(idempotencyKey, {
+            work,
+            hasFingerprint: options.fingerprint !== undefined,
+            around: outer,
+          });
     try {
       const levels = idempotencyKey === undefined ? null : calls.whenLevelsKnown();
       if (levels !== null) await limit.race(levels);
@@ -114,7 +118,7 @@ export class TransactionRunner<Handle> {
         limit.assertNotOver();
         const attempt = new Attempt(this.#readers, limit, idempotencyKey !== undefined, beganMs);
         limit.attempt = attempt;
-        use?.beginAttempt();
+        use?.beginAttempt(effects);
         const ending = await this.#try(work, attempt, limit, effects);
         const mayHaveNested = this.#begun !== begun;
         const endedMs = runtime.now();
@@ -122,6 +126,10 @@ export class TransactionRunner<Handle> {
         limit.assertNotOver();
         const isWriter = 'result' in ending && attempt.changes.length > 0;
         if (isWriter) use?.assertNotTaken();
+        if (isWriter && use?.isInDoubt === true && attempts < maxAttempts) {
+          effects = new SideEffects(this, mayHaveNested);
+          continue;
+        }
         const confirming = isWriter ? null : attempt.reader.confirm();
         if (confirming !== null) await limit.race(confirming);
         const { lost, isMixed } = attempt.reader;
@@ -139,7 +147,9 @@ export class TransactionRunner<Handle> {
         const holdMs = isWriter && (wantsTurn || isSlow) ? this.#holdMs(tookMs, limit, effects) : 0;
         if (wantsTurn || holdMs > 0) ticket ||= 1 + runtime.random();
         const origin = idempotencyKey === undefined ? undefined : this.#originOf(work, attempt, options);
-        const terms = { idempotencyKey, signal, ticket, holdMs, origin, hasTurn };
+        // Timers wait only if holding back the writes was not enough, because all of the data type's do.
+        const holdsTimers: boolean = hasHold && holdMs > 0 && attempt.dependsOnTimers;
+        const terms = { idempotencyKey, signal, ticket, holdMs, holdsTimers, origin, hasTurn };
         let verdict = await submit(calls, attempt, ending, terms);
         hasHold = holdMs > 0 && 'stale' in verdict && !verdict.isReserved;
         // Writes that were in the log before the hold began would cost another attempt. They precede a second refusal.
@@ -273,15 +283,6 @@ function checkTransactionOptions(options: TransactionOptions): void {
   checkOptions(options, RULES);
   if (options.fingerprint !== undefined && options.idempotencyKey === undefined)
     throw new CordwoodError('BAD_OPTION', 'a fingerprint needs an idempotencyKey');
-}
-
-/** A closure is a new function each time, but mostly with the source of the last one. */
-let lastSource = { text: '', hash: 0 };
-
-function sourceHashOf(work: (handle: never) => unknown): number {
-  const text = Function.prototype.toString.call(work);
-  if (text !== lastSource.text) lastSource = { text, hash: hashOf(text) };
-  return lastSource.hash;
 }
 
 function tooManyConflicts(attempts: number, key: string, effects: SideEffects | undefined): CordwoodError {

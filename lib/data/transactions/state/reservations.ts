@@ -1,4 +1,3 @@
-import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { headerBytes, msgpackEnd, strLength } from '../../../bytes/msgpack-in-place.ts';
 
 /** Enough for a function to run again, and no longer than others can bear if its process has died. */
@@ -6,6 +5,7 @@ export const RESERVED_MS = 500;
 const MAX_RESERVATIONS = 256;
 
 type Reservation = readonly [ticket: number, untilMs: number];
+export type SavedReservation = readonly [subject: string, Reservation];
 
 /**
  * Keys on which a transaction that keeps losing has the next turn. Without them, the callers in the leader's process
@@ -42,13 +42,12 @@ export class Reservations {
     for (const [subject, [holder]] of this.#bySubject) if (holder === ticket) this.#bySubject.delete(subject);
   }
 
-  save(): Uint8Array[] {
-    return this.#bySubject.size === 0 ? [] : [encodeValue([...this.#bySubject])];
+  get all(): SavedReservation[] {
+    return [...this.#bySubject];
   }
 
-  load(bytes: Uint8Array): void {
-    const saved = bytes.length === 0 ? [] : decodeValue(bytes);
-    this.#bySubject = new Map(saved as [string, Reservation][]);
+  load(saved: readonly SavedReservation[]): void {
+    this.#bySubject = new Map(saved);
   }
 }
 

@@ -1,5 +1,6 @@
 import { ByteWriter, copyOf } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
+import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { CommandReader, type Slot } from '../../../bytes/command-reader.ts';
 import {
   arrayLength,
@@ -25,8 +26,9 @@ import type {
 } from '../../../machine/state-machine.ts';
 import type { Footprint, KeySpan, WriteHolds } from '../../../machine/write-holds.ts';
 import { HOLDS_LEVEL, MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } from '../operations.ts';
-import { Reservations } from './reservations.ts';
+import { Reservations, type SavedReservation } from './reservations.ts';
 import { spaceUseOfChanges } from './space-use.ts';
+import { type TimerHold, TimerHolds } from './timer-holds.ts';
 import { ViewQueries } from './view-queries.ts';
 import { withFactory } from '../../../machine/factories.ts';
 
@@ -65,11 +67,13 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   readonly #result = this.#reader.slot('value');
   readonly #holdMs = this.#reader.slot('holdMs');
   readonly #origin = this.#reader.slot('origin');
+  readonly #holdsTimers = this.#reader.slot('holdsTimers');
   readonly #viewReader = this.#reader.slot('reader');
   readonly #queries = this.#reader.slot('queries');
   readonly #index = this.#reader.slot('index');
   readonly #answers = new ByteWriter(256);
   readonly #reservations = new Reservations();
+  readonly #timerHolds = new TimerHolds();
   #siblings = NO_SIBLINGS;
   #viewQueries = new ViewQueries(NO_SIBLINGS);
   #holds: WriteHolds | null = null;
@@ -84,6 +88,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   join(siblings: Siblings): void {
     this.#siblings = siblings;
     this.#viewQueries = new ViewQueries(siblings);
+    siblings.holdTimers?.(this.#timerHolds);
   }
 
   /** @internal */
@@ -151,8 +156,11 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     return { transaction_commit_total: this.#commits, transaction_refused_total: this.#refusals };
   }
 
-  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
+  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, given: ChangeMeta): number {
     if (this.#reader.command(bytes, start, end) !== TransactionOp.commit) return this.#reader.refuse(out);
+    const timerHolds = this.#timerHolds;
+    const meta =
+      timerHolds.all.length === 0 ? given : { ...given, heldTimers: timerHolds.partsAt(given.timeMs) };
     const conditions = boundsOf(bytes, this.#conditions);
     const changes = boundsOf(bytes, this.#changes);
     const status = this.#tryInTurn(bytes, conditions, changes, out, meta);
@@ -179,15 +187,20 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     return status;
   }
 
+  /** No bytes, or one msgpack array: the reservations, of two elements each, and the holds of timers, of three. */
   snapshot(): SnapshotView {
-    const saved = this.#reservations.save();
+    const items = [...this.#reservations.all, ...this.#timerHolds.all];
+    const saved = items.length === 0 ? [] : [encodeValue(items)];
     return { chunks: () => saved, release: () => undefined };
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const pieces: Uint8Array[] = [];
     for await (const chunk of chunks) pieces.push(copyOf(chunk, 0, chunk.length));
-    this.#reservations.load(Buffer.concat(pieces));
+    const bytes = Buffer.concat(pieces);
+    const items = (bytes.length === 0 ? [] : decodeValue(bytes)) as (SavedReservation | TimerHold)[];
+    this.#reservations.load(items.filter((item) => item.length === 2));
+    this.#timerHolds.load(items.filter((item) => item.length === 3));
   }
 
   #read(bytes: Uint8Array, start: number, out: ByteWriter, meta: QueryMeta): number {
@@ -260,11 +273,27 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     if (wantsTurn && !this.#holdMs.isGiven)
       reservations.reserve(bytes, conditions![at]!, conditions![at + 1]!, ticket, meta.timeMs);
     else reservations.release(ticket);
-    if (wantsTurn && this.#holdMs.isGiven) {
-      const read = this.#spansOf(bytes, conditions!.slice(0, 2 * this.#reads.number));
-      this.#holds?.claim(ticket, read, meta.timeMs + this.#holdMs.number);
-    } else this.#holds?.release(ticket);
+    if (wantsTurn && this.#holdMs.isGiven)
+      this.#hold(bytes, conditions!.slice(0, 2 * this.#reads.number), at, meta.timeMs);
+    else {
+      this.#holds?.release(ticket);
+      this.#timerHolds.release(ticket);
+    }
     return status;
+  }
+
+  /** Keeps what the commit has read from changing. Its condition at `staleAt` has failed. */
+  #hold(bytes: Uint8Array, reads: Bounds, staleAt: number, timeMs: number): void {
+    const [ticket, holdMs] = [this.#ticket.number, this.#holdMs.number];
+    const stale = this.#spansOf(bytes, reads.slice(staleAt, staleAt + 2));
+    this.#holds?.claim(ticket, this.#spansOf(bytes, reads), timeMs + holdMs, stale);
+    const dues = new Map<string, number>();
+    for (let i = 0; this.#holdsTimers.number === 1 && i < reads.length; i += 2) {
+      const owner = this.#siblings.ownerOf(bytes, reads[i]!, reads[i + 1]!);
+      if (owner?.dryRun !== undefined && !dues.has(owner.name) && this.#siblings.isActive(owner))
+        dues.set(owner.name, owner.dueMs?.() ?? Infinity);
+    }
+    this.#timerHolds.claim(ticket, dues, timeMs, holdMs);
   }
 
   /** Returns `ok` if all conditions hold and all changes would succeed. Otherwise it writes the refusal. */

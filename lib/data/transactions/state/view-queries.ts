@@ -8,6 +8,9 @@ import { type Having, holdersOf, route } from '../../../machine/router.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
 import { askMachine, type QueryMeta, type StateMachine } from '../../../machine/state-machine.ts';
 
+/** A transaction that shared an older view would get much less than `MAX_VIEW_AGE_MS`. */
+const SHARED_FOR_MS = 1000;
+
 /** A query of a transaction, as `Transactions.read` has brought it. */
 export interface ViewQuery {
   readonly reader: number;
@@ -37,12 +40,13 @@ export class ViewQueries {
     const part =
       owner?.dryRun === undefined ? undefined : route(owner, OPEN_VIEW, bytes, start, end)?.machine;
     if (part === undefined) return refuseWith(out, Status.conflict, 'notInView');
-    let view = views.of(out, reader);
+    const { timeMs } = meta;
+    let view = views.of(out, reader, timeMs);
     const { provisional } = views;
     // The query that opened it may have had to wait for a page, and come again after another node has taken over.
     let term = view?.provisionalTerm ?? 0;
     if (view === undefined && index === null) {
-      views.join(out, reader, (view = this.#open(scope, meta)));
+      views.join(out, reader, (view = this.#open(scope, meta, timeMs)));
       if ((term = provisional.term) !== 0) view.provisionalTerm = term;
     }
     if (
@@ -76,11 +80,13 @@ export class ViewQueries {
     return view.parts[this.#parts().indexOf(part)];
   }
 
-  #open(scope: Uint8Array, meta: QueryMeta): ReadView {
+  #open(scope: Uint8Array, meta: QueryMeta, timeMs: number): ReadView {
     const newest = this.#newest;
-    if (newest?.index === meta.index && newest.end === null && isSame(newest.scope, scope)) return newest;
+    const isFresh =
+      newest?.index === meta.index && newest.end === null && timeMs - newest.openedMs < SHARED_FOR_MS;
+    if (isFresh && isSame(newest.scope, scope)) return newest;
     const parts = this.#parts().map((part) => part[OPEN_VIEW](meta));
-    return (this.#newest = new ReadView(meta.index, meta.timeMs, copyOf(scope, 0, scope.length), parts));
+    return (this.#newest = new ReadView(meta.index, timeMs, copyOf(scope, 0, scope.length), parts));
   }
 
   #parts(): readonly Having<typeof OPEN_VIEW>[] {
