@@ -1,5 +1,5 @@
 /** `npm run bench -- backup`: what a continuous backup loses, what it costs, and how long a restore from it takes. */
-import { execFile } from 'node:child_process';
+import { execFile, type PromiseWithChild } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -34,7 +34,7 @@ npm run bench -- backup [options]
   --conc=256           jobs in flight
   --secs=10            seconds of a turn
   --rounds=5           turns; the table shows medians
-  --size-mb=1024       data for the part size; 10240 needs 60 GiB of disk
+  --size-mb=1024       data for the part size; 10240 needs 45 GiB of disk
   --memory-mb=512      memory of the nodes there
   --data=DIR           where all data goes
 `;
@@ -53,6 +53,8 @@ const args = new Arguments(USAGE, {
 const MIB = 1 << 20;
 const PATIENCE_MS = 3_600_000;
 const VALUE_BYTES = 1024;
+/** So much of the data is in the log after the base, as on average: a new base is due at a quarter. */
+const LOG_SHARE = 1 / 8;
 
 const directory = scratchDirectory(args.text('data'));
 const keyFile = path.join(directory, 'key');
@@ -86,7 +88,7 @@ function startCluster(
   return Cluster.start({ nodes, directory: path.join(directory, name), args: [...backup, ...flags] });
 }
 
-async function untilShipped(cluster: Cluster): Promise<void> {
+async function untilShipped(cluster: { leader(): Promise<{ readonly address: string }> }): Promise<void> {
   const { address } = await cluster.leader();
   const isShipped = async (): Promise<true | undefined> => {
     const metrics = await (await fetch(`http://${address}/metrics`)).text();
@@ -213,8 +215,14 @@ async function size(): Promise<void> {
   const file = path.join(directory, 'whole.backup');
   const keys = Math.ceil((args.number('size-mb', 1) * MIB) / VALUE_BYTES);
   {
-    await using cluster = await startCluster('size', 1, true, memory);
-    await using client = await Client.connect({ addresses: cluster.addresses, timeoutMs: PATIENCE_MS });
+    const [peer, port] = (await freePorts(2)) as [number, number];
+    const nodeWith = (...flags: string[]): ClusterNode =>
+      singleNode('size', peer, port, [...memory, ...flags]);
+    const plain = nodeWith();
+    const node = nodeWith('--backup-to', urlOf('size'), '--backup-key-file', keyFile);
+    const cluster = { leader: () => Promise.resolve(node) };
+    await plain.start();
+    await using client = await Client.connect({ addresses: [node.address], timeoutMs: PATIENCE_MS });
     const map = client.map('bench');
     /** Writes 1 MiB. */
     const write = (first: number, valueOf: () => Uint8Array | string): Promise<unknown> =>
@@ -227,7 +235,13 @@ async function size(): Promise<void> {
       'random bytes': () => randomBytes(VALUE_BYTES),
       'hex digits': () => randomBytes(VALUE_BYTES / 2).toString('hex'),
     };
-    for (let first = 0; first < keys; first += MIB / VALUE_BYTES) await write(first, kinds['random bytes']);
+    let first = 0;
+    for (; first < (1 - LOG_SHARE) * keys; first += MIB / VALUE_BYTES)
+      await write(first, kinds['random bytes']);
+    await plain.stop();
+    await node.start(PATIENCE_MS);
+    await untilShipped(cluster);
+    for (; first < keys; first += MIB / VALUE_BYTES) await write(first, kinds['random bytes']);
     await untilShipped(cluster);
     await until(isBetweenBases, PATIENCE_MS, 'the base that is due does not come');
     for (const [kind, valueOf] of Object.entries(kinds)) {
@@ -246,12 +260,15 @@ async function size(): Promise<void> {
         'less than 1',
       ]);
     }
-    await cordwood('backup', file, '--addr', cluster.addresses[0]!, '--timeout', String(PATIENCE_MS));
+    await cordwood('backup', file, '--addr', node.address, '--timeout', String(PATIENCE_MS));
+    await client.close();
+    await node.kill();
   }
   rmSync(path.join(directory, 'size'), { recursive: true });
   const { bytes, extent } = await findRestorePoint(repositoryOf('size'), {});
   const baseBytes = extent.bases.at(-1)!.bytes;
   const fromFile = await restore([file], memory);
+  rmSync(file);
   const shipped = await restore([urlOf('size'), '--backup-key-file', keyFile], memory);
   const against = (of: 'ms' | 'cpuMs'): string =>
     `${(shipped[of] / fromFile[of]).toFixed(2)} (${(shipped[of] / 1000).toFixed(1)} s, ${(fromFile[of] / 1000).toFixed(1)} s)`;
@@ -263,6 +280,8 @@ async function size(): Promise<void> {
       '0.5',
     ],
     ['its CPU time', against('cpuMs'), '', ''],
+    ['peak memory of its command and its node', shipped.peaks, `${args.text('memory-mb')} MiB`, ''],
+    ['the same from a file', fromFile.peaks, '', ''],
     ['its base and log', `${grouped(baseBytes / MIB)} and ${grouped((bytes - baseBytes) / MIB)} MiB`, '', ''],
   );
 }
@@ -283,37 +302,49 @@ async function piecesOf(name: string): Promise<string[]> {
   return names;
 }
 
-function cordwood(...words: string[]): Promise<unknown> {
+function cordwood(...words: string[]): PromiseWithChild<unknown> {
   return promisify(execFile)(process.execPath, [COMMAND, ...words]);
+}
+
+function placeOf(name: string, peer: number): string[] {
+  return ['--id', '1', '--cluster', `127.0.0.1:${peer}`, '--data', path.join(directory, name)];
+}
+
+function singleNode(name: string, peer: number, port: number, flags: readonly string[]): ClusterNode {
+  const data = path.join(directory, name);
+  const command = [COMMAND, 'start', ...placeOf(name, peer), '--port', String(port), ...flags];
+  return new ClusterNode(1, `127.0.0.1:${port}`, data, `${data}.log`, command);
 }
 
 /** Measures from the command until a restored node has answered a linearizable read. */
 async function restore(
   source: readonly string[],
   flags: readonly string[],
-): Promise<{ ms: number; cpuMs: number }> {
-  const [peer, port] = await freePorts(2);
-  const data = path.join(directory, 'restored');
-  const place = ['--id', '1', '--cluster', `127.0.0.1:${peer}`, '--data', data];
+): Promise<{ ms: number; cpuMs: number; peaks: string }> {
+  const [peer, port] = (await freePorts(2)) as [number, number];
   const [beganMs, cpuBeforeMs] = [performance.now(), endedChildrenCpuMs()];
-  await cordwood('restore', ...source, ...place);
+  const command = cordwood('restore', ...source, ...placeOf('restored', peer));
+  let peakBytes = 0;
+  const watch = setInterval(() => {
+    peakBytes = Math.max(peakBytes, usageOf([command.child.pid!])[0]!.peakRssBytes);
+  }, 100);
+  await command.finally(() => clearInterval(watch));
   const commandMs = endedChildrenCpuMs() - cpuBeforeMs;
-  const node = new ClusterNode(1, `127.0.0.1:${port}`, data, `${data}.log`, [
-    COMMAND,
-    'start',
-    ...place,
-    '--port',
-    String(port),
-    ...flags,
-  ]);
+  const node = singleNode('restored', peer, port, flags);
   try {
     await node.start(PATIENCE_MS);
     await using client = await Client.connect({ addresses: [node.address], timeoutMs: PATIENCE_MS });
     if ((await client.map('bench').get('key-000000000')) === undefined)
       throw new Error('the restored node lacks data');
-    return { ms: performance.now() - beganMs, cpuMs: commandMs + usageOf([node.pid])[0]!.cpuMs };
+    const ms = performance.now() - beganMs;
+    const { cpuMs, peakRssBytes } = usageOf([node.pid])[0]!;
+    return {
+      ms,
+      cpuMs: commandMs + cpuMs,
+      peaks: `${grouped(peakBytes / MIB)} and ${grouped(peakRssBytes / MIB)} MiB`,
+    };
   } finally {
     await node.kill();
-    rmSync(data, { recursive: true });
+    rmSync(node.directory, { recursive: true });
   }
 }

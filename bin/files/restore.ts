@@ -36,6 +36,7 @@ import {
   planCluster,
   writeCluster,
 } from './new-cluster.ts';
+import { isWorthPaging, writePagedBase } from './paged-base.ts';
 import { ProgressDisk } from './progress-disk.ts';
 
 export type RestoreOptions = NewClusterOptions & SourceOptions;
@@ -107,6 +108,7 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
     check: (config: Config) => checkPausable(cluster, config),
     onBytes: (bytes: number) => disk.add(bytes),
     warn: toStderr,
+    writeBase: isWorthPaging(point) ? writePagedBase : undefined,
   };
   await writeCluster(cluster, options, {
     origin: describePoint(point),

@@ -44,10 +44,23 @@ export interface AnsweredSlice extends LogSlice {
   readonly answers?: readonly AnswerRecord[];
 }
 
+/** Writes the snapshot of the data directory `directory`. */
+export type WriteContent = (
+  files: SnapshotFiles,
+  directory: string,
+  meta: SnapshotMeta,
+  content: AsyncIterable<Uint8Array>,
+) => Promise<void>;
+
 /** A `Beginning` that arrives over a network. Its parts are read in this order, so the later ones may depend on earlier. */
 export interface StreamedBeginning {
   readonly hardState: HardState;
-  readonly snapshot: { readonly meta: SnapshotMeta; content(): AsyncIterable<Uint8Array> } | null;
+  readonly snapshot: {
+    readonly meta: SnapshotMeta;
+    content(): AsyncIterable<Uint8Array>;
+    /** Stores the content. Absent: it is stored as it comes. */
+    readonly write?: WriteContent | undefined;
+  } | null;
   entries(): AsyncIterable<AnsweredSlice>;
   journal(): Promise<Beginning['journal']>;
 }
@@ -193,11 +206,8 @@ export async function streamBeginning(
 ): Promise<void> {
   const { hardState, snapshot } = beginning;
   const files = snapshotFilesIn(disk, directory, owner);
-  if (snapshot !== null) {
-    const handle = files.create(snapshot.meta);
-    for await (const piece of snapshot.content()) files.write(handle, piece);
-    files.commit(handle);
-  }
+  if (snapshot !== null)
+    await (snapshot.write ?? writeAsItComes)(files, directory, snapshot.meta, snapshot.content());
   const log = beginLog(disk, directory, owner, hardState, snapshot?.meta);
   const answers = new AnswerFiles(disk, `${directory}/${ANSWERS_DIRECTORY}`, owner, true);
   let waiting: LogSlice[] = [];
@@ -217,6 +227,12 @@ export async function streamBeginning(
   if (disk.exists(answers.path)) disk.syncDirectory(answers.path);
   writeJournal(disk, directory, owner, (await beginning.journal()) ?? null);
 }
+
+const writeAsItComes: WriteContent = async (files, _directory, meta, content) => {
+  const handle = files.create(meta);
+  for await (const piece of content) files.write(handle, piece);
+  files.commit(handle);
+};
 
 function writeJournal(
   disk: Disk,

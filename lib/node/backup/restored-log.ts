@@ -5,7 +5,7 @@ import { recordBodyBytes, recordKind } from '../../../protocol/record.ts';
 import { recordsIn } from '../../backup/log-pieces.ts';
 import type { RestorePoint } from '../../backup/restore-point.ts';
 import { type Config, EntryKind, type Index, type Member, type Term } from '../../core/types.ts';
-import type { StreamedBeginning } from '../../log/directory/new-directory.ts';
+import type { StreamedBeginning, WriteContent } from '../../log/directory/new-directory.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import { encodeRecord } from '../../log/segments/log-record.ts';
 import { RESTORATION_LEVEL } from '../../machine/engine-levels.ts';
@@ -51,6 +51,7 @@ export interface RestoreSteps {
   /** Is given the old cluster's last configuration, and may refuse it. */
   readonly check?: ((config: Config) => void) | undefined;
   readonly onBytes?: ((bytes: number) => void) | undefined;
+  readonly writeBase?: WriteContent | undefined;
   /** Is told if the replay of some entries cannot be checked. */
   readonly warn?: ((text: string) => void) | undefined;
 }
@@ -69,6 +70,7 @@ export function beginningAt(
     hardState: { term, vote: 0 },
     snapshot: {
       meta: base.about.meta,
+      write: steps.writeBase,
       async *content() {
         for await (const chunk of base.content()) {
           onBytes?.(chunk.length);
