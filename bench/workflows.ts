@@ -204,7 +204,7 @@ async function long(): Promise<void> {
   try {
     const workflow = client.workflow('long', async (run) => {
       const times: number[] = [];
-      for (let i = 0; i < steps; i++) times.push(await run.step('step', () => performance.now()));
+      for (let i = 0; i < steps; i++) times.push(await run.step(`step ${i}`, () => performance.now()));
       return times.slice(1).map((ms, i) => ms - times[i]!);
     });
     const working = workflow.work();

@@ -23,7 +23,9 @@ const subscription = client.workflow('subscription', { keepMs: 90 * DAY_MS }, as
   let months = 0;
   for (let days = 14; !(await isCancelledWithin(days)); days = 30) {
     try {
-      await run.step('charge', ({ key, tries }) => charge(card, key, tries), { backoffMs: 3_600_000 });
+      await run.step(`charge ${months + 1}`, ({ key, tries }) => charge(card, key, tries), {
+        backoffMs: 3_600_000,
+      });
     } catch (error) {
       if (!(error instanceof StepError)) throw error;
       await mail('payment failed');

@@ -13,7 +13,7 @@ export const RECOMMENDED = `
   JobDetails JobAttempt JobFilter JobQuery DelayedJobFilter FailureReason FailureSummary
   GroupLimits Recurrence Schedule ScheduleOptions ScheduleStats CronJob CronOptions CronWork
   Workflow WorkflowRun WorkflowCode WorkflowOptions WorkflowWorkOptions WorkflowInTransaction RunStartOptions RunListOptions
-  RunCallOptions RunRetryOptions RunCommandOptions RunState RunSummary RunInfo RunDetails RunFailure StepInfo StepContext StepOptions StepError EventOptions ChildOptions
+  RunCallOptions RunRetryOptions RunCommandOptions RunState RunSummary RunInfo RunDetails RunFailure StepInfo StepContext StepOptions StepError EventOptions ChildOptions RaceWinner
   ReplicatedMap MapEntry MapEvent MapInfo MapPage MapListOptions PutOptions DeleteOptions WatchOptions KeepOptions
   KeptEntry Lock HeldLock Election AcquireOptions LockHolder LockInfo LockState LockWaiter
   Counter AddOptions CounterInfo ExpiringCount Stack StackInfo Merged MergedCounter MergedMap MergedSet MergedInfo

@@ -31,7 +31,9 @@ const duration = {
 };
 const RULES: Rules<AdvanceOptions> = { handlerMs: duration };
 /** A worker that was woken needs a few turns of the event loop until its command is in the log. */
-const QUIET_ROUNDS = 4;
+const QUIET_TURNS = 16;
+/** Workers that the node does not know of yet, and those of BullMQ, get so many rounds of a millisecond after these. */
+const QUIET_PAUSES = 4;
 /** Counting the jobs takes longer than most of them do, so it is rare while the log grows, or while the same ones run. */
 const RECOUNT_MS = 20;
 /** A test that writes all the time never lets the log rest. */
@@ -40,6 +42,10 @@ const MAX_NOISE_MS = 5000;
 /** If this package is imported under fake timers, its `Date.now` stands still, and no schedule would ever be due. */
 function realNow(): number {
   return Math.floor(performance.timeOrigin + performance.now());
+}
+
+function nextTurn(): Promise<void> {
+  return new Promise((resolve) => systemRuntime.defer(resolve));
 }
 
 /** Implements `TestClock`. A node gets its `runtime` and its `service`. */
@@ -63,6 +69,7 @@ export class MovableClock implements TestClock {
   readonly #served = new Set<string>();
   /** The time limits of the jobs that run in this process. */
   readonly #timers = new Set<MovableTimer>();
+  #hasOtherWorkers = false;
   #node!: ServiceDeps;
   #aheadMs: number;
   #moving: Promise<unknown> = Promise.resolve();
@@ -87,7 +94,7 @@ export class MovableClock implements TestClock {
     const { clock, state, wake } = this.#node;
     const endMs = this.now() + ms;
     this.#served.clear();
-    let hanging = await this.#settle(handlerMs, 0);
+    let hanging = await this.#settle(handlerMs, 0, true);
     while (this.now() < endMs) {
       for (const timer of this.#timers) await timer.prepare();
       const nowMs = this.now();
@@ -103,18 +110,20 @@ export class MovableClock implements TestClock {
       clock.steps++;
       wake();
       for (const timer of timers) timer.move(stepMs);
-      hanging = await this.#settle(handlerMs, hanging);
+      hanging = await this.#settle(handlerMs, hanging, this.#hasOtherWorkers);
     }
   }
 
   /** Waits until nothing more happens by itself. Returns how many jobs still run: they are not waited for again. */
-  async #settle(handlerMs: number, hanging: number): Promise<number> {
+  async #settle(handlerMs: number, hanging: number, isPatient: boolean): Promise<number> {
     const { core, loop, state } = this.#node;
     let seen = { ended: -1, atMs: 0 };
     let index = -1;
+    const rounds = QUIET_TURNS + (isPatient ? QUIET_PAUSES : 0);
     let countedMs = this.#served.size === 0 ? -Infinity : systemRuntime.now();
     for (let quiet = 0; ;) {
-      await pause(systemRuntime, 1);
+      // A timer takes a millisecond or more, which is longer than all the work of a stop.
+      await (quiet < QUIET_TURNS ? nextTurn() : pause(systemRuntime, 1));
       if (loop.stopped) throw new CordwoodError('CLOSED', 'the test node has been closed');
       const nowMs = systemRuntime.now();
       // Until the leader has planned a new or due schedule, a move would pass over all its times.
@@ -124,13 +133,13 @@ export class MovableClock implements TestClock {
       index = core.lastIndex;
       quiet = isStill ? quiet + 1 : 0;
       // The end of a job that hung must be seen, or the next one would be taken for it.
-      if (quiet !== QUIET_ROUNDS && hanging === 0 && nowMs - countedMs < RECOUNT_MS) continue;
+      if (quiet !== rounds && hanging === 0 && nowMs - countedMs < RECOUNT_MS) continue;
       countedMs = nowMs;
       const { running, ended } = this.#countJobs();
       if (ended !== seen.ended) seen = { ended, atMs: nowMs };
       hanging = Math.min(hanging, running);
       const waitedMs = nowMs - seen.atMs;
-      const hasRested = quiet >= QUIET_ROUNDS || waitedMs > MAX_NOISE_MS;
+      const hasRested = quiet >= rounds || waitedMs > MAX_NOISE_MS;
       if (hasRested && (running === hanging || waitedMs >= handlerMs)) return running;
     }
   }
@@ -145,6 +154,7 @@ export class MovableClock implements TestClock {
       if (queue.hasIdleWorker ?? workers > jobs.taken) this.#served.add(key);
       const isDue = jobs.waiting > 0 && !queue.paused && !queue.limited && this.#served.has(key);
       // The workers of BullMQ go by their own clocks.
+      this.#hasOtherWorkers ||= type !== 'queues';
       running += jobs.taken + Number(isDue && type === 'queues');
       ended += totals.done + totals.failedTries;
     }

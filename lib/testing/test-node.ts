@@ -3,11 +3,14 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Client } from '../built-in/client.ts';
 import { builtInMachine } from '../built-in/machine.ts';
+import { MAX_TTL_MS } from '../client/dispatch/session-keeper.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import { RaftNode } from '../built-in/node.ts';
+import { openSystemEnvironment } from '../node/start/system-environment.ts';
 import { callback, checkOptions, logger, object, type Rules } from '../util/check-options.ts';
 import type { Logger } from '../util/logger.ts';
 import { MovableClock, type TestClock } from './test-clock.ts';
+import { openUnsyncedLog } from './unsynced-log.ts';
 
 export interface TestNodeOptions {
   /** Default: `builtInMachine()`, with stacks, maps, queues, locks and counters. */
@@ -61,9 +64,14 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   };
   try {
     const withClock = { runtime: clock.runtime, services: [clock.service] };
-    node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir, machine, logger, ...withClock });
+    // Clients find the clock by the cluster's id, which would otherwise be the same for all test nodes.
+    const identity = { id: 1, cluster: ['127.0.0.1:0'], clusterName: path.basename(dataDir) };
+    node = await RaftNode.start({ ...identity, dataDir, machine, logger, ...withClock }, (...given) =>
+      openSystemEnvironment(...given, openUnsyncedLog),
+    );
     await node.ready();
-    client = Client.local(node);
+    // Otherwise each move of ten minutes would end its session.
+    client = Client.local(node, { sessionTtlMs: MAX_TTL_MS });
     after?.(close);
     return { node, client, clock, close, [Symbol.asyncDispose]: close };
   } catch (error) {

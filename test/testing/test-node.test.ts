@@ -57,3 +57,14 @@ t.test('a change wakes a waiting query of a machine that has neither features no
   await client.send('add');
   t.equal(await asked, 1);
 });
+
+t.test('each test node has a clock of its own, which outlasts the other nodes', async (t) => {
+  const now = Date.UTC(2040, 0, 1);
+  const { client } = await startTestNode({ now, after: (close) => t.teardown(close) });
+  const other = await startTestNode();
+  const flow = client.workflow('dated');
+  const startedMs = async (): Promise<number> => (await flow.get(await flow.start(null)))!.startedMs;
+  t.ok((await startedMs()) >= now);
+  await other.close();
+  t.ok((await startedMs()) >= now);
+});

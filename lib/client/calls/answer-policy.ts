@@ -76,6 +76,8 @@ export function retryDelayMs(
   isLeaderNamed: boolean,
 ): number {
   if (status === Status.busy) return Math.min(100, 2 ** Math.min(refusals, 7)) * (0.5 + random);
+  // The call waits for a new session anyway. On a test node, this follows each move of the clock.
+  if (status === Status.sessionExpired && refusals === 1) return 0;
   const growth = status === Status.noLeader ? Math.min(1.2 ** (refusals - 1), isLeaderNamed ? 5 : 50) : 1;
   return (10 + 10 * random) * growth;
 }

@@ -70,8 +70,7 @@ export function adviceAtDeadEnd(steps: readonly string[]): string {
   const names = JSON.stringify(steps);
   return (
     `a retry does not repeat the failed steps ${names}, because other steps have begun since and may have undone their ` +
-    `work. In a loop whose turns share their names, the repeated turn would get the results of a later one. ` +
-    `If they are safe to repeat, retry with the option steps: ${names}`
+    `work. If they are safe to repeat, retry with the option steps: ${names}`
   );
 }
 

@@ -25,9 +25,9 @@ export function upkeepName(workflow: string): string {
 }
 
 /** The part of a step's key that says what it is. A `step` may become a transaction in the next deployment. */
-export type StepKind = 'step' | 'sleep' | 'event' | 'child';
+export type StepKind = 'step' | 'sleep' | 'event' | 'child' | 'race';
 
-/** Where a step is within its run. The `count` tells apart steps with the same name. */
+/** Where a step is within its run. The `count` tells apart waits with the same name. */
 export function placeOf(round: number, kind: StepKind, count: number, name: string): string {
   return `${round}/${kind}/${count}/${name}`;
 }
@@ -152,6 +152,10 @@ export interface StepRecord {
   readonly state: StepInfo['state'];
   /** Once it has ended: results are handed to the code in this order, so a race has the same winner in each replay. */
   readonly order?: number | undefined;
+  /** The order of the last result that the code had got when it began the step; 0 for none. */
+  readonly after?: number | undefined;
+  /** If it may have been added by a deployment: the highest order that the journal had then. */
+  readonly since?: number | undefined;
   readonly startedMs: number;
   readonly endedMs?: number | undefined;
   /** The end of a sleep, a timeout, or the pause before the next attempt. */
@@ -167,6 +171,10 @@ export interface StepRecord {
   readonly events?: readonly string[] | undefined;
   readonly event?: string | undefined;
   readonly child?: StepInfo['child'] | undefined;
+  /** Of a race: the branch that has won, the places that the others have used, and the hash of the code that had them. */
+  readonly winner?: string | undefined;
+  readonly lost?: readonly string[] | undefined;
+  readonly code?: string | undefined;
 }
 
 export function hasFailed({ state }: StepRecord): boolean {

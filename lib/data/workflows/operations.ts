@@ -132,7 +132,7 @@ export const Workflows: Operations<
       answers: list('steps', [
         text('name'),
         integer('count'),
-        text('kind', { choices: ['step', 'transaction', 'sleep', 'event', 'child'] }),
+        text('kind', { choices: ['step', 'transaction', 'sleep', 'event', 'child', 'race'] }),
         text('state', { choices: ['waiting', 'done', 'failed', 'timedOut', 'abandoned'] }),
         ...times,
         optional(integer('untilMs')),
@@ -140,6 +140,7 @@ export const Workflows: Operations<
         optional(list('events', text('event'))),
         optional(text('event')),
         runOf('child'),
+        optional(text('winner')),
         error,
         stored('value'),
       ]),

@@ -289,7 +289,7 @@ function awaited({ kind, name, events = [], child, untilMs }) {
  * @param {number} toMs
  */
 function stepView(place, step, fromMs, toMs) {
-  const { name, kind, state, startedMs, endedMs, tries = 1, event, child, error, value } = step;
+  const { name, kind, state, startedMs, endedMs, tries = 1, event, child, winner, error, value } = step;
   const share = (/** @type {number} */ ms) =>
     Math.min(100, Math.max(0, (100 * (ms - fromMs)) / (toMs - fromMs || 1)));
   const [left, right] = [share(startedMs), share(endedMs ?? (state === 'waiting' ? toMs : startedMs))];
@@ -300,6 +300,7 @@ function stepView(place, step, fromMs, toMs) {
     endedMs !== undefined && duration(endedMs - startedMs),
     tries > 1 && counted(tries, 'attempt'),
     event !== undefined && event !== name && `received ${event}`,
+    winner !== undefined && `won by ${winner}`,
   ];
   return h(
     'li',

@@ -109,7 +109,7 @@ export interface ChildWorkflow<Input = unknown, Result = unknown> {
   readonly result: (id: string) => Promise<Result>;
 }
 
-/** The part of `WorkflowRun` that needs no other data type. Steps that work on different items need different names. */
+/** The part of `WorkflowRun` that needs no other data type. Within a run, each step needs a name of its own. */
 export interface RunSteps<Events = AnyEvents> {
   /** The id of the run. */
   readonly id: string;
@@ -165,6 +165,16 @@ export interface RunSteps<Events = AnyEvents> {
   ): Promise<Result>;
 
   /**
+   * Calls all branches, and resolves to the name and value of the first that ends, or throws what that throws. The winner is
+   * stored, and a replay calls only that branch. The others are stopped: their waits take no event, the signals of their
+   * steps abort, and their children are cancelled.
+   */
+  race<Branches extends Record<string, () => unknown>>(
+    name: string,
+    branches: Branches,
+  ): Promise<RaceWinner<Branches>>;
+
+  /**
    * Begins the run afresh with a new input and an empty journal. It keeps its id, and the events that it has not received.
    * Write `return run.continueAsNew(input)`.
    */
@@ -175,6 +185,11 @@ export interface RunSteps<Events = AnyEvents> {
 export type ReceivedEvent<Events, Name extends keyof Events> = {
   [One in Name]: { readonly name: One; readonly value: Events[One] };
 }[Name];
+
+/** What `run.race` resolves to. */
+export type RaceWinner<Branches extends Record<string, () => unknown>> = {
+  [Name in keyof Branches]: { readonly name: Name; readonly value: Awaited<ReturnType<Branches[Name]>> };
+}[keyof Branches];
 
 /** A run is `running` from its start to its end, also while it waits. */
 export type RunState = 'running' | 'done' | 'failed' | 'cancelled';
@@ -223,9 +238,9 @@ export interface RunDetails<Input = unknown, Result = unknown> extends RunInfo<I
 /** A step in the journal of a run. */
 export interface StepInfo {
   readonly name: string;
-  /** How many steps of its kind have had this name before it. */
+  /** How many waits have had this name before it. */
   readonly count: number;
-  readonly kind: 'step' | 'transaction' | 'sleep' | 'event' | 'child';
+  readonly kind: 'step' | 'transaction' | 'sleep' | 'event' | 'child' | 'race';
   /** `waiting`: for its time, its event, its child or its next attempt. `abandoned`: the run no longer waits for it. */
   readonly state: 'waiting' | 'done' | 'failed' | 'timedOut' | 'abandoned';
   readonly startedMs: number;
@@ -242,4 +257,6 @@ export interface StepInfo {
   readonly events?: readonly string[] | undefined;
   readonly event?: string | undefined;
   readonly child?: { readonly workflow: string; readonly id: string } | undefined;
+  /** For a race: the branch that has won. */
+  readonly winner?: string | undefined;
 }

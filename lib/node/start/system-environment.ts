@@ -36,6 +36,7 @@ export async function openSystemEnvironment(
   resolved: ResolvedOptions,
   events: LogEvents,
   startPaging: StartPaging,
+  openLog: typeof openLogStore = openLogStore,
 ): Promise<Environment> {
   checkWorkingDirectory();
   const { dataDir, joinSignal: signal, onProgress, takeoverMs = 0 } = options;
@@ -75,7 +76,7 @@ export async function openSystemEnvironment(
     const pages = new PageThread(directory.path, Math.max(MIN_PAGE_WAIT_MS, 10 * resolved.electionTimeoutMs));
     undo.unshift(() => pages.close());
     startPaging(pages, ram);
-    const log = await openLogStore({ directory, events, sizes, onProgress });
+    const log = await openLog({ directory, events, sizes, onProgress });
     undo.unshift(() => log.close());
     if (!directory.isNew) checkOrWarn(directory.path, identity, log.recovery, resolved);
     let repairedFiles = 0;

@@ -169,8 +169,8 @@ t.test('the clock waits for steps that take real time', async (t) => {
   let days = 0;
   const flow = client.workflow('daily', async (run) => {
     for (let day = 0; day < 30; day++) {
-      await run.sleep('night', DAY_MS);
-      await run.step('work', () => sleep(day === 3 ? 50 : 2).then(() => days++));
+      await run.sleep(`night ${day}`, DAY_MS);
+      await run.step(`work ${day}`, () => sleep(day === 3 ? 50 : 2).then(() => days++));
     }
   });
   working(t, flow);

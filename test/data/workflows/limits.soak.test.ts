@@ -17,7 +17,7 @@ t.test('a long journal is replayed, emptied and removed, and one step too many f
   t.setTimeout(900_000);
   let calls = 0;
   const flow = client.workflow('long', { keepMs: DAY_MS }, async (run, steps: number): Promise<unknown> => {
-    await inThousands(steps, () => run.step('a', () => calls++));
+    await inThousands(steps, (i) => run.step(`a ${i}`, () => calls++));
     await run.sleep('replay', 3_600_000).catch(() => t.fail('a limit can be caught'));
     return run.continueAsNew(MAX_RUN_STEPS);
   });
@@ -35,7 +35,7 @@ t.test('a long journal is replayed, emptied and removed, and one step too many f
 
 t.test('results beyond the size of a journal fail the run', async (t) => {
   const flow = client.workflow('large', async (run) => {
-    for (;;) await run.step('a', () => Buffer.alloc(1_000_000));
+    for (let i = 0; ; i++) await run.step(`a ${i}`, () => Buffer.alloc(1_000_000));
   });
   working(t, flow);
   await t.rejects(flow.result(await flow.start(null)), { code: 'RUN_FAILED', message: /64 MiB/ });

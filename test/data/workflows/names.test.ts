@@ -54,25 +54,82 @@ t.test('so do the turns of a loop through a retry', async (t) => {
   const id = await flow.start(0);
   await t.rejects(flow.result(id), { code: 'RUN_FAILED' });
   isBroken = false;
-  await t.rejects(flow.retry(id), { code: 'CONFLICT', message: /turns share their names/ });
+  await t.rejects(flow.retry(id), { code: 'CONFLICT', message: /may have undone/ });
   await flow.retry(id, { steps: ['pay a'] });
   await flow.result(id);
   t.strictSame(mailed, ['b', 'a']);
 });
 
-t.test('shared names and missing awaits cause warnings, and loops and races do not', async (t) => {
+t.test('names that do not tell steps apart fail the run, which cannot catch that', async (t) => {
+  const called: string[] = [];
+  const inTurn = async (begin: (item: string) => Promise<unknown>): Promise<void> => {
+    for (const item of ITEMS) await begin(item).catch(() => undefined);
+  };
   const codes: ((run: WorkflowRun) => unknown)[] = [
-    async (run) => {
-      for (const item of ITEMS)
-        await Promise.race([run.step('poll', () => item), run.sleep('limit', DAY_MS)]);
-    },
-    (run) => Promise.all(ITEMS.map((item) => run.step('pay', () => item))),
+    (run) => inTurn((item) => run.step('pay', () => called.push(item))),
+    (run) => Promise.all(ITEMS.map((item) => run.transaction('pay', () => called.push(item)))),
+    (run) => inTurn(() => run.sleep('due', 0)),
+    (run) => Promise.all(ITEMS.map((item) => run.child('ship', 'shipping', item))),
+    (run) => inTurn((item) => run.race('offer', { only: () => item })),
+    (run) => inTurn((item) => run.waitForAny('answer', [`yes ${item}`], { timeoutMs: 0 })),
+    (run) => Promise.all(ITEMS.map(() => run.waitFor('approved'))),
+    // The first loser would take the event that the second turn waits for.
+    (run) => inTurn((item) => Promise.any([run.waitFor('stop'), run.sleep(`pause ${item}`, 0)])),
+  ];
+  const flow = client.workflow('ambiguous', (run, i: number) => codes[i]!(run));
+  working(t, flow);
+  for (const i of codes.keys())
+    await t.rejects(flow.result(await flow.start(i)), {
+      code: 'RUN_FAILED',
+      message: i < 5 ? /the name "\w+" is used twice/ : /two waits have the name/,
+    });
+  t.notOk(called.includes('b'));
+});
+
+t.test('a missing await causes a warning, and the loser of a race does not', async (t) => {
+  const codes: ((run: WorkflowRun) => unknown)[] = [
+    (run) => run.race('race', { a: () => run.step('poll', () => 0), b: () => run.sleep('limit', DAY_MS) }),
     (run) => void run.step('mail', () => 0),
   ];
   const flow = client.workflow('warned', (run, i: number) => codes[i]!(run));
   working(t, flow);
   for (const i of codes.keys()) await flow.result(await flow.start(i));
-  await until('both warnings have come', () => warnings.length >= 2);
-  t.equal(warnings.length, 2);
-  t.match(warnings, [/^CORDWOOD_WORKFLOW_NAME: .*"pay"/, /^CORDWOOD_WORKFLOW_UNAWAITED: .*"mail"/]);
+  await until('the warning has come', () => warnings.length > 0);
+  t.equal(warnings.length, 1);
+  t.match(warnings, [/^CORDWOOD_WORKFLOW_UNAWAITED: .*"mail"/]);
+});
+
+t.test('a worker warns of a Promise.race in its code', async (t) => {
+  working(
+    t,
+    client.workflow('plain', (run) => Promise.race([run.waitFor('a'), run.waitFor('b')])),
+  );
+  await until('the warning has come', () => warnings.length > 1);
+  t.match(warnings[1], /^CORDWOOD_WORKFLOW_RACE: the workflow "plain" uses Promise.race.*use run.race/);
+});
+
+t.test('run can be taken apart', async (t) => {
+  const flow = client.workflow('apart', async ({ id, step, sleep, race, transaction }) => {
+    await sleep('nap', 0);
+    const { value } = await race('race', { only: () => step('one', () => 1) });
+    return [id, value + (await transaction('two', () => 2))];
+  });
+  working(t, flow);
+  t.strictSame(await flow.result(await flow.start(null, { id: 'x' })), ['x', 3]);
+});
+
+t.test('a retry replaces a cancelled child whose id the code has chosen', async (t) => {
+  const child = client.workflow('chosen', (run) => run.waitFor('go'));
+  const flow = client.workflow('chooser', (run) => run.child('child', child, null, { id: 'c' }));
+  working(t, flow);
+  working(t, child);
+  const id = await flow.start(null);
+  const isRunning = async (): Promise<boolean> => (await child.get('c'))?.state === 'running';
+  await until('the child has started', isRunning);
+  await child.cancel('c');
+  await t.rejects(flow.result(id), { code: 'RUN_FAILED', message: /was cancelled/ });
+  await flow.retry(id);
+  await until('it has started again', isRunning);
+  await child.send('c', 'go', 7);
+  t.equal(await flow.result(id), 7);
 });

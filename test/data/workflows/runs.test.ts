@@ -334,7 +334,7 @@ t.test('older code leaves a run alone while newer code lives, and takes it after
     client.workflow('versions', { version }, async (run) => {
       const seen = [];
       for (let i = 0; i < 6; i++)
-        seen.push(await run.waitFor('go').then(() => run.step('who', () => version)));
+        seen.push(await run.waitFor('go').then(() => run.step(`who ${i}`, () => version)));
       return seen;
     });
   const [older, newer] = [flowOf(1), flowOf(2)];

@@ -72,7 +72,7 @@ t.test('a race has the same winner in every replay', async (t) => {
     slow.open();
     await first;
     await run.sleep('replay', DAY_MS);
-    await run.sleep('replay', DAY_MS);
+    await run.sleep('again', DAY_MS);
   });
   working(t, flow);
   const id = await flow.start(null);
@@ -269,9 +269,9 @@ t.test('a step that comes too late, because the code has awaited something else,
 t.test('a long loop of short waits is not replayed for each of them', async (t) => {
   let replayed = 0;
   const flow = client.workflow('loop', async (run) => {
-    await Promise.all(Array.from({ length: 2000 }, () => run.step('fill', () => 0)));
+    await Promise.all(Array.from({ length: 2000 }, (_, i) => run.step(`fill ${i}`, () => 0)));
     replayed++;
-    for (let i = 0; i < 30; i++) await run.sleep('tick', 1);
+    for (let i = 0; i < 30; i++) await run.sleep(`tick ${i}`, 1);
   });
   working(t, flow);
   await flow.result(await flow.start(null));

@@ -55,6 +55,12 @@ export const workloads: readonly Workload[] = [
           const offers = [step('left'), step('right')];
           same(`${run.id} race`, await Promise.race(offers));
           await Promise.all(offers);
+          const quote = await run.race('quote', {
+            near: () => run.step('near', () => sleep(rng.between(0, 50)), ONCE),
+            far: () => run.step('far', ({ signal }) => sleep(rng.between(0, 50), null, { signal }), ONCE),
+            never: () => run.waitFor('veto'),
+          });
+          same(`${run.id} quote`, quote.name);
           await run.transaction(
             'stock',
             async (tx) => tx.map('sold').put(run.id, ((await tx.map<number>('sold').get(run.id)) ?? 0) + 1),

@@ -71,7 +71,7 @@ export function infoOf(id: string, head: Head, input: unknown): RunInfo {
 
 export function stepOf(head: Head, place: string, record: StepRecord): StepInfo {
   const { kind, count, name } = parsePlace(place);
-  const { startedMs, endedMs, untilMs, value, error, events, event, child } = record;
+  const { startedMs, endedMs, untilMs, value, error, events, event, child, winner } = record;
   const isLeft = record.state === 'waiting' && (head.state === 'done' || head.state === 'cancelled');
   const tries = kind === 'step' ? (record.tries ?? 1) : undefined;
   return {
@@ -80,7 +80,7 @@ export function stepOf(head: Head, place: string, record: StepRecord): StepInfo 
     kind: record.isTransaction === true ? 'transaction' : kind,
     state: isLeft ? 'abandoned' : record.state,
     startedMs,
-    ...givenOf({ endedMs, untilMs, tries, value, error, events, event, child }),
+    ...givenOf({ endedMs, untilMs, tries, value, error, events, event, child, winner }),
   };
 }
 

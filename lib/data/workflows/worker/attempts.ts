@@ -19,7 +19,7 @@ import { stepKey } from '../step-key.ts';
 import type { StepContext, StepOptions } from '../types.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
-import type { Step, Turn } from './step.ts';
+import { hasLost, type Step, type Turn } from './step.ts';
 import { stallOf, StepLimit } from './step-limit.ts';
 
 const DEFAULTS = { maxTries: 5, backoffMs: 1000, maxBackoffMs: 3_600_000 };
@@ -108,7 +108,7 @@ export class Attempts {
     const execution = this.#execution;
     const { timeLimitMs } = this.#options;
     const stop = new Stop();
-    const untrack = execution.track((reason) => stop.abort(reason));
+    const untrack = execution.track(this.#step, (reason) => stop.abort(reason));
     let isOver = false;
     const end = (hasFailed: boolean, outcome: unknown): void => {
       if (isOver) return;
@@ -119,7 +119,7 @@ export class Attempts {
       // may only lack what the program has closed.
       if (!hasFailed) {
         if (execution.takesResults && !stop.wasTold) this.#succeed(outcome);
-      } else if (execution.isUndisturbed) {
+      } else if (execution.isUndisturbed && !hasLost(this.#step)) {
         const isStopping = execution.journal.job.workerStopped!.aborted && !isUnrecoverable(outcome);
         if (!isStopping || execution.mayAttempt()) this.#fail(outcome);
       }
@@ -289,6 +289,8 @@ export class Attempts {
     return {
       state,
       order,
+      after: this.#step.after,
+      since: this.#step.since,
       startedMs: this.#startedMs,
       endedMs: this.#execution.journal.nowMs,
       tries: tries === 1 ? undefined : tries,

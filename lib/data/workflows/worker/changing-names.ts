@@ -14,12 +14,15 @@ export class ChangingNames {
   }
 
   /** Returns a new step that differs only in such parts from a stored one which the code has not asked for, and that one. */
-  find(unasked: Iterable<string>): [now: string, before: string] | undefined {
+  find(
+    unasked: Iterable<string>,
+    hasLostRace: (place: string) => boolean,
+  ): [now: string, before: string] | undefined {
     if (this.#names.size === 0) return undefined;
     for (const place of unasked) {
       const before = parsePlace(place).name;
       const now = this.#names.get(before.replace(VARYING, '#'));
-      if (now !== undefined && now !== before) return [now, before];
+      if (now !== undefined && now !== before && !hasLostRace(place)) return [now, before];
     }
     return undefined;
   }

@@ -3,9 +3,11 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
 import type { Definition } from '../client/definition.ts';
+import { removeRun } from '../client/run-changes.ts';
 import { isChildOf, RunEdit } from '../client/run-edit.ts';
+import { RunStore } from '../client/run-store.ts';
 import { describeRun, failureOf } from '../errors.ts';
-import { type Parent, parsePlace, type StepRecord } from '../layout.ts';
+import { type Head, parsePlace, RunKeys, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_NAME_BYTES, MAX_VALUE_BYTES } from '../limits.ts';
 import { derivedNonce } from '../step-key.ts';
 import type { ChildOptions, RunFailure } from '../types.ts';
@@ -38,7 +40,7 @@ export function awaitChild(
   }
   const { journal } = execution;
   const startedMs = journal.nowMs;
-  execution.request(startChild(journal, step.place, child, input, options), (started) => {
+  execution.request(startChild(journal, step, child, input, options), (started) => {
     step.record = 'state' in started ? started : { ...step.record, state: 'waiting', startedMs };
     if (!('state' in started)) {
       execution.finish(step, { state: 'failed', error: started });
@@ -52,7 +54,7 @@ export function awaitChild(
 /** Commits the child together with the record of its step. Resolves to that, or to why the child cannot be started. */
 async function startChild(
   journal: Journal,
-  place: string,
+  { place, after, record: earlier }: Step,
   { name: workflow, schema, label, version }: Definition,
   given: unknown,
   options: ChildOptions,
@@ -65,6 +67,9 @@ async function startChild(
     return failureOf(error);
   }
   const key = journal.keys.steps + place;
+  const { id: chosen } = options;
+  if (earlier !== undefined && chosen !== undefined)
+    await journal.insist(() => removeCancelled(journal, place, workflow, chosen));
   return journal.commit(async (edit, attempt) => {
     for (let taken = 0; ; taken++) {
       const id = options.id ?? defaultId(journal, place, taken);
@@ -85,6 +90,7 @@ async function startChild(
       const tries = stored && (stored.tries ?? 1) + 1;
       const record: StepRecord = {
         state: 'waiting',
+        after,
         startedMs: journal.nowMs,
         tries,
         child: { workflow, id },
@@ -94,7 +100,7 @@ async function startChild(
         input,
         record.startedMs,
         { ...options, version, nonce, isChecked: schema && true },
-        parentAt(journal, place),
+        journal.parentAt(place),
       );
       edit.map.put(key, record);
       return record;
@@ -112,8 +118,14 @@ function defaultId({ store, id }: Journal, place: string, taken: number): string
     : createHash('sha256').update(whole).digest('hex');
 }
 
-function parentAt({ store, id, head }: Journal, place: string): Parent {
-  return { workflow: store.workflow, id, nonce: head!.nonce, place };
+/** A retry of the parent starts a new child instead of one that was cancelled, and an id of the code's choice must be free. */
+async function removeCancelled(journal: Journal, place: string, workflow: string, id: string): Promise<void> {
+  const store = new RunStore(journal.store.calls, workflow);
+  const [found] = (await store.page<Head>(new RunKeys(id).head, undefined, 1)).entries;
+  if (found === undefined) return;
+  const { value: head, revision } = found;
+  if (head.isRemoved === true || (head.state === 'cancelled' && isChildOf(head, journal.parentAt(place))))
+    await removeRun(store, id, undefined, (edit) => edit.requireHead(revision));
 }
 
 /** For the retry of a parent: its child goes on from its own failed step. One that cannot is replaced by a new child. */
@@ -126,7 +138,7 @@ export function retryChild(
   return journal.commit(async (edit, attempt) => {
     const own = new RunEdit(attempt, child!.workflow, child!.id);
     const head = await own.readHead();
-    if (head === undefined || head.state === 'cancelled' || !isChildOf(head, parentAt(journal, place))) {
+    if (head === undefined || head.state === 'cancelled' || !isChildOf(head, journal.parentAt(place))) {
       edit.map.put(key, { state: 'abandoned', startedMs, tries } satisfies StepRecord);
       return;
     }

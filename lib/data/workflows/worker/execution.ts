@@ -2,13 +2,18 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { MovableTimer } from '../../../util/movable-timer.ts';
 import { MAX_LEASE_MS } from '../../queues/limits.ts';
-import { hasFailed, placeOf, type StepKind, type StepRecord } from '../layout.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
+import type { Entry } from '../client/run-store.ts';
+import { hasFailed, type Message, type StepKind, type StepRecord } from '../layout.ts';
 import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
+import { abandon } from './abandon.ts';
+import { AddedSteps } from './added-steps.ts';
+import { type Branch, Branches } from './branch.ts';
 import { ChangingNames } from './changing-names.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
-import { OpenSteps } from './open-steps.ts';
-import { ResultOrder, type Step, type Turn } from './step.ts';
+import { hasLost, ResultOrder, type Step, type Turn } from './step.ts';
+import { ambiguousName, StepNames } from './step-names.ts';
 import { type Waiter, Waits } from './waits.ts';
 
 /** Why an execution is over. */
@@ -52,14 +57,17 @@ export class Execution {
   readonly ended: Promise<Ending>;
   /** Whether the function of a step is being called. */
   isInStep = false;
-  readonly names: ChangingNames = new ChangingNames();
+  readonly branches: Branches = new Branches();
+  readonly #changing = new ChangingNames();
+  readonly #names: StepNames;
   readonly #results: ResultOrder;
+  readonly #added: AddedSteps;
   readonly #inbox: Inbox;
   readonly #waits: Waits;
-  readonly #counts = new Map<string, number>();
-  readonly #open = new OpenSteps();
+  /** The last step that the code has begun since it got a result. */
+  #latest: string | undefined;
   /** For each attempt that is running, what aborts its signal. */
-  readonly #running = new Set<(reason: unknown) => void>();
+  readonly #running = new Map<(reason: unknown) => void, Step>();
   /** Requests that are under way. */
   #requests = 0;
   /** Set once no more results are handed over, and no more steps begin. */
@@ -88,6 +96,8 @@ export class Execution {
     this.journal = journal;
     this.ended = new Promise((resolve) => (this.#onEnd = resolve));
     this.#results = new ResultOrder(journal.records.values());
+    this.#added = new AddedSteps(journal.records.values(), this.#results.highest);
+    this.#names = new StepNames(journal.head!.round ?? 0);
     this.#inbox = new Inbox(journal);
     this.#waits = new Waits(this.#inbox);
     this.#leaseMs = journal.job.leaseMs;
@@ -112,6 +122,11 @@ export class Execution {
     return !this.#isOver && (this.#ending === undefined || ['failed', 'broken'].includes(this.#ending.kind));
   }
 
+  /** A new step, and a stored one that it seems to have been in an earlier replay. */
+  get changedName(): [now: string, before: string] | undefined {
+    return this.#changing.find(this.journal.records.keys(), (place) => this.#names.isLost(place));
+  }
+
   run(code: () => unknown): void {
     const { signal, workerStopped } = this.journal.job;
     if (signal.aborted) {
@@ -123,7 +138,7 @@ export class Execution {
     this.#planTurn();
     new Promise((resolve) => resolve(code())).then(
       (result) => {
-        this.#open.noteReturn();
+        if (this.#latest !== undefined) warnOfUnawaited(this.#latest);
         this.end({ kind: 'done', result });
       },
       (error: unknown) => this.fail(error),
@@ -131,29 +146,33 @@ export class Execution {
   }
 
   /**
-   * Answers a call of the code. `resume` is called unless the step has ended already.
+   * Answers a call of the code. `resume` is called unless the step has ended already, and always for a race.
    *
    * @param outcomeOf returns what the code gets for the record of an ended step, or throws it
+   * @param events those that the step waits for
    */
   begin<Result>(
     kind: StepKind,
     name: string,
     outcomeOf: (record: StepRecord) => Result,
     resume: (step: Step) => void,
+    events?: readonly string[],
   ): Promise<Result> {
     const { journal } = this;
-    const counted = `${kind}/${name}`;
-    const count = this.#counts.get(counted) ?? 0;
-    this.#counts.set(counted, count + 1);
-    const place = placeOf(journal.head!.round ?? 0, kind, count, name);
+    const branch = this.branches.current;
+    if (branch?.defeat !== undefined) return new Promise(() => undefined);
+    const [place, isAmbiguous] = this.#names.next(kind, name, events);
     const record = journal.records.get(place);
+    if ((isAmbiguous && record === undefined) || this.#names.isUsedByLoser(place))
+      this.fail(ambiguousName(kind, name));
     if (record === undefined) this.#checkLimits();
-    if (record === undefined && journal.records.size > 0) this.names.noteNew(name);
+    if (record === undefined && journal.records.size > 0) this.#changing.noteNew(name);
     const promise = new Promise<Result>((resolve, reject) => {
       if (this.#ending !== undefined) return;
-      this.#open.noteBegin(kind, name, counted);
+      this.#latest = name;
       const handOver = (ended: StepRecord): void => {
-        this.#open.noteResult(counted);
+        this.#latest = undefined;
+        this.#names.close(step);
         try {
           resolve(outcomeOf(ended));
         } catch (error) {
@@ -162,20 +181,89 @@ export class Execution {
           reject(error instanceof Error ? error : new Error(String(error)));
         }
       };
-      const step = { place, name, record, saving: undefined, handOver };
+      const after = this.#lastOrder;
+      const since = this.#added.since(after, record);
+      const step: Step = { place, name, branch, after, since, record, saving: undefined, handOver };
+      branch?.add(place, step);
+      this.#added.noteBegin(kind, step);
       journal.records.delete(place);
       this.#survivedOrder = this.#lastOrder;
       this.#planTurn();
-      if (record?.order === undefined) resume(step);
+      if (record?.order === undefined || kind === 'race') resume(step);
       else this.#results.add(step, record);
     });
     return promise;
   }
 
+  /** Lets the stored result of a race take its turn. */
+  handOverStored(step: Step): void {
+    this.#results.add(step, step.record);
+    this.#planTurn();
+  }
+
+  /** Stops a branch that has lost its race. Nothing of that is stored before the winner is. */
+  stopBranch(branch: Branch, winnerStored: Promise<unknown>): void {
+    branch.lose(winnerStored);
+    for (const step of branch.steps) {
+      this.#names.close(step);
+      if (this.#waits.remove(step)) this.#abandon(step);
+    }
+    this.#waits.noteNews();
+    const reason = new CordwoodError('ABORTED', 'another branch has won the race');
+    for (const [abort, step] of this.#running) if (hasLost(step)) abort(reason);
+  }
+
+  /** Accounts for the branches that a replay does not call. Their worker may have died before it cancelled their children. */
+  skipLosers(race: Step, places: readonly string[], isSameCode: boolean): void {
+    const { journal } = this;
+    for (const place of places) {
+      this.#names.noteLost(place, isSameCode);
+      race.branch?.add(place);
+      const record = journal.records.get(place);
+      if (record !== undefined) this.#added.noteAsked(record);
+      if (record?.state !== 'waiting' || record.child === undefined) continue;
+      journal.records.delete(place);
+      this.request(abandon(journal, place, record), () => undefined);
+    }
+  }
+
+  #abandon({ place, record, saving, branch }: Step): void {
+    const earlier = Promise.all([saving, branch!.defeat]);
+    this.request(
+      earlier.then(() => abandon(this.journal, place, record!)),
+      () => undefined,
+    );
+  }
+
+  /**
+   * Reserves the turn of a wait that has got an event, and calls `store`. In a race, that waits for the earlier results: one
+   * of them may make the branch lose, and the event must then stay for a later wait.
+   */
+  receive(step: Step, event: Entry<Message>, store: (turn: Turn) => void): void {
+    const turn = this.reserve(step);
+    if (step.branch === undefined) store(turn);
+    else
+      turn.whenFirst = () => {
+        if (!hasLost(step)) {
+          store(turn);
+          return;
+        }
+        this.settle(turn, null);
+        this.#inbox.putBack(event);
+        this.#waits.noteNews();
+        this.#abandon(step);
+      };
+  }
+
   /** Lets a step wait. `record` replaces the one that it has. */
   wait(step: Step, waiter: Waiter, record?: StepRecord): void {
+    if (hasLost(step)) {
+      this.#abandon(step);
+      return;
+    }
     if (record !== undefined || step.record!.state !== 'waiting') {
-      step.record = record ?? { ...step.record!, state: 'waiting' };
+      const { after, since } = step;
+      step.record = { ...(record ?? step.record!), state: 'waiting', after, since };
       this.#waits.unsaved.add(step);
     }
     this.#waits.add(step, waiter);
@@ -252,8 +340,8 @@ export class Execution {
   }
 
   /** Notes an attempt that is running, until the returned function is called. */
-  track(abort: (reason: unknown) => void): () => void {
-    this.#running.add(abort);
+  track(step: Step, abort: (reason: unknown) => void): () => void {
+    this.#running.set(abort, step);
     return () => {
       this.#running.delete(abort);
       this.#wake();
@@ -282,7 +370,7 @@ export class Execution {
     if (this.#running.size > 0) {
       const { stopReason } = this.journal.job;
       const reason = stopReason ?? new CordwoodError('ABORTED', 'the run no longer needs this step');
-      for (const abort of this.#running) abort(reason);
+      for (const abort of this.#running.keys()) abort(reason);
     }
     this.#wake();
   }
@@ -321,17 +409,26 @@ export class Execution {
       this.#windDown(this.#ending);
       return;
     }
-    const turn = this.#results.next();
+    const turn = this.#nextTurn();
     if (turn === undefined) {
       this.#whenBlocked();
       return;
     }
     this.#release();
     this.#lastOrder = turn.order;
+    this.#added.noteResult(turn.step);
     if (hasFailed(turn.record!)) this.#noteFailure(turn);
     this.#planTurn();
     turn.step.handOver(turn.record!);
   };
+
+  #nextTurn(): Turn | undefined {
+    const held = this.#added.release();
+    if (held !== undefined) for (const { step, record } of held) this.#results.add(step, record!);
+    let turn = this.#results.next();
+    while (turn !== undefined && this.#added.hold(turn)) turn = this.#results.next();
+    return turn;
+  }
 
   #noteFailure({ order, step: { name } }: Turn): void {
     const names = this.#failedNames;
@@ -347,6 +444,14 @@ export class Execution {
     this.#isTurnDue = false;
     if (this.#ending !== undefined) {
       this.#windDown(this.#ending);
+      return;
+    }
+    const { first } = this.#results;
+    if (first?.whenFirst !== undefined) {
+      const { whenFirst } = first;
+      first.whenFirst = undefined;
+      this.#planTurn();
+      whenFirst();
       return;
     }
     const isBusy = this.#requests + this.#running.size > 0;
@@ -444,8 +549,17 @@ export class Execution {
     const { signal, workerStopped } = this.journal.job;
     this.#isOver = true;
     this.#cancelGrace?.();
+    this.branches.close();
     signal.removeEventListener('abort', this.#onAbort);
     workerStopped!.removeEventListener('abort', this.#wake);
     this.#onEnd(ending);
   }
+}
+
+function warnOfUnawaited(step: string): void {
+  warnOnce(
+    'CORDWOOD_WORKFLOW_UNAWAITED',
+    `the code of a workflow has returned without awaiting the step ${JSON.stringify(step)}, which may not ` +
+      'finish: await it, and use Promise.all instead of forEach',
+  );
 }

@@ -36,6 +36,13 @@ export class Inbox {
     return oldest !== undefined && oldest[0]!.value.sentMs <= latestMs ? oldest.shift() : undefined;
   }
 
+  /** Returns an event that was taken for a wait which no longer needs it. */
+  putBack(event: Entry<Message>): void {
+    const events = this.#events.get(event.value.event!)!;
+    const later = events.findIndex(({ number }) => number > (event as Received).number);
+    events.splice(later < 0 ? events.length : later, 0, event as Received);
+  }
+
   takeFor(place: string): Entry<Message> | undefined {
     const message = this.#byPlace.get(place);
     this.#byPlace.delete(place);

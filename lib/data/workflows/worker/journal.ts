@@ -19,7 +19,7 @@ import { readRefusal, Step } from '../../transactions/client/steps.ts';
 import { TransactionOp } from '../../transactions/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
 import type { Entry, Page, RunStore } from '../client/run-store.ts';
-import { type Head, type Message, type RunJob, RunKeys, type StepRecord } from '../layout.ts';
+import { type Head, type Message, type Parent, type RunJob, RunKeys, type StepRecord } from '../layout.ts';
 
 const LOCAL = { level: 'local' } as const;
 const FIRST_PAGE = 200;
@@ -68,6 +68,11 @@ export class Journal {
     const { clusterId, runtime } = this.store.calls;
     const ofTest = movableClocks.size === 0 ? undefined : movableClocks.get(clusterId?.() ?? '');
     return Math.ceil(ofTest?.() ?? runtime.now() + this.#offsetMs);
+  }
+
+  /** What the child of the step at this place knows of its parent. */
+  parentAt(place: string): Parent {
+    return { workflow: this.store.workflow, id: this.id, nonce: this.head!.nonce, place };
   }
 
   async load(): Promise<void> {

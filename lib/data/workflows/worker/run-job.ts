@@ -105,8 +105,8 @@ async function checkInput(
   return null;
 }
 
-function warnOfNames({ onError }: WorkerContext, { names, journal }: Execution): void {
-  const [step, before] = names.find(journal.records.keys()) ?? [];
+function warnOfNames({ onError }: WorkerContext, { changedName, journal }: Execution): void {
+  const [step, before] = changedName ?? [];
   if (step === undefined) return;
   const message =
     `the step ${JSON.stringify(step)} seems to have been ${JSON.stringify(before)} in an earlier replay. ` +
@@ -155,8 +155,12 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
 }
 
 async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps = [] }: Head): Promise<void> {
+  // No replay calls the losers of a race, so nothing would wait for a child of theirs that was retried.
+  const lost = new Set([...journal.records.values()].flatMap((record) => record.lost ?? []));
   const isReset = ([place, record]: [string, StepRecord]): boolean =>
-    hasFailed(record) && (record.order! >= retryFrom || retrySteps.includes(parsePlace(place).name));
+    hasFailed(record) &&
+    !lost.has(place) &&
+    (record.order! >= retryFrom || retrySteps.includes(parsePlace(place).name));
   const all = [...journal.records].filter(isReset);
   for (let at = 0; at < all.length; at += RESET_AT_ONCE)
     await Promise.all(

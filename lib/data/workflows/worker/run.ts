@@ -23,7 +23,8 @@ import { Attempts, NestedStep } from './attempts.ts';
 import { awaitChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
-import type { Step } from './step.ts';
+import { Race } from './race.ts';
+import type { Step, Turn } from './step.ts';
 
 const MAX_EVENTS_OF_WAIT = 100;
 const NO_OPTIONS = {};
@@ -62,6 +63,16 @@ export class Run {
     this.id = execution.journal.id;
     this.#context = context;
     this.#execution = execution;
+    // The code may take it apart: `async ({ step, sleep }) => …`.
+    this.step = this.step.bind(this);
+    this.transaction = this.transaction.bind(this);
+    this.sleep = this.sleep.bind(this);
+    this.sleepUntil = this.sleepUntil.bind(this);
+    this.waitFor = this.waitFor.bind(this);
+    this.waitForAny = this.waitForAny.bind(this);
+    this.child = this.child.bind(this);
+    this.race = this.race.bind(this);
+    this.continueAsNew = this.continueAsNew.bind(this);
   }
 
   step(name: string, work: (given: never) => unknown, options: StepOptions = NO_OPTIONS): Promise<unknown> {
@@ -122,8 +133,19 @@ export class Run {
     );
   }
 
+  race(name: string, branches: unknown): Promise<unknown> {
+    const race = new Race(this.#execution, name, branches, this.#context.definition.hash);
+    return this.#begin(
+      'race',
+      name,
+      (record) => race.outcomeOf(record),
+      (step) => race.resume(step),
+    );
+  }
+
   continueAsNew(input: unknown): Promise<never> {
-    this.#execution.end({ kind: 'continued', input });
+    const execution = this.#execution;
+    if (execution.branches.current?.defeat === undefined) execution.end({ kind: 'continued', input });
     return new Promise(() => undefined);
   }
 
@@ -177,7 +199,7 @@ export class Run {
         ? undefined
         : shape(event, typed(definition.schemaOfReceived(event), valueOf(name, record)));
     };
-    return this.#begin('event', name, outcomeOf, (step) => {
+    const resume = (step: Step): void => {
       const stored = step.record;
       const startedMs = stored?.startedMs ?? execution.journal.nowMs;
       // A deployment may have added events or a timeout, or removed them.
@@ -190,18 +212,19 @@ export class Run {
         step,
         {
           onDue: () => execution.finish(step, { state: 'timedOut' }),
-          onMessage: (message) => this.#accept(step, message),
+          onMessage: (message) =>
+            execution.receive(step, message, (turn) => this.#accept(step, message, turn)),
         },
         isSame ? undefined : { state: 'waiting', startedMs, untilMs, events },
       );
-    });
+    };
+    return this.#begin('event', name, outcomeOf, resume, events);
   }
 
   /** An event that does not fit its schema fails the wait, in whose record it can still be seen. */
-  #accept(step: Step, { key, value: { event, value, isChecked } }: Entry<Message>): void {
+  #accept(step: Step, { key, value: { event, value, isChecked } }: Entry<Message>, turn: Turn): void {
     const execution = this.#execution;
     const schema = isChecked === true ? undefined : this.#context.definition.schemaOfReceived(event!);
-    const turn = execution.reserve(step);
     if (schema === undefined) {
       execution.finish(step, { state: 'done', event, value }, key, turn);
       return;
@@ -218,6 +241,7 @@ export class Run {
     name: string,
     outcomeOf: (record: StepRecord) => Result,
     resume: (step: Step) => void,
+    events?: readonly string[],
   ): Promise<Result> {
     if (kind !== 'step') checkName('the name of a step', name);
     // A replay skips the outer step, so the steps after it would be counted differently.
@@ -226,7 +250,7 @@ export class Run {
         new NestedStep(`the step ${JSON.stringify(name)} is inside another step: call it from the code`),
       );
     if (!this.#execution.isInTurn) this.#complain(name);
-    return this.#execution.begin(kind, name, outcomeOf, resume);
+    return this.#execution.begin(kind, name, outcomeOf, resume, events);
   }
 
   #complain(step: string): void {

@@ -4,6 +4,11 @@ import type { StepRecord } from '../layout.ts';
 export interface Step {
   readonly place: string;
   readonly name: string;
+  /** The branch of a race that has begun it. */
+  readonly branch: { readonly defeat: Promise<unknown> | undefined; add(place: string): void } | undefined;
+  /** For its record. */
+  readonly after: number;
+  readonly since: number | undefined;
   /** What is stored, or is about to be; undefined at first. */
   record: StepRecord | undefined;
   /** Its write that is under way. The next one follows it, so that a repeat of the first cannot undo the second. */
@@ -18,6 +23,12 @@ export interface Turn {
   readonly step: Step;
   /** Undefined until it is stored; null if the step has not ended after all. */
   record: StepRecord | null | undefined;
+  /** What to do once all earlier results have been handed over. */
+  whenFirst?: (() => void) | undefined;
+}
+
+export function hasLost({ branch }: Step): boolean {
+  return branch?.defeat !== undefined;
 }
 
 /**
@@ -33,8 +44,8 @@ export class ResultOrder {
     for (const { order = 0 } of stored) this.#highest = Math.max(this.#highest, order);
   }
 
-  get isEmpty(): boolean {
-    return this.#turns.length === 0;
+  get highest(): number {
+    return this.#highest;
   }
 
   /** Adds a stored result, or reserves the next order for a new one. */
@@ -53,8 +64,14 @@ export class ResultOrder {
 
   /** Removes and returns the next result, unless that is not stored yet. */
   next(): Turn | undefined {
+    return this.first?.record === undefined ? undefined : this.#turns.pop();
+  }
+
+  /** The turn that is next, also if its result is not stored yet. */
+  get first(): Turn | undefined {
     const turns = this.#turns;
-    while (turns.at(-1)?.record === null) turns.pop();
-    return turns.at(-1)?.record === undefined ? undefined : turns.pop();
+    for (let turn; (turn = turns.at(-1)) !== undefined; turns.pop())
+      if (turn.record === undefined || (turn.record !== null && !hasLost(turn.step))) return turn;
+    return undefined;
   }
 }

@@ -67,20 +67,21 @@ export class Waits {
     const endDue = (beforeMs: number): void => {
       while (due.length > 0 && due.at(-1)![0].record!.untilMs! < beforeMs) {
         const [step, { onDue }] = due.pop()!;
-        this.#remove(step);
+        this.remove(step);
         onDue!();
       }
     };
     for (const [step, { onMessage }, message] of received.sort((a, b) => a[2].revision - b[2].revision)) {
       endDue(message.value.sentMs);
-      this.#remove(step);
+      this.remove(step);
       onMessage!(message);
     }
     endDue(Infinity);
   }
 
-  #remove(step: Step): void {
-    this.#all.delete(step);
+  /** Returns whether the step was waiting. */
+  remove(step: Step): boolean {
     this.unsaved.delete(step);
+    return this.#all.delete(step);
   }
 }

@@ -6,6 +6,7 @@ import {
   signal as abortSignal,
   wholeNumber,
 } from '../../../util/check-options.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
 import { describeFailure } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
@@ -41,6 +42,7 @@ export async function workOnRuns(
   options: WorkflowWorkOptions,
 ): Promise<void> {
   checkOptions(options, RULES);
+  warnOfPlainRace(definition);
   const {
     concurrency = CONCURRENCY,
     leaseMs,
@@ -95,6 +97,17 @@ export async function workOnRuns(
   endAnnouncing();
   endWatching();
   if (failure !== undefined) throw failure.error;
+}
+
+/** Only the text of the code shows it: its arguments are mostly promises of the program's own functions. */
+function warnOfPlainRace({ code, label }: Definition): void {
+  const found = /\bPromise\.(?:race|any)(?=\()/.exec(String(code))?.[0];
+  if (found === undefined) return;
+  warnOnce(
+    'CORDWOOD_WORKFLOW_RACE',
+    `${label} uses ${found}. If that is between steps, use run.race, or a deployment can change the winner of a race ` +
+      'that has been decided. If it is within one step, it is safe: move it into a function of its own',
+  );
 }
 
 function warner(workflow: string): WorkerContext['onError'] {

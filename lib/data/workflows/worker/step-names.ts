@@ -1,0 +1,67 @@
+import { badArgument } from '../../../../protocol/errors.ts';
+import { placeOf, type StepKind } from '../layout.ts';
+import type { Step } from './step.ts';
+
+/**
+ * Gives the steps of one execution their places, and finds names that would not tell them apart.
+ *
+ * Steps with one name could only be known by the order in which they begin. If a deployment or a retry then skips the first
+ * item of a loop, the second gets the stored result of the first `pay`, and is never paid. Only waits for the same events
+ * may follow each other under one name: whatever the code, the second wait gets the second event.
+ */
+export class StepNames {
+  readonly #round: number;
+  readonly #counts = new Map<string, number>();
+  /** By name: the events of the last wait, and that wait unless it is over. */
+  readonly #waits = new Map<string, { readonly events: string; open: string | undefined }>();
+  /** The places that the losers of decided races have used, and whether that was in this very code. */
+  readonly #lost = new Map<string, boolean>();
+
+  constructor(round: number) {
+    this.#round = round;
+  }
+
+  /** Returns the place of a step that begins, and whether it could be taken for another one. */
+  next(kind: StepKind, name: string, events?: readonly string[]): [place: string, isAmbiguous: boolean] {
+    const counted = `${kind}/${name}`;
+    let count = this.#counts.get(counted) ?? 0;
+    let place = placeOf(this.#round, kind, count, name);
+    if (events !== undefined) while (this.#lost.has(place)) place = placeOf(this.#round, kind, ++count, name);
+    this.#counts.set(counted, count + 1);
+    if (events === undefined) return [place, count > 0];
+    const [last, wait] = [this.#waits.get(name), { events: events.toSorted().join('\n'), open: place }];
+    this.#waits.set(name, wait);
+    return [place, last !== undefined && (last.open !== undefined || last.events !== wait.events)];
+  }
+
+  /** Called when the code has got the result of a step, or no longer waits for it. */
+  close({ name, place }: Step): void {
+    const wait = this.#waits.get(name);
+    if (wait?.open === place) wait.open = undefined;
+  }
+
+  noteLost(place: string, isSameCode: boolean): void {
+    this.#lost.set(place, isSameCode);
+  }
+
+  isLost(place: string): boolean {
+    return this.#lost.has(place);
+  }
+
+  /** Whether this code has the name in a branch that is no longer called. Other code may have moved the step out of it. */
+  isUsedByLoser(place: string): boolean {
+    return this.#lost.get(place) === true;
+  }
+}
+
+export function ambiguousName(kind: StepKind, name: string): Error {
+  const shown = JSON.stringify(name);
+  const message =
+    kind === 'event'
+      ? `two waits have the name ${shown}, at the same time or for different events, so one could get the event of the ` +
+        'other. Wait in turn, or give each its own name. Instead of a Promise.race, use timeoutMs or run.race'
+      : `the name ${shown} is used twice, so one step could get the stored result of the other. Put the item or the ` +
+        `number of the turn into it, as in \`${name} \${item.id}\`. Before you retry this run, make sure that its first ` +
+        'such step keeps the old name: under a new one, it would run again';
+  return badArgument(new TypeError(message));
+}

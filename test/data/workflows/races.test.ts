@@ -1,0 +1,217 @@
+// Who wins a race, also after a deployment, and what becomes of the losers.
+import t, { type Test } from 'tap';
+import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { startTestNode } from '../../../lib/testing/test-node.ts';
+import { until } from '../../support/until.ts';
+import { aborted, DAY_MS, gate, parked, working } from './support/rig.ts';
+
+const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
+
+type Code = (run: WorkflowRun) => Promise<unknown>;
+let flows = 0;
+
+/** Takes a run with the first code as far as it goes, and resolves to its result under the second, which gets a replay too. */
+async function redeployed(t: Test, before: Code, after: Code): Promise<unknown> {
+  const name = `redeployed-${flows++}`;
+  const [old, next] = [before, after].map((code, version) =>
+    client.workflow(name, { version }, async (run) => {
+      const result = await code(run);
+      await run.waitFor('end');
+      return result;
+    }),
+  );
+  const { stop } = working(t, old!);
+  const id = await old!.start(null);
+  await clock.advance(DAY_MS);
+  await stop();
+  const { errors } = working(t, next!);
+  await next!.retry(id);
+  await clock.advance(DAY_MS);
+  await next!.send(id, 'end');
+  const result = await next!.result(id);
+  t.strictSame(errors, []);
+  return result;
+}
+
+/** A branch of steps. One whose name ends with a number sleeps for so many minutes. */
+async function chain(run: WorkflowRun, ...names: string[]): Promise<string> {
+  for (const name of names) {
+    const minutes = /\d+$/.exec(name)?.[0];
+    await (minutes ? run.sleep(name, Number(minutes) * 60_000) : run.step(name, () => name));
+  }
+  return names[0]!;
+}
+
+t.test('no deployment changes the winner of run.race', async (t) => {
+  const race =
+    (branches: Record<string, string[]>): Code =>
+    (run) =>
+      run.race(
+        'race',
+        Object.fromEntries(
+          Object.entries(branches).map(([name, steps]) => [name, () => chain(run, ...steps)]),
+        ),
+      );
+  const before = race({ a: ['a', 'a 1'], b: ['b', 'b 2'] });
+  const changes = {
+    'a longer winner': { a: ['a', 'a 1', 'added', 'added 30'], b: ['b', 'b 2'] },
+    'a shorter loser': { a: ['a', 'a 1'], b: ['b'] },
+    'a new branch': { c: ['c'], a: ['a', 'a 1'], b: ['b', 'b 2'] },
+    'no winner': { b: ['b'] },
+  };
+  for (const [what, branches] of Object.entries(changes))
+    t.strictSame(await redeployed(t, before, race(branches)), { name: 'a', value: 'a' }, what);
+  const moved: Code = async (run) => [
+    await race({ a: ['a', 'a 1'], b: ['b 2'] })(run),
+    await run.step('b', () => 'again'),
+  ];
+  t.strictSame(
+    await redeployed(t, before, moved),
+    [{ name: 'a', value: 'a' }, 'b'],
+    'a step that is moved out',
+  );
+  const plain: Code = (run) => Promise.race([chain(run, 'b', 'b 2'), chain(run, 'a', 'a 1')]);
+  t.match(await redeployed(t, plain, race({ b: ['b', 'b 2'], a: ['a', 'a 1'] })), { name: 'a' }, 'was plain');
+});
+
+t.test('added steps do not change the winner of a Promise.race or Promise.any', async (t) => {
+  const race =
+    (a: string[], b: string[], how: 'race' | 'any' = 'race'): Code =>
+    async (run) => {
+      const branches = [chain(run, ...b).then(() => 'b'), chain(run, ...a).then(() => 'a')];
+      const winner = await (how === 'race' ? Promise.race(branches) : Promise.any(branches));
+      return run.step(`follow ${winner}`, () => winner);
+    };
+  const a = ['a', 'a 1'];
+  const b = ['b', 'b 2'];
+  const changes = {
+    'before the winner': race(['added', ...a], b),
+    'within the winner': race(['a', 'added', 'a 1'], b),
+    'after the winner': race([...a, 'added', 'added 30', 'more'], b),
+    'with any': race([...a, 'added'], b, 'any'),
+    'to both': race([...a, 'added', 'more'], ['first', ...b]),
+    'instead of the end of the loser': race(a, ['b', 'added']),
+  };
+  for (const [what, after] of Object.entries(changes))
+    t.equal(await redeployed(t, race(a, b), after), 'a', what);
+});
+
+t.test('the losers are stopped', async (t) => {
+  const [began, deaf] = [gate(), gate()];
+  const reasons: unknown[] = [];
+  const child = client.workflow('rival', (run) => run.waitFor('never'));
+  const flow = client.workflow('losers', async (run) => {
+    const outer = run.step('outer', () => deaf.opened);
+    const late = (name: string) => (): Promise<unknown> => run.step(name, () => t.fail(`${name} has run`));
+    const { name } = await run.race('first', {
+      go: () => run.waitFor('go'),
+      step: () =>
+        run.step(
+          'hears',
+          ({ signal }) => (began.open(), aborted(signal).catch((why: unknown) => reasons.push(why))),
+        ),
+      deaf: () => run.step('deaf', () => deaf.opened).then(late('after a step')),
+      shared: () => outer.then(late('after an outer step')),
+      failing: () => run.step('fails', () => Promise.reject(new Error('no')), { backoffMs: DAY_MS }),
+      nested: () => run.race('inner', { sleep: () => run.sleep('nap', DAY_MS).then(late('after a sleep')) }),
+      child: () => run.child('child', child, null, { id: 'rival' }),
+      other: () => run.waitFor('other'),
+    });
+    deaf.open();
+    await run.sleep('replay', 2 * DAY_MS);
+    return [name, await run.waitFor('other')];
+  });
+  const { errors } = working(t, flow);
+  const id = await flow.start(null);
+  await began.opened;
+  await until('the child has started', async () => (await child.get('rival')) !== undefined);
+  await flow.send(id, 'go', 1);
+  await t.rejects(child.result('rival'), { code: 'RUN_CANCELLED' });
+  await flow.send(id, 'other', 2);
+  await clock.advance(3 * DAY_MS);
+  t.strictSame(await flow.result(id), ['go', 2]);
+  t.match([reasons, errors], [[{ code: 'ABORTED', message: /has won/ }], { length: 1 }]);
+  const { steps, events } = (await flow.inspect(id))!;
+  const abandoned = steps.filter(({ state }) => state === 'abandoned').map(({ name }) => name);
+  t.strictSame([abandoned.sort(), events], [['child', 'fails', 'nap', 'other'], []]);
+  t.match(
+    steps.find(({ kind }) => kind === 'race'),
+    { name: 'first', state: 'done', winner: 'go', value: 1 },
+  );
+});
+
+t.test('races in a loop lose no event, also if all have come before', async (t) => {
+  const sent = ['a', 'b', 'b', 'a', 'a', 'b'];
+  const flow = client.workflow('inbox', async (run) => {
+    const got: unknown[] = [];
+    for (const i of sent.keys()) {
+      const { value } = await run.race(`next ${i}`, { a: () => run.waitFor('a'), b: () => run.waitFor('b') });
+      got.push(value);
+      if (i % 2 === 1) await run.sleep(`replay ${i}`, DAY_MS);
+    }
+    return got;
+  });
+  const id = await flow.start(null);
+  for (const [i, event] of sent.entries()) await flow.send(id, event, i);
+  working(t, flow);
+  await clock.advance(4 * DAY_MS);
+  t.strictSame(await flow.result(id), [...sent.keys()]);
+});
+
+t.test('a branch that throws has won too, and a retry continues it', async (t) => {
+  let isBroken = true;
+  const flow = client.workflow('thrown', (run) =>
+    run.race('race', {
+      work: () =>
+        run.step('work', () => {
+          if (isBroken) throw new UnrecoverableError('declined');
+          return new URL('http://localhost/');
+        }),
+      late: () => run.sleep('deadline', DAY_MS),
+    }),
+  );
+  working(t, flow);
+  const id = await flow.start(null);
+  await t.rejects(flow.result(id), { code: 'RUN_FAILED', message: /step "work": declined/ });
+  isBroken = false;
+  await clock.advance(2 * DAY_MS);
+  await flow.retry(id);
+  t.strictSame(await flow.result(id), { name: 'work', value: 'http://localhost/' });
+});
+
+t.test('the child of a loser is cancelled although the worker has died after the decision', async (t) => {
+  const child = client.workflow('orphan');
+  const flow = client.workflow('died', async (run) => {
+    await run.race('race', { a: () => run.waitFor('a'), b: () => run.child('b', child, null, { id: 'b' }) });
+    await run.waitFor('never');
+  });
+  working(t, flow);
+  await flow.start(null, { id: '1' });
+  await parked(flow);
+  const decided = { state: 'done', startedMs: 0, order: 9, winner: 'a', lost: ['0/child/0/b'] };
+  await client.map('workflow:died').put('run/1\x1fstep/0/race/0/race', decided);
+  await flow.send('1', 'a');
+  await t.rejects(child.result('b'), { code: 'RUN_CANCELLED' });
+});
+
+t.test('mistakes with races fail the run', async (t) => {
+  const mistakes: [Code, RegExp][] = [
+    [(run) => run.race('race', { a: run.sleep('a', 1) } as never), /an object with 1 to 100 functions/],
+    [(run) => run.race('race', [() => 0] as never), /an object with/],
+    [(run) => run.race('race', {}), /an object with/],
+    [
+      async (run) => {
+        await run.race('race', { a: () => chain(run, 'a 1'), b: () => chain(run, 'b', 'b 9') });
+        await chain(run, 'replay 5', 'b');
+      },
+      /"b" is used twice/,
+    ],
+  ];
+  const flow = client.workflow('mistakes', (run, i: number) => mistakes[i]![0](run));
+  working(t, flow);
+  for (const [i, [, message]] of mistakes.entries()) {
+    const id = await flow.start(i);
+    await clock.advance(DAY_MS);
+    await t.rejects(flow.result(id), { code: 'RUN_FAILED', message });
+  }
+});
