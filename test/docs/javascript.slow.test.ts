@@ -9,6 +9,24 @@ import { Workplace } from './support/workplace.ts';
 /** Parts of programs: what stands around them in a whole one, and what that prints. They need a running cluster. */
 const FRAGMENTS = new Map([
   [
+    "docs/workflows.md: const { name, value } = await run.race('offer', {",
+    {
+      before: `
+        import { Client } from 'cordwood/client';
+        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });
+        const askForQuote = () => 70;
+        const offers = client.workflow('offers', async (run) => {`,
+      after: `
+          return [name, value];
+        });
+        const working = offers.work();
+        console.log(...(await offers.result(await offers.start())));
+        await client.close();
+        await working;`,
+      prints: ['quoted 70'],
+    },
+  ],
+  [
     "docs/cron.md: import { Client } from 'cordwood/client';",
     {
       before: '',
