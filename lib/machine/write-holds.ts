@@ -16,6 +16,8 @@ export interface Footprint {
   readonly isConditional?: boolean;
   /** Whether it only renews a lease, and so may overtake the writes of its client. Behind them, a short lease would end. */
   readonly isRenewal?: boolean;
+  /** The shortest TTL that it sets. It may be meant to keep an entry from expiring. */
+  readonly ttlMs?: number;
 }
 
 export const NO_FOOTPRINT: Footprint = { spans: [] };
@@ -44,6 +46,8 @@ export function footprintOfName(
 
 const MAX_HOLDS = 1024;
 const MAX_SPANS = 50_000;
+/** A slow transaction asks for each hold twice, so with this many claims it has lost in spite of one. */
+const INSISTENT_CLAIMS = 3;
 /** It follows every byte. */
 const HIGHEST = '\u0100';
 
@@ -51,6 +55,7 @@ interface Hold {
   /** Its place in the line. */
   readonly number: number;
   readonly untilMs: number;
+  readonly claims: number;
   readonly size: number;
   /** Sorted, and without overlaps. */
   readonly byPart: SpansByPart;
@@ -83,6 +88,14 @@ export class WriteHolds {
     return endMs;
   }
 
+  /** When the last hold ends whose transaction has lost in spite of it; 0 if there is none. */
+  get insistsUntilMs(): number {
+    let endMs = 0;
+    for (const { claims, untilMs } of this.#holds.values())
+      if (claims >= INSISTENT_CLAIMS) endMs = Math.max(endMs, untilMs);
+    return endMs;
+  }
+
   has(ticket: number): boolean {
     return this.#holds.has(ticket);
   }
@@ -106,7 +119,8 @@ export class WriteHolds {
     if (sizeOf(byPart) > room) byPart = sortedByPart(spans.flatMap((span) => [span, withItsMap(span)]));
     const size = sizeOf(byPart);
     if (size > room) return;
-    this.#holds.set(ticket, { number: old?.number ?? ++this.newest, untilMs, size, byPart });
+    const claims = (old?.claims ?? 0) + 1;
+    this.#holds.set(ticket, { number: old?.number ?? ++this.newest, untilMs, claims, size, byPart });
     this.#spans += size - (old?.size ?? 0);
     this.version++;
   }

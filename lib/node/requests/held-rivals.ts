@@ -8,8 +8,10 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 
-/** A write waits this long at most, unless it meets a longer hold itself. It may be one that keeps an entry from expiring. */
+/** A write waits this long at most, unless it meets a longer hold itself, or that was not enough for a transaction. */
 const MAX_WAIT_MS = 2000;
+/** Even then, one that may keep an entry from expiring waits only for this share of its TTL. */
+const SHARE_OF_TTL = 1 / 3;
 /** A hold may end this much later than it said when a write met it, because a slow transaction asks for it twice. */
 const SLACK_MS = 250;
 /** Beyond this, all writes go on, and the transaction has to try again. */
@@ -82,7 +84,7 @@ export class HeldRivals {
       if (at > from) this.#passOn(bytes, from, at, sink);
       from = next;
       const frame = copyOf(bytes, at, next);
-      const dueMs = loop.now + Math.max(MAX_WAIT_MS, blockedMs + SLACK_MS);
+      const dueMs = loop.now + Math.max(MAX_WAIT_MS, blockedMs + SLACK_MS, this.#insistedMs(footprint));
       this.#keep({ frame, recipient: recipientOf(sink), sender, footprint, newestHold, dueMs });
       this.#bytes += frame.length + OVERHEAD_BYTES;
     }
@@ -152,6 +154,12 @@ export class HeldRivals {
   #blockedMs(footprint: Footprint, newestHold: number): number {
     const untilMs = this.#deps.state.holds.blockedUntilMs(footprint, newestHold);
     return untilMs === 0 ? 0 : Math.max(1, untilMs - this.#clusterMs);
+  }
+
+  /** Returns for how long a write may wait behind others of its sender. Going on takes those along, and spoils an attempt. */
+  #insistedMs({ ttlMs = Infinity }: Footprint): number {
+    const leftMs = this.#deps.state.holds.insistsUntilMs - this.#clusterMs;
+    return Math.min(leftMs + SLACK_MS, SHARE_OF_TTL * ttlMs);
   }
 
   /** Whether an earlier write of the sender waits. Renewals overtake those, as does the commit for which the others wait. */

@@ -12,6 +12,7 @@ async function attemptsOf(
   client: Client,
   tookMs: number,
   read: (tx: Transaction) => Promise<unknown>,
+  maxAttempts = 10,
 ): Promise<number> {
   let attempts = 0;
   const work = async (tx: Transaction): Promise<void> => {
@@ -20,7 +21,7 @@ async function attemptsOf(
     await bank.sleep(tookMs);
     tx.counter('done').add();
   };
-  await bank.done(client.transaction(work, { maxAttempts: 10 }));
+  await bank.done(client.transaction(work, { maxAttempts }));
   return attempts;
 }
 
@@ -96,4 +97,28 @@ t.test('a transaction does not starve beside timers, and they catch up', async (
   t.equal(await bank.done(client.map('leases').count()), 0);
   const hashes = bank.simulation.nodes.map(({ raft }) => (raft!.replica as ReplicatedState).hash());
   t.equal(new Set(hashes).size, 1);
+});
+
+t.test('a slow transaction does not starve beside a client that writes other keys, too', async (t) => {
+  const bank = await new Bank().open();
+  const [client, rival] = [
+    bank.simulation.client({ timeoutMs: 5000 }),
+    bank.simulation.client({ timeoutMs: 5000 }),
+  ];
+  const read = (tx: Transaction): Promise<number> => tx.counter('hot').get();
+  const beside = (write: () => Promise<unknown>): void =>
+    bank.write(() => Promise.all([rival.counter('hot').add(), write(), bank.sleep(200)]));
+  beside(() => rival.map('cache').put('page', 1, { ttlMs: 60_000 }));
+  t.equal(await attemptsOf(bank, client, 3000, read), 3);
+  await bank.stop();
+
+  let longestMs = 0;
+  beside(async () => {
+    const { nowMs } = bank.simulation;
+    await rival.map('services').put('web', 1, { ttlMs: 3000 });
+    longestMs = Math.max(longestMs, bank.simulation.nowMs - nowMs);
+  });
+  await attemptsOf(bank, client, 3000, read, 3).catch(String);
+  await bank.stop();
+  t.ok(longestMs < 2200, 'but an entry is renewed in time');
 });

@@ -113,4 +113,54 @@ const reports: Workload = {
   },
 };
 
-export const workloads: readonly Workload[] = [shop, reports];
+/** An inbox in a map: takers race for its first entry, beside entries that expire. Each lasting one is taken once. */
+const inbox: Workload = {
+  name: 'transactions: rivals for the first entry',
+  since: '0.2.0',
+  create() {
+    const added = new Set<string>();
+    const take = async (tx: Transaction): Promise<void> => {
+      await tx.map('notices').count();
+      for await (const { key } of tx.map('inbox').list('', { limit: 1 })) {
+        tx.map('inbox').delete(key);
+        tx.stack('taken').push(key);
+      }
+    };
+    return {
+      async main(program) {
+        const [client, rival] = [await program.connect(), await program.connect()];
+        // A node without transactions would remember its refusal under the key.
+        await program.insist(() => client.transaction((tx) => tx.map('inbox').delete('none')));
+        const add = async (): Promise<void> => {
+          const key = program.unique();
+          const put = (tx: Transaction): void => {
+            tx.map('inbox').put(key, 1);
+            tx.map('notices').put(key, 1, { ttlMs: 200 });
+          };
+          await program.insist(() => client.transaction(put, { idempotencyKey: key }));
+          added.add(key);
+        };
+        const takeWith = async (taker: typeof client): Promise<void> => {
+          await program.insist(() => taker.transaction(take));
+          program.progress();
+        };
+        await program.repeat(
+          add,
+          () => takeWith(client),
+          () => takeWith(rival),
+        );
+      },
+      async verify(program) {
+        const client = await program.connect();
+        const keys = await client.stack<string>('taken').popMany(100_000);
+        for await (const { key } of client.map('inbox').list()) keys.push(key);
+        assert.equal(new Set(keys).size, keys.length, 'an entry was taken twice');
+        for (const key of keys) added.delete(key);
+        assert.deepEqual([...added], [], 'entries are lost');
+        await Promise.all([client.map('inbox').clear(), client.map('notices').clear(), client.drop('taken')]);
+      },
+    };
+  },
+};
+
+export const workloads: readonly Workload[] = [shop, reports, inbox];

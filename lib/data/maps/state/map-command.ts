@@ -115,7 +115,9 @@ export class MapCommand {
   /** See `FOOTPRINT`. */
   footprint(part: object, bytes: Uint8Array, start: number, end: number): Footprint {
     const spans: KeySpan[] = [];
-    const addKey = (): void => {
+    let ttlMs = Infinity;
+    const addKey = (isPut: boolean): void => {
+      if (isPut && this.ttl.isGiven) ttlMs = Math.min(ttlMs, this.ttl.number);
       const key = this.key.bytes.toString('latin1', TIME_BYTES, this.key.end);
       spans.push({ part, from: key, to: key });
     };
@@ -125,7 +127,7 @@ export class MapCommand {
     if (op === MapOp.transact) {
       if (this.putBytes(bytes) >= 0) this.eachStep(bytes, this.steps, addKey);
     } else if (op === MapOp.put || op === MapOp.delete || op === MapOp.expect) {
-      if (this.completeKey(this.keyInMap)) addKey();
+      if (this.completeKey(this.keyInMap)) addKey(op === MapOp.put);
     } else if (this.completeKey(this.prefix)) {
       const { from, before } = isCondition ? rangeUpToLast(this.key, this.reader) : rangeOf(this.key, null);
       spans.push({
@@ -134,7 +136,7 @@ export class MapCommand {
         to: Buffer.from(before!).toString('latin1'),
       });
     }
-    return { spans };
+    return { spans, ttlMs };
   }
 }
 

@@ -146,7 +146,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
     if (this.#reader.command(bytes, start, end) < 0) return { spans: [] };
     return {
-      spans: this.#spansOf(bytes, boundsOf(bytes, this.#changes) ?? []),
+      ...this.#footprintOf(bytes, boundsOf(bytes, this.#changes) ?? []),
       ticket: this.#ticket.number,
       isConditional: arrayLength(bytes, this.#conditions.start, this.#conditions.end) > 0,
     };
@@ -235,15 +235,17 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     return Status.ok;
   }
 
-  #spansOf(bytes: Uint8Array, bounds: Bounds): KeySpan[] {
+  #footprintOf(bytes: Uint8Array, bounds: Bounds): Footprint {
     const spans: KeySpan[] = [];
+    let ttlMs = Infinity;
     for (let i = 0; i < bounds.length; i += 2) {
       const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
       if (owner?.dryRun === undefined) continue;
-      for (const span of ask(owner, FOOTPRINT, bytes, bounds[i]!, bounds[i + 1]!)?.spans ?? [])
-        spans.push(span);
+      const step = ask(owner, FOOTPRINT, bytes, bounds[i]!, bounds[i + 1]!);
+      for (const span of step?.spans ?? []) spans.push(span);
+      ttlMs = Math.min(ttlMs, step?.ttlMs ?? Infinity);
     }
-    return spans;
+    return { spans, ttlMs };
   }
 
   /** Like `#try`, but respects reservations, and makes one if a transaction with a ticket has read stale data. */
@@ -285,8 +287,8 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   /** Keeps what the commit has read from changing. Its condition at `staleAt` has failed. */
   #hold(bytes: Uint8Array, reads: Bounds, staleAt: number, timeMs: number): void {
     const [ticket, holdMs] = [this.#ticket.number, this.#holdMs.number];
-    const stale = this.#spansOf(bytes, reads.slice(staleAt, staleAt + 2));
-    this.#holds?.claim(ticket, this.#spansOf(bytes, reads), timeMs + holdMs, stale);
+    const stale = this.#footprintOf(bytes, reads.slice(staleAt, staleAt + 2)).spans;
+    this.#holds?.claim(ticket, this.#footprintOf(bytes, reads).spans, timeMs + holdMs, stale);
     const dues = new Map<string, number>();
     for (let i = 0; this.#holdsTimers.number === 1 && i < reads.length; i += 2) {
       const owner = this.#siblings.ownerOf(bytes, reads[i]!, reads[i + 1]!);
