@@ -145,7 +145,10 @@ t.test('races in a loop lose no event, also if all have come before', async (t) 
   const flow = client.workflow('inbox', async (run) => {
     const got: unknown[] = [];
     for (const i of sent.keys()) {
-      const { value } = await run.race(`next ${i}`, { a: () => run.waitFor('a'), b: () => run.waitFor('b') });
+      const { value } = await run.race(`next ${i}`, {
+        a: () => run.waitFor('a'),
+        b: () => run.race(`inner ${i}`, { b: () => run.waitFor('b') }).then((inner) => inner.value),
+      });
       got.push(value);
       if (i % 2 === 1) await run.sleep(`replay ${i}`, DAY_MS);
     }

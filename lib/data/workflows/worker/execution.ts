@@ -68,6 +68,8 @@ export class Execution {
   #latest: string | undefined;
   /** For each attempt that is running, what aborts its signal. */
   readonly #running = new Map<(reason: unknown) => void, Step>();
+  /** The waits in races that have found an event, and have not taken it yet. */
+  readonly #offered = new Map<Step, { turn: Turn; event: Entry<Message>; store: (turn: Turn) => void }>();
   /** Requests that are under way. */
   #requests = 0;
   /** Set once no more results are handed over, and no more steps begin. */
@@ -206,7 +208,12 @@ export class Execution {
     branch.lose(winnerStored);
     for (const step of branch.steps) {
       this.#names.close(step);
-      if (this.#waits.remove(step)) this.#abandon(step);
+      const offer = this.#offered.get(step);
+      if (offer !== undefined) {
+        this.settle(offer.turn, null);
+        this.#inbox.putBack(offer.event);
+      }
+      if (this.#offered.delete(step) || this.#waits.remove(step)) this.#abandon(step);
     }
     this.#waits.noteNews();
     const reason = new CordwoodError('ABORTED', 'another branch has won the race');
@@ -242,17 +249,7 @@ export class Execution {
   receive(step: Step, event: Entry<Message>, store: (turn: Turn) => void): void {
     const turn = this.reserve(step);
     if (step.branch === undefined) store(turn);
-    else
-      turn.whenFirst = () => {
-        if (!hasLost(step)) {
-          store(turn);
-          return;
-        }
-        this.settle(turn, null);
-        this.#inbox.putBack(event);
-        this.#waits.noteNews();
-        this.#abandon(step);
-      };
+    else this.#offered.set(step, { turn, event, store });
   }
 
   /** Lets a step wait. `record` replaces the one that it has. */
@@ -273,6 +270,14 @@ export class Execution {
   /** Reserves the next place in the order of results. The caller must `settle` it. */
   reserve(step: Step): Turn {
     return this.#results.add(step);
+  }
+
+  /**
+   * Reserves a place ahead of all other results, for a race that the last one has decided. In a race around that one, they
+   * could otherwise overtake a branch that has taken its event.
+   */
+  reserveFirst(step: Step): Turn {
+    return this.#results.add(step, undefined, this.#lastOrder);
   }
 
   /** Says what has become of a reserved place. */
@@ -446,14 +451,7 @@ export class Execution {
       this.#windDown(this.#ending);
       return;
     }
-    const { first } = this.#results;
-    if (first?.whenFirst !== undefined) {
-      const { whenFirst } = first;
-      first.whenFirst = undefined;
-      this.#planTurn();
-      whenFirst();
-      return;
-    }
+    this.#takeOffer();
     const isBusy = this.#requests + this.#running.size > 0;
     // The code may be awaiting something that is no step.
     if (!isBusy && waits.isEmpty && !this.#isLeaving) return;
@@ -470,6 +468,14 @@ export class Execution {
     else this.#heldSince ??= this.journal.store.calls.runtime.now();
     if (waits.wantsMessages) this.#inbox.follow(this.#onNews, (error) => this.#break(error));
     this.#setTimer(holdMs, this.#requests + this.#running.size === 0);
+  }
+
+  #takeOffer(): void {
+    const step = this.#results.first?.step;
+    const offer = step && this.#offered.get(step);
+    if (offer === undefined) return;
+    this.#offered.delete(step!);
+    offer.store(offer.turn);
   }
 
   /** Returns for how long a run that only waits may keep its job; null if it is to be parked. */

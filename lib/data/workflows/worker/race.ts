@@ -64,7 +64,8 @@ export class Race {
             return;
           }
           step.record = { state: 'waiting', startedMs, after: step.after };
-          execution.finish(step, { state: 'done', winner, lost, code: this.#code, ...storable(outcome) });
+          const fields = { state: 'done', winner, lost, code: this.#code, ...storable(outcome) } as const;
+          execution.finish(step, fields, undefined, execution.reserveFirst(step));
           for (const loser of losers) execution.stopBranch(loser, step.saving!);
         });
   }

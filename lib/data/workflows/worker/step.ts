@@ -23,8 +23,6 @@ export interface Turn {
   readonly step: Step;
   /** Undefined until it is stored; null if the step has not ended after all. */
   record: StepRecord | null | undefined;
-  /** What to do once all earlier results have been handed over. */
-  whenFirst?: (() => void) | undefined;
 }
 
 export function hasLost({ branch }: Step): boolean {
@@ -49,9 +47,9 @@ export class ResultOrder {
   }
 
   /** Adds a stored result, or reserves the next order for a new one. */
-  add(step: Step, record?: StepRecord): Turn {
+  add(step: Step, record?: StepRecord, order: number = record?.order ?? ++this.#highest): Turn {
     const turns = this.#turns;
-    const turn = { order: record?.order ?? ++this.#highest, step, record };
+    const turn = { order, step, record };
     let low = 0;
     for (let high = turns.length; low < high;) {
       const middle = (low + high) >> 1;
