@@ -64,11 +64,6 @@ export function requestOf(
     if (field.isOptional !== true) throw malformed(`${label(field)} is missing`);
     if (field.fallback !== undefined) fields[field.name] = field.fallback;
   }
-  const { needsOneOf } = operation;
-  if (needsOneOf?.every((name) => (fields[name] ?? null) === null) === true) {
-    const needed = operation.takes.filter(({ name }) => needsOneOf.includes(name));
-    throw malformed(`${needed.map(label).join(' or ')} is missing`);
-  }
   return { operation, fields, view };
 }
 

@@ -89,8 +89,6 @@ export interface Declaration extends View {
   /** What the result holds that exists nowhere else, so that an API must not lose it. */
   readonly removes?: 'value' | 'job' | undefined;
 
-  /** Optional fields of which a request must have at least one. */
-  readonly needsOneOf?: readonly string[] | undefined;
   /** Other operations of the table that serve a request with certain fields, such as `popMany` for a `count`. */
   readonly variants?: Readonly<Record<string, (fields: Fields) => boolean>> | undefined;
   /** Further operations of the table that clients send for this one. A permission includes them, and the `variants`. */

@@ -73,7 +73,6 @@ const key = text('key', { max: MAX_MAP_KEY_BYTES, help: 'the key' });
 const ifRevision = optional(
   integer('ifRevision', {
     help: 'only if the entry still has this revision; 0: only if there is no such key',
-    ifNull: 'must be a revision, or 0 if there must be no such key',
   }),
 );
 const ttlMs = optional(time('ttlMs', { min: 1, max: MAX_TTL_MS, help: 'the entry expires after this time' }));

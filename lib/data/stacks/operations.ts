@@ -154,7 +154,6 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
     expect: read([name, optional(size), optional(values({ max: MAX_PEEKED_VALUES }))], {
       summary: 'check that a stack has this size, and these values on top, top first',
       inTransactions: true,
-      needsOneOf: ['size', 'values'],
     }),
     size: read([name], {
       summary: 'print the number of values on a stack',

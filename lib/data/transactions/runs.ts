@@ -1,6 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import type { Field } from '../../../protocol/operations/fields.ts';
 import type { Fields, Operation, Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
 import { decodePlain } from '../../machine/shared/answer-value.ts';
@@ -8,6 +9,7 @@ import { AS_OBJECTS, eachElement } from '../../machine/shared/operation-codec.ts
 import { definedTables } from '../../operations/data-type.ts';
 import { malformed, requestOf } from '../../operations/operation-request.ts';
 import { resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
+import { warnOnce } from '../../util/warn-once.ts';
 import { hashOf, isRepeat, nonceOf, type Origin, targetsOf } from './client/origin.ts';
 import { assertWhole, hasNewSteps, nameOfStep, readRefusal, Step, writeSteps } from './client/steps.ts';
 import { ORIGIN_LEVEL, TransactionOp, Transactions } from './operations.ts';
@@ -98,5 +100,21 @@ function stepOf(named: Operation, members: Fields): Step {
     'http',
     ({ name, json }) => `"${json ?? name}" of ${nameOfStep(named)}`,
   );
+  warnIfUnchecked(named, fields);
   return new Step(request.operation, request.fields);
+}
+
+/** Many languages write an absent field as null, so such a step is accepted. But its sender may rely on a check. */
+function warnIfUnchecked(operation: Operation, fields: Fields): void {
+  const isChecked = ({ name }: Field): boolean => name !== 'name' && (fields[name] ?? null) !== null;
+  if (operation.right === 'read' && !operation.takes.some(isChecked))
+    warnOnce(
+      'CORDWOOD_EMPTY_CONDITION',
+      `a transaction has the condition ${nameOfStep(operation)} with only a name, which always holds. Say what it expects`,
+    );
+  if (fields['ifRevision'] === null)
+    warnOnce(
+      'CORDWOOD_NULL_REVISION',
+      'ifRevision is null in a change of a transaction, which is no condition. To check the key, add the condition maps.expect',
+    );
 }

@@ -47,11 +47,6 @@ t.test('what cannot take part is refused by name', async (t) => {
     [{ op: 'maps.put', name: 'm', key: 'k', value: 1, ifRevision: 0 }, /as conditions of their own/],
     [{ op: 'stacks.pop', name: 'log', waitMs: 5 }, /no "waitMs"/],
     [{ op: 'maps.clearAtOnce', name: 'm', prefix: null }, /"prefix" of maps.clearAtOnce must be a string/],
-    [
-      { op: 'maps.put', name: 'm', key: 'k', value: 1, ifRevision: null },
-      /"ifRevision" .* must be a revision/,
-    ],
-    [{ op: 'maps.delete', name: 'm', key: 'k', ifRevision: null }, /"ifRevision" .* must be a revision/],
   ];
   for (const [change, message] of wrong) {
     const reply = await post({ changes: [change] });
@@ -60,11 +55,20 @@ t.test('what cannot take part is refused by name', async (t) => {
   }
 });
 
-t.test('a condition that checks nothing is refused', async (t) => {
+t.test('a step that checks nothing is accepted, as in 0.2.0, with a warning', async (t) => {
+  const codes: unknown[] = [];
+  t.capture(process, 'emitWarning', (_: unknown, { code }: { code: string }) => codes.push(code));
   for (const fields of [{}, { size: null }]) {
-    const reply = await post({ conditions: [{ op: 'stacks.expect', name: 'log', ...fields }], changes: [] });
-    t.match(errorOf(reply), { code: 'MALFORMED', message: /"size" .* or "values" .* is missing/ });
+    const reply = await post({
+      conditions: [{ op: 'stacks.expect', name: 'log', ...fields }],
+      changes: [{ op: 'maps.put', name: 'nulls', key: 'k', value: 1, ifRevision: null }],
+    });
+    t.equal(reply.status, 200);
   }
+  t.strictSame(codes, ['CORDWOOD_EMPTY_CONDITION', 'CORDWOOD_NULL_REVISION']);
+});
+
+t.test('the routes of maps refuse null in place of a condition or a prefix', async (t) => {
   const change = { map: 'm', key: 'k', value: 1 };
   for (const [method, path, body] of [
     ['PUT', '/v1/maps/m/k', { value: 1, ifRevision: null }],
