@@ -2,12 +2,15 @@
 groups:
   - name: cordwood
     rules:
-      # One of several clusters is missed for as long as its targets are down, and for an hour if it has none left.
+      # One of several clusters is missed for a day, since pods that cannot be scheduled are no targets, and for up to a
+      # week while its targets are down. These are known by their address, by their pod, or because their job has no other.
       - alert: CordwoodNoMetrics
         expr: >-
           absent(cordwood_info) or (
-            group by (job, namespace) (last_over_time(cordwood_info[1h]))
+            group by (job, namespace) (last_over_time(cordwood_info[1d]))
             or group by (job, namespace) (up == 0 and on (job, instance) last_over_time(cordwood_info[7d]))
+            or group by (job, namespace) (up == 0 and on (job, namespace, pod) last_over_time(cordwood_info[7d]))
+            or max by (job, namespace) (up) == 0 and on (job, namespace) last_over_time(cordwood_info[7d])
           ) and on () cordwood_info unless on (job, namespace) cordwood_info
         for: 2m
         labels: { severity: critical }
@@ -175,8 +178,8 @@ groups:
       # A replaced pod has a new address, and a node that starts counts old failures again. So the three parts are:
       # 1. The cluster's total has grown, whichever node reported it 15 minutes ago. If none did, it differs from the
       #    last one before that: a queue that was dropped counts from 0 again.
-      # 2. For BullMQ, of which each node has a count of its own: it has grown on a node that has led, and has not
-      #    restarted. Others may only be catching up.
+      # 2. For BullMQ, of which each node has a count of its own: it has grown on a node while that led, and has not
+      #    restarted. At other times, a node may only be catching up.
       # 3. A queue is new, and has failures. If Prometheus itself is new, only failed jobs that are still there count.
       - alert: CordwoodJobsFailed
         expr: >-
@@ -193,9 +196,9 @@ groups:
             != max by (job, namespace, exported_namespace, type, queue)
               (last_over_time(cordwood_queue_failed_total[1d] offset 15m))
           ) or max by (job, namespace, exported_namespace, type, queue) (
-            increase(cordwood_queue_failed_total{type="bullmq"}[15m]) > 0
+            delta((cordwood_queue_failed_total{type="bullmq"}
+              and on (job, instance) cordwood_role{role="leader"} == 1)[15m:15s]) > 0
             and resets(cordwood_queue_failed_total{type="bullmq"}[15m]) == 0
-            and on (job, instance) max_over_time(cordwood_role{role="leader"}[15m]) == 1
           ) or max by (job, namespace, exported_namespace, type, queue) (
             (cordwood_queue_failed_total > 0 and on (job, instance) (cordwood_role{role="leader"} == 1
               or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)

@@ -1,5 +1,6 @@
 // Each shipped rule, with histories in which it fires and in which it must not. No other rule may fire in any of them.
-import { readFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { parse } from 'yaml';
@@ -199,6 +200,18 @@ const CASES: Readonly<Record<string, Cases>> = {
         shop({ failed_total: from(25, 5, 2) }, 'bullmq'),
         shop({ failed_total: 5 }, 'bullmq'),
       ),
+      'BullMQ on a new pod that replays its log, and then leads': [
+        {
+          instance: 'a',
+          metrics: { [LEADS]: 1, info: 1, ...shop({ failed_total: 7 }, 'bullmq') },
+          until: 24,
+        },
+        {
+          instance: 'b',
+          metrics: { [LEADS]: from(25, 1), info: 1, ...shop({ failed_total: from(21, 7, 2) }, 'bullmq') },
+          from: 20,
+        },
+      ],
       'BullMQ after a restart': cluster(shop({ failed_total: from(25, 2, 5) }, 'bullmq')),
       'BullMQ with new addresses': replaced(
         cluster(shop({ failed_total: 2 }, 'bullmq')),
@@ -294,4 +307,43 @@ t.test('exactly the expected alerts fire', { skip }, async (t) => {
     }),
   );
   t.equal(faultsOf(testDir(t), trials, true), '');
+});
+
+t.test('a cluster whose new pods never answer is still missed after days', { skip }, async (t) => {
+  const hourly = (name: string, labels: string, values: string): object => ({
+    series: `${name}{${labels}}`,
+    values,
+  });
+  const lost = (job: string, before: string, after?: string): object[] => [
+    hourly('cordwood_info', `job="${job}",instance="old"${before}`, '1 stale'),
+    ...(after === undefined ? [] : [hourly('up', `job="${job}",instance="new"${after}`, '_ 0x50')]),
+  ];
+  const series = [
+    hourly('cordwood_info', 'job="well",instance="a"', '1x50'),
+    ...lost('plain', '', ''),
+    ...lost('deployment', ',pod="app-x"', ',pod="app-y"'),
+    ...lost('shared', ',pod="cordwood-1"', ',pod="cordwood-1"'),
+    ...lost('unscheduled', ''),
+    // This cluster was removed, and another app of its job is down.
+    ...lost('removed', ',pod="cordwood-1"', ',pod="shop"'),
+    ...['shared', 'removed'].map((job) => hourly('up', `job="${job}",instance="blog",pod="blog"`, '1x50')),
+  ];
+  const missed = (time: string, jobs: string[]): object => ({
+    expr: 'group by (job) (ALERTS{alertname="CordwoodNoMetrics",alertstate="firing"})',
+    eval_time: time,
+    exp_samples: jobs.map((job) => ({ labels: `{job="${job}"}`, value: 1 })),
+  });
+  const down = ['plain', 'deployment', 'shared'];
+  const checks = [missed('5h', [...down, 'unscheduled', 'removed']), missed('48h', down)];
+  const file = path.join(testDir(t), 'days.json');
+  writeFileSync(
+    file,
+    JSON.stringify({
+      rule_files: [path.join(root, 'deploy/alerts.yaml')],
+      evaluation_interval: '1h',
+      tests: [{ interval: '1h', input_series: series, promql_expr_test: checks }],
+    }),
+  );
+  const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
+  t.equal(status === 0 ? '' : stdout + stderr, '');
 });

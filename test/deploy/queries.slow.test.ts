@@ -17,6 +17,7 @@ import {
   perSecond,
   queue,
   replaced,
+  staging,
   type Target,
   withoutPromtool as skip,
 } from './support/promtool.ts';
@@ -141,28 +142,36 @@ function checkOf({ expr, legendFormat }: { expr: string; legendFormat: string },
   return { expr: `round(sum by (${labels.join()}) (${query}), 0.01)`, expected: Object.fromEntries(samples) };
 }
 
-t.test('the dashboard, after a rolling restart and beside a node that is cut off', { skip }, async (t) => {
-  t.strictSame(
-    panels.map(({ title, targets }) => [title, targets.length]),
-    Object.entries(SHOWN).map(([title, queries]) => [title, queries.length]),
-  );
-  const histories = [
-    cluster({ ...work(1), ...ofNode(1) }, { ...work(9), leader_id: 3 }),
-    cluster({ ...work(0), ...ofNode(0) }),
-  ];
-  const trials = histories.flatMap((targets, i) => {
-    const checks = panels.flatMap((panel) =>
-      panel.targets.map((target, at) => checkOf(target, SHOWN[panel.title]![at]![i]!)),
+t.test(
+  'the dashboard, after a rolling restart, beside a node that is cut off and another cluster',
+  { skip },
+  async (t) => {
+    t.strictSame(
+      panels.map(({ title, targets }) => [title, targets.length]),
+      Object.entries(SHOWN).map(([title, queries]) => [title, queries.length]),
     );
-    return LAYOUTS.map((layout) => ({
-      name: i === 0 ? 'troubled' : 'idle',
-      layout,
-      targets: replaced(targets, 20),
-      checks,
-    }));
-  });
-  t.equal(faultsOf(testDir(t), trials, false), '');
-});
+    const histories = [
+      cluster({ ...work(1), ...ofNode(1) }, { ...work(9), leader_id: 3 }),
+      cluster({ ...work(0), ...ofNode(0) }),
+    ];
+    const trials = histories.flatMap((targets, i) => {
+      const checks = panels.flatMap((panel) =>
+        panel.targets.map((target, at) => checkOf(target, SHOWN[panel.title]![at]![i]!)),
+      );
+      return LAYOUTS.map((layout) => ({
+        name: i === 0 ? 'troubled' : 'idle',
+        layout,
+        // Another cluster has the same job wherever Prometheus can tell the two apart.
+        targets: [
+          ...replaced(targets, 20),
+          ...(layout === 'plain' ? [] : staging(cluster({ ...work(50), ...ofNode(1) }))),
+        ],
+        checks,
+      }));
+    });
+    t.equal(faultsOf(testDir(t), trials, false), '');
+  },
+);
 
 t.test('the dashboard shows queues and namespaces while the leader is not scraped', { skip }, async (t) => {
   const checks = panels.flatMap(({ title, targets }) =>
@@ -200,5 +209,13 @@ t.test("the manual's query for autoscalers", { skip }, async (t) => {
       checks: [{ expr: queries[0]!, expected: { '{}': jobs } }],
     })),
   );
+  const ofOne = queries[0]!.replace('cordwood_role{', 'cordwood_role{job="$job", namespace="$kubernetes", ');
+  for (const layout of ['kubernetes', 'honored'] as const)
+    trials.push({
+      name: 'during an election beside another cluster',
+      layout,
+      targets: [...cluster({ ...two, [LEADS]: 0 }), ...staging(cluster(queue('default', { waiting: 900 })))],
+      checks: [{ expr: ofOne, expected: { '{}': 2 } }],
+    });
   t.equal(faultsOf(testDir(t), trials, false), '');
 });

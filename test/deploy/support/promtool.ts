@@ -47,14 +47,21 @@ export interface Trial {
 export function faultsOf(directory: string, trials: readonly Trial[], rules: boolean): string {
   // Each database takes promtool a tenth of a second. Trials that select their job share one, as clusters share a Prometheus.
   const shares = ({ checks }: Trial): boolean => checks.every(({ expr }) => expr.includes('$job'));
-  const groups = [trials.filter(shares), ...trials.filter((trial) => !shares(trial)).map((trial) => [trial])];
+  // It lets a query load only 10,000 samples.
+  const sharing = trials.filter(shares);
+  const parts = Array.from({ length: Math.ceil(sharing.length / 20) }, (_, i) =>
+    sharing.slice(20 * i, 20 * i + 20),
+  );
+  const groups = [...parts, ...trials.filter((trial) => !shares(trial)).map((trial) => [trial])];
   const tests = groups.map((group) => ({
     name: group.length === 1 ? jobOf(group[0]!) : 'together',
     interval: '1m',
     input_series: group.flatMap((trial) => trial.targets.flatMap((target) => seriesOf(target, trial))),
     promql_expr_test: group.flatMap((trial) =>
       trial.checks.map(({ expr, expected }) => ({
-        expr: expr.replaceAll('$job', jobOf(trial)),
+        expr: expr
+          .replaceAll('$job', jobOf(trial))
+          .replaceAll('$kubernetes', trial.layout === 'plain' ? '' : 'default'),
         eval_time: `${NOW}m`,
         exp_samples: Object.entries(expected).map(([labels, value]) => ({ labels, value })),
       })),
