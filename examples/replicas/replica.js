@@ -10,6 +10,7 @@ const logger = { debug() {}, info: log, warn: log, error: log };
 const node = await RaftNode.start({
   autopilot: true,
   ...where,
+  clusterName: process.env.CLUSTER_NAME ?? 'replicas', // another one for each stage
   dataDir: DATA_DIR,
   peerListen: PEER_LISTEN,
   logger,

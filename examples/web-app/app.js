@@ -13,7 +13,14 @@ async function connect(options) {
   // As the client of a cluster that several apps share. The token decides the namespace.
   if (CORDWOOD_ADDR)
     return [await Client.connect({ addresses: CORDWOOD_ADDR.split(','), token, tokenFile, ...options })];
-  const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir: 'data', logger: app.log });
+  const clusterName = process.env.CLUSTER_NAME ?? 'web-app'; // another one for each stage
+  const node = await RaftNode.start({
+    autopilot: true,
+    voters: 3,
+    clusterName,
+    dataDir: 'data',
+    logger: app.log,
+  });
   node.onFailure(() => process.exit(1)); // PM2 starts this replica again
   return [Client.local(node, options), node];
 }

@@ -1,6 +1,6 @@
 // Whether a volume belongs to the cluster that a replica's settings describe. A replica runs whatever directory it finds, and
 // its list may change completely, so two programs with the same `dataDir` would otherwise serve each other's data.
-// A new name alone, a new list alone, and a copy of a volume under any name are changes that operators make on purpose.
+// A first name, a new list, and a copy of a volume under any name are changes that operators make on purpose.
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { clusterIdOf } from '../peers/cluster-list.ts';
 import type { Placement } from './placement.ts';
@@ -36,8 +36,8 @@ export function refuseOtherCluster(slots: readonly SlotState[], own: Own, files:
     if (sign.isCertain)
       throw new CordwoodError(
         'WRONG_CLUSTER',
-        `${directory} belongs to another cluster: ${sign.why}. Give each cluster a dataDir of its own. To rename a ` +
-          'cluster, first restart its replicas with their old addresses and without a clusterName',
+        `${directory} belongs to another cluster: ${sign.why}. Give each cluster a dataDir of its own. If it is ` +
+          'the same cluster, give this replica the clusterName of the data',
       );
     warning ??= `this replica uses the data in ${directory}, although ${sign.why}. If that is another cluster, stop this replica, and give each cluster a dataDir and a clusterName of its own`;
   }
@@ -50,9 +50,9 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   // The id of a cluster is made of its name and its first list.
   const first =
     identity === null || identity.joined === true || identity.origin !== undefined ? null : identity;
-  const isOfName =
-    first !== null &&
-    first.clusterId === clusterIdOf({ clusterName: own.clusterName, members: first.members });
+  const wasCreatedAs = (clusterName: string): boolean =>
+    first !== null && first.clusterId === clusterIdOf({ clusterName, members: first.members });
+  const isOfName = wasCreatedAs(own.clusterName);
   const { clusterName: name, list } = note;
   if (name === undefined) {
     // Notes of earlier versions have no name, and nothing that tells the volume from a copy.
@@ -61,21 +61,22 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
       return { why: 'it was created with other settings or another clusterName', isCertain: false };
     const known = [...first.members.map(({ peerAddress }) => peerAddress), note.peerAddress ?? ''];
     const why = 'it was created with another clusterName and other addresses';
-    return isApart(known) ? { why, isCertain: isCurrent } : null;
+    if (isApart(known)) return { why, isCertain: isCurrent };
+    // Earlier versions ignored a change of the name.
+    return wasCreatedAs('') ? null : { why: 'it was created with another clusterName', isCertain: false };
   }
   if (name === own.clusterName) {
     const isDoubtful = name === '' && isCurrent && isApart(list);
     return isDoubtful ? { why: `its replica runs with the list ${list!.join(',')}`, isCertain: false } : null;
   }
-  const hasOneName = name === '' || own.clusterName === '';
   const why = `it has ${nameText(name)}, and this replica ${nameText(own.clusterName)}`;
-  // Without two lists to compare, a step of renaming looks the same as a stranger that lacks its name.
-  if (hasOneName && !isApart(list))
+  // Without two lists to compare, a cluster that gets its first name, or takes that back, looks the same as a stranger.
+  const mayBeRenamed = name === '' || (own.clusterName === '' && !wasCreatedAs(name));
+  if (mayBeRenamed && !isApart(list))
     return own.hasNames || list === undefined ? { why, isCertain: false } : null;
   // A copy becomes a cluster of its own. And a stranger that was let in must not lock out the cluster that made the data.
   const mayBeOwn = !isCurrent && (note.volume !== mark || (isOfName && own.clusterName !== ''));
-  const sharesAddress = list !== undefined && !own.hasNames && !isApart(list);
-  return { why, isCertain: !mayBeOwn && !sharesAddress };
+  return { why, isCertain: !mayBeOwn };
 }
 
 function nameText(name: string): string {

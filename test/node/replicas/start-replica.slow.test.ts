@@ -355,6 +355,9 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   t.equal(await Client.local(await copy.start(), { timeoutMs: 30_000 }).top('orders'), 'real');
   await copy.stopAll();
 
+  await refused({ clusterName: 'renamed' }, /"production"/);
+  await replicas.start();
+  await replicas.stopAll();
   await replicas.start({ clusterName: 'renamed' });
   await replicas.stopAll();
 
