@@ -38,7 +38,7 @@ export function register(program: Command): void {
     )
     .option(
       '--auth <file>',
-      'put the line into this file; in a new file, clients without a token may do everything',
+      'put the line into this file; a new file is strict, and lets clients without a token do everything',
     )
     .option('--namespace <name>', 'confine the client to this namespace (default: none, or as in the file)')
     .option(
@@ -89,6 +89,7 @@ interface TokenOptions {
 
 /** The parts of an `--auth` file that commands change. All other content is kept. */
 interface AuthFile {
+  strict?: boolean;
   users?: Record<string, UserEntry>;
   anonymous?: Partial<UserEntry>;
 }
@@ -113,6 +114,12 @@ function printNewToken(name: string, options: TokenOptions): void {
   const confined = givenOf({ namespace: options.namespace, only, mayDropNamespaces });
   const entry = { tokens: [digest], rights: rights ?? rightsOfRoles(only), ...confined };
   asUsage(() => readIdentities(JSON.stringify({ users: { [name]: entry } })));
+  const lacking =
+    only === undefined ? [] : rightsOfRoles(only).filter((right) => !entry.rights.includes(right));
+  if (lacking.length > 0)
+    process.stderr.write(
+      `warning: --rights lacks ${lacking.join(' and ')}, which the roles of ${name} need; leave --rights out\n`,
+    );
   if (options.auth !== undefined) addToken(options.auth, name, digest, rights, confined);
   if (options.json === true) {
     printLine(JSON.stringify({ name, token, entry }));
@@ -136,7 +143,9 @@ function grantOf(text: string): Grant {
   if (!roles.includes(role))
     throw new UsageError(`--role ${role}: there is no such role; roles are ${roles.join(', ')}`);
   if (name === '' || name === '*')
-    throw new UsageError(`--role ${text}: the name is empty; for all names, write --role ${role}`);
+    throw new UsageError(
+      `--role ${text}: ${name === '' ? 'the name is empty' : 'a prefix must come before the *'}; for all names, write --role ${role}`,
+    );
   if (name === undefined) return { role };
   if (
     name
@@ -145,6 +154,10 @@ function grantOf(text: string): Grant {
       .some((part) => roles.includes(part.split(':')[0]!))
   )
     throw new UsageError(`--role ${text}: repeat --role for each role`);
+  if (name.includes(','))
+    process.stderr.write(
+      `warning: --role ${text} is for the one name ${JSON.stringify(name)}; for several, repeat --role\n`,
+    );
   return name.endsWith('*') ? { role, prefix: name.slice(0, -1) } : { role, name };
 }
 
@@ -158,7 +171,7 @@ function addToken(
 ): void {
   const isNew = !existsSync(path);
   // In a new file, clients without a login may do everything, so that a node that gets it still serves all its clients.
-  const file: AuthFile = isNew ? { users: {}, anonymous: { rights: Rights } } : read(path);
+  const file: AuthFile = isNew ? { strict: true, users: {}, anonymous: { rights: Rights } } : read(path);
   const users = (file.users ??= {});
   const old = Object.hasOwn(users, name) ? users[name] : undefined;
   const tokens = old?.tokens ?? [];
@@ -214,13 +227,16 @@ function changeNamespace(
       `${name} has "only", so it cannot choose a namespace, and would move to default: name one, or remove "only" from ${path}`,
     );
   const before = entry.namespace;
+  // Scripts for 0.2.0 rely on this form. But it is also what remains if the variable with the namespace is not set.
+  const isMissing = namespace === undefined && any !== true;
+  if (isMissing && file.strict === true)
+    throw new UsageError(`no namespace was given: name one, or write --any to let ${name} choose any`);
   entry.namespace = namespace;
   write(path, file);
-  // Scripts rely on this form. But it is also what remains if the variable with the namespace is not set.
-  if (namespace === undefined && any !== true && before !== undefined)
+  if (isMissing && before !== undefined)
     process.stderr.write(
       `warning: no namespace was given, so ${name} is no longer confined to ${before}. Write --any if you mean that. ` +
-        `To undo it: cordwood token namespace ${name} ${before} --auth ${path}\n`,
+        `To undo it: cordwood token namespace ${name} ${before} --auth ${path}. With "strict": true in the file, this is refused\n`,
     );
   printLine(`${name}: ${namespace ?? ('only' in entry ? DEFAULT_NAMESPACE : 'any namespace')}`);
 }

@@ -60,6 +60,8 @@ export interface PartCalls {
   readonly beforeNextCall: (makeCall: () => void, mayWait?: boolean) => void;
   /** Whether the client's token has a rate, so that a call may wait for long before it is sent. */
   readonly hasRate?: (() => boolean) | undefined;
+  /** Whether the rate of the client's token holds calls back. */
+  readonly isHeldBack?: (() => boolean) | undefined;
   /** See `Sender.expectMany`. */
   readonly expectMany?: (() => void) | undefined;
   readonly read: <T>(
@@ -73,7 +75,6 @@ export interface PartCalls {
 export interface PinningCalls extends PartCalls {
   /** The client's limit for one call. */
   readonly timeoutMs: number;
-  /** Whether the rate of the client's token holds calls back. */
   readonly isHeldBack: () => boolean;
   /** Called while an answer is decoded: keeps the connection that has brought it open, also if the client moves on. */
   readonly pin: () => PinnedConnection;

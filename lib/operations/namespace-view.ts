@@ -20,6 +20,7 @@ import { judge, type Shortage } from '../node/shortage/policy.ts';
 import { quotaShortage } from '../node/shortage/shortages.ts';
 import { givenOf } from '../util/check-options.ts';
 import type { Permissions } from './permissions.ts';
+import { READ_ONLY } from './roles.ts';
 import type { Scope } from './scope.ts';
 import { SessionOwners } from './session-owners.ts';
 import { nestedIn } from '../machine/questions.ts';
@@ -249,8 +250,10 @@ export class NamespaceView {
     const isWait = op === 'waitToTake' || op === 'stopWaiting';
     const isOfService = !isWait && this.#node.adminOps?.get(op)?.right === 'write';
     if (isOfService && scope.namespace !== DEFAULT_NAMESPACE) return NOT_IN_MACHINE;
+    if (op === 'work' && scope.permissions?.readsAll === false)
+      return this.#denied(`the overview of all queues: add {"role":"${READ_ONLY}"} to it in the --auth file`);
     const isOpen =
-      isWait || (scope.permissions === undefined && (isOfService || op === 'members' || op === 'work'));
+      isWait || op === 'work' || (scope.permissions === undefined && (isOfService || op === 'members'));
     if (!isOpen && scope.user !== undefined) return this.#denied(`the request ${op}`);
     // An operator who has chosen no namespace sees all of them, also if `default` has a quota.
     if (op === 'work' && scope.namespace !== DEFAULT_NAMESPACE) request['namespace'] = scope.namespace;

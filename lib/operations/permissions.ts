@@ -56,6 +56,8 @@ export class Permissions {
   readonly rightsOfRoles: Set<Operation['right']> = new Set();
   /** What the last request that was refused has lacked, as an entry of `only`; null if it cannot be read or allowed. */
   lacking: Grant | null = null;
+  /** Whether it may read all data, and so also what sums that up. */
+  readonly readsAll: boolean;
   readonly #served: readonly DataType[];
   readonly #isReader: boolean;
   readonly #allCalls: readonly NamedCall[];
@@ -80,6 +82,9 @@ export class Permissions {
     const served = types.filter(({ name, send }) => send !== undefined || holds(machine, name) === true);
     this.#served = served;
     this.#isReader = grants.length > 0 && grants.every(({ role }) => role === READ_ONLY);
+    this.readsAll = grants.some(
+      ({ role, name, prefix }) => role === READ_ONLY && (name ?? prefix) === undefined,
+    );
     this.#whole = new Set(served.flatMap(({ name, table }) => (table === undefined ? [name] : [])));
     for (const { table, send } of served)
       for (const operation of Object.values(table?.operations ?? {})) {

@@ -212,7 +212,7 @@ class ClientServer extends ServerState implements Server {
         ...(this.access?.findings ?? []),
         ...this.scopes.findings,
         ...this.sockets.findings,
-        ...[...this.forgottenSelects.values()].slice(0, 3),
+        ...this.forgottenChoices.findings,
         ...open,
         ...ofCertificates(),
       ]),

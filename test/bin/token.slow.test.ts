@@ -138,6 +138,16 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
     t.match(await token('new', 'x', '--role', role), { code: 2 });
   t.match(await token('namespace', 'mailer', ''), { code: 2 });
   t.match(await token('new', 'x', '--namespace', ''), { code: 2 });
+  t.match(
+    await token('namespace', 'mailer'),
+    { code: 2, err: /no namespace was given/ },
+    'a new file is strict',
+  );
+  t.hasStrict(entry('mailer'), { namespace: 'shop' });
+  t.match(await token('new', 'idle', '--role', 'worker:a,b', '--rights', 'read'), {
+    err: /the one name "a,b"[^]*--rights lacks write/,
+  });
+  writeFileSync(auth, readFileSync(auth, 'utf8').replace('"strict": true,', ''));
   t.match(await token('namespace', 'mailer'), {
     code: 0,
     err: /no namespace was given, so mailer is no longer confined to shop/,

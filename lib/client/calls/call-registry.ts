@@ -140,10 +140,11 @@ export class CallRegistry {
 
   /** Settles a call that is neither queued nor on the wire with what its answer decodes to. */
   finish(call: Call, status: number, bytes: Uint8Array, start: number, end: number): void {
-    const { resolve } = call;
+    const { resolve, releasedMs } = call;
     let result: unknown;
     try {
-      result = call.decode(status, bytes, start, end);
+      const ageMs = releasedMs === null ? undefined : this.#runtime.now() - releasedMs;
+      result = call.decode(status, bytes, start, end, ageMs);
     } catch (error) {
       this.release(call);
       resolve(rejectWithCallerStack(call.isWrite ? truthful(error) : error));

@@ -9,7 +9,8 @@ import type { ClientSession } from './client-session.ts';
  * Turns an answer into the caller's result. It runs while `bytes` are valid, so it copies what it keeps. If it throws,
  * the call rejects. It must be a function of a module and not a closure, so that a call costs no more than its promise.
  *
- * A call with `waitMs` sends its command after the wait. It also passes `ageMs`, the time since then.
+ * A call with `waitMs` sends its command after the wait. It also passes `ageMs`, the time since then. So does a call
+ * under a rate.
  */
 export type Decode<T> = (status: number, bytes: Uint8Array, start: number, end: number, ageMs?: number) => T;
 
@@ -86,6 +87,9 @@ export class Call implements Queued<Call>, Watched<Call> {
   awaitsAnswer = false;
   /** Why the last copy was refused, if it was. */
   refusal: ErrorCode | null = null;
+
+  /** When a rate let the copy leave that may have run, by `Runtime.now`; null without a rate. */
+  releasedMs: number | null = null;
 
   /** On the `RunningClock` of its registry. */
   deadline = 0;

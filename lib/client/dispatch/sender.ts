@@ -216,7 +216,11 @@ export class Sender {
       // Before it gets a number: renewals overtake it, and an open number keeps the session's window from moving.
       if (connection.isLimited && !this.pace.allows(call)) return false;
       if (call.wantsSession && call.session === null && !this.#giveNumber(call)) return true;
-      if (connection.isLimited) this.pace.spend(call);
+      if (connection.isLimited) {
+        this.pace.spend(call);
+        // An earlier copy may have run.
+        if (!call.uncertain) call.releasedMs = this.#now;
+      }
       queue.remove(call);
       if (queue.probing) queue.probe = call;
       // Admin requests have no session: if they counted as its use, they would only delay the keep-alive.

@@ -79,6 +79,7 @@ export class WaitingQueries {
     };
     this.#queries.add(query, state.topicOf(frame, FRAME_HEADER_BYTES, frame.length), dueMs);
     this.#bytes.add(namespace, end - start + OVERHEAD_BYTES);
+    sink.countWaiting?.(1);
     return true;
   }
 
@@ -101,6 +102,7 @@ export class WaitingQueries {
       const wakeMs = this.#serve(query, nowMs);
       if (wakeMs > 0) return wakeMs;
       this.#bytes.add(query.namespace, -query.frame.length - OVERHEAD_BYTES);
+      query.recipient.sink?.countWaiting?.(-1);
       return null;
     });
     this.#reviewed = this.#deps.state.revision;
@@ -109,6 +111,7 @@ export class WaitingQueries {
   /** Refuses all queries, because the node stops. */
   refuseAll(status: Status, message: string): void {
     for (const { frame, recipient } of this.#queries.clear()) {
+      recipient.sink?.countWaiting?.(-1);
       if (recipient.sink !== null)
         this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message);
     }

@@ -26,6 +26,8 @@ export interface Identities {
   readonly anonymous: Caller;
   /** Identities are not checked, because there is no file. */
   readonly isOpen: boolean;
+  /** Whether nodes and commands refuse the slips that they otherwise only warn of, because earlier versions allowed them. */
+  readonly isStrict: boolean;
   /** A digest of the content, which is the same for equal files, however they are formatted. Nodes compare it. */
   readonly digest: string;
   /** `maxBytes` by namespace. */
@@ -60,7 +62,9 @@ interface User {
 export function readIdentities(text: string): Identities {
   checkJson(text);
   const { value, repeated } = settleRepeatedKeys(text);
-  const file = objectOf(value, 'the file', ['users', 'anonymous', 'namespaces']);
+  const file = objectOf(value, 'the file', ['users', 'anonymous', 'namespaces', 'strict']);
+  const { strict: isStrict = false } = file;
+  if (typeof isStrict !== 'boolean') throw bad('"strict" must be true or false');
   const users = Object.entries(objectOf(file['users'] ?? {}, '"users"')).map(([name, entry]) =>
     readUser(name, entry),
   );
@@ -93,7 +97,8 @@ export function readIdentities(text: string): Identities {
   return {
     anonymous,
     isOpen: false,
-    digest: contentDigest(users, anonymous, quotas),
+    isStrict,
+    digest: contentDigest(users, anonymous, quotas, isStrict),
     quotas,
     doubts: [
       ...repeated.map(aboutRepeated),
@@ -203,6 +208,7 @@ const anybody: Caller = {
 export const everybody: Identities = {
   anonymous: anybody,
   isOpen: true,
+  isStrict: false,
   digest: '',
   quotas: new Map(),
   doubts: [],
@@ -215,7 +221,12 @@ export const everybody: Identities = {
 };
 
 /** Nodes of other versions compare it, so the text must not change. JSON writes unlimited connections as null. */
-function contentDigest(users: readonly User[], anonymous: Caller, quotas: Identities['quotas']): string {
+function contentDigest(
+  users: readonly User[],
+  anonymous: Caller,
+  quotas: Identities['quotas'],
+  isStrict: boolean,
+): string {
   const sorted = users
     .map(({ caller, tokens }) => [
       caller.name,
@@ -226,7 +237,15 @@ function contentDigest(users: readonly User[], anonymous: Caller, quotas: Identi
     ])
     .sort(([a], [b]) => (a! < b! ? -1 : 1));
   return createHash('sha256')
-    .update(JSON.stringify([sorted, anonymous.rights, ...listed(anonymous), ...[...quotas].sort()]))
+    .update(
+      JSON.stringify([
+        sorted,
+        anonymous.rights,
+        ...listed(anonymous),
+        ...[...quotas].sort(),
+        ...(isStrict ? ['strict'] : []),
+      ]),
+    )
     .digest('hex');
 }
 

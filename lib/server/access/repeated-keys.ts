@@ -62,7 +62,8 @@ function narrow(path: readonly string[], last: Members, earlier: Members, isPart
     else if (!covers([other], last)) allowNothing(last);
     return !isDeepStrictEqual(before, last);
   }
-  let isNarrowed = false;
+  let isNarrowed = path.length === 0 && earlier['strict'] === true && last['strict'] === false;
+  if (isNarrowed) last['strict'] = true;
   for (const [key, member] of Object.entries(earlier)) {
     if (!isObject(member)) continue;
     // A user that is left out may do nothing, but a namespace that is left out has no quota.

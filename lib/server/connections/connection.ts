@@ -86,6 +86,11 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     return this.flow.unanswered > 0;
   }
 
+  /** Whether the protocol holds its requests to the caller's rate. Otherwise the connection is read more slowly. */
+  get pacesItself(): boolean {
+    return false;
+  }
+
   /** Whether `chunk` begins a new write or query, which must wait if the client has used up its rate. */
   beginsRequestForData(_chunk: Buffer): boolean {
     return this.pendingBytes === 0;
@@ -125,6 +130,10 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
 
   mayRead(frame: Uint8Array): boolean {
     return this.intake.allowsWaiting(frame);
+  }
+
+  countWaiting(more: number): void {
+    this.intake.countWatches(more);
   }
 
   /** Hands the answers of this turn to the kernel in a single write, however many there are. */

@@ -50,6 +50,7 @@ const COPIED_BYTES = 4 << 10;
 export interface FlowConnection extends MeteredConnection {
   readonly socket: Socket;
   readonly isEncrypted: boolean;
+  readonly pacesItself: boolean;
   read(chunk: Buffer, maxMs: number): number;
   beginsRequestForData(chunk: Buffer): boolean;
   end(): void;
@@ -259,7 +260,7 @@ export class Flow {
   #serve(chunk: Buffer): void {
     const connection = this.#connection;
     const { meter } = this;
-    const bucket = meter.begin();
+    const bucket = connection.pacesItself ? null : meter.begin();
     if (bucket === null && chunk.length < UNCLOCKED_BYTES) {
       connection.read(chunk, Infinity);
       return;

@@ -99,6 +99,8 @@ export class Intake implements RequestHandler {
   #failedLogin: number[] | null = null;
   #failedLoginTimer: NodeJS.Timeout | undefined;
   #waits: ConnectionWaiters | null = null;
+  /** Queries that wait for a change. */
+  #watches = 0;
   /** Made with the first scope, and used while there is one. */
   #view: NamespaceView | null = null;
   #chosenNamespace: string | undefined;
@@ -141,6 +143,12 @@ export class Intake implements RequestHandler {
   allowsWaiting(frame: Uint8Array): boolean {
     if (this.#displaced !== null || this.#auth?.may('read') === false) return false;
     return this.scope?.user === undefined || this.#view!.allowsWaiting(frame);
+  }
+
+  /** See `Sink.countWaiting`. */
+  countWatches(more: number): void {
+    this.#watches += more;
+    this.#server.turns.countParked(more);
   }
 
   /** Bytes held of a frame that has not arrived completely. */
@@ -248,6 +256,7 @@ export class Intake implements RequestHandler {
     this.#isClosed = true;
     clearTimeout(this.#failedLoginTimer);
     flow.count(-flow.unanswered);
+    this.countWatches(-this.#watches);
     this.#waits?.close();
     this.#view?.close();
     this.#server.node.detach(this.#connection);

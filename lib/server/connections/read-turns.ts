@@ -28,7 +28,7 @@ export class ReadTurns {
   readonly #size: RoundSize;
   /** Number of unanswered requests, except those of clients that do not read their answers. */
   #unanswered = 0;
-  /** How many of them wait for something to take. */
+  /** How many of them wait for something to take, or for a change. */
   #parked = 0;
   /** Connections that have unanswered requests. */
   readonly #busy = new Set<Resume>();
@@ -64,7 +64,7 @@ export class ReadTurns {
     if (requests < 0 && this.waiting > 0) this.#plan();
   }
 
-  /** Adds requests, among those counted, that wait for something to take. A negative number: they no longer do. */
+  /** Adds requests, among those counted, that wait for something to take or to change. A negative number: they no longer do. */
   countParked(requests: number): void {
     this.#parked += requests;
     if (requests > 0 && this.waiting > 0) this.#plan();
@@ -90,7 +90,7 @@ export class ReadTurns {
   }
 
   /**
-   * Requests that wait for something to take are no work, and may stay for hours. If they counted, the idle consumers and
+   * Requests that wait for such an event are no work, and may stay for hours. If they counted, the idle consumers and
    * watches of one app could keep the node from reading anybody's larger requests. They have a limit of the same size.
    */
   get #room(): number {

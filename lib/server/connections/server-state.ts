@@ -2,10 +2,10 @@ import type { Socket } from 'node:net';
 import type { Requests } from '../../node/api/requests.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
-import type { Finding } from '../../util/finding.ts';
 import type { Access } from '../access/access.ts';
 import { rateOf } from '../access/caller.ts';
 import type { AuthContext } from '../access/auth-context.ts';
+import { ForgottenChoices } from '../access/forgotten-choices.ts';
 import { RateLimits } from '../access/rate-limits.ts';
 import { Renewals } from '../access/renewals.ts';
 import type { ServerLog } from '../server-log.ts';
@@ -52,8 +52,7 @@ export class ServerState {
   /** See `discardInput`. */
   readonly discarding: RoundQueue = new RoundQueue();
   readonly clients: ClientTable = new ClientTable();
-  /** A finding for each open connection whose client has chosen a namespace that it would forget. */
-  readonly forgottenSelects: Map<ListedConnection, Finding> = new Map();
+  readonly forgottenChoices: ForgottenChoices = new ForgottenChoices();
   readonly totals: FrameTotals = new FrameTotals();
   readonly httpTotals: HttpTotals = new HttpTotals();
   /** HTTP requests that wait for earlier ones of their connection. Each has 25 bytes on the wire, but a few KiB here. */

@@ -4,6 +4,7 @@ import { VERSION } from '../../version.ts';
 import { textValue } from '../../operations/encoded-value.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import type { Command, DataCommands } from './data-commands.ts';
+import { aboutChoice } from '../access/forgotten-choices.ts';
 import { errorLine, Line, OK, type RespReply } from './reply.ts';
 
 /** The connection that these commands are about. */
@@ -13,10 +14,14 @@ export interface Commanded {
   readonly hasLogins: boolean;
   /** The namespace that its commands go to. */
   readonly namespace: string;
+  /** Whether its user has only that one. */
+  readonly isConfined: boolean;
+  /** Whether the `--auth` file has `strict`. */
+  readonly isStrict: boolean;
   /** Resolves to the reason if the token or the namespace is refused. */
   logIn(token: string | undefined, namespace?: string): Promise<ErrorBody | null>;
   /** Tells the operator that a client will be in another namespace when it has connected again. */
-  warnOfSelect(library: string): void;
+  warnOfChoice(mistake: string): void;
   /** Ends the connection after this command. */
   quit(): void;
 }
@@ -31,7 +36,7 @@ const NO_TRANSACTIONS = new Line(
 );
 const OTHER_USER =
   'the token is not one of this user: leave the user name out, or write +NAME for a namespace';
-/** These libraries repeat only the `SELECT` of a number when they connect again. */
+/** These libraries repeat only their options and the `SELECT` of a number when they connect again. */
 const FORGETS_SELECT = /^io(redis|valkey)\b/;
 /** What `redis-benchmark` asks for. Every write is synced to a log before it is answered. */
 const CONFIG: Readonly<Record<string, string>> = { save: '', appendonly: 'yes', appendfsync: 'always' };
@@ -59,6 +64,8 @@ export class ConnectionCommands {
    * `MULTI`, and they must not run one by one while it is told that the transaction has failed.
    */
   isInMulti = false;
+  /** Set after a refused choice of a namespace: the commands that were sent with it must not run in the old one. */
+  refusal: ErrorBody | null = null;
   #library = '';
   readonly #connection: Commanded;
   #name: string | null = null;
@@ -146,17 +153,34 @@ export class ConnectionCommands {
 
   /** `SELECT NAMESPACE` */
   #select(namespace: string): Command {
+    const logIn = this.#loginTo(namespace);
     const run = async (): Promise<RespReply> => {
-      const before = this.#connection.namespace;
-      const refusal = await this.#connection.logIn(undefined, namespace);
-      if (refusal !== null) return errorLine(refusal);
-      // It is not refused: a script never connects again, and a program may select again when it does.
-      const [library] = FORGETS_SELECT.exec(this.#library) ?? [];
-      if (library !== undefined && namespace !== before && namespace !== DEFAULT_NAMESPACE)
-        this.#connection.warnOfSelect(library);
-      return OK;
+      const refusal = await logIn(undefined);
+      return refusal === null ? OK : errorLine(refusal);
     };
     return { right: null, way: 'alone', run };
+  }
+
+  /**
+   * Returns the function that logs in, and chooses `namespace`. A library names itself at the end of its handshake, so a
+   * choice after that is one of the program, which the library may not repeat. Only a strict node refuses it: a script
+   * never connects again, and a program may choose again when it does.
+   */
+  #loginTo(namespace: string | undefined): (token: string | undefined) => Promise<ErrorBody | null> {
+    const connection = this.#connection;
+    const [library] = FORGETS_SELECT.exec(this.#library) ?? [];
+    return async (token) => {
+      const isChange =
+        namespace !== undefined && namespace !== connection.namespace && !connection.isConfined;
+      const mistake = library !== undefined && isChange ? aboutChoice(library, namespace) : null;
+      if (mistake !== null && connection.isStrict)
+        return (this.refusal = { code: 'UNSUPPORTED', message: mistake });
+      const refusal = await connection.logIn(token, namespace);
+      if (refusal !== null) return refusal;
+      if (namespace !== undefined) this.refusal = null;
+      if (mistake !== null && namespace !== DEFAULT_NAMESPACE) connection.warnOfChoice(mistake);
+      return null;
+    };
   }
 
   /** `AUTH [USER[+NAMESPACE]] TOKEN` */
@@ -201,9 +225,10 @@ export class ConnectionCommands {
     const isOwn =
       user === 'default' || (user === '' && namespace !== undefined) || token.startsWith(`cw_${user}_`);
     const hasToken = this.#connection.hasLogins && (token !== '' || namespace === undefined);
+    const logIn = this.#loginTo(namespace);
     const run = async (): Promise<RespReply> => {
       // The token of another user fails like any wrong one, with the same delay.
-      const refusal = await this.#connection.logIn(hasToken ? (isOwn ? token : '-') : undefined, namespace);
+      const refusal = await logIn(hasToken ? (isOwn ? token : '-') : undefined);
       if (refusal === null) return then();
       if (refusal.code !== 'UNAUTHENTICATED') return errorLine(refusal);
       return errorLine({ ...refusal, code: 'WRONGPASS', message: isOwn ? refusal.message : OTHER_USER });

@@ -33,6 +33,8 @@ export interface Command {
   readonly mayBeLarge?: boolean;
   /** Whether it waits until there is something to take. Its call has a `waiter` then. */
   readonly waits?: boolean;
+  /** Whether it renews a lease, and so does not count for its caller's rate. */
+  readonly renews?: boolean;
   run(client: Client, call: RunOptions & { readonly waiter?: Waiter | undefined }): Promise<RespReply>;
 }
 
@@ -103,13 +105,29 @@ export class DataCommands {
    * @throws CordwoodError `MALFORMED`
    */
   parse(name: string, words: readonly Buffer[]): Command | Line {
-    const own = this.#calls.find(({ part, name: called }) =>
-      part === undefined ? isWord(words[0], called) : isWord(words[0], part.name) && isWord(words[1], called),
-    );
+    const own = this.#ownCall(words);
     if (own !== undefined) return ownCommand(own, words.slice(own.part === undefined ? 1 : 2));
     const syntax = this.#vocabulary.find(words);
     if (syntax !== undefined) return operationCommand(parseWords(syntax, words));
     return this.#others.get(name)?.(words.slice(1), this.#context) ?? this.#unknown(name, words[1]);
+  }
+
+  /** Returns the request if `words` renew a lease, and have no mistake. */
+  renewalIn(words: readonly Buffer[]): OperationRequest | undefined {
+    const syntax = this.#vocabulary.find(words);
+    if (syntax?.operation.renews !== true || this.#ownCall(words) !== undefined) return undefined;
+    try {
+      return parseWords(syntax, words);
+    } catch (error) {
+      if (!CordwoodError.is(error)) throw error;
+      return undefined;
+    }
+  }
+
+  #ownCall(words: readonly Buffer[]): NamedCall | undefined {
+    return this.#calls.find(({ part, name }) =>
+      part === undefined ? isWord(words[0], name) : isWord(words[0], part.name) && isWord(words[1], name),
+    );
   }
 
   /** Returns a line for each command. */
@@ -155,6 +173,7 @@ export function operationCommand(request: OperationRequest): Command {
     way: !isOneStep ? 'alone' : dataTypeOf(operation)?.send === undefined ? right : 'service',
     mayBeLarge: answered.some(({ type }) => type !== 'integer' && type !== 'flag' && type !== 'time'),
     waits,
+    renews: operation.renews === true,
     run: async (client, call) => {
       try {
         if (pagedBy !== undefined) return await wholeList(client, request, call);

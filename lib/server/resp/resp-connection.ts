@@ -10,11 +10,17 @@ import {
 } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
+import type { Result } from '../../../protocol/operations/operation.ts';
+import type { OperationRequest } from '../../operations/operation-request.ts';
+import { runOperation } from '../../operations/run-operation.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { refusalOf, REVOKED, SHRUNK } from '../access/auth-context.ts';
+import type { RateBucket } from '../access/rate-limits.ts';
 import { Connection } from '../connections/connection.ts';
 import type { ServerState } from '../connections/server-state.ts';
 import { Hold } from '../connections/flow.ts';
+import { CommandPace } from './command-pace.ts';
+import { QueuedRenewals, type RenewalHost } from './queued-renewals.ts';
 import { RespParser } from './resp-parser.ts';
 import { type Commanded, ConnectionCommands } from './connection-commands.ts';
 import type { Command, DataCommands, FastPath } from './data-commands.ts';
@@ -30,6 +36,10 @@ const MAX_LARGE_COMMANDS = 32;
 const MAX_HANDSHAKE_COMMANDS = 16;
 /** With this many bytes of commands that have to wait for earlier ones, the connection is not read. */
 const MAX_WAITING_BYTES = 64 << 10;
+/** The same behind a rate, where the input is searched for renewals: about 100,000 small commands. */
+const MAX_PACED_BYTES = 4 << 20;
+/** A renewal counts as so many bytes when it runs out of turn. */
+const RENEWAL_BYTES = 64;
 
 /** The replies to one command, or to a run of the fast path; null until they are there. */
 interface Due {
@@ -44,7 +54,7 @@ interface Due {
  * Commands reach the node through one client that all connections with the same scope share. Its session makes each of them run once,
  * also if the leader changes meanwhile, and a connection that sends one command costs the log one entry, not three.
  */
-export class RespConnection extends Connection implements Commanded {
+export class RespConnection extends Connection implements Commanded, RenewalHost {
   readonly protocol = 'resp';
   readonly commands: DataCommands;
   readonly #clients: SharedClients;
@@ -60,6 +70,12 @@ export class RespConnection extends Connection implements Commanded {
   readonly #due: Due[] = [];
   /** The command that waits for those under way. */
   #next: Command | null = null;
+  readonly #pace = new CommandPace(
+    () => this.server.rates.count(this.auth?.caller ?? null),
+    () => this.#schedule(nextTick),
+  );
+  /** Set from the first wait for the rate until no command is left. */
+  #renewals: QueuedRenewals | null = null;
   #underWay = 0;
   #way: Command['way'] = 'alone';
   /** Whether the parser may hold whole commands. */
@@ -79,10 +95,12 @@ export class RespConnection extends Connection implements Commanded {
     this.#fastPath =
       this.auth?.audit?.writes === true ? null : (commands.fastPath?.create(this.#parser) ?? null);
     socket.on('drain', () => this.#schedule(setImmediate));
+    socket.on('close', () => this.#rest());
   }
 
   read(chunk: Buffer): number {
     this.#parser.add(chunk);
+    this.#renewals?.add(chunk);
     this.#hasInput = true;
     this.#proceed();
     return chunk.length;
@@ -90,6 +108,15 @@ export class RespConnection extends Connection implements Commanded {
 
   override get pendingBytes(): number {
     return this.#parser.pendingBytes;
+  }
+
+  override get pacesItself(): boolean {
+    return true;
+  }
+
+  override resetHeldBack(): boolean {
+    const hasWaited = this.#pace.resetWaited();
+    return super.resetHeldBack() || hasWaited;
   }
 
   protected override get isBusy(): boolean {
@@ -101,7 +128,16 @@ export class RespConnection extends Connection implements Commanded {
     if (reason !== undefined) {
       this.#noWaits ??= reason;
       this.#wait?.abort(reason);
+      // A backlog could take minutes. None of it has run, and its client sends it again on its next connection.
+      if (this.#renewals !== null) {
+        this.#parser.clear();
+        this.#next = null;
+        this.#hasInput = false;
+        this.#rest();
+      }
     }
+    // A holder that has died must lose its lease.
+    this.#renewals?.close();
     super.end(reason);
   }
 
@@ -121,16 +157,31 @@ export class RespConnection extends Connection implements Commanded {
     return this.intake.scope?.namespace ?? DEFAULT_NAMESPACE;
   }
 
-  warnOfSelect(library: string): void {
-    const { namespace, server } = this;
-    const message =
-      `${library} at ${this.address} has chosen the namespace ${namespace} with SELECT, which it does not repeat when it ` +
-      `connects again, so it would go on in default: give it the option username: '+${namespace}'`;
-    server.log.warn('a client may forget its SELECT', { code: 'SETUP' }, message);
-    if (this.socket.destroyed) return;
-    if (!server.forgottenSelects.has(this))
-      this.socket.once('close', () => server.forgottenSelects.delete(this));
-    server.forgottenSelects.set(this, { topic: 'clients', code: 'SETUP', severity: 'warning', message });
+  get isStrict(): boolean {
+    return this.server.access?.identities.isStrict === true;
+  }
+
+  get isConfined(): boolean {
+    return this.intake.scope?.user !== undefined;
+  }
+
+  warnOfChoice(mistake: string): void {
+    const message = this.server.forgottenChoices.add(mistake, this.address);
+    this.server.log.warn('a client may forget its namespace', { code: 'SETUP' }, message);
+  }
+
+  renewalIn(words: readonly Buffer[]): OperationRequest | undefined {
+    return this.commands.renewalIn(words);
+  }
+
+  async renew(request: OperationRequest): Promise<Result | null> {
+    const bucket = this.flow.meter.bucket?.ofRenewals;
+    if (this.#own.isInMulti || this.#own.refusal !== null || (bucket?.emptyMs ?? 0) > 0) return null;
+    bucket?.pay(1, RENEWAL_BYTES);
+    if (this.auth?.may('write') === false || this.intake.admit('write', 0) !== null) return null;
+    const call = { timeoutMs: this.server.limits.commandTimeoutMs };
+    // The client learns of a failure when the command runs in its turn.
+    return runOperation(this.#clients.of(this.intake.scope), request, call).catch(() => null);
   }
 
   logIn(token: string | undefined, namespace?: string): Promise<ErrorBody | null> {
@@ -193,8 +244,9 @@ export class RespConnection extends Connection implements Commanded {
     this.#parser.trim();
     this.#sendReplies();
     const isStopped = this.#next !== null || this.#hasInput;
+    if (!isStopped) this.#rest();
     // A paused socket would not tell that the client has left, so it is read for as long as a command waits.
-    if (!isStopped || this.pendingBytes < MAX_WAITING_BYTES || this.#wait !== null)
+    if (!isStopped || this.pendingBytes < MAX_WAITING_BYTES || this.#wait !== null || this.#mayReadAhead())
       flow.release(Hold.protocol);
     else flow.hold(Hold.protocol);
     if (this.#wait !== null && this.pendingBytes > this.server.node.maxFrameBytes)
@@ -205,20 +257,57 @@ export class RespConnection extends Connection implements Commanded {
     if (flow.has(Hold.ending)) super.end();
   }
 
+  /** Half of the server's budget stays free, because it closes connections when it is used up. */
+  #mayReadAhead(): boolean {
+    if (this.#renewals === null || this.pendingBytes >= MAX_PACED_BYTES) return false;
+    return this.server.input.bytes < this.server.limits.maxTotalInputBytes / 2;
+  }
+
+  /** No command waits any more. */
+  #rest(): void {
+    this.#pace.rest();
+    this.#renewals?.close();
+    this.#renewals = null;
+  }
+
+  /** Charges the next command to the rate. Returns false if it has to wait for that. */
+  #pay({ right, renews }: Command, ofCaller: RateBucket): boolean {
+    if (right === null) return true;
+    const bucket = renews === true ? ofCaller.ofRenewals : ofCaller;
+    if (renews === true && bucket.isFree && !this.#pace.isWaiting) bucket.pay(1, this.#parser.bytes);
+    else if (this.#pace.isOpen(bucket)) this.#pace.pay(this.#parser.bytes);
+    else {
+      this.#pace.wait(bucket);
+      this.#renewals ??= new QueuedRenewals(this, this.#parser, this.server.node.maxFrameBytes);
+      if (this.flow.has(Hold.ending)) this.#renewals.close();
+      return false;
+    }
+    return true;
+  }
+
   #startCommands(): void {
     if (this.flow.has(Hold.output)) return;
+    const { bucket } = this.flow.meter;
     for (let others = 0; others < MAX_COMMANDS;) {
       const command = this.#next;
       if (command !== null) {
         if (!this.#mayStart(command.way, command.mayBeLarge === true ? MAX_LARGE_COMMANDS : MAX_COMMANDS))
           return;
+        if (bucket !== null && !this.#pay(command, bucket)) return;
         this.#next = null;
         this.#start(command);
       }
       // A login decides how the next command is read and answered.
       if (this.#onLogin !== null || this.#due.length >= MAX_COMMANDS) return;
       if (!this.#findCommand()) return;
-      if (this.#mayGoFast() && this.#fastPath?.add() === true) continue;
+      if (
+        this.#mayGoFast() &&
+        (bucket === null || this.#pace.isOpen(bucket)) &&
+        this.#fastPath?.add() === true
+      ) {
+        if (bucket !== null) this.#pace.pay(this.#parser.bytes);
+        continue;
+      }
       this.#sendFastWrites();
       this.#understand();
       others++;
@@ -242,7 +331,8 @@ export class RespConnection extends Connection implements Commanded {
 
   #mayGoFast(): boolean {
     const isRecorded = this.intake.scope?.user !== undefined && this.auth!.audit !== null;
-    return !this.#own.isInMulti && !isRecorded && this.#mayStart('write', MAX_FAST_WRITES);
+    const { isInMulti, refusal } = this.#own;
+    return !isInMulti && refusal === null && !isRecorded && this.#mayStart('write', MAX_FAST_WRITES);
   }
 
   #mayStart(way: Command['way'], max: number): boolean {
@@ -290,7 +380,8 @@ export class RespConnection extends Connection implements Commanded {
   #start(command: Command): void {
     const { right, way, waits } = command;
     const refusal =
-      (right === null ? null : this.intake.admit(right, 1)) ?? (waits === true ? this.#noWaits : null);
+      (right === null ? null : (this.#own.refusal ?? this.intake.admit(right, 1))) ??
+      (waits === true ? this.#noWaits : null);
     if (refusal !== null) {
       this.#answer(errorLine(refusal));
       return;

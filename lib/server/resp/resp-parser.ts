@@ -22,6 +22,9 @@ const INCOMPLETE = -1;
 export class RespParser {
   /** Number of words of the command that `next` has found. */
   count = 0;
+  /** Its size, and how many commands have been found so far. */
+  bytes = 0;
+  found = 0;
   /** That command, if it was typed. Otherwise its words are in `buffer`. */
   #typed: Buffer[] | null = null;
   readonly #input = new ByteWriter(FIRST_BYTES);
@@ -43,6 +46,11 @@ export class RespParser {
 
   get pendingBytes(): number {
     return this.#input.position - this.#start;
+  }
+
+  /** The input after the command that was found. Valid as long as `buffer` is. */
+  get pending(): Buffer {
+    return this.buffer.subarray(this.#start, this.#input.position);
   }
 
   /** Holds the words of all commands found since the last call of `add` or `trim`, unless they were typed. */
@@ -105,8 +113,10 @@ export class RespParser {
     do {
       if (this.#at === this.#input.position) return false;
       if (!(this.buffer[this.#start] === ARRAY ? this.#readArray() : this.#readLine())) return false;
+      this.bytes = this.#at - this.#start;
       this.#start = this.#at;
     } while (this.count === 0);
+    this.found++;
     return true;
   }
 

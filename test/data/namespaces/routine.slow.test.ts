@@ -97,7 +97,36 @@ t.test(
       (await findings(/^SETUP/)).filter((finding) => finding.includes("username: '+staging'"));
     t.equal((await reported()).length, 1);
     forgetful.disconnect();
-    await until('the finding ends', async () => (await reported()).length === 0);
+    await once(forgetful, 'end');
+    t.equal((await reported()).length, 1, 'the finding outlives the connection');
+
+    file.strict = true;
+    await shared.reload();
+    const advice = { message: /^UNSUPPORTED .* username: '\+staging'/ };
+    for (const [name, ...words] of [
+      ['select', 'staging'],
+      ['auth', '+staging', operator.token],
+    ] as const) {
+      const redis = open();
+      await Promise.all([
+        t.rejects(redis.call(name, ...words), advice),
+        t.rejects(redis.lpush('orders', 'stray'), advice),
+      ]);
+      await redis.select('default');
+      t.equal(await redis.llen('orders'), 1);
+    }
+    t.equal(await open('+staging').lpop('orders'), null);
+    t.equal(await (await operator.resp()).say('select staging'), '+OK', 'as in redis-cli');
+    const numbered = new Redis({
+      host: '127.0.0.1',
+      port: server.port,
+      password: operator.token,
+      db: 'staging' as never,
+    });
+    t.teardown(() => numbered.disconnect());
+    await t.rejects(numbered.on('error', () => undefined).lpush('orders', 'stray'), { message: /option db/ });
+    file.strict = undefined;
+    await shared.reload();
     t.equal(await client.size('orders'), 1);
     t.match(await (await shop.resp()).say(`auth +blog ${shop.token}`), /^-NOPERM/);
   },

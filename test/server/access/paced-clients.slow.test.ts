@@ -137,3 +137,80 @@ t.test(
     await Promise.all([pushes, worker.close(), queue.close()]);
   },
 );
+
+t.test('over RESP, leases are kept while their renewals stand behind a backlog', async (t) => {
+  const user = await shared.user('ordered', { requestsPerSecond: 50 });
+  const resp = await user.resp();
+  await operator.queue('ordered').push('x');
+  await operator.create('ordered');
+  const { id, token } = (await operator.queue('ordered').take({ leaseMs: 1_500 }))!;
+  await resp.say('locks acquire ordered me --ttl 1500ms');
+  const count = 5_000;
+  const replies = resp.say(
+    ...upTo(count).map((i) => `lpush ordered ${i}`),
+    'locks renew ordered me --ttl 1500ms --key once',
+    `queue extend ordered ${id} ${token}`,
+    'select other',
+    'locks renew ordered me --ttl 1h',
+  );
+  await until('the leases have passed', async () => (await operator.size('ordered')) > 180);
+  t.ok((await operator.size('ordered')) < count / 5, 'the rate holds');
+  await liftRate('ordered');
+  const sizes = upTo(count)
+    .map((i) => `:${i} `)
+    .join('');
+  const text = await replies;
+  t.ok(text.startsWith(sizes), 'in order');
+  t.match(text.slice(sizes.length), /^:\d+ [^-]+ \+OK -NOT_FOUND [^-]*$/);
+  await (await operator.lock('ordered').acquire({ waitMs: 30_000 })).release();
+});
+
+t.test(
+  'a close waits for an ack that a rate holds back, and a time limit begins with its take',
+  async (t) => {
+    const app = await (await shared.user('closing', { requestsPerSecond: 100 })).connect();
+    await operator.queue('last').push('x');
+    await operator.queue('limited').push('x', { timeLimitMs: 2_000 });
+    let backlog: Promise<unknown> | undefined;
+    let isAborted: Promise<boolean> | undefined;
+    app.queue('last').work(
+      () => {
+        backlog = Promise.all(upTo(450).map(() => app.counter('closing').add()));
+        isAborted = app
+          .queue('limited')
+          .take()
+          .then((job) => job!.signal.aborted);
+      },
+      { closeGraceMs: 0 },
+    );
+    await until('the rate holds calls back', async () => (await operator.counter('closing').get()) > 0);
+    await Promise.all([app.close(), backlog]);
+    t.equal(await isAborted, false);
+    t.match(await operator.queue('last').status(), { waiting: 0, taken: 0 });
+  },
+);
+
+t.test("one app's watches do not keep the node from reading the requests of another", async (t) => {
+  const small = await shareOneNode(t, { limits: { maxUnansweredRequests: 16 } });
+  const [watcher, writer] = [
+    await (await small.user('a')).connect(),
+    await (await small.user('b')).connect(),
+  ];
+  const watches = upTo(16).map((i) => watcher.map(`m${i}`).watch('', { initial: true }));
+  for (const i of upTo(16)) await writer.map(`m${i}`).put('k', 1);
+  for (const watch of watches) {
+    await watch.next();
+    watch.next().catch(() => undefined);
+  }
+  await watcher.status();
+  t.equal(await writer.push('large', 'x'.repeat(100_000), { timeoutMs: 5_000 }), 1);
+});
+
+t.test('the role read-only has the overview of queues, unless it is for some names', async (t) => {
+  const work = async (name: string, prefix?: string): Promise<unknown> => {
+    const only = [{ role: 'read-only', ...(prefix && { prefix }) }];
+    return (await (await shared.user(name, { only })).connect()).admin.work();
+  };
+  await t.resolves(work('viewer'));
+  await t.rejects(work('narrow', 'a'), { message: /add \{"role":"read-only"\}/ });
+});

@@ -77,7 +77,8 @@ export class JobSource<Value> implements JobOrigin {
     const named = taker !== undefined && this.level >= QueueLevel.attempts ? taker : undefined;
     let sentMs = performance.now();
     const jobs = await this.calls.write(
-      withoutFields(options, OF_TAKE),
+      // With options, it is not gathered with other commands, and so learns when a rate has let it go.
+      withoutFields(options ?? (this.calls.hasRate?.() === true ? {} : undefined), OF_TAKE),
       (status, bytes, start, end, ageMs) => {
         // The lease begins neither before the wait nor with the answer, but when the command runs.
         if (ageMs !== undefined) sentMs = performance.now() - ageMs;

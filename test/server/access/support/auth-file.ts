@@ -24,6 +24,7 @@ export class AuthFile {
   readonly users: Record<string, UserEntry> = {};
   anonymous: Right[] = [];
   namespaces: Record<string, { maxBytes: number }> | undefined;
+  strict: boolean | undefined;
   /** Every token of this file, to look for where none must be. */
   readonly tokens: string[] = [];
 
@@ -44,7 +45,7 @@ export class AuthFile {
   }
 
   write(): void {
-    const { users, anonymous, namespaces } = this;
-    writeFileSync(this.path, JSON.stringify({ users, anonymous: { rights: anonymous }, namespaces }));
+    const { users, anonymous, namespaces, strict } = this;
+    writeFileSync(this.path, JSON.stringify({ users, anonymous: { rights: anonymous }, namespaces, strict }));
   }
 }

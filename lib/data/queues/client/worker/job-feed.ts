@@ -44,6 +44,7 @@ export class JobFeed<Value> {
   readonly #renewals = new Renewals();
   readonly #slots: FreeSlots<Value>;
   readonly #listener: SlotListener<Value>;
+  readonly #calls: PartCalls;
   readonly #graceMs: number;
   readonly #stop = new AbortController();
   /** The jobs of each answer, as long as one of them is not over. */
@@ -73,6 +74,7 @@ export class JobFeed<Value> {
       onAnswer: () => this.#checkIdle(),
     });
     this.#listener = listener;
+    this.#calls = source.calls;
     this.#graceMs = closeGraceMs;
     const removeHook = source.calls.beforeClose?.(() => this.#close());
     const leaveSuspects = this.suspects.join(this);
@@ -199,7 +201,12 @@ export class JobFeed<Value> {
     await this.#idleWithin(lastMs);
     // A job whose handler has ended waits for the answer to its report, and must not run again.
     void giveBack(this.#openJobs().filter((job) => job.counts === undefined));
-    await this.#idleWithin(GIVE_BACK_MS);
+    // A rate must not fail a report. Nor may that overtake the calls that wait, which its handler may have made.
+    for (let mayWait = true; mayWait && !this.#isIdle;) {
+      const wasHeldBack = this.#calls.isHeldBack?.() === true;
+      await this.#idleWithin(GIVE_BACK_MS);
+      mayWait = wasHeldBack || this.#calls.isHeldBack?.() === true;
+    }
     this.#leaveClient();
   }
 
