@@ -134,6 +134,7 @@ export class Cache<Value = unknown> {
         });
       return revision === undefined ? null : [{ map: marks.name, key, revision }];
     } catch (error) {
+      if (isFull(error)) this.#warnOfStore(error);
       if (isRetryable(error)) return null;
       this.#warnOfMarks(error);
       return [];
@@ -147,6 +148,13 @@ export class Cache<Value = unknown> {
     warnOnce('CORDWOOD_CACHE_MARKS', `the cache ${JSON.stringify(this.name)} ${risk}: ${String(error)}`);
   }
 
+  #warnOfStore(error: unknown): void {
+    warnOnce(
+      'CORDWOOD_CACHE',
+      `the cache ${JSON.stringify(this.name)} cannot store a value: ${String(error)}`,
+    );
+  }
+
   async #store(key: string, value: Value, marks: readonly MapCondition[]): Promise<boolean> {
     const conditions = [{ key, revision: 0 }, ...marks];
     const changes = [
@@ -157,14 +165,16 @@ export class Cache<Value = unknown> {
       await this.#map.transact({ conditions, changes }, BRIEFLY);
       return true;
     } catch (error) {
-      if (!isRetryable(error) && !hasCode(error, 'CONFLICT') && !hasCode(error, 'CLOSED'))
-        warnOnce(
-          'CORDWOOD_CACHE',
-          `the cache ${JSON.stringify(this.name)} cannot store a value: ${String(error)}`,
-        );
+      if (isFull(error) || (!isRetryable(error) && !hasCode(error, 'CONFLICT') && !hasCode(error, 'CLOSED')))
+        this.#warnOfStore(error);
       return false;
     }
   }
+}
+
+/** Unlike an election, this does not pass by itself. */
+function isFull(error: unknown): boolean {
+  return hasCode(error, 'MEMORY_FULL') || hasCode(error, 'DISK_FULL');
 }
 
 /** Keys are often URLs or queries, and one that a map cannot hold must not fail the request. */
