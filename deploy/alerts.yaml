@@ -100,14 +100,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} cannot take snapshots'
           description: Its log keeps growing. Run "cordwood explain".
-      # A new leader counts from 0 again, which must not end the alert.
+      # While a node restarts, no other may know the lag, which must not end the alert.
       - alert: CordwoodBackupBehind
         expr: max by (job, namespace) (max_over_time(cordwood_backup_lag_seconds[2m])) > 90
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: 'The backup lacks at least the last {{ $value | humanizeDuration }}'
-          description: A restore would lose these writes. Run "cordwood explain" at the leader.
+          description: A restore would lose these writes. Run "cordwood explain".
       - alert: CordwoodBackupNotShipped
         expr: >-
           max by (job, namespace) (cordwood_backup_shipping) == 0

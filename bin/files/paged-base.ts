@@ -5,18 +5,21 @@ import type { SnapshotMeta } from '../../lib/core/types.ts';
 import type { SnapshotFiles } from '../../lib/log/snapshots/snapshot-files.ts';
 import { PageThread } from '../../lib/log/thread/page-thread.ts';
 import { MANY_FILES_LEVEL } from '../../lib/machine/engine-levels.ts';
-import { CLUSTER_FEATURES, covers, engineLevelIn, supportedFeatures } from '../../lib/machine/features.ts';
+import { covers, engineLevelIn } from '../../lib/machine/features.ts';
 import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { knownFeatures, PAGE_WAIT_MS } from './past-state.ts';
 
 /** A node loads less than this in a moment, and may never need page files for it. */
 const MIN_BYTES = 64 << 20;
 /** A base is in order, so hardly any page is needed twice. */
 const CACHE_BYTES = 32 << 20;
-const PAGE_WAIT_MS = 60_000;
+/** With more that cannot be paged, as with a million stacks, the command would need as much memory as a node. */
+const MAX_UNPAGED_BYTES = 96 << 20;
 
-/** Whether the base is large, and of exactly the machine that this command has. */
+/** Whether the base is large, takes little memory, and is of exactly the machine that this command has. */
 export function isWorthPaging({ base, gaps }: RestorePoint, minBytes: number = MIN_BYTES): boolean {
-  const { machine: name, hasAnswers, meta } = base.about;
+  const { machine: name, hasAnswers, memoryBytes = Infinity, meta } = base.about;
   const { features = [] } = meta.config;
   if (
     base.parts * PART_BYTES < minBytes ||
@@ -25,11 +28,11 @@ export function isWorthPaging({ base, gaps }: RestorePoint, minBytes: number = M
     engineLevelIn(features) < MANY_FILES_LEVEL
   )
     return false;
+  if (memoryBytes > MAX_UNPAGED_BYTES) return false;
   const machine = builtInMachine();
-  const known = [...supportedFeatures(machine), ...CLUSTER_FEATURES];
   return (
     name === machine.name &&
-    features.every((feature) => covers(known, feature)) &&
+    features.every((feature) => covers(knownFeatures(machine), feature)) &&
     machine.features!.every((feature) => covers(features, feature))
   );
 }
@@ -58,6 +61,14 @@ export async function writePagedBase(
       await state.pager.caughtUp();
     }
     files.commit(handle, undefined, await checkpoint.finish());
+  } catch (cause) {
+    // The pager's advice is meant for a node.
+    if (!CordwoodError.is(cause) || cause.code !== 'DISK_FULL') throw cause;
+    throw new CordwoodError(
+      'DISK_FULL',
+      `the disk of ${directory} is full: free up space, and repeat the command`,
+      { cause },
+    );
   } finally {
     await pages.close();
   }

@@ -10,7 +10,7 @@ import { WORK } from '../../lib/machine/abilities.ts';
 import { CLUSTER_FEATURES, covers, isOfEngine, supportedFeatures } from '../../lib/machine/features.ts';
 import { endsOf } from '../../lib/machine/router.ts';
 import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
-import { askMachine } from '../../lib/machine/state-machine.ts';
+import { askMachine, type StateMachine } from '../../lib/machine/state-machine.ts';
 import { applyRecord } from '../../lib/node/loop/applier.ts';
 import type { CopySource } from '../../lib/operations/data-copy.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
@@ -20,7 +20,7 @@ import { StepProgress } from './progress-disk.ts';
 
 /** Data beyond this goes to page files in a temporary directory. */
 const CACHE_BYTES = 192 << 20;
-const PAGE_WAIT_MS = 60_000;
+export const PAGE_WAIT_MS = 60_000;
 
 export interface PastContent {
   readonly machine: string;
@@ -60,7 +60,7 @@ export class PastState {
     } finally {
       progress.end();
     }
-    const known = [...supportedFeatures(state.machine), ...CLUSTER_FEATURES];
+    const known = knownFeatures(state.machine);
     const unknown = state.features.find((feature) => !covers(known, feature));
     if (unknown !== undefined) throw ownMachine(`"${unknown}"`);
     // Older data is read with today's operations.
@@ -94,6 +94,10 @@ export class PastState {
   async close(): Promise<void> {
     await this.#pages.close().finally(this.remove);
   }
+}
+
+export function knownFeatures(machine: StateMachine): string[] {
+  return [...supportedFeatures(machine), ...CLUSTER_FEATURES];
 }
 
 function ownMachine(what: string): UsageError {

@@ -40,6 +40,11 @@ export interface BackupSettings {
    * that it is mounted. Default false.
    */
   readonly restoreIfEmpty?: boolean | undefined;
+  /**
+   * With `restoreIfEmpty` and a machine of your own: start even if the commands in the backup now answer or write something else
+   * than when they ran. The data then differs from what clients were told. Default false.
+   */
+  readonly acceptOtherReplay?: boolean | undefined;
 }
 
 /** `BackupSettings`, checked and with every default in place. */
@@ -48,6 +53,7 @@ export interface ResolvedBackup extends OpenStore {
   readonly keepMs: number;
   readonly intervalMs: number;
   readonly restoreIfEmpty: boolean;
+  readonly acceptOtherReplay: boolean;
   /** Resolves to whether it is a directory on the file system of the data. */
   isBesideData(): Promise<boolean>;
 }
@@ -62,6 +68,7 @@ const RULES: Rules<Omit<BackupSettings, 'key' | 'url' | 'credentials'>> = {
   keepMs: wholeNumber(1000, 3650 * DAY_MS),
   intervalMs: wholeNumber(10, 60_000),
   restoreIfEmpty: flag,
+  acceptOtherReplay: flag,
 };
 
 /** @throws CordwoodError `BAD_OPTION` */
@@ -77,6 +84,9 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
   for (const [name, value, { fits, form }] of secret)
     if (value !== undefined && !fits(value)) throw badOption(`backupTo.${name}`, `must be ${form}`);
   const { store, keyFile, keepMs = 7 * DAY_MS, intervalMs = 750, restoreIfEmpty = false } = settings;
+  const { acceptOtherReplay = false } = settings;
+  if (acceptOtherReplay && !restoreIfEmpty)
+    throw badOption('backupTo.acceptOtherReplay', 'needs restoreIfEmpty');
   if ((url === undefined) === (store === undefined)) throw badOption('backupTo', 'needs either url or store');
   if (key !== undefined && keyFile !== undefined)
     throw badOption('backupTo', 'takes key or keyFile, not both');
@@ -104,5 +114,5 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
       ([one, other]) => one === other,
       () => false,
     );
-  return { ...opened, ...marked, keys, keepMs, intervalMs, restoreIfEmpty, isBesideData };
+  return { ...opened, ...marked, keys, keepMs, intervalMs, restoreIfEmpty, acceptOtherReplay, isBesideData };
 }

@@ -100,6 +100,11 @@ export function hasCommands({ first, index, bytes }: Piece): boolean {
   return bytes > RECORD_HEADER_BYTES * (index - first + 1);
 }
 
+/** Whether a user's machine has changed something, which it may do in an empty entry, for a timer. */
+export function hasDigests({ first, index, answerBytes = 0 }: Piece): boolean {
+  return answerBytes > ANSWER_HEADER_BYTES * (index - first + 1);
+}
+
 /**
  * Returns the chain that leads to each piece which no other follows: first that of the highest claim, then the longest.
  * There are several where an old and a new leader have shipped the same entries, where a piece is missing, and where two

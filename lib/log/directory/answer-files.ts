@@ -95,7 +95,7 @@ export class AnswerFiles {
     for (const name of this.#open === null ? names : [...names, this.#open.name]) {
       for (const record of this.#recordsIn(name, first))
         if (record.isWhole && record.index <= last) found.set(record.index, record);
-      if (found.size > last - first) break;
+      if ((this.#files.get(name) ?? 0) >= last) break;
     }
     return [...found.values()].sort((a, b) => a.index - b.index);
   }
@@ -104,7 +104,7 @@ export class AnswerFiles {
     const bytes = readSmallFile(this.#disk, `${this.path}/${name}`, MAX_FILE_BYTES);
     for (let at = 0, end = 0; at + HEADER_BYTES <= bytes.length; at = end) {
       end = at + HEADER_BYTES + readU32(bytes, at + 4);
-      if (first > 0 && readU32(bytes, at + 8) + 2 ** 32 * readU32(bytes, at + 12) < first) continue;
+      if (first > 0 && readU64(bytes, at + 8) < first) continue;
       if (end > bytes.length || crcOf(bytes, at + 4, end, this.#owner) !== readU32(bytes, at)) break;
       const digests = bytes.subarray(at + HEADER_BYTES, end);
       const flags = readU32(bytes, at + 24);

@@ -37,16 +37,20 @@ export class LagFile {
     });
   }
 
-  write(lag: Lag | null): void {
-    attempt(() => {
-      if (lag === null) this.#disk.unlink(this.#path);
-      else
+  /** Returns whether it has worked. */
+  write(lag: Lag | null): boolean {
+    const done = attempt(() => {
+      if (lag === null) {
+        if (this.#disk.exists(this.#path)) this.#disk.unlink(this.#path);
+      } else
         replaceSmallFile(
           this.#disk,
           this.#directory,
           LAG_FILE,
           encodeCheckedLine({ format: VERSION, ...lag }),
         );
+      return true;
     });
+    return done === true;
   }
 }

@@ -89,7 +89,7 @@ class BackupService implements NodeService {
     if (term !== 0) this.#writer?.turn();
     else if (nowMs >= this.#nextPeekMs) {
       const isNew = this.#marked === null && core.role === 'follower' && core.commitIndex > 0;
-      const wasBehind = this.#memory.lag !== null && this.#shipments.size === 0 && core.role === 'follower';
+      const wasBehind = this.#memory.lag !== null && this.#shipments.size === 0;
       if (isNew || wasBehind || (log.snapshots.latest?.meta.index ?? 0) > this.#knownIndex) void this.#peek();
     }
   }
@@ -223,7 +223,9 @@ class BackupService implements NodeService {
         head !== null && head.index < leader.lastIndex
           ? await leader.log.markOf(head.index + 1).catch(() => null)
           : null;
-      const writer = new HistoryWriter(leader, destination, waiting?.timeMs ?? this.#behindSinceMs);
+      // A node that has restored itself begins a term with entries that have the time of the last old one.
+      const isReal = waiting !== null && (waiting.term === head!.term || waiting.timeMs > head!.timeMs);
+      const writer = new HistoryWriter(leader, destination, isReal ? waiting.timeMs : this.#behindSinceMs);
       this.#marked = history.name;
       logger.info(
         { to: this.#settings.shown, history: history.name, after: head?.index },
@@ -277,8 +279,9 @@ class BackupService implements NodeService {
         const standing = await log.compare(committed, bases, 0);
         if (standing.is !== 'own') continue;
         this.#knownIndex = Math.max(this.#knownIndex, standing.head.index);
-        if (this.#leader === null && standing.head.index >= (this.#memory.lag?.index ?? Infinity))
-          this.#memory.clear();
+        // Not only what this node knows to be committed: it may be cut off from the leader.
+        const shipped = Math.max(standing.head.index, pieces.at(-1)?.index ?? 0);
+        if (this.#leader === null && shipped >= (this.#memory.lag?.index ?? Infinity)) this.#memory.clear();
         if (this.#marked !== history.name) await markFollower(repository, history, this.#node);
         this.#marked = history.name;
         break;

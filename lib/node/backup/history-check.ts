@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { partsOfBase, readBase } from '../../backup/images.ts';
-import { hasCommands, partsOfPiece } from '../../backup/log-pieces.ts';
+import { hasCommands, hasDigests, partsOfPiece } from '../../backup/log-pieces.ts';
 import { type Base, type History, Parts, type Piece, Pieces } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 import type { Index } from '../../core/types.ts';
@@ -18,7 +18,9 @@ export const MIN_WEIGHT_FOR_BASE: number = 128 << 20;
 
 /** Returns what a piece adds to the time of a restore, in bytes of a base. An idle cluster's add nothing. */
 export function weightOf(piece: Piece): number {
-  return hasCommands(piece) ? Math.max(LOG_BYTE_WEIGHT * piece.bytes, MIN_PIECE_WEIGHT) : 0;
+  return hasCommands(piece) || hasDigests(piece)
+    ? Math.max(LOG_BYTE_WEIGHT * piece.bytes, MIN_PIECE_WEIGHT)
+    : 0;
 }
 
 /**

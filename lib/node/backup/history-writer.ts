@@ -1,3 +1,4 @@
+import { messageOf } from '../../../protocol/errors.ts';
 import { Claims } from '../../backup/claims.ts';
 import { PART_BYTES, readBase } from '../../backup/images.ts';
 import { contentOfPiece, lastMarkIn, sealPiece } from '../../backup/log-pieces.ts';
@@ -35,12 +36,15 @@ export const LOOK_MS = 60_000;
 const PIECE_RETRY_MS = 1_000;
 const BASE_RETRY_MS = 60_000;
 
-/** The leader does not read objects back, so even an unchanged base is replaced after this time: it may have been altered. */
+/**
+ * The leader does not read objects back, so even an unchanged base is replaced after this time: it may have been altered.
+ * That is for each GiB, so that an idle cluster makes no more than three requests an hour for it.
+ */
 export const OLDEST_BASE_MS: number = 7 * DAY_MS;
 /** Up to this size, a user's machine gets a base whenever its code may have changed. */
 const CHEAP_BASE_BYTES = 64 << 20;
 /** A successor waits only a few seconds for the node that it replaces. */
-const LAST_BASE_MS = 2_000;
+export const LAST_BASE_MS = 2_000;
 
 /** A piece that is ready for its upload. It was cut at `cutMs`, when the log ended at `last`. */
 interface Cut {
@@ -153,7 +157,7 @@ export class HistoryWriter {
           ? REPORTED
           : await checkRestorable(this.#repository, this.history, base, this.head!.index);
     if (typeof why !== 'string') {
-      if (why > 0 && this.#leader.node.state.effects !== null) await this.#tryLastBase();
+      if (why > 0 && this.#leader.node.state.effects !== null) await this.#tryLastBase(base!);
       return;
     }
     this.#hasBase = false;
@@ -161,10 +165,23 @@ export class HistoryWriter {
   }
 
   /** It does for the successor what the last snapshot does on a disk: code that has changed finds nothing to replay. */
-  async #tryLastBase(): Promise<void> {
+  async #tryLastBase({ bytes }: Base): Promise<void> {
+    const { logger, runtime } = this.#leader.node;
     const over = new AbortController();
-    void pause(this.#leader.node.runtime, LAST_BASE_MS, this.#left.signal).then(() => over.abort());
-    await this.#images.shipBase(over.signal, { taken: () => undefined, read: () => undefined });
+    void pause(runtime, LAST_BASE_MS, over.signal).then(() => over.abort());
+    try {
+      if (bytes > CHEAP_BASE_BYTES) throw new Error('the data is too large');
+      await this.#images.shipBase(over.signal, { taken: () => undefined, read: () => undefined });
+      logger.info({ history: this.history.name }, 'backup: a last base was shipped');
+    } catch (error) {
+      const reason = over.signal.aborted ? 'the store is slow' : messageOf(error);
+      logger.warn(
+        { reason },
+        'backup: there is no last base, so the next node must replay commands as they ran',
+      );
+    } finally {
+      over.abort();
+    }
   }
 
   /** Uploads succeed in a folder or a bucket that somebody has emptied, and are of no use there. */
@@ -302,7 +319,7 @@ export class HistoryWriter {
     const ageMs = clock.read() - base.takenMs;
     // Copies of the journal count as changes, because only a newer base lets them expire.
     if (this.#weight === 0 && this.#images.lastTakenMs <= base.takenMs)
-      return ageMs >= OLDEST_BASE_MS ? 'the last one is old' : null;
+      return ageMs >= OLDEST_BASE_MS * Math.max(1, base.bytes / 2 ** 30) ? 'the last one is old' : null;
     if (base.gaps && state.pager.bad.isEmpty) return 'the last one has gaps, and no data is lost now';
     // The next release may lack the old behaviour.
     if (versionsIn(state.features) !== this.#baseVersions) return 'a version of the machine has begun';

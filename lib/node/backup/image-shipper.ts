@@ -56,6 +56,7 @@ export class ImageShipper {
     const meta = core.snapshotMetaAt(index);
     const takenMs = this.#takenMs();
     const version = services.backupVersion();
+    const memoryBytes = Math.round(state.heapBytes + state.unpagedBytes + state.pager.pinnedBytes);
     const views: SnapshotView[] = [];
     try {
       const journal = services.backup();
@@ -76,6 +77,7 @@ export class ImageShipper {
         keyId,
         hasJournal: journal !== null,
         hasAnswers: state.effects !== null,
+        memoryBytes: memoryBytes < Infinity ? memoryBytes : undefined,
       };
       const lost: string[] = [];
       const chunks = this.#chunks(view, signal, events.read, lost);

@@ -21,7 +21,7 @@ export class LagMemory {
     const [lag, saved] = [this.lag, this.#saved];
     const isSaved =
       lag === null || saved === null ? lag === saved : lag.sinceMs - saved.sinceMs < SAVED_STEP_MS;
-    if (!isSaved) this.#file?.write((this.#saved = lag));
+    if (!isSaved && this.#file?.write(lag) === true) this.#saved = lag;
   }
 
   clear(): void {

@@ -20,6 +20,7 @@ import { mustKnowFeatures } from '../peers/peer-registry.ts';
 import type { ServiceDefinition } from '../services/node-service.ts';
 import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { CLAIM_POLL_MS, superseded } from './claim-keeper.ts';
+import { LAST_BASE_MS } from './history-writer.ts';
 import { beginningAt, firstConfig } from './restored-log.ts';
 
 /** A predecessor that is alive needs one poll to notice the new claim, and a moment to ship the rest. */
@@ -63,7 +64,12 @@ export async function restoreIfEmpty(
     const whose = { nodeId, members, machine, incarnation: randomUUID() };
     const check = (config: Config): void => checkConfig(config, resolved);
     await checkBeforeClaim(repository, machine, check).catch(withAdvice);
-    await claim(repository, whose.incarnation, resolved);
+    await claim(
+      repository,
+      whose.incarnation,
+      resolved,
+      options.machine.isStable === true ? 0 : LAST_BASE_MS,
+    );
     const point = await latestPoint(repository).catch(withAdvice);
     if (point === null) {
       logger.info({ from: repository.shown }, 'there is no backup yet, so this node begins empty');
@@ -85,7 +91,12 @@ export async function restoreIfEmpty(
       new NodeDisk(),
       directory,
       identity,
-      beginningAt(point, successor, { owner, check, warn: (text) => logger.warn({}, text) }),
+      beginningAt(point, successor, {
+        owner,
+        check,
+        isUnchecked: settings.acceptOtherReplay,
+        warn: (text) => logger.warn({}, text),
+      }),
     );
   } finally {
     await lock.release();
@@ -148,12 +159,13 @@ async function claim(
   repository: Repository,
   holder: string,
   { logger, runtime }: ResolvedOptions,
+  baseMs: number,
 ): Promise<void> {
   const claims = new Claims(repository);
   const before: Claim | null = await claims.latest();
   if ((await claims.take(before, holder)) === null) throw superseded(repository.shown);
   if (before === null) return;
-  for (const untilMs = runtime.now() + HAND_OVER_MS; runtime.now() < untilMs;) {
+  for (const untilMs = runtime.now() + HAND_OVER_MS + baseMs; runtime.now() < untilMs;) {
     if (await claims.isReleased(before)) return;
     await pause(runtime, RELEASE_POLL_MS);
   }

@@ -51,6 +51,8 @@ export interface RestoreSteps {
   /** Is given the old cluster's last configuration, and may refuse it. */
   readonly check?: ((config: Config) => void) | undefined;
   readonly onBytes?: ((bytes: number) => void) | undefined;
+  /** Leaves the old answers out, so that the replay is not checked. */
+  readonly isUnchecked?: boolean | undefined;
   readonly writeBase?: WriteContent | undefined;
   /** Is told if the replay of some entries cannot be checked. */
   readonly warn?: ((text: string) => void) | undefined;
@@ -84,7 +86,7 @@ export function beginningAt(
         unchecked += slice.last + 1 - slice.first - (slice.answers?.length ?? 0);
         config = lastConfigIn(slice.bytes) ?? config;
         onBytes?.(slice.bytes.length);
-        yield slice;
+        yield steps.isUnchecked === true ? { ...slice, answers: [] } : slice;
       }
       check?.(config);
       if (base.about.hasAnswers === true && unchecked > 0)

@@ -25,6 +25,7 @@ export class AnswerRecorder {
   readonly #deps: AnswerRecorderDeps;
   #coveredIndex: Index = 0;
   #isFailing = false;
+  #isUnreadable = false;
 
   constructor(deps: AnswerRecorderDeps) {
     this.#deps = deps;
@@ -45,10 +46,13 @@ export class AnswerRecorder {
   /** See `AnswerFiles.between`. A file that cannot be read must not stop the backup of the entries themselves. */
   between(first: Index, last: Index): AnswerRecord[] {
     try {
-      return this.#deps.files.between(first, last);
+      const records = this.#deps.files.between(first, last);
+      this.#isUnreadable = false;
+      return records;
     } catch (error) {
       const text = 'the answers of commands cannot be read, so a restore would not check them';
-      this.#deps.logger.warn({ err: error, first, last }, text);
+      if (!this.#isUnreadable) this.#deps.logger.warn({ err: error, first, last }, text);
+      this.#isUnreadable = true;
       return [];
     }
   }

@@ -163,7 +163,7 @@ async function assemble(
   // Code that lacks a feature would fail in the replay, for a reason that is harder to understand.
   if (isRecorded && log.recovery.damage === null) mustKnowFeatures(known, resolved.features);
   const { bytes: replayedBytes, divergence } = isRecorded
-    ? await replayChecked(state, effects, log, files, runtime)
+    ? await replayChecked(state, effects, log, files, runtime, resolved.backup?.restoreIfEmpty)
     : { bytes: 0, divergence: null };
   const answerRecorder = isRecorded ? new AnswerRecorder({ files, effects, log, logger, divergence }) : null;
   const core = openCore(resolved, log, bootstrap, state.appliedIndex);

@@ -12,6 +12,8 @@ import { advice } from '../guards/divergence.ts';
 import { applyRecord } from '../loop/applier.ts';
 
 const READ_BYTES = 1 << 18;
+/** More than `Effects` remembers. A backup whose store is down may keep a million records that the snapshot covers. */
+const MAX_RECALLED = 1 << 15;
 
 export interface Replayed {
   /** Bytes of log that were applied. */
@@ -35,6 +37,7 @@ export async function replayChecked(
   log: LogStore,
   files: AnswerFiles,
   runtime: Runtime,
+  restoresItself = false,
 ): Promise<Replayed> {
   const divergence = files.readDivergence();
   if (divergence?.isUndecidable === true)
@@ -42,7 +45,7 @@ export async function replayChecked(
       'STATE_DIVERGED',
       advice.undecidable(divergence.peer, files.divergencePath, files.path),
     );
-  const replay = new Replay(state, effects, log, runtime);
+  const replay = new Replay(state, effects, log, runtime, adviceOf(files.path, restoresItself));
   try {
     if (divergence === null) await replay.check(files, Infinity);
     else if (await replay.mends(files, divergence)) files.endDivergence(divergence.index);
@@ -61,10 +64,12 @@ class Replay {
   readonly #effects: Effects;
   readonly #log: LogStore;
   readonly #runtime: Runtime;
+  readonly #advice: string;
   #slice: Uint8Array = new Uint8Array(0);
   #at = 0;
 
-  constructor(state: ReplicatedState, effects: Effects, log: LogStore, runtime: Runtime) {
+  constructor(state: ReplicatedState, effects: Effects, log: LogStore, runtime: Runtime, nextStep: string) {
+    this.#advice = nextStep;
     this.#state = state;
     this.#effects = effects;
     this.#log = log;
@@ -80,9 +85,10 @@ class Replay {
       // After a gap, the state may have come from another node.
       if (record.index !== (run.at(-1)?.index ?? 0) + 1 || !record.isWhole) run = [];
       if (record.index <= this.#state.appliedIndex && record.isWhole) run.push(record);
+      if (run.length === 2 * MAX_RECALLED) run = run.slice(MAX_RECALLED);
       if (record.index === covered?.index && record.term === covered.term) this.#recall(run);
       if (!this.#isAhead(record)) continue;
-      await this.#applyThrough(record.index, (apply) => compare(apply, this.#effects, record, files.path));
+      await this.#applyThrough(record.index, (apply) => compare(apply, this.#effects, record, this.#advice));
       if (record.isAnswered) this.#effects.noteAnswered();
     }
   }
@@ -137,12 +143,12 @@ function termAt({ damage, lastIndex, termRuns }: Recovery, index: Index): Term {
   return termRuns.findLast(({ first }) => first <= index)?.term ?? 0;
 }
 
-function compare(apply: () => void, effects: Effects, record: AnswerRecord, path: string): void {
+function compare(apply: () => void, effects: Effects, record: AnswerRecord, nextStep: string): void {
   const { index, digests, isWhole } = record;
   const count = digests.length / 4;
   effects.check = (place, digest, describe) => {
     if (place < count ? readU32(digests, 4 * place) !== digest : isWhole)
-      throw differs(describe(), place, index, path);
+      throw differs(describe(), place, index, nextStep);
   };
   try {
     apply();
@@ -150,17 +156,33 @@ function compare(apply: () => void, effects: Effects, record: AnswerRecord, path
     effects.check = null;
   }
   const made = effects.digests.position / 4;
-  if (made < count) throw differs(undefined, made, index, path);
+  if (made < count) throw differs(undefined, made, index, nextStep);
 }
 
-function differs(change: ChangeEffect | undefined, place: number, index: Index, path: string): CordwoodError {
+function differs(
+  change: ChangeEffect | undefined,
+  place: number,
+  index: Index,
+  nextStep: string,
+): CordwoodError {
   const keys = (change?.writes ?? []).slice(0, 3).map(([key]) => key);
   return new CordwoodError(
     'INCOMPATIBLE_VERSION',
     `With this code, ${nameOfChange(change, place, index)} would answer or write something else than when it ran` +
-      `${keys.length > 0 ? `; it now writes ${keys.join(', ')}` : ''}. Nothing was changed. Start the node once with the ` +
-      'code that it ran before, and stop it with node.close(): then nothing is left to replay. After a restore, that is the ' +
-      'code of the restored time. If the code is the same, the ' +
-      `command uses a clock or random numbers; to accept what it does now, remove ${path}.`,
+      `${keys.length > 0 ? `; it now writes ${keys.join(', ')}` : ''}. Nothing was changed. ${nextStep}`,
+  );
+}
+
+function adviceOf(path: string, restoresItself: boolean): string {
+  const accept =
+    'If the code is the same, the command uses a clock or random numbers; to accept what it does now,';
+  if (restoresItself)
+    return (
+      'Deploy the code that ran before. To change a command, raise version, and keep the old behaviour while meta.version ' +
+      `is the old one. ${accept} set backupTo.acceptOtherReplay, and remove ${path} if the disk lasts until the next start.`
+    );
+  return (
+    'Start the node once with the code that it ran before, and stop it with node.close(): then nothing is left to replay. ' +
+    `After a restore, that is the code of the restored time. ${accept} remove ${path}.`
   );
 }

@@ -15,7 +15,8 @@ import { until } from '../../support/until.ts';
 
 const members = [{ id: 1, peerAddress: '127.0.0.1:0' }];
 const valueOf = (n: number): Buffer => Buffer.alloc(100_000, n);
-const NUMBERS = Array.from({ length: 100 }, (_, n) => n);
+/** More than the cache holds. */
+const NUMBERS = Array.from({ length: 400 }, (_, n) => n);
 
 async function run(
   options: Partial<NodeOptions>,
@@ -45,6 +46,11 @@ await t.test('a base that is restored as page files has everything, and the log 
   const restore = async (directory: string): Promise<unknown> => {
     const point = await findRestorePoint(store.repository(), {});
     t.strictSame([isWorthPaging(point, 1), isWorthPaging(point)], [true, false]);
+    const about = { ...point.base.about, memoryBytes: 1 << 30 };
+    t.notOk(
+      isWorthPaging({ ...point, base: { ...point.base, about } }, 1),
+      'unless much must stay in memory',
+    );
     const successor = { members, restoration: Restoration.skipsIds };
     const beginning = beginningAt(point, successor, { owner, writeBase: writePagedBase });
     return streamNewDirectory(new NodeDisk(), directory, { clusterId: 'new', nodeId: 1, members }, beginning);

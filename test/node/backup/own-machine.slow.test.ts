@@ -170,6 +170,46 @@ await t.test('a node without a lasting disk can be replaced by one with other co
   t.strictSame([await cents('a'), await cents('b')], [101, 102]);
 });
 
+await t.test('one whose predecessor has left no last base says how to go on', async (t) => {
+  const { dir, store } = places(t);
+  const backupTo = { store, intervalMs: 10, restoreIfEmpty: true };
+  const first = await start(
+    t,
+    `${dir}/1`,
+    shop(() => 1),
+    { backupTo },
+  );
+  await first.shipped();
+  await first.order('a');
+  await first.close();
+  for (const name of store.namesIn('bases').slice(1)) store.objects.delete(name);
+  const objects = new Map(store.objects);
+  await t.rejects(
+    start(
+      t,
+      `${dir}/2`,
+      shop(() => 2),
+      { backupTo },
+    ),
+    {
+      code: 'INCOMPATIBLE_VERSION',
+      message: /Deploy the code that ran before.*acceptOtherReplay/,
+    },
+  );
+  const accepting = { ...backupTo, store: new MemoryStore(objects), acceptOtherReplay: true };
+  t.equal(
+    await (
+      await start(
+        t,
+        `${dir}/3`,
+        shop(() => 2),
+        { backupTo: accepting },
+      )
+    ).cents('a'),
+    102,
+  );
+});
+
 await t.test('a restore says so if the answers were lost before they were shipped', async (t) => {
   const { dir, ships, store } = places(t);
   const old = await start(
