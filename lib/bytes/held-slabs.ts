@@ -1,4 +1,4 @@
-import { DeferredFrees } from './paging/deferred-frees.ts';
+import { DeferredFrees } from './deferred-frees.ts';
 import type { Slab } from './paging/slab-sizes.ts';
 
 /** The open views that may refer to slabs. Views are numbered in the order in which they are opened. */

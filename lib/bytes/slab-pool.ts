@@ -16,7 +16,7 @@ import {
 } from './paging/slab-sizes.ts';
 import { PLACE_BYTES, type SizeClasses, SlabPlaces } from './paging/slab-places.ts';
 import { SlabTable, type TabledPool } from './paging/slab-table.ts';
-import { SpilledAges } from './paging/spilled-ages.ts';
+import { SpilledAges } from './spilled-ages.ts';
 import type { PoolContent } from './paging/pool-content.ts';
 import type { SlabWiper, Survey } from './slab-wiper.ts';
 

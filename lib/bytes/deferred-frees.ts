@@ -1,4 +1,4 @@
-import type { Slab } from './slab-sizes.ts';
+import type { Slab } from './paging/slab-sizes.ts';
 
 /** Not 32 bits: a node that serves transactions opens that many views within weeks. */
 const NONE = new Float64Array(0);

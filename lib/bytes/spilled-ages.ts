@@ -1,4 +1,4 @@
-import type { Slab } from './slab-sizes.ts';
+import type { Slab } from './paging/slab-sizes.ts';
 
 const SEGMENT_BITS = 10;
 const MASK = (1 << SEGMENT_BITS) - 1;
