@@ -16,10 +16,10 @@ export function register(program: Command): void {
 function registerDiscard(program: Command): void {
   const command = program
     .command('discard')
-    .summary('give up keys that no node can read')
+    .summary('give up keys and jobs that no node can read')
     .description(
-      'Gives up the pages of keys that are damaged on all members, so that their keys count as absent and can be used ' +
-        'again. Prints the ranges of keys. Exit status 1 if lost data is left, with what to do about it.',
+      'Gives up the pages of keys and the jobs that are damaged on all members, so that they count as absent. Queues ' +
+        'that have lost settings are paused. Prints what is given up. Exit status 1 if lost data is left, with what to do about it.',
     )
     .option('--dry-run', 'show what would be given up, and change nothing');
   clusterOptions(command, TIMEOUT_MS).action(discard);

@@ -1,3 +1,4 @@
+import type { ContentRange } from '../../protocol/peer/peer-repair.ts';
 import { copyBytes, copyOf } from '../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { HeldSlabs, type SlabViews } from './held-slabs.ts';
@@ -58,6 +59,9 @@ export class SlabPool implements PagedPool, TabledPool {
   packer: { step(): boolean } | null = null;
   /** Set by an owner whose slabs have parts that are not in use. */
   survey: Survey | null = null;
+  /** The position of the owner's map of timers, or −1; and the lost keys whose timers do not run. */
+  timersAt = -1;
+  pausedKeys: readonly Pick<ContentRange, 'owner' | 'key' | 'before'>[] | null = null;
   /** Set during a vacuum. */
   wiper: SlabWiper | null = null;
   /** The address of a number that is not in use is the next such number plus one. */

@@ -140,7 +140,7 @@ export class ClusterAdmin {
   }
 
   /**
-   * Gives up the pages of keys that no member can read, so that their keys count as absent and can be used again. Fails
+   * Gives up the pages of keys and the jobs that no member can read, so that they count as absent. Fails
    * with `UNREACHABLE` while a member is down that may have a copy.
    */
   discardLost(options?: CommandOptions & Pick<ChangeCallOptions, 'dryRun'>): Promise<DiscardResult> {

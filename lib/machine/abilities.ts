@@ -51,6 +51,7 @@ export interface WaitingAbilities {
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
 export const READS: unique symbol = Symbol.for('cordwood.reads');
 export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
+export const DISCARDS_VALUES: unique symbol = Symbol.for('cordwood.discardsValues');
 export const NAME_VALUE: unique symbol = Symbol.for('cordwood.nameValue');
 export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
@@ -86,6 +87,12 @@ export interface StorageAbilities {
    * cannot, and then changes nothing; null if it can. Without a `revision`, it only says that.
    */
   [DISCARD]?(ranges: readonly LostRange[], revision: number | null): string | null;
+
+  /**
+   * @internal Whether a discard also gives up the keys of lost values, because its own commands read a value before they
+   * remove it. Where a client can overwrite one, a discard that comes a moment later would remove the new value.
+   */
+  readonly [DISCARDS_VALUES]?: boolean;
 
   /**
    * @internal Names the value with this key in this map of its store as users know it; null if it has no such name. It must

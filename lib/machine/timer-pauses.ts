@@ -1,4 +1,5 @@
 import { crcOf } from '../../protocol/crc.ts';
+import type { LostRange } from '../bytes/keyed/discard.ts';
 import { poolsOf } from '../bytes/slab-pool.ts';
 import { type PagedPart, pagedPartsOf, wordsFor } from './paged-parts.ts';
 import type { Askable } from './router.ts';
@@ -11,11 +12,13 @@ const ALL = 1;
 const FIRST_OF_PARTS = 2 ** 31;
 
 /** The next entry would need the same data as a tick that was refused. Each attempt costs all nodes a rewind. */
-const PAUSE_MS = 60_000;
+export const PAUSE_MS = 60_000;
 
 export interface TimerPause {
   readonly offset: number;
   readonly untilMs: number;
+  /** If set, only the timers of these keys pause. */
+  readonly ranges?: readonly LostRange[];
 }
 
 export function isOfTick(offset: number): boolean {
@@ -64,6 +67,21 @@ export class TimerPauses {
     ]);
   }
 
+  /** If the timers of a part pause, lets all run but those of these keys, which pause anew. */
+  narrow(part: PagedPart, ranges: readonly LostRange[], nowMs: number): void {
+    const offset = offsetOf(part);
+    const others = this.list.filter((pause) => pause.offset !== offset);
+    if (others.length < this.list.length)
+      this.set([...others, { offset, untilMs: nowMs + PAUSE_MS, ranges }]);
+  }
+
+  *ofParts(): Generator<TimerPause & { readonly part: PagedPart }> {
+    for (const part of pagedPartsOf(this.#machine)) {
+      const pause = this.list.find(({ offset }) => offset === offsetOf(part));
+      if (pause !== undefined) yield { ...pause, part };
+    }
+  }
+
   /** Called when a part has changed without a command. Its timers run again. */
   end(part: PagedPart): void {
     this.#follow(this.list.filter(({ offset }) => offset !== ALL && offset !== offsetOf(part)));
@@ -87,7 +105,10 @@ export class TimerPauses {
     const byOffset = new Map([...pagedPartsOf(this.#machine)].map((part) => [offsetOf(part), part.machine]));
     this.list = list.filter(({ offset }) => offset === ALL || byOffset.has(offset));
     this.allUntilMs = list.find(({ offset }) => offset === ALL)?.untilMs ?? 0;
-    const ofParts = this.list.filter(({ offset }) => offset !== ALL);
+    const ofParts = this.list.filter(({ offset, ranges }) => offset !== ALL && ranges === undefined);
+    for (const [offset, machine] of byOffset)
+      for (const pool of poolsOf(machine))
+        pool.pausedKeys = this.list.find((pause) => pause.offset === offset)?.ranges ?? null;
     this.parts =
       ofParts.length === 0
         ? null

@@ -128,16 +128,18 @@ for (const options of [{}, { priority: 3 }, { key: 'k' }, { group: 'g' }])
     if ('key' in options) {
       // The key, which a discard must free, is stored with the value.
       await t.rejects(cluster.one(queue.discard(id)), { code: 'DATA_LOST' });
-      await cluster.one(queue.drop());
-      await cluster.one(queue.push('next', options));
+      t.match(await cluster.one(cluster.client.admin.discardLost()), {
+        discarded: { length: 1, 0: `job ${id} in the queue "mail"` },
+      });
+      t.not(await cluster.one(queue.push('later', options)), id);
     } else t.equal(await cluster.one(queue.discard(id)), 1);
     t.match(await cluster.one(queue.take()), { value: 'next' });
     await cluster.healed();
   });
 
-t.test('a lost page of jobs goes with its queue', async (t) => {
+t.test('a lost page of jobs is discarded, and their queue goes on', async (t) => {
   const cluster = new DamagedCluster(1);
-  const { client, simulation } = cluster;
+  const { client } = cluster;
   for (const name of ['bad', 'good'])
     await cluster.done(upTo(40).map((n) => client.queue(name).push(keyOf(n).padEnd(300))));
   await cluster.saveAll();
@@ -146,17 +148,71 @@ t.test('a lost page of jobs goes with its queue', async (t) => {
     1,
   );
   await t.rejects(cluster.one(client.queue('bad').take()), { code: 'DATA_LOST' });
-  t.match(await cluster.one(client.admin.discardLost()), {
-    left: { length: 1, 0: /first drop the queues.*: "bad"$/ },
-  });
-  await cluster.one(client.queue('bad').drop());
-  await simulation.run(1000);
-  t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 } });
-  await cluster.one(client.queue('bad').push('new', { delayMs: 100 }));
-  await simulation.run(1000);
-  t.match(await cluster.one(client.queue('bad').take()), { value: 'new' });
+  t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
+  const { waiting } = (await cluster.one(client.queue('bad').stats()))!;
+  t.ok(waiting > 20 && waiting < 40, `${waiting} jobs`);
+  t.match(await cluster.one(client.queue('bad').take()), { value: keyOf(40 - waiting).padEnd(300) });
   t.match(await cluster.one(client.queue('good').take()), { value: keyOf(0).padEnd(300) });
   await cluster.healed();
+});
+
+for (const nodes of [1, 3])
+  t.test(`a delayed job that all of ${nodes} have lost stops no other timer of its queue`, async (t) => {
+    const cluster = new DamagedCluster(nodes);
+    const { client, simulation } = cluster;
+    const queue = client.queue('q');
+    await cluster.one(queue.push(valueOf(1), { delayMs: 4000 }));
+    await cluster.one(queue.push('good', { delayMs: 5000 }));
+    await cluster.saveAll();
+    for (const node of cluster.nodes)
+      t.equal(
+        rot(node, ({ span }) => span !== null),
+        1,
+      );
+    await simulation.run(12_000);
+    t.match(await cluster.one(queue.take({ leaseMs: 1000 })), { value: 'good' });
+    t.match(findingOf(cluster, /timers/), 'the timers of the lost keys of "queue" wait');
+
+    await cluster.saveAll();
+    for (const node of cluster.nodes) node.crash(true);
+    await cluster.done([client.push('s', 1)]);
+    const rewinds = cluster.count('rewinds');
+    await simulation.run(100_000);
+    t.equal(cluster.count('rewinds'), rewinds, 'the pause is in the snapshot, and the leader renews it');
+    t.match(await cluster.one(queue.stats()), { waiting: 1, delayed: 1, taken: 0 });
+    t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 } });
+    t.match(await cluster.one(queue.stats()), { waiting: 1, delayed: 0 });
+    t.equal(findingOf(cluster, /timers/), undefined);
+    await cluster.healed();
+  });
+
+t.test('keys that a member may still read are not discarded with an inner page', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const map = cluster.client.map<string>('v');
+  await cluster.done(upTo(60).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
+  await cluster.saveAll();
+  const { leader } = cluster;
+  for (const node of cluster.nodes) {
+    const isHit = (place: Place): boolean =>
+      node === leader ? place.owner === 0 && place.height > 0 : isLeafOf(place, 0, `v\0${keyOf(30)}`);
+    t.equal(
+      rot(node, (place, { owner }) => owner === '"map"' && isHit(place)),
+      1,
+    );
+  }
+  await t.rejects(cluster.one(map.get(keyOf(30))), { code: 'DATA_LOST' });
+  t.match(await cluster.one(cluster.client.admin.discardLost()), {
+    discarded: { length: 0 },
+    left: { length: 1, 0: /transfer the leadership/ },
+  });
+  await cluster.one(
+    cluster.client.admin.transferLeadershipTo(cluster.nodes.find((node) => node !== leader)!.id),
+  );
+  await cluster.simulation.run(1000);
+  t.match(await cluster.one(cluster.client.admin.discardLost()), { discarded: { length: 1 } });
+  await cluster.healed();
+  const { length } = await cluster.one(all(map.list()));
+  t.ok(length > 40 && length < 60, `${length} keys`);
 });
 
 t.test('a lost page of a collection is discarded', async (t) => {

@@ -8,9 +8,11 @@ export type LostRange = Pick<ContentRange, 'owner' | 'key' | 'before'>;
 
 /** Whether `key` is in one of the ranges of the map at the position `owner`. */
 export function isInRanges(ranges: readonly LostRange[], owner: number, key: Uint8Array): boolean {
-  return ranges.some(
-    (range) => range.owner === owner && Buffer.compare(range.key, key) <= 0 && isBelow(key, range.before),
-  );
+  return ranges.some((range) => range.owner === owner && isInRange(range, key));
+}
+
+export function isInRange(range: LostRange, key: Uint8Array): boolean {
+  return Buffer.compare(range.key, key) <= 0 && isBelow(key, range.before);
 }
 
 /**

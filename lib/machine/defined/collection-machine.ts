@@ -362,6 +362,11 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     return this.#with('read', () => look(this.#state));
   }
 
+  /** @internal For a subclass that mends its state after a discard. `lost` names the collections of the ranges. */
+  protected mend(ranges: readonly LostRange[], change: (state: State, lost: Set<string>) => void): void {
+    this.#with('write', () => change(this.#state, new Set(ranges.map(({ owner }) => this.#names[owner]!))));
+  }
+
   #with<T>(mode: 'read' | 'write', run: () => T): T {
     this.#access.mode = mode;
     try {

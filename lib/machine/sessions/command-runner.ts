@@ -179,7 +179,7 @@ export class CommandRunner {
     if (kind === RECEIPT_KIND && this.#changes.engineLevel >= RECEIPT_LEVEL)
       return this.#receipt(bytes, start, end, out);
     if (kind === DISCARD_KIND && this.#changes.engineLevel >= DISCARD_LEVEL)
-      return this.#changes.discard(decodeDiscard(bytes, start, end), out);
+      return this.#changes.discard(decodeDiscard(bytes, start, end), out, this.timeMs);
     return malformed(out, 'unknown kind of frame');
   }
 

@@ -6,7 +6,7 @@ import type { LostRange } from '../../bytes/keyed/discard.ts';
 /*
  * A discard gives up lost keys of one part. Only a leader writes it, for an operator; clients cannot send it.
  *
- * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …]] |
+ * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …], onlyPauses?] |
  */
 export const DISCARD_KIND = 0x1e;
 
@@ -14,11 +14,13 @@ export interface Discard {
   readonly namespace: string | undefined;
   readonly part: string;
   readonly ranges: readonly LostRange[];
+  /** The keys stay, and only their timers pause. See `TimerPauses.narrow`. */
+  readonly onlyPauses?: boolean;
 }
 
-type Stored = [string | null, string, [number, Uint8Array, Uint8Array | null][]];
+type Stored = [string | null, string, [number, Uint8Array, Uint8Array | null][], boolean?];
 
-export function encodeDiscard({ namespace, part, ranges }: Discard): Uint8Array {
+export function encodeDiscard({ namespace, part, ranges, onlyPauses }: Discard): Uint8Array {
   const out = new ByteWriter(256).u32(0).u8(DISCARD_KIND);
   out.bytes(new Uint8Array(WRITE_HEADER_BYTES - out.position));
   const stored: Stored = [
@@ -26,6 +28,7 @@ export function encodeDiscard({ namespace, part, ranges }: Discard): Uint8Array 
     part,
     ranges.map(({ owner, key, before }) => [owner, key, before]),
   ];
+  if (onlyPauses === true) stored.push(true);
   writeValue(out, stored);
   out.patchU32(0, out.position - 4);
   return out.take();
@@ -33,11 +36,16 @@ export function encodeDiscard({ namespace, part, ranges }: Discard): Uint8Array 
 
 /** `bytes[start, end)` is the body of the frame. */
 export function decodeDiscard(bytes: Uint8Array, start: number, end: number): Discard {
-  const [namespace, part, ranges] = decodeValue(bytes, start, end) as Stored;
+  const [namespace, part, ranges, onlyPauses = false] = decodeValue(bytes, start, end) as Stored;
   return {
     namespace: namespace ?? undefined,
     part,
-    ranges: ranges.map(([owner, key, before]) => ({ owner, key, before })),
+    ranges: ranges.map(([owner, key, before]) => ({
+      owner,
+      key: Buffer.from(key),
+      before: before && Buffer.from(before),
+    })),
+    onlyPauses,
   };
 }
 

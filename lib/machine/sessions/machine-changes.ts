@@ -96,7 +96,10 @@ export class MachineChanges implements MachineContext {
     if (this.pauses.allUntilMs > 0) return this.pauses.allUntilMs;
     // Each turn asks several times, and the machine asks each of its parts.
     if (this.#dueRevision !== this.revision) {
-      this.#dueMs = this.#machine.dueMs?.() ?? null;
+      const dueMs = this.#machine.dueMs?.() ?? null;
+      // The timers that a narrow pause hides may be the only ones.
+      const endMs = this.pauses.list[0]?.untilMs;
+      this.#dueMs = endMs === undefined ? dueMs : Math.min(endMs, dueMs ?? Infinity);
       this.#dueRevision = this.revision;
     }
     return this.#dueMs;
@@ -154,7 +157,7 @@ export class MachineChanges implements MachineContext {
   }
 
   /** Gives up lost keys. The answer is nil, and `conflict` if the part is gone or objects. */
-  discard({ namespace, part: name, ranges }: Discard, out: ByteWriter): number {
+  discard({ namespace, part: name, ranges, onlyPauses }: Discard, out: ByteWriter, timeMs: number): number {
     const revision = this.#countsChanges ? ++this.revision : 0;
     if (this.refuses) return refuseLost(out);
     writeNil(out);
@@ -162,6 +165,10 @@ export class MachineChanges implements MachineContext {
       (each) => each.namespace === namespace && each.machine.name === name,
     );
     if (part?.machine[DISCARD] === undefined) return Status.conflict;
+    if (onlyPauses === true) {
+      this.pauses.narrow(part, ranges, timeMs);
+      return Status.ok;
+    }
     try {
       if (part.machine[DISCARD](ranges, revision) !== null) return Status.conflict;
     } catch (error) {

@@ -37,7 +37,7 @@ import { afterRefusal, NO_REFUSALS, type Refusals, unionOf } from './refusals.ts
 import { answerRest, type ReplyRun } from './response-frame.ts';
 import { runQuery } from './run-query.ts';
 import { ReadViews } from '../read-views.ts';
-import { isOfTick } from '../timer-pauses.ts';
+import { isOfTick, type TimerPauses } from '../timer-pauses.ts';
 import type { Topics } from '../topics.ts';
 import type { WriteHolds } from '../write-holds.ts';
 import { CommandRunner } from './command-runner.ts';
@@ -110,9 +110,9 @@ export class ReplicatedState {
     };
   }
 
-  /** @internal See `TimerPauses.owners`. */
-  get pausedTimers(): readonly string[] {
-    return this.#changes.pauses.owners;
+  /** @internal */
+  get timerPauses(): Pick<TimerPauses, 'list' | 'ofParts' | 'owners'> {
+    return this.#changes.pauses;
   }
 
   /** Index of the last entry applied. */

@@ -28,6 +28,8 @@ import type { TimerPause } from '../timer-pauses.ts';
  * `| idFloor u64 | restoredRevision u64 | pending u8 |`. Format 4 adds `| pauses u32 |` to that, and
  * `| offset u32 | untilMs u64 |` for each, while timers stand still for lost data.
  * Format 5 adds `| forgottenIndex u64 | refusals u32 |`, and `| index u64 | offset u32 |` for each.
+ * Format 6 adds `| ranges u32 |` for each pause, and `| owner u32 | key | before |` for each range. These two are
+ * `| bytes u32 | … |`, and an empty `before` is the end.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;
@@ -35,6 +37,7 @@ const FORMAT_WITH_FEATURES = 2;
 const FORMAT_RESTORED = 3;
 const FORMAT_PAUSED = 4;
 const FORMAT_REFUSALS = 5;
+const FORMAT_NARROW_PAUSES = 6;
 /** A restore may add a refusal for each second of a month. */
 const MAX_HEAD_BYTES = 32 << 20;
 /** Far above what the limits allow for one session; a longer record is damage. */
@@ -119,7 +122,8 @@ function encodeHead(head: StoredHead): Uint8Array {
   const { features, restored = NEVER_RESTORED, pauses = [], refusals = NO_REFUSALS } = head;
   const isRestored = restored.idFloor > 0 || restored.pending > 0;
   const usual = isRestored ? FORMAT_RESTORED : features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
-  const format = refusals.commands.length > 0 ? FORMAT_REFUSALS : pauses.length > 0 ? FORMAT_PAUSED : usual;
+  const ofLoss = refusals.commands.length > 0 ? FORMAT_REFUSALS : pauses.length > 0 ? FORMAT_PAUSED : usual;
+  const format = pauses.some(({ ranges }) => ranges !== undefined) ? FORMAT_NARROW_PAUSES : ofLoss;
   out.u32(0).u32(MAGIC).u32(format).u64(head.appliedIndex).u64(head.timeMs);
   out.u64(head.sessions).u64(head.nextSession).u64(head.useOrder).u64(head.keyed).u64(head.nextKeyed);
   out.u32(head.answersHash).u32(head.version).u8(name.length).bytes(name);
@@ -134,6 +138,13 @@ function encodeHead(head: StoredHead): Uint8Array {
   for (const { offset, untilMs } of pauses) out.u32(offset).u64(untilMs);
   if (format >= FORMAT_REFUSALS) out.u64(refusals.forgottenIndex).u32(refusals.commands.length);
   for (const { index, offset } of refusals.commands) out.u64(index).u32(offset);
+  for (const { ranges = [] } of format >= FORMAT_NARROW_PAUSES ? pauses : []) {
+    out.u32(ranges.length);
+    for (const { owner, key, before } of ranges) {
+      out.u32(owner);
+      for (const bytes of [key, before ?? new Uint8Array(0)]) out.u32(bytes.length).bytes(bytes);
+    }
+  }
   out.patchU32(0, out.position - 4);
   return out.take();
 }
@@ -266,7 +277,7 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const fields = await readFields(reader, MAX_HEAD_BYTES);
   if (fields.u32() !== MAGIC) throw damaged('it does not begin like a snapshot');
   const format = fields.u32();
-  if (format < FORMAT || format > FORMAT_REFUSALS) throw damaged(`format ${format} is unknown`);
+  if (format < FORMAT || format > FORMAT_NARROW_PAUSES) throw damaged(`format ${format} is unknown`);
   const numbers = {
     appliedIndex: fields.u64(),
     timeMs: fields.u64(),
@@ -291,8 +302,19 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   for (let left = format >= FORMAT_PAUSED ? fields.u32() : 0; left > 0; left--)
     pauses.push({ offset: fields.u32(), untilMs: fields.u64() });
   const refusals = format >= FORMAT_REFUSALS ? readRefusals(fields) : NO_REFUSALS;
+  if (format >= FORMAT_NARROW_PAUSES)
+    for (const [i, pause] of pauses.entries()) pauses[i] = withRanges(pause, fields);
   fields.done();
   return { ...numbers, machine, revision, features, restored, pauses, refusals };
+}
+
+function withRanges(pause: TimerPause, fields: FieldReader): TimerPause {
+  const bytes = (): Buffer => Buffer.from(fields.bytes(fields.u32()));
+  const ranges = Array.from({ length: fields.u32() }, () => {
+    const [owner, key, before] = [fields.u32(), bytes(), bytes()];
+    return { owner, key, before: before.length === 0 ? null : before };
+  });
+  return ranges.length === 0 ? pause : { ...pause, ranges };
 }
 
 function readRefusals(fields: FieldReader): Refusals {

@@ -1,4 +1,5 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
+import { isInRange, type LostRange } from '../../bytes/keyed/discard.ts';
 import type { KeyedEntry } from '../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { ListPrefetch, PREFETCH_GROUP } from '../../bytes/paging/prefetch.ts';
@@ -25,21 +26,26 @@ export class DueTimes {
   /** Undefined: it must be looked up. A node asks for it in every turn. */
   #firstMs: number | null | undefined;
   readonly #ahead = new ListPrefetch();
+  /** The `pausedKeys` of the pool that `#firstMs` is right for. All timers below `#from` are of such keys. */
+  #paused: readonly LostRange[] | null = null;
+  #from: Uint8Array = NOTHING;
+  #fromMs = -1;
 
   /** @param map may be filled from a snapshot until `firstMs` is first read */
   constructor(map: KeyedMap, form: TimeForm) {
     this.#map = map;
     this.#form = form;
+    map.memory.pool.timersAt = map.memory.maps.indexOf(map);
   }
 
   get isEmpty(): boolean {
     return this.#map.count === 0;
   }
 
-  /** The earliest time; null if there is none. */
+  /** The earliest time of a key that is not paused; null if there is none. */
   get firstMs(): number | null {
-    if (this.#firstMs === undefined)
-      this.#firstMs = this.#map.seek(NOTHING) ? this.#timeOf(this.#map.entry) : null;
+    if (this.#paused !== this.#map.memory.pool.pausedKeys) this.review();
+    if (this.#firstMs === undefined) this.#firstMs = this.#seekFirst() ? this.#timeOf(this.#map.entry) : null;
     return this.#firstMs;
   }
 
@@ -50,7 +56,7 @@ export class DueTimes {
   /** Copies the key that is due first, which must exist, and returns where it ends. */
   copyFirst({ view }: TimedKey): number {
     const { entry } = this.#map;
-    this.#map.seek(NOTHING);
+    this.#seekFirst();
     copyWords(entry.page, entry.keyAt, entry.headAt, view, 0);
     return entry.keyBytes;
   }
@@ -71,7 +77,10 @@ export class DueTimes {
 
   add(key: TimedKey, timeMs: number, value: Uint8Array = NOTHING): void {
     this.#map.set(this.#withTime(key, timeMs), 0, key.end, value, 0, value.length);
-    if (this.#firstMs !== undefined && timeMs < (this.#firstMs ?? Infinity)) this.#firstMs = timeMs;
+    if (this.#paused !== null) {
+      this.#firstMs = undefined;
+      if (timeMs <= this.#fromMs) this.#from = NOTHING;
+    } else if (this.#firstMs !== undefined && timeMs < (this.#firstMs ?? Infinity)) this.#firstMs = timeMs;
   }
 
   /** Like `add`, and counts how often the key was added with this time. */
@@ -95,11 +104,27 @@ export class DueTimes {
   /** Call this after a `KeyedStore.discard`. Removes the timers whose key, with its time before it, `isStale`. */
   review(isStale?: (key: Buffer) => boolean): void {
     this.#firstMs = undefined;
+    this.#paused = this.#map.memory.pool.pausedKeys;
+    this.#from = NOTHING;
     if (isStale === undefined) return;
     for (const cursor = this.#map.cursor(); cursor.next();) {
       const key = Buffer.from(cursor.key.buffer.subarray(0, cursor.key.position));
       if (isStale(key)) this.#map.delete(key);
     }
+  }
+
+  /** Points the map's entry to the first timer that is not paused. */
+  #seekFirst(): boolean {
+    const [map, paused] = [this.#map, this.#paused];
+    if (paused === null) return map.seek(NOTHING);
+    for (const cursor = map.cursor({ from: this.#from }); cursor.next();) {
+      this.#from = copyOf(cursor.key.buffer, 0, cursor.key.position);
+      this.#fromMs = this.#timeOf(cursor.entry);
+      // A timer may need the entry with its key in any map.
+      const key = this.#from.subarray(this.#form === 'u48' ? 6 : 8);
+      if (!paused.some((range) => isInRange(range, key))) return map.seek(this.#from);
+    }
+    return false;
   }
 
   #withTime({ bytes, view }: TimedKey, timeMs: number): Uint8Array {

@@ -53,6 +53,7 @@ import { PeerReports } from '../peers/peer-reports.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../guards/effects-exchange.ts';
 import { LostCommands } from '../repair/lost-commands.ts';
+import { LostTimers } from '../repair/lost-timers.ts';
 import { PageRepair } from '../repair/page-repair.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
@@ -181,6 +182,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
   readonly pageRepair: PageRepair = new PageRepair(this);
   readonly lostCommands: LostCommands = new LostCommands(this);
+  readonly lostTimers: LostTimers = new LostTimers(this);
   readonly reclaimer: SpaceReclaimer = new SpaceReclaimer(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
 

@@ -2,9 +2,10 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { frameFlags } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { LostRange } from '../../bytes/keyed/discard.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
-import { DISCARD } from '../../machine/abilities.ts';
+import { DISCARD, DISCARDS_VALUES } from '../../machine/abilities.ts';
 import { DISCARD_LEVEL } from '../../machine/engine-levels.ts';
 import { encodeDiscard } from '../../machine/sessions/discard-frame.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -62,22 +63,32 @@ export async function discardLost(
   const [discarded, left]: [string[], string[]] = [[], []];
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
   for (const { store, place, mayBePartial } of pageRepair.lost()) {
-    if (place.span !== null) left.push(`${describePlace(store, place)}: overwrite or remove it`);
-    else if (mayBePartial) left.push(`${describePlace(store, place)}: ${PARTLY_READABLE}`);
+    const isValue = place.span !== null;
+    if (isValue && store.part.machine[DISCARDS_VALUES] !== true)
+      left.push(`${describePlace(store, place)}: overwrite or remove it`);
+    else if (mayBePartial && !isValue) left.push(`${describePlace(store, place)}: ${PARTLY_READABLE}`);
     else if (byStore.has(store.name)) byStore.get(store.name)!.places.push(place);
     else byStore.set(store.name, { store, places: [place] });
   }
   if (byStore.size > 0 && state.engineLevel < DISCARD_LEVEL)
     throw new CordwoodError('UNSUPPORTED', 'finalize the upgrade first: cordwood activate');
   for (const { store, places } of byStore.values()) {
+    // Afterwards, a job may have no name any more.
+    const names = new Set(places.map((place) => describePlace(store, place)));
+    const ranges = places.map(rangeOf);
     const objection =
-      objectionOf(store, places) ?? (dryRun ? null : await propose(deps, store, places, limits));
-    for (const place of places)
-      if (objection === null) discarded.push(describePlace(store, place));
-      else left.push(`${describePlace(store, place)}: ${objection}`);
+      objectionOf(store, ranges) ?? (dryRun ? null : await propose(deps, store, ranges, limits));
+    for (const name of names)
+      if (objection === null) discarded.push(name);
+      else left.push(`${name}: ${objection}`);
   }
   if (!dryRun && discarded.length > 0) deps.logger.warn({ discarded }, 'lost keys have been given up');
   return { discarded, left };
+}
+
+/** Returns the keys of a page, or the one key of a value. */
+export function rangeOf({ owner, key, before, span }: Place): LostRange {
+  return { owner, key, before: span === null ? before : Buffer.concat([key, Uint8Array.of(0)]) };
 }
 
 /** Reads all pages of keys, as far as it gets until `untilMs`. */
@@ -95,10 +106,10 @@ async function readKeys(
   await waitUntil(loop, isOver, { deadlineMs: Infinity }, '').finally(() => steps.return(false));
 }
 
-function objectionOf({ part: { machine } }: Store, places: readonly Place[]): string | null {
+function objectionOf({ part: { machine } }: Store, ranges: readonly LostRange[]): string | null {
   const impossible = 'this kind of data cannot do without them: drop its namespace, or restore a backup';
   try {
-    return machine[DISCARD] === undefined ? impossible : machine[DISCARD](places, null);
+    return machine[DISCARD] === undefined ? impossible : machine[DISCARD](ranges, null);
   } catch (error) {
     if (error instanceof UnreadablePage) return impossible;
     throw error;
@@ -109,7 +120,7 @@ function objectionOf({ part: { machine } }: Store, places: readonly Place[]): st
 async function propose(
   { core, loop, pipeline }: DiscardDeps,
   { part }: Store,
-  ranges: readonly Place[],
+  ranges: readonly LostRange[],
   limits: WaitLimits,
 ): Promise<string | null> {
   if (core.role !== 'leader') return 'the leader has changed: try again';
@@ -124,5 +135,7 @@ async function propose(
   await waitUntil(loop, () => sink.out.position > 0, limits, 'timed out').catch(unknown);
   const status = frameFlags(sink.out.buffer, 0);
   if (status === Status.unknown) unknown();
-  return status === Status.ok ? null : 'the cluster has changed meanwhile: try again';
+  return status === Status.ok
+    ? null
+    : 'more has turned out to be lost, or the cluster has changed: try again';
 }

@@ -10,6 +10,7 @@ import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import { PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
+import { wordsFor } from '../../machine/paged-parts.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
@@ -180,11 +181,16 @@ export class PageRepair {
           `${pages.length - missing.length} pages cannot be read, and are being repaired`,
         ),
       );
-    const paused = this.#deps.state.pausedTimers.slice(0, MAX_FINDINGS).join(', ');
+    const paused = this.#deps.state.timerPauses.owners.slice(0, MAX_FINDINGS).join(', ');
     if (paused !== '') {
-      const text = `the timers of ${paused} stand still, because one needs data that no node can read. They are tried once a minute: remove that data`;
+      const text = `the timers of ${paused} stand still, because one needs data that no node can read. They are tried once a minute: remove that data, or run cordwood discard`;
       findings.unshift(problem('disk', 'DATA_LOST', text));
     }
+    for (const { part, ranges } of this.#deps.state.timerPauses.ofParts())
+      if (ranges !== undefined && findings.length < 2 * MAX_FINDINGS) {
+        const text = `the timers of the lost keys of ${wordsFor(part)} wait until you remove those keys, or run cordwood discard`;
+        findings.push(warning('disk', 'DATA_LOST', text));
+      }
     if (!this.isOutOfService) return findings;
     const text = this.isStuck
       ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied, and nothing after it is applied${this.#wayOut}`

@@ -53,3 +53,27 @@ t.test('a discard leaves the same entries and sizes, whatever the layout, and vi
     }
   t.end();
 });
+
+t.test('of two sweeps that overlap, one frees what nothing refers to', async (t) => {
+  for (const steps of [1, 3, 10, 30]) {
+    const store = new KeyedStore();
+    const [map, { pool }] = [store.map(), store];
+    const value = Buffer.alloc(3000, 1);
+    const put = (n: number): unknown =>
+      map.set(Buffer.from(`${n}`), 0, `${n}`.length, value, 0, value.length);
+    for (let n = 0; n < 600; n++) put(n);
+    const usedBytes = pool.slabBytes;
+    const leaked = pool.allocate(64);
+    const sweep = (): Generator<void, boolean> => pool.content!.search(new Set(), () => undefined, true);
+    const view = store.view();
+    const first = sweep();
+    for (let i = 0; i < steps; i++) first.next();
+    Array.from(sweep());
+    Array.from(first);
+    // A slab that waits for a view to close is not freed once more.
+    Array.from(sweep());
+    view.release();
+    t.equal(pool.slabBytes, usedBytes);
+    t.strictSame([pool.allocate(64) === leaked, pool.allocate(64) === leaked], [true, false]);
+  }
+});

@@ -1,6 +1,8 @@
 // What can happen to page files.
 import assert from 'node:assert/strict';
+import type { Client, JobQueue } from '../../../lib/index.ts';
 import { attempt, systemError } from '../../../lib/log/disk/disk-error.ts';
+import { describePlace } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { isValueOf, rot, rotSnapshot } from '../support/rot.ts';
 import type { Deployment } from './deployment.ts';
@@ -85,6 +87,53 @@ export const diskEvents: readonly ClusterEvent[] = [
           for (const key of keys) await map.delete(key);
         });
       });
+    },
+  },
+  {
+    name: 'keys discarded',
+    isBrief: true,
+    losesNodes: true,
+    emptiesCaches: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const jobs = (client: Client): JobQueue => client.queue(MAP);
+      const id = await deployment.administer(async (client) => {
+        const lost = await jobs(client).push(valueOf('the lost one'), { key: 'k' });
+        await jobs(client).push('next');
+        return lost;
+      });
+      await withoutCaches(deployment, deployment.nodes, async () => {
+        for (const node of deployment.nodes)
+          assert.equal(
+            rot(node, (place, store) => describePlace(store, place) === `job ${id} in the queue "${MAP}"`),
+            1,
+          );
+        await deployment.administer(async (client) => {
+          await assert.rejects(jobs(client).job(id, { timeoutMs: 20_000 }), { code: 'DATA_LOST' });
+          assert.deepEqual((await client.admin.discardLost()).left, []);
+          assert.equal((await jobs(client).take())?.value, 'next');
+          await jobs(client).drop();
+        });
+      });
+    },
+  },
+  {
+    name: 'vacuum',
+    isBrief: true,
+    emptiesCaches: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const secret = valueOf('a secret');
+      await deployment.administer((client) => client.map(MAP).put('k', secret));
+      await withoutCaches(deployment, deployment.nodes, () =>
+        deployment.administer(async (client) => {
+          await client.map(MAP).delete('k');
+          assert.ok((await client.admin.vacuum()).done);
+        }),
+      );
+      for (const { disk } of deployment.nodes.map(({ storage }) => storage))
+        for (const path of disk.files())
+          assert.ok(!Buffer.from(disk.content(path)).includes(secret.subarray(0, 32)), path);
     },
   },
   passingFault('EIO for a second', 'EIO', () => true),

@@ -1,9 +1,12 @@
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
   CLASSIFY,
   type CountedIds,
+  DISCARD,
+  DISCARDS_VALUES,
   FOOTPRINT,
   IDS,
   PAUSE_COMMANDS,
@@ -26,6 +29,7 @@ import { BULL_OP, type EventId, type Outlook } from './calls.ts';
 import { IdleWorkers, supplies, topicOfQueue } from './idle-workers.ts';
 import * as jobCommands from './job-commands.ts';
 import * as largeCalls from './large-calls.ts';
+import { mend } from './mending.ts';
 import * as queries from './queries.ts';
 import * as queueCommands from './queue-commands.ts';
 import { keyPart, type QueueRecord } from './records.ts';
@@ -181,6 +185,25 @@ export class RulesPart extends CollectionPart {
 
   /** @internal A take says nothing of the jobs that it will get. So `Store.prefetch` follows the list of waiting jobs instead. */
   override [PREFETCH](): void {}
+
+  /** @internal */
+  readonly [DISCARDS_VALUES] = true;
+
+  /** @internal */
+  override [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
+    super[DISCARD](ranges, revision);
+    if (revision === null) return null;
+    this.mend(ranges, (state, lost) => {
+      const tables = state as unknown as Tables;
+      mend(tables, lost as Set<keyof Tables>, (step) => {
+        const store = new Store(tables, { ...NO_TIME, revision }, this.#level.inForce, this.#node.idFloor);
+        step(store);
+        store.save();
+        this.#idle.notice(store.queues);
+      });
+    });
+    return null;
+  }
 
   override readonly makesRoom = (bytes: Uint8Array, start: number, end: number): boolean =>
     this[CLASSIFY](bytes, start, end) !== 'adds';

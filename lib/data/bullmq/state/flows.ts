@@ -87,6 +87,13 @@ function release(store: Store, parent: JobRecord, atMs: number): void {
   parent.queue.emit(['waiting', parent.id, 'prev', 'waiting-children']);
 }
 
+/** Makes a parent that waits for its children fail, as soon as a worker takes it. */
+export function abandon(store: Store, parent: JobRecord, reason: string): void {
+  parent.note({ deferredFailure: reason });
+  parent.delay = 0;
+  release(store, parent, 0);
+}
+
 export function reportCompletion(store: Store, child: JobRecord, result: string, atMs: number): void {
   const parent = store.jobAt(child.parentKey);
   if (parent === undefined || !unlink(store, parent, Standing.unprocessed, child)) return;

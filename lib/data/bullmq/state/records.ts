@@ -7,7 +7,7 @@ import { type JobDetails, List, MAX_JOB_KEY_BYTES, type QueueEvent } from './cal
 export const DEFAULT_MAX_EVENTS = 10_000;
 
 /** Places in a list are counted from here, in both directions. */
-const MIDDLE = 2 ** 48;
+export const MIDDLE: number = 2 ** 48;
 
 export class QueueRecord {
   /** `<prefix>:<queue>`. */

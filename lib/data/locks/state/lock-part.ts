@@ -19,8 +19,17 @@ import {
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
+import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
-import { ATTACH, CLASSIFY, FOOTPRINT, type SpaceUse, TOPIC_OF } from '../../../machine/abilities.ts';
+import {
+  ATTACH,
+  DISCARD,
+  DISCARDS_VALUES,
+  CLASSIFY,
+  FOOTPRINT,
+  type SpaceUse,
+  TOPIC_OF,
+} from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -102,6 +111,17 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   constructor() {
     super(new Level(LockLevel.withdrawal, SINCE_RELEASE_2));
     if (new.target === LockPart) withFactory(this, () => new LockPart());
+  }
+
+  /** @internal */
+  readonly [DISCARDS_VALUES] = true;
+
+  /** @internal */
+  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
+    if (revision === null) return null;
+    this.#table.discard(ranges);
+    this.#revision = revision;
+    return null;
   }
 
   get storedBytes(): number {

@@ -1,5 +1,6 @@
 import { ByteWriter, getU64, setU64, viewOf } from '../../../../protocol/byte-writer.ts';
 import { MAX_LOCK_NAME_BYTES, MAX_LOCK_OWNER_BYTES } from '../operations.ts';
+import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
@@ -200,6 +201,43 @@ export class LockTable {
   /** Makes `takeDue` return the lock of `key` at that time. */
   lookAgain({ bytes, view, nameEnd }: ClaimKey, timeMs: number): void {
     this.#times.add({ bytes, view, end: nameEnd + 1 }, timeMs);
+  }
+
+  /**
+   * See `DISCARD`. Counts and places follow from the claims. The client of a lost claim may still be at work, so its timer
+   * becomes a claim that keeps the lock until then.
+   */
+  discard(ranges: readonly LostRange[]): void {
+    const { claim, claims, store } = this;
+    const key = this.#freshKey;
+    const whole = (map: KeyedMap): LostRange => ({
+      owner: store.maps.indexOf(map),
+      key: NOTHING,
+      before: null,
+    });
+    const select = (bytes: Uint8Array): void => {
+      key.bytes.set(bytes, TIME_BYTES);
+      key.endAt(TIME_BYTES + bytes.length);
+    };
+    // Other replicas have settled these claims, perhaps into a page that is lost.
+    store.discard(ranges);
+    this.settleAll();
+    store.discard([...ranges, whole(this.locks), whole(this.#places)]);
+    this.#times.review((timer) => {
+      select(timer.subarray(TIME_BYTES));
+      if (!key.hasOwner || this.findClaim(key)) return false;
+      Object.assign(claim, new Claim(), { token: 1, endMs: Number(timer.readBigUInt64BE()), vanished: true });
+      claims.set(key.bytes, TIME_BYTES, key.end, NIL, 0, NIL.length);
+      claim.write(claims.entry.page, claims.entry.headAt);
+      return false;
+    });
+    for (const cursor = claims.cursor(); cursor.next();) {
+      select(cursor.key.buffer.subarray(0, cursor.key.position));
+      claim.read(cursor.entry.page, cursor.entry.headAt);
+      this.#enter(key);
+      this.#times.add(key, claim.endMs);
+      if (claim.token === 0) this.lookAgain(key, 0);
+    }
   }
 
   /** The time at which the first thing is due, or null. */

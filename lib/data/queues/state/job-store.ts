@@ -2,6 +2,7 @@ import { ByteWriter, getU64, setU64 } from '../../../../protocol/byte-writer.ts'
 import { QueueLevel } from '../levels.ts';
 import { MAX_TRIES } from '../limits.ts';
 import { QueueOp } from '../operations.ts';
+import type { KeyedEntry } from '../../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { topicOfNumber, type Topics } from '../../../machine/topics.ts';
@@ -15,7 +16,7 @@ import { FormerKeys } from './failed/former-keys.ts';
 import { type GroupCursor, Rule } from './groups/group-cursor.ts';
 import { JobGroups, readyOf } from './groups/job-groups.ts';
 import { cleared, JobCursor } from './job-cursor.ts';
-import { createTables, sectionsAt } from './job-tables.ts';
+import { createTables, type JobTables, sectionsAt } from './job-tables.ts';
 import { QueuePolicies } from './queue-policies.ts';
 import { ID_AT, JOB_AT, JobKey, KEY_END, NameIndex, type Text } from './job-key.ts';
 import { DEFAULTS, Head, QueueHead, Stat, State, STATES, STATS_BYTES } from './queue-head.ts';
@@ -73,40 +74,40 @@ export class JobStore {
   readonly holders: JobHolders = new JobHolders();
 
   readonly store: KeyedStore = new KeyedStore();
-  readonly #tables = createTables(this.store);
+  readonly tables: JobTables = createTables(this.store);
   /** By name: the head of each queue. */
-  readonly queues: KeyedMap = this.#tables.queues;
+  readonly queues: KeyedMap = this.tables.queues;
   /** By number: the names of the queues. */
-  readonly names: KeyedMap = this.#tables.names;
-  readonly #waiting = this.#tables.waiting;
-  readonly #delayed = this.#tables.delayed;
-  readonly #taken = this.#tables.taken;
-  readonly #failed = this.#tables.failed;
+  readonly names: KeyedMap = this.tables.names;
+  readonly #waiting = this.tables.waiting;
+  readonly #delayed = this.tables.delayed;
+  readonly #taken = this.tables.taken;
+  readonly #failed = this.tables.failed;
   /** The ids of jobs with keys. */
-  readonly keys: NameIndex = new NameIndex(this.#tables.keys);
-  readonly scheduleIds: NameIndex = new NameIndex(this.#tables.keys, 1);
-  readonly timers: QueueTimers = new QueueTimers(this.#tables.timers);
+  readonly keys: NameIndex = new NameIndex(this.tables.keys);
+  readonly scheduleIds: NameIndex = new NameIndex(this.tables.keys, 1);
+  readonly timers: QueueTimers = new QueueTimers(this.tables.timers);
   /** By `JobKey`: | name | rule | value |, as received. The head is the time of the next job. */
-  readonly schedules: KeyedMap = this.#tables.schedules;
+  readonly schedules: KeyedMap = this.tables.schedules;
   /** Numbers of dropped queues whose jobs have not all been removed yet. */
-  readonly dropped: KeyedMap = this.#tables.dropped;
+  readonly dropped: KeyedMap = this.tables.dropped;
   /** Waiting jobs that have a group or a priority. They are kept apart, so that the first plain job is found at once. */
-  readonly ranked: KeyedMap = this.#tables.ranked;
+  readonly ranked: KeyedMap = this.tables.ranked;
   /** By `JobKey`: the results of jobs that are done. The time in the head is when the result is removed. */
-  readonly results: KeyedMap = this.#tables.results;
+  readonly results: KeyedMap = this.tables.results;
   /** By `JobKey`: see `JobExtras`. */
-  readonly extras: KeyedMap = this.#tables.extras;
-  readonly groups: JobGroups = new JobGroups(this.#tables, this.timers);
-  readonly successors: Successors = new Successors(this.#tables.successors);
+  readonly extras: KeyedMap = this.tables.extras;
+  readonly groups: JobGroups = new JobGroups(this.tables, this.timers);
+  readonly successors: Successors = new Successors(this.tables.successors);
   /** By `JobKey`: the cancelled jobs that workers still have. */
-  readonly cancelled: KeyedMap = this.#tables.cancelled;
-  readonly runs: ScheduleRuns = new ScheduleRuns(this.#tables.runs, this.scheduleIds);
-  readonly takes: Takes = new Takes(this.#tables.takes);
+  readonly cancelled: KeyedMap = this.tables.cancelled;
+  readonly runs: ScheduleRuns = new ScheduleRuns(this.tables.runs, this.scheduleIds);
+  readonly takes: Takes = new Takes(this.tables.takes);
   readonly attempts: AttemptLog = new AttemptLog(this.takes);
-  readonly policies: QueuePolicies = new QueuePolicies(this.#tables.policies);
-  readonly formerKeys: FormerKeys = new FormerKeys(this.#tables);
-  readonly notices: FailureNotices = new FailureNotices(this.#tables, this.timers);
-  readonly bounds: FailedBounds = new FailedBounds(this.#tables, this.policies, this.timers);
+  readonly policies: QueuePolicies = new QueuePolicies(this.tables.policies);
+  readonly formerKeys: FormerKeys = new FormerKeys(this.tables);
+  readonly notices: FailureNotices = new FailureNotices(this.tables, this.timers);
+  readonly bounds: FailedBounds = new FailedBounds(this.tables, this.policies, this.timers);
   /** Buffer in which bodies are assembled. */
   readonly #scratch = new ByteWriter(4096);
 
@@ -128,7 +129,7 @@ export class JobStore {
 
   /** Cursors that share a `queue` point to jobs of the same queue. */
   cursor(queue: QueueHead = new QueueHead()): JobCursor {
-    return new JobCursor(this.#tables, queue);
+    return new JobCursor(this.tables, queue);
   }
 
   /** Returns the map of a state. For waiting jobs there is also `ranked`. */
@@ -140,7 +141,7 @@ export class JobStore {
 
   /** Whether the keys of a map begin with the number of a queue. */
   isByQueue(map: KeyedMap): boolean {
-    return map !== this.queues && map !== this.#tables.timers && map !== this.#tables.takes;
+    return map !== this.queues && map !== this.tables.timers && map !== this.tables.takes;
   }
 
   /** Points the cursor to the queue with a name, to change it. Returns false if there is none. */
@@ -185,8 +186,12 @@ export class JobStore {
   }
 
   /** Creates a queue, and points the cursor to it. */
-  createQueue({ key, queue }: JobCursor, { bytes, start, end }: Text): void {
-    key.queue = ++this.lastQueue;
+  createQueue(
+    { key, queue }: JobCursor,
+    { bytes, start, end }: Text,
+    number: number = ++this.lastQueue,
+  ): void {
+    key.queue = number;
     this.queues.set(bytes, start, end, NO_STATS, 0, this.level >= QueueLevel.debounce ? STATS_BYTES : 0);
     queue.open(this.queues.entry).set(Head.number, key.queue);
     queue.change(DEFAULTS);
@@ -228,7 +233,7 @@ export class JobStore {
       empty(this.mapOf(state), state === State.delayed || state === State.taken ? 2 : undefined);
     empty(this.schedules, 0);
     empty(this.results, 2);
-    for (const section of WITHOUT_TIMERS) empty(this.#tables[section]);
+    for (const section of WITHOUT_TIMERS) empty(this.tables[section]);
     if (most > 0) dropped.delete(key.bytes, JOB_AT, ID_AT);
   }
 
@@ -528,6 +533,10 @@ export class JobStore {
 
 export function topicOfJob(id: number): number {
   return topicOfNumber(id, QueueOp.job);
+}
+
+export function isKeyedEntry({ page, headAt }: KeyedEntry): boolean {
+  return page.getUint16(headAt, true) >= KEYED;
 }
 
 /** Reads the job that was just found in `map`. */

@@ -12,6 +12,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import {
   DISCARD,
+  DISCARDS_VALUES,
   NAME_VALUE,
   READS,
   ATTACH,
@@ -61,7 +62,8 @@ import { reportQueues } from './queries/queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
-import { nameOfJob, objectionToDiscard } from './failed/lost-jobs.ts';
+import { nameOfJob } from './failed/lost-jobs.ts';
+import { discardAndMend } from './mending/mend-queues.ts';
 
 /**
  * Queues of jobs, for `combine`. A worker takes a job for a limited time, its lease, and acknowledges the job when it
@@ -150,11 +152,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  [DISCARD](ranges: readonly LostRange[], revision: number | null): string | null {
-    const objection = objectionToDiscard(this.#jobs, ranges);
-    if (objection !== null || revision === null) return objection;
-    this.#jobs.store.discard(ranges);
-    this.#jobs.timers.review();
+  readonly [DISCARDS_VALUES] = true;
+
+  /** @internal */
+  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
+    if (revision !== null) discardAndMend(this.#jobs, this.#changes, ranges);
     return null;
   }
 

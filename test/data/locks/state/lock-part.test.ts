@@ -2,6 +2,7 @@ import { encode } from '@msgpack/msgpack';
 import t from 'tap';
 import { LockPart } from '../../../../lib/data/locks/state/lock-part.ts';
 import { hashSnapshot } from '../../../../lib/machine/shared/snapshot-stream.ts';
+import { DISCARD } from '../../../../lib/machine/abilities.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { LockOp, MAX_WAITING_LEASE_MS } from '../../../../lib/data/locks/operations.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';
@@ -243,3 +244,23 @@ t.test('a snapshot contains the claims with their order and times', async (t) =>
   t.strictSame(again.ask(LockOp.locks)[1], [], 'all have ended');
   await t.rejects(restored.restore(chunked(Buffer.alloc(40), 7)), { code: 'SNAPSHOT_DAMAGED' });
 });
+
+for (const owner of [0, 1, 2, 3])
+  t.test(`when the table ${owner} is discarded, nobody gets the lock before its lease ends`, async (t) => {
+    const locks = new Locks();
+    const other = new Locks();
+    for (const one of [locks, other]) {
+      one.acquire('a');
+      one.run(LockOp.acquire, 'fresh', 'f', LEASE);
+      one.acquire('b');
+      // A snapshot settles the fresh claims.
+      if (one === other) hashSnapshot(one.part.snapshot());
+      one.part[DISCARD]([{ owner, key: Buffer.alloc(0), before: null }], ++one.revision);
+    }
+    t.equal(hashSnapshot(locks.part.snapshot()), hashSnapshot(other.part.snapshot()));
+    t.strictSame(locks.holders, owner === 1 ? [] : ['a']);
+    locks.pass(LEASE - 1);
+    t.equal(locks.acquire('c', { wait: false }), undefined);
+    locks.pass(10 * LEASE);
+    t.match(locks.part.counts(), { locks: 0, lock_claims: 0 });
+  });

@@ -37,6 +37,12 @@ export class JobHolders {
     if (take !== undefined && --take.jobs === 0) this.#byToken.delete(token);
   }
 
+  /** See `Takes.recount`. */
+  recount(byToken: ReadonlyMap<number, number>): void {
+    for (const [token, take] of this.#byToken)
+      if ((take.jobs = byToken.get(token) ?? 0) === 0) this.#byToken.delete(token);
+  }
+
   /** Returns the holders by the number of their queue. */
   byQueue(): Map<number, Holders> {
     const all = new Map<number, Holders>();

@@ -76,6 +76,17 @@ export class Takes {
     this.#subtract();
   }
 
+  /** Sets how many jobs each take has, after some were lost. */
+  recount(byToken: ReadonlyMap<number, number>): void {
+    const map = this.#map;
+    for (const cursor = map.cursor(); cursor.next();) {
+      const token = cursor.key.view.getFloat64(0);
+      if (!byToken.has(token)) map.delete(this.#keyOf(token), 0, KEY_BYTES);
+      else if (map.touch(this.#keyOf(token), 0, KEY_BYTES))
+        map.entry.page.setUint16(map.entry.headAt, byToken.get(token)!);
+    }
+  }
+
   /** Returns null for a take that has no entry. */
   find(token: number): Take | null {
     const name = this.#name;

@@ -10,6 +10,8 @@ import type { JobTables } from '../job-tables.ts';
 const NAME_AT = 6;
 const ID_BYTES = 6;
 
+type IsLost = (map: KeyedMap, key: Uint8Array) => boolean;
+
 /** Lists ids by name, in their order. The keys of its map: `| queue u32 | kind u8 | nameBytes u8 | name … | id u48 |`. */
 class IdLists {
   readonly map: KeyedMap;
@@ -23,6 +25,12 @@ class IdLists {
 
   add({ queue, id }: JobKey, name: Uint8Array): void {
     this.map.set(this.#bytes, 0, this.#write(queue, name, id), NOTHING, 0, 0);
+  }
+
+  /** Like `add`, if `isLost` says so of its entry. */
+  addIf({ queue, id }: JobKey, name: Uint8Array, isLost: IsLost): void {
+    const key = this.#bytes.subarray(0, this.#write(queue, name, id));
+    if (name.length > 0 && isLost(this.map, key)) this.map.set(key, 0, key.length, NOTHING, 0, 0);
   }
 
   delete({ queue, id }: Pick<JobKey, 'queue' | 'id'>, name: Uint8Array): void {
@@ -92,6 +100,14 @@ export class FormerKeys {
     this.#waiters.delete(job.key, key);
     this.#retryable.delete(job.key, key);
     return key;
+  }
+
+  /** Lists a job again where its entries are lost. It may have been superseded, but then a retry would remove it unseen. */
+  relist(job: JobCursor, isLost: IsLost): void {
+    const { key, group } = job.record.read();
+    this.#byKey.addIf(job.key, key, isLost);
+    this.#byGroup.addIf(job.key, group, isLost);
+    if (job.state !== null) this.#retryable.addIf(job.key, key, isLost);
   }
 
   noteRetryable(job: JobCursor, key: Uint8Array): void {

@@ -1,4 +1,5 @@
 import { ByteWriter, viewOf } from '../../../../../protocol/byte-writer.ts';
+import type { KeyedEntry } from '../../../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { get48, set48 } from '../../../../machine/shared/due-times.ts';
 import { QueueLevel } from '../../levels.ts';
@@ -290,6 +291,11 @@ export class JobGroups {
     set48(view, RANKED_ID_AT, id);
     return this.#rank;
   }
+}
+
+/** Returns what the key of a ranked job says about it. */
+export function readRank({ page, keyAt }: KeyedEntry): { group: number; priority: number } {
+  return { group: get48(page, keyAt + 4), priority: TOP_RANK - page.getUint16(keyAt + RANK_AT) };
 }
 
 /** Returns how many jobs of a queue its rate and the limits of its groups allow to be taken now. */

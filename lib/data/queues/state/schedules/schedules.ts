@@ -120,6 +120,13 @@ export class Schedules {
     return true;
   }
 
+  /** Sets the timer of a schedule that has none, unless the leader's calendar stands in for that. */
+  replan(key: JobKey): void {
+    const nextMs = this.#read(key);
+    const rule = readRule(this.#body.buffer, ...ruleRange(this.#body)) as ScheduleRule;
+    if (!this.#isByLeader(rule)) this.jobs.timers.add(key, nextMs);
+  }
+
   /** Called when the cluster's clock has reached the time of the schedule `job.key`. */
   fire(job: JobCursor, nowMs: number): void {
     const body = this.#body;

@@ -1,0 +1,97 @@
+import { ByteWriter, getU64 } from '../../../../../protocol/byte-writer.ts';
+import type { LostRange } from '../../../../bytes/keyed/discard.ts';
+import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
+import { NOTHING } from '../attempts/job-record.ts';
+import { textOf } from '../job-key.ts';
+import type { JobStore } from '../job-store.ts';
+import { Head, QueueHead, Stat } from '../queue-head.ts';
+import type { Schedules } from '../schedules/schedules.ts';
+import type { JobMoves } from '../job-moves.ts';
+import { keyOf, Loss, prefixOf } from './loss.ts';
+import { mendJobs } from './mend-jobs.ts';
+import { mendGroups } from './mend-groups.ts';
+import { mendTimers, takeTimers } from './mend-timers.ts';
+
+/**
+ * Gives up lost keys, and makes all that is left agree again. A job goes only if its own entry is among the keys: counts,
+ * timers and indexes follow from the jobs, and are rebuilt. A queue that has lost settings is paused, because it would
+ * otherwise run without its limits.
+ */
+export function discardAndMend(
+  jobs: JobStore,
+  { moves, schedules }: { readonly moves: JobMoves; readonly schedules: Schedules },
+  ranges: readonly LostRange[],
+): void {
+  const { store, tables } = jobs;
+  store.discard(ranges);
+  const loss = new Loss(store.maps, ranges);
+  mendList(jobs, loss);
+  const isHit = (queue: number): boolean =>
+    loss.maps.some((map) => map !== tables.takes && (!jobs.isByQueue(map) || loss.touches(map, queue)));
+  const queues = [...numbersIn(tables.names)].filter(isHit);
+  const timers = takeTimers(jobs, queues);
+  const job = jobs.cursor();
+  for (const queue of queues) {
+    job.key.queue = queue;
+    jobs.openQueueOf(job);
+    const found = mendJobs(jobs, job, loss);
+    const rates = mendTimers(jobs, job, schedules, found, timers.get(queue)!);
+    const isWhole = mendGroups(jobs, job, found, rates);
+    const lacksPolicy = loss.hasKey(tables.policies, prefixOf(queue));
+    if (!isWhole || lacksPolicy || loss.touches(tables.pausedGroups, queue))
+      job.queue.setStat(Stat.isPaused, 1);
+    // These moves keep all else in step, so they come last.
+    for (const id of found.stranded) {
+      job.key.id = id;
+      jobs.readAny(job);
+      moves.retry(job, moves.leaderMs);
+    }
+  }
+  recountTakes(jobs);
+}
+
+/** Heads and names each have what the other has lost. Jobs that have lost both are kept in a queue `lost-NUMBER`. */
+function mendList(jobs: JobStore, loss: Loss): void {
+  const { queues, names, dropped } = jobs;
+  const head = new QueueHead();
+  for (const cursor = queues.cursor(); cursor.next();) {
+    const [name, number] = [keyOf(cursor.entry), prefixOf(head.open(cursor.entry).get(Head.number))];
+    if (loss.hasKey(names, number)) names.set(number, 0, number.length, name, 0, name.length);
+  }
+  const lacksHeads = loss.maps.includes(queues);
+  const used = jobs.store.maps.filter((map) => jobs.isByQueue(map) && map !== dropped);
+  for (const queue of [...new Set(used.flatMap((map) => [...numbersIn(map)]))].sort((a, b) => a - b)) {
+    const [number, stored] = [prefixOf(queue), new ByteWriter(64)];
+    if (dropped.find(number)) continue;
+    const isNamed = names.get(stored, number);
+    let name = isNamed ? stored.take() : Buffer.from(`lost-${queue}`);
+    if (isNamed && queues.find(name)) continue;
+    if (!isNamed && !(lacksHeads && loss.hasKey(names, number))) {
+      dropped.set(number, 0, number.length, NOTHING, 0, 0);
+      continue;
+    }
+    while (queues.find(name)) name = Buffer.concat([name, Buffer.from('-')]);
+    const job = jobs.cursor();
+    jobs.createQueue(job, textOf(name), queue);
+    job.queue.setStat(Stat.isPaused, 1);
+  }
+}
+
+/** Yields the numbers of the queues that have entries in a map. */
+function* numbersIn(map: KeyedMap): Generator<number> {
+  for (let queue = 0; ; queue++) {
+    const cursor = map.cursor({ from: prefixOf(queue) });
+    if (!cursor.next()) return;
+    yield (queue = cursor.entry.page.getUint32(cursor.entry.keyAt));
+  }
+}
+
+function recountTakes(jobs: JobStore): void {
+  const byToken = new Map<number, number>();
+  for (const cursor = jobs.tables.taken.cursor(); cursor.next();) {
+    const token = getU64(cursor.entry.page, cursor.entry.headAt + 10);
+    byToken.set(token, (byToken.get(token) ?? 0) + 1);
+  }
+  jobs.takes.recount(byToken);
+  jobs.holders.recount(byToken);
+}
