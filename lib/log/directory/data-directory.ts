@@ -276,7 +276,13 @@ export function refuseForeign(disk: Disk, directory: string): void {
   const untouched = segments.length === 0 || (segments.length === 1 && isPristine(disk, logDirectory));
   // A node meets no peers before it has an identity with which to introduce itself.
   if (snapshots === 0 && untouched && !disk.exists(`${directory}/${PEER_FILE}`)) return;
-  throw new CordwoodError('LOG_DAMAGED', `${directory} holds a log, but its file 'identity' is missing`);
+  const remedy = disk.exists(`${directory}/${IDENTITY_FILE}${PARITY_SUFFIX}`)
+    ? ': create it as an empty file, and the next start rebuilds it from its parity'
+    : '';
+  throw new CordwoodError(
+    'LOG_DAMAGED',
+    `${directory} holds a log, but its file 'identity' is missing${remedy}`,
+  );
 }
 
 /**

@@ -113,7 +113,14 @@ t.test(
     ]);
     engine.close();
     fs.rmSync(`${path}/identity`);
-    await t.rejects(DataDirectory.open(options(path)), { code: 'LOG_DAMAGED', message: /identity/ });
+    await t.rejects(DataDirectory.open(options(path)), {
+      code: 'LOG_DAMAGED',
+      message: /identity.*empty file/,
+    });
+    fs.writeFileSync(`${path}/identity`, '');
+    const third = await DataDirectory.open(options(path));
+    t.strictSame(third.identity, second.identity);
+    await third.close();
   },
 );
 
