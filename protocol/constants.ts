@@ -247,6 +247,9 @@ export const PeerKind = {
   repairAnswer: 0x2b,
   /** Says which entry the sender cannot apply because of a damaged page. */
   repairNotice: 0x2c,
+  /** Asks for entries that the sender's log has lost. */
+  entriesQuestion: 0x2d,
+  entriesAnswer: 0x2e,
   /** What a node's clocks show, to compare them with the receiver's. */
   clock: 0x2f,
   snapshotBegin: 0x30,

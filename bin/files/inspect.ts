@@ -7,6 +7,7 @@ import {
   type DirectoryReport,
   inspectDirectory,
   type RecordReport,
+  type RepairReport,
   refuseOtherDirectory,
 } from '../../lib/log/directory/inspect-directory.ts';
 import { pageBytesOf } from '../../lib/log/pages/named-pages.ts';
@@ -15,6 +16,7 @@ import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { isContinuous, refuseContinuousOptions } from './backup-source.ts';
 import type { InspectContinuousOptions } from './inspect-continuous.ts';
+import { nameEntries } from './lost-entries.ts';
 import { inspectedBytes, ProgressDisk } from './progress-disk.ts';
 
 export interface InspectOptions extends InspectContinuousOptions {
@@ -114,7 +116,21 @@ function printReport(report: DirectoryReport): void {
   for (const { file, offset, reason } of problems) {
     printLine(`DAMAGED     ${oneLine(file)} at offset ${offset}: ${oneLine(reason)}`);
   }
+  if (log.repair !== undefined) printLine(`repair      ${adviceOn(log.repair)}`);
   printLine(problems.length === 0 ? 'whole       every checksum is correct' : 'NOT WHOLE   see above');
+}
+
+function adviceOn({ missing, ending }: RepairReport): string {
+  if (missing.length === 0 && ending.isExact)
+    return 'no entry is missing: start the node, and it repairs its log';
+  const lost = [
+    ...missing.map(nameEntries),
+    ...(ending.isExact ? [] : [`anything after entry ${ending.index}`]),
+  ];
+  return (
+    `the log lacks ${lost.join(', ')}. Start all members: they repair each other, also if all are damaged. ` +
+    'If no other node has a copy, `cordwood recover` keeps all other entries'
+  );
 }
 
 function printConfig(config: DirectoryReport['config'], initial: Config['members'] | null): void {

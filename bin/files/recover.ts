@@ -17,6 +17,7 @@ import { namedNodes, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printError, printLine } from '../../lib/command-line/print.ts';
+import { describeLost, standInsFor } from './lost-entries.ts';
 import {
   checkPausable,
   type NewCluster,
@@ -119,7 +120,7 @@ async function carryOut(
   // Everything in the log is kept, even entries that may not have been committed. These define the members from now on.
   const added = firstEntries(cluster, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
   const beginning = {
-    ...best.beginning({ term, vote: 0 }, added),
+    ...best.beginning({ term, vote: 0 }, added, standInsFor(best)),
     journal: await salvageJournals(withJournals, config),
   };
   await writeCluster(cluster, options, {
@@ -151,6 +152,7 @@ function show(
   options: RecoverOptions,
 ): void {
   const best = plan.ranked[0]!;
+  const isWhole = best.damagedPageFiles === 0 && best.lost.length === 0;
   if (options.json === true) {
     printLine(
       JSON.stringify({
@@ -168,7 +170,9 @@ function show(
         lost: plan.lost,
         replaced: plan.replaced,
         quorumLeft: plan.quorumLeft,
-        mayLose: plan.mayLose || best.damagedPageFiles > 0,
+        healsItself: plan.healsItself,
+        lostEntries: best.lost,
+        mayLose: plan.mayLose || !isWhole,
       }),
     );
     return;
@@ -192,7 +196,15 @@ function show(
       `MAY BE LOST: what the damaged records in the page files of node ${best.identity.nodeId} held. The rest is kept, ` +
         'and `cordwood explain` will name the keys. Nodes that are started as they are repair each other.',
     );
-  if (plan.mayLose || best.damagedPageFiles === 0)
+  for (const lost of best.lost) printLine(`LOST: the commands in ${describeLost(lost)}.`);
+  if (best.lost.length > 0)
+    printLine(
+      'All other entries are kept. Later commands run without the lost ones, so those that depended on them may have ' +
+        'other results than their clients were told.',
+    );
+  if (plan.healsItself && !plan.quorumLeft)
+    printLine('No recovery is needed: if these nodes are started as they are, they repair their logs.');
+  if (plan.mayLose || isWhole)
     printLine(
       plan.mayLose
         ? `MAY BE LOST: what was acknowledged after entry ${best.lastIndex} and was on the lost or damaged disks only.`

@@ -18,10 +18,17 @@
  * durably holds L's log up to `index`, every vote it refuses or grants is as good as before.
  *
  * The node may go through several leaders until it gets there, and asks each of them again.
+ *
+ * That needs a leader, and there is none if most logs are damaged. But a node often knows with which entry its log ended
+ * (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage"), and that names all entries before it.
+ * - It then votes as the whole log would have. Such a vote is not one "with the shorter log".
+ * - Its driver can fetch the missing entries from any nodes, and give the log back (`regainLog`). The node then is what
+ *   it would be after a restart without damage. A leader that has forgotten its acks merely asks for them again.
  */
-import type { CoreState, PendingPersist } from './state.ts';
+import { invariant } from './invariant.ts';
+import type { CoreState, PendingPersist, StoredLog } from './state.ts';
 import { loseTarget } from './elections/transfer.ts';
-import type { Index, LostLog, NodeId, Refetch, Term } from './types.ts';
+import type { EntryId, Index, LostLog, NodeId, Refetch, Term } from './types.ts';
 
 export interface Quarantine {
   /** Random number that distinguishes this loss from an earlier one. */
@@ -34,12 +41,46 @@ export interface Quarantine {
   agreedTerm: Term;
   /** Entries up to this index must be durable again. */
   needed: Index;
+  /** The entry with which the log ended before the loss; null if that is not known. */
+  readonly lostEnd: EntryId | null;
+  /** The driver is repairing the damaged log, so nothing may replace it. */
+  keepsLog: boolean;
 }
 
 /** Begins the quarantine: from now on this node neither votes nor campaigns, and asks each leader again. */
-export function enterQuarantine(s: CoreState, nonce: number, mustRestart: boolean): void {
-  s.quarantine = { nonce, mustRestart, base: s.log.prevIndex, agreedTerm: 0, needed: 0 };
+export function enterQuarantine(
+  s: CoreState,
+  nonce: number,
+  mustRestart: boolean,
+  lostEnd: EntryId | null,
+): void {
+  s.quarantine = {
+    nonce,
+    mustRestart,
+    base: s.log.prevIndex,
+    agreedTerm: 0,
+    needed: 0,
+    lostEnd,
+    keepsLog: false,
+  };
   s.ackDue = false;
+}
+
+/** See `RaftCore.keepDamagedLog`. */
+export function keepDamagedLog(s: CoreState, keeps: boolean): boolean {
+  const q = s.quarantine;
+  if (q === null) return false;
+  const isThere = q.mustRestart && s.installing === null && s.log.prevIndex === q.base;
+  q.keepsLog = keeps && isThere;
+  return isThere;
+}
+
+/** Takes the repaired log in place of the snapshot alone, with which the core was started. */
+export function regainLog(s: CoreState, log: StoredLog): void {
+  const q = s.quarantine;
+  invariant(q?.keepsLog === true, 'LOG_RANGE', 'the damaged log was not kept');
+  s.loadLog(log);
+  q.mustRestart = q.keepsLog = false;
 }
 
 /**
@@ -54,7 +95,7 @@ export function agreesWithLeader(s: CoreState, leader: NodeId): boolean {
   if (s.lossNoticed !== 0) return false;
   const q = s.quarantine;
   if (q === null || q.agreedTerm === s.term) return true;
-  s.send(leader, { kind: 'lostLog', term: s.term, nonce: q.nonce });
+  if (!q.keepsLog) s.send(leader, { kind: 'lostLog', term: s.term, nonce: q.nonce });
   return false;
 }
 
@@ -82,7 +123,7 @@ export function handleRefetch(s: CoreState, from: NodeId, m: Refetch): void {
     if (m.nonce === 0 && m.index > Math.min(s.durableIndex, s.verifiedIndex)) s.lossNoticed = m.index;
     return;
   }
-  if (m.nonce !== q.nonce || q.agreedTerm === s.term) return;
+  if (m.nonce !== q.nonce || q.agreedTerm === s.term || q.keepsLog) return;
   q.agreedTerm = s.term;
   q.needed = m.index;
   if (!q.mustRestart) return;

@@ -1,7 +1,12 @@
 import { CoreView } from './core-view.ts';
 import { receive } from './dispatch.ts';
 import type { CreatedEntry, Effects } from './effects.ts';
-import { leaderConnectionRefused, suspectLeader, resetElectionTimer } from './elections/election.ts';
+import {
+  becomeFollower,
+  leaderConnectionRefused,
+  suspectLeader,
+  resetElectionTimer,
+} from './elections/election.ts';
 import {
   proposeConfig,
   proposeDecisions,
@@ -11,17 +16,17 @@ import {
 } from './membership.ts';
 import { durable, markUnwritten, releaseMessages, takePersist } from './persistence.ts';
 import { justVoted, settlePreVotes } from './elections/pre-vote.ts';
-import { enterQuarantine } from './quarantine.ts';
+import { enterQuarantine, keepDamagedLog, regainLog } from './quarantine.ts';
 import { answersLost, askingLost, readIndex, readLost, startReadRound } from './reads.ts';
 import { peerLost, sendAllAppends, sendDueAck, sendHeartbeat, snapshotFinished } from './replication.ts';
 import { endQuiescence, endUnlessIdle, wakeLeader } from './quiescence.ts';
 import { dropLease, leaseUntil } from './elections/lease.ts';
 import { beginInstall, compact, snapshotInstalled, snapshotTraffic } from './snapshot.ts';
 import { servesClients } from './spare-followers.ts';
-import { CoreState, type CoreInit, type CoreOptions } from './state.ts';
+import { CoreState, type CoreInit, type CoreOptions, type StoredLog } from './state.ts';
 import { grantStallGrace, nextDeadlineMs, runTimeouts } from './elections/timeouts.ts';
 import { startTransfer, stepDown } from './elections/transfer.ts';
-import type { Decision, Index, Message, NodeId, SnapshotMeta, Term } from './types.ts';
+import type { Decision, EntryId, Index, Message, NodeId, SnapshotMeta, Term } from './types.ts';
 
 /**
  * Raft without I/O, clock or random source of its own: the same options and the same calls give the same effects, byte
@@ -197,11 +202,27 @@ export class RaftCore extends CoreView {
   /**
    * Called when the log has lost something that this node acknowledged, and the loss is recorded on disk. From now on,
    * this node asks the leader to forget those acks. `mustRestart`: the disk accepts no entries until the log has been
-   * restarted after the part that is left, with which the core was started.
+   * restarted after the part that is left, with which the core was started. `lostEnd`: the last entry of the log before
+   * the loss, if that is certain.
    */
-  enterQuarantine(nonce: number, mustRestart: boolean): void {
+  enterQuarantine(nonce: number, mustRestart: boolean, lostEnd: EntryId | null = null): void {
     this.state.lossNoticed = 0;
-    enterQuarantine(this.state, nonce, mustRestart);
+    enterQuarantine(this.state, nonce, mustRestart, lostEnd);
+  }
+
+  /** Sets whether a leader must wait before it replaces the damaged log. Returns false if one has begun to. */
+  keepDamagedLog(keeps: boolean): boolean {
+    return keepDamagedLog(this.state, keeps);
+  }
+
+  /** Called when the damaged log, which was kept, is whole again on disk. `leaveQuarantine` is due then. */
+  regainLog(log: StoredLog): void {
+    regainLog(this.state, log);
+  }
+
+  /** Called when another node is known to have reached `term`. */
+  learnTerm(term: Term): void {
+    if (term > this.state.term) becomeFollower(this.state, term, 0);
   }
 
   /** Called once the node is `healed` and that is recorded on disk. */

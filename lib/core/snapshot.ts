@@ -34,7 +34,7 @@ export function snapshotTraffic(s: CoreState, from: NodeId, term: Term): void {
  */
 export function beginInstall(s: CoreState, meta: SnapshotMeta, replacesState = false): boolean {
   const isUseless = replacesState ? meta.index < s.log.prevIndex : meta.index <= s.commitIndex;
-  if (s.installing || isUseless || s.role === 'leader') return false;
+  if (s.installing || isUseless || s.role === 'leader' || s.quarantine?.keepsLog === true) return false;
   // Stop any candidacy: a candidate that won meanwhile would lead with a log that is about to be replaced.
   if (s.role !== 'follower' || meta.term > s.term) becomeFollower(s, Math.max(s.term, meta.term), 0);
   s.installing = meta;

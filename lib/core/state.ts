@@ -64,6 +64,11 @@ export interface CoreInit {
   readonly nowMs: number;
 }
 
+export type StoredLog = Pick<
+  CoreInit,
+  'prevIndex' | 'prevTerm' | 'termRuns' | 'lastIndex' | 'sizes' | 'configs'
+>;
+
 export interface PendingRead {
   readonly token: number;
   /** The node that asked: this one or a follower. */
@@ -188,7 +193,7 @@ export class CoreState {
   readonly pendingPersists: PendingPersist[] = [];
   durableTerm: Term;
   durableVote: NodeId;
-  durableIndex: Index;
+  durableIndex: Index = 0;
 
   // outputs of the current turn
   outbox: Outgoing[] = [];
@@ -207,28 +212,12 @@ export class CoreState {
     this.term = this.durableTerm = init.hardState.term;
     this.vote = this.durableVote = init.hardState.vote;
     this.log = new LogView(init.prevIndex, init.prevTerm);
-    let run = 0;
-    for (let index = init.prevIndex + 1, i = 0; index <= init.lastIndex; index++, i++) {
-      while (run + 1 < init.termRuns.length && init.termRuns[run + 1]!.first <= index) run++;
-      this.log.append(init.termRuns[run]!.term, init.sizes[i]!);
-    }
     const snapshot = init.snapshot;
     const base: ConfigAt = snapshot
       ? { index: snapshot.configIndex, config: snapshot.config }
       : { index: 0, config: init.bootstrap };
-    this.configs = new ConfigStack(
-      base,
-      init.configs.filter((c) => c.index > base.index),
-    );
+    this.configs = new ConfigStack(base);
     this.commitIndex = Math.max(snapshot?.index ?? init.prevIndex, init.applied ?? 0);
-    invariant(
-      this.commitIndex >= init.prevIndex && this.commitIndex <= this.log.lastIndex,
-      'COMMIT_BEYOND_LOG',
-      'snapshot at %, log %…%',
-      this.commitIndex,
-      init.prevIndex + 1,
-      this.log.lastIndex,
-    );
     // A snapshot does not go through the log's queue, so it can be durable before the term in which it came. Nothing
     // was said in a term that is not durable, so entering that term without a vote is safe.
     if (snapshot && snapshot.term > this.term) {
@@ -236,6 +225,27 @@ export class CoreState {
       this.vote = 0;
       this.hardStateDirty = true;
     }
+    this.loadLog(init);
+  }
+
+  /** Takes over a log that is on the disk. There must be no entries yet. */
+  loadLog(stored: StoredLog): void {
+    this.log.reset(stored.prevIndex, stored.prevTerm);
+    let run = 0;
+    for (let index = stored.prevIndex + 1, i = 0; index <= stored.lastIndex; index++, i++) {
+      while (run + 1 < stored.termRuns.length && stored.termRuns[run + 1]!.first <= index) run++;
+      this.log.append(stored.termRuns[run]!.term, stored.sizes[i]!);
+    }
+    for (const { index, config } of stored.configs)
+      if (index > this.configs.currentIndex) this.configs.push(index, config);
+    invariant(
+      this.commitIndex >= stored.prevIndex && this.commitIndex <= this.log.lastIndex,
+      'COMMIT_BEYOND_LOG',
+      'snapshot at %, log %…%',
+      this.commitIndex,
+      stored.prevIndex + 1,
+      this.log.lastIndex,
+    );
     invariant(
       this.term >= this.log.lastTerm,
       'TERM_REGRESSED',

@@ -12,6 +12,12 @@ export type Term = number;
 /** A position in the replicated log. The first entry has index 1; 0 stands before it. */
 export type Index = number;
 
+/** Names an entry, and with it all entries before it (Raft 5.3). */
+export interface EntryId {
+  readonly index: Index;
+  readonly term: Term;
+}
+
 /** Kinds of log entries. The core looks inside `config` entries only. */
 export const EntryKind = {
   /** Appended by a new leader; commits everything before it (dissertation 3.6.2, 6.4). */

@@ -1,6 +1,7 @@
 import type { NamedPageFile } from '../bytes/paging/page-record.ts';
 import type { DiskSpace } from './disk/disk.ts';
-import type { Config, HardState, Index, SnapshotMeta, Term } from '../core/types.ts';
+import type { EntriesOffer, EntryRange, OfferedCopy } from '../../protocol/peer/peer-log-repair.ts';
+import type { Config, EntryId, HardState, Index, NodeId, SnapshotMeta, Term } from '../core/types.ts';
 
 /**
  * The log as the driver sees it: one ordered queue of writes that reports how far it is durable, reads of older
@@ -8,7 +9,7 @@ import type { Config, HardState, Index, SnapshotMeta, Term } from '../core/types
  * disk; both run the same code beneath.
  */
 export interface LogStore {
-  /** What recovery found on disk. */
+  /** What recovery found on disk, or what `mend` has made of it. */
   readonly recovery: Recovery;
 
   /**
@@ -39,6 +40,9 @@ export interface LogStore {
    */
   read(from: Index, to: Index, maxBytes: number, into?: Uint8Array | null): Promise<LogSlice>;
 
+  /** Set by the node: returns a good copy of an entry that `read` cannot read; null if there is none. */
+  fetchEntry?: (index: Index) => Promise<LogSlice | null>;
+
   /** Entries up to `through` are covered by a durable snapshot: segments that hold nothing else may be removed. */
   compact(through: Index): void;
 
@@ -56,6 +60,12 @@ export interface LogStore {
    * resolves, and the next start finds it as `recovery.doubt`.
    */
   setQuarantine(reason: string | null): Promise<void>;
+
+  /** Returns what the files have of these entries, for the repair of a log. It also works while this one is damaged. */
+  offer(range: EntryRange): Promise<EntriesOffer>;
+
+  /** Adds to what is left of a damaged log. Once that is complete, it becomes the log, which takes writes again. */
+  mend(help: LogHelp): Promise<MendingProgress>;
 
   readonly snapshots: PagedSnapshotStore;
 
@@ -188,6 +198,33 @@ export interface LogSlice {
   readonly bytes: Uint8Array;
 }
 
+export interface LogHelp {
+  readonly from?: NodeId;
+  readonly copies?: readonly OfferedCopy[];
+  /** The furthest end of the logs of all members. It is needed only if the end of this one is not known exactly. */
+  readonly end?: EntryId | undefined;
+  /** No other node can help, so what is only likely to be right counts, too. */
+  readonly isLastResort?: boolean;
+}
+
+export interface MendingProgress {
+  /** The entries that are needed next; null if none are, or the end of the log is needed first. */
+  readonly wanted: EntryRange | null;
+  /** The log once it is whole; null until then. */
+  readonly recovery: Recovery | null;
+  /** How many of its entries were lost or damaged, and their size. */
+  readonly entries: number;
+  readonly bytes: number;
+  /** Why no copies can help; null if they may. */
+  readonly refusal: string | null;
+}
+
+/** The entry with which a damaged log ended. */
+export interface LogEnding extends EntryId {
+  /** Otherwise the log reached at least this far: its last blocks are gone, and a power cut may have lost their note. */
+  readonly isExact: boolean;
+}
+
 export interface Recovery {
   /**
    * Null: everything on disk is whole (a torn tail has been cut off). Otherwise the damaged file and position. The log
@@ -198,6 +235,10 @@ export interface Recovery {
   readonly covered: LogDamage | null;
   /** Files that were damaged, and have been repaired from their parity. */
   readonly repaired?: readonly string[];
+  /** Set if the log is damaged and `mend` may repair it. */
+  readonly ending?: LogEnding;
+  /** Damage in the log that has been repaired without other nodes. */
+  readonly mended?: readonly LogDamage[];
   /** The log is whole, but may once have been longer: its recorded length is greater, or the record is lost. */
   readonly doubt: LogDamage | null;
   /**

@@ -32,6 +32,8 @@ export const PeerFeature = {
   closed: 'closed',
   /** The node answers `repairQuestion`, and understands `repairNotice`. */
   repair: 'repair',
+  /** The node answers `entriesQuestion`. */
+  entries: 'entries',
   /** The node understands the flags of a `report` about the workers in the sender's process. */
   workers: 'workers',
   /** The node has the option `holdVersion`. */

@@ -602,6 +602,12 @@ golden(
       ],
     }),
     peer('repairNotice', { index: 771, lostAt: 64, refused: [{ index: 771, offset: 0 }] }),
+    peer('entriesQuestion', { token: 9, first: 770, last: 771 }),
+    peer('entriesAnswer', {
+      token: 9,
+      end: { index: 900, term: 6 },
+      copies: [{ index: 772, term: 6, prevTerm: 5, isProven: true, record: '' }],
+    }),
     peer('mergedQuestion', { content: '0100' }),
     peer('mergedChanges', { content: '0800000004000000' }),
     peer('mergedClose', { forMs: 20_000 }),

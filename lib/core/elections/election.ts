@@ -169,9 +169,13 @@ export function suspectLeader(s: CoreState, delayMs: number): void {
   campaignWithin(s, delayMs);
 }
 
-/** Whether this node may vote at all. A log that has lost entries must not be compared with others (quarantine.ts). */
+/** Whether this node may vote at all. A log that has lost entries counts only as it was before (quarantine.ts). */
 export function mayVote(s: CoreState, request: VoteRequest): boolean {
-  return !hasLost(s) && (request.transfer || !boundByPromise(s));
+  const end = s.quarantine?.lostEnd ?? null;
+  const { lastIndex, lastTerm } = request;
+  const coversLoss =
+    end !== null && (lastTerm > end.term || (lastTerm === end.term && lastIndex >= end.index));
+  return (!hasLost(s) || coversLoss) && (request.transfer || !boundByPromise(s));
 }
 
 export function handleVoteRequest(s: CoreState, from: NodeId, m: VoteRequest): void {

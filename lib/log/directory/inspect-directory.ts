@@ -1,4 +1,5 @@
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import type { EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
 import {
   recordBodyBytes,
   recordIndex,
@@ -19,8 +20,10 @@ import { attempt } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
-import type { LogDamage } from '../log-store.ts';
 import { hasDamagedParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
+import type { LogDamage, LogEnding } from '../log-store.ts';
+import { LogRemains } from '../repair/log-remains.ts';
+import { salvageEntries } from '../repair/salvage-entries.ts';
 import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { HARD_STATE_KIND, decodeHardState, measureRecord } from '../segments/log-record.ts';
@@ -67,6 +70,8 @@ export interface DirectoryReport {
     /** Whether the last thing written was the mark of a clean stop. */
     readonly clean: boolean;
     readonly segments: readonly SegmentReport[];
+    /** What a start can do about damage in the log; absent if there is none, or it is not known what the log held. */
+    readonly repair?: RepairReport;
   };
   /** Newest first. */
   readonly snapshots: readonly SnapshotReport[];
@@ -78,6 +83,13 @@ export interface DirectoryReport {
   readonly merged: Pick<DirectoryReport, 'log' | 'snapshots'> | null;
   /** Files that do not verify or lack something they once had. Empty: the directory is whole. */
   readonly problems: readonly LogDamage[];
+}
+
+export interface RepairReport {
+  /** The entries that must come from other nodes. If there are none, a start repairs the log by itself. */
+  readonly missing: readonly EntryRange[];
+  /** The last entry of the log. If that is not exact, later ones may be missing too. */
+  readonly ending: LogEnding;
 }
 
 /**
@@ -141,7 +153,16 @@ function inspectFiles(
   const { image, hardState, nextBlock, covered } = recovered;
   const end = { image, hardState, lastBlock: nextBlock - 1 };
   const log = recovered.damage ?? checkSnapshots(end, { latest, unreadable }) ?? checkLength(end, votes);
-  if (log !== null) problems.push(log);
+  const remains =
+    log === null && !recovered.isTorn
+      ? null
+      : new LogRemains(disk, { directory: logDirectory, owner, votes, snapshots: { latest, unreadable } });
+  // One flipped bit makes the last block look like a torn write.
+  const damage = log ?? remains?.files.corrections[0] ?? null;
+  if (damage !== null) problems.push(damage);
+  const ending = damage === null ? null : remains!.ending;
+  const base = latest?.meta ?? { index: 0, term: 0 };
+  const repair = ending && { ending, missing: salvageEntries(remains!.copies, base, ending).lost };
   if (covered !== null)
     problems.push({
       ...covered,
@@ -166,6 +187,7 @@ function inspectFiles(
       lastTimeMs: recovered.lastTimeMs,
       clean: recovered.clean,
       segments: hasLog ? inspectSegments(disk, logDirectory, visit) : [],
+      ...(repair && { repair }),
     },
     snapshots,
     config: newestConfig(recovered.configs.at(-1) ?? null, latest?.meta ?? null),

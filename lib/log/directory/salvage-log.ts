@@ -1,16 +1,30 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { recordIndex, recordKind } from '../../../protocol/record.ts';
-import type { Config, HardState, Index, Term } from '../../core/types.ts';
-import { unreadable } from '../disk/disk-error.ts';
+import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
+import type { EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
+import { recordBodyBytes, recordIndex, recordKind, recordTimeMs } from '../../../protocol/record.ts';
+import {
+  type Config,
+  type EntryId,
+  EntryKind,
+  type HardState,
+  type Index,
+  type Term,
+} from '../../core/types.ts';
+import { attempt, unreadable } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { LogImage } from '../segments/log-image.ts';
 import { readEntries } from '../segments/log-reader.ts';
-import { HARD_STATE_KIND, measureRecord } from '../segments/log-record.ts';
+import { encodeRecord, HARD_STATE_KIND, measureRecord } from '../segments/log-record.ts';
 import { readSegmentHeader, SegmentReader, segmentsIn } from '../segments/segment-reader.ts';
 import { findLog, followsOn, type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
+import { VoteFile } from '../recovery/vote-file.ts';
 import type { LogSlice } from '../log-store.ts';
+import { bytesOfCopy, EntryCopies, type EntryCopy } from '../repair/entry-copies.ts';
+import { LogRemains } from '../repair/log-remains.ts';
+import { salvageEntries } from '../repair/salvage-entries.ts';
 import { contentOfFile } from '../snapshots/snapshot-file.ts';
-import { inspectSnapshots, type SnapshotReport } from '../snapshots/snapshot-files.ts';
+import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
 import type { Identity } from './identity.ts';
 import { type DirectoryReport, inspectDirectory } from './inspect-directory.ts';
 import type { Beginning } from './new-directory.ts';
@@ -24,28 +38,44 @@ import {
 
 const READ_BYTES = 4 << 20;
 
+/** Entries of which no directory has a good copy, and the times of their neighbours. A time is 0 if there is none. */
+export interface LostEntries extends EntryRange {
+  readonly afterMs: number;
+  readonly beforeMs: number;
+}
+
+/** What takes the place of a lost entry. */
+export interface StandIn {
+  readonly kind: EntryKind;
+  readonly timeMs: number;
+  readonly body: Uint8Array;
+}
+
 /**
  * The usable part of a stopped node's directory, damaged or not: the newest whole snapshot, and the entries that follow
- * it without a gap. Changes nothing.
+ * it, also after damage. Changes nothing.
  */
 export class SalvagedLog {
   readonly report: DirectoryReport;
   readonly identity: Identity;
   readonly hardState: HardState;
-  /** Index of the last usable entry. */
-  readonly lastIndex: Index;
-  readonly lastTerm: Term;
+  /** Index of the last entry. */
+  lastIndex: Index;
+  lastTerm: Term;
   /** Everything up to here was committed, because snapshots contain only committed entries. 0: there is no snapshot. */
   readonly committedIndex: Index;
   /** The leader's clock in the last entries, in milliseconds since 1970; 0 if it is not known. */
-  readonly lastTimeMs: number;
+  lastTimeMs: number;
   /** The newest configuration up to `lastIndex`; null: the one in the identity. */
-  readonly config: Config | null;
+  config: Config | null;
+  lost: readonly LostEntries[] = [];
   /** How many of the page files that a new directory would get have records that do not verify. */
   readonly damagedPageFiles: number;
   readonly #disk: Disk;
   readonly #snapshot: Beginning['snapshot'];
   readonly #image: LogImage;
+  /** The entries after the snapshot, if they had to be put together. Otherwise they are those of `#image`. */
+  #entries: readonly EntryCopy[] | null = null;
 
   /** @throws CordwoodError `LOG_DAMAGED` if nothing in `path` is usable, `BAD_OPTION` if it is not a data directory */
   constructor(disk: Disk, path: string) {
@@ -66,11 +96,6 @@ export class SalvagedLog {
     this.committedIndex = meta?.index ?? 0;
     const { image } = recovered;
     const follows = followsOn(image, meta);
-    if (meta === null && !follows)
-      throw new CordwoodError(
-        'LOG_DAMAGED',
-        `${path}: there is no intact snapshot, and the beginning of the log is missing`,
-      );
     this.#image = image;
     this.lastIndex = follows ? image.lastIndex : this.committedIndex;
     this.lastTerm = follows ? image.lastTerm : (meta?.term ?? 0);
@@ -80,20 +105,125 @@ export class SalvagedLog {
       inLog !== undefined && inLog.index > this.committedIndex
         ? inLog.config
         : (meta?.config ?? inLog?.config ?? null);
+    if (recovered.damage !== null || this.report.log.repair !== undefined) this.completeFrom([]);
+    if (meta === null && !follows && this.#entries === null)
+      throw new CordwoodError(
+        'LOG_DAMAGED',
+        `${path}: there is no intact snapshot, and the beginning of the log is missing`,
+      );
   }
 
-  /** Returns the state for a new directory that begins with all usable entries, followed by `extra`. */
-  beginning(hardState: HardState, extra: LogSlice): Beginning {
-    const [disk, image] = [this.#disk, this.#image];
+  /** Whether the log was damaged, and is known to be all that the node has acknowledged now. */
+  get isRepaired(): boolean {
+    const { log, votes } = this.report;
+    const { isExact = false, index = 0 } = log.repair?.ending ?? {};
+    return isExact && this.lastIndex >= index && this.lost.length === 0 && votes?.quarantine === null;
+  }
+
+  /** Reads past damage, with copies from those of `others` that this node has met. With `end`, the log goes on to there. */
+  completeFrom(others: readonly SalvagedLog[], end?: EntryId): void {
+    if (end === undefined && this.#entries === null && others.length > 0) return;
+    const copies = new EntryCopies();
+    copies.isLastResort = true;
+    const remains = this.#remains(copies, 0);
+    // A node that came back empty may have other entries under the same indexes and terms.
+    const isMet = ({ identity }: SalvagedLog): boolean =>
+      this.report.peers.some(([id, met]) => id === identity.nodeId && met === identity.incarnation);
+    for (const other of others.filter(isMet)) other.#remains(copies, other.identity.nodeId);
+    const base = this.#snapshot?.meta ?? { index: 0, term: 0 };
+    const { index, term } = end ?? remains.lastSeen;
+    if (!remains.isUnderstood || index <= base.index) return;
+    const { entries, lost } = salvageEntries(copies, base, { index, term: term || this.hardState.term });
+    // What was compacted is the snapshot's to have. A log without it would make a state that never existed.
+    const compacted = Math.max(remains.firstIndex - 1, this.#unreadableIndex());
+    if (entries.every(({ isWhole }) => !isWhole) || (lost[0] !== undefined && lost[0].first <= compacted))
+      return;
+    const timeOf = (at: Index): number => {
+      const entry = entries[at - base.index - 1];
+      return entry === undefined ? 0 : recordTimeMs(bytesOfCopy(entry), 0);
+    };
+    this.#entries = entries;
+    this.lost = lost.map((range) => ({
+      ...range,
+      afterMs: timeOf(range.first - 1),
+      beforeMs: timeOf(range.last + 1),
+    }));
+    ({ index: this.lastIndex, term: this.lastTerm } = entries.at(-1)!);
+    this.config = this.#snapshot?.meta.config ?? null;
+    for (const record of this.salvagedRecords()) {
+      this.lastTimeMs = Math.max(this.lastTimeMs, recordTimeMs(record, 0));
+      if (recordKind(record, 0) === EntryKind.config)
+        this.config = decodeConfig(
+          record,
+          RECORD_HEADER_BYTES,
+          RECORD_HEADER_BYTES + recordBodyBytes(record, 0),
+        );
+    }
+  }
+
+  /** Yields the records that were put together. Each is valid until the next is requested. */
+  *salvagedRecords(): Generator<Uint8Array> {
+    for (const entry of this.#entries ?? []) if (entry.isWhole) yield bytesOfCopy(entry);
+  }
+
+  /** Returns the state for a new directory that begins with all entries, followed by `extra`. Lost ones are empty by default. */
+  beginning(
+    hardState: HardState,
+    extra: LogSlice,
+    standIns: ReadonlyMap<Index, StandIn> = new Map(),
+  ): Beginning {
+    const [disk, image, entries] = [this.#disk, this.#image, this.#entries];
     const { committedIndex, lastIndex } = this;
     return {
       hardState,
       snapshot: this.#snapshot,
       *entries() {
-        yield* slicesOf(disk, image, committedIndex + 1, lastIndex);
+        yield* entries === null
+          ? slicesOf(disk, image, committedIndex + 1, lastIndex)
+          : slicesOfCopies(entries, standIns);
         yield extra;
       },
     };
+  }
+
+  #remains(copies: EntryCopies, witness: number): LogRemains {
+    const { path } = this.report;
+    const owner = ownerOf(this.identity);
+    return new LogRemains(this.#disk, {
+      directory: `${path}/${LOG_DIRECTORY}`,
+      owner,
+      votes: attempt(() => VoteFile.open(this.#disk, path, owner)) ?? '',
+      // The entries before this node's snapshot may be just what another one lacks.
+      snapshots: { latest: witness === 0 ? this.#snapshot : null, unreadable: [] },
+      copies,
+      witness,
+    });
+  }
+
+  /** The last entry of a newer snapshot that cannot be read, unless the log has had all before it; else 0. */
+  #unreadableIndex(): Index {
+    const isFromStart = this.report.log.segments[0]?.sequence === 1;
+    return isFromStart ? 0 : (summarize(this.report.snapshots).unreadable[0]?.index ?? 0);
+  }
+}
+
+function* slicesOfCopies(
+  entries: readonly EntryCopy[],
+  standIns: ReadonlyMap<Index, StandIn>,
+): Generator<LogSlice> {
+  let [records, bytes, lastMs] = [[] as Uint8Array[], 0, 0];
+  for (const entry of entries) {
+    const { index, term, isWhole } = entry;
+    // The byte 1 in entry 1 says that sessions are numbered by the clock.
+    const empty = { kind: EntryKind.noop, timeMs: lastMs, body: new Uint8Array(index === 1 ? [1] : []) };
+    const { kind, timeMs, body } = standIns.get(index) ?? empty;
+    const record = isWhole ? Buffer.from(bytesOfCopy(entry)) : encodeRecord(kind, term, index, timeMs, body);
+    lastMs = recordTimeMs(record, 0);
+    records.push(record);
+    bytes += record.length;
+    if (bytes < READ_BYTES && entry !== entries.at(-1)) continue;
+    yield { first: index + 1 - records.length, last: index, bytes: Buffer.concat(records) };
+    [records, bytes] = [[], 0];
   }
 }
 

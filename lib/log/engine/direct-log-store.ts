@@ -1,22 +1,26 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
 import type { Index } from '../../core/types.ts';
 import type { Disk, DiskSpace } from '../disk/disk.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
+import type { LogMender } from './log-mender.ts';
 import { type OnResult, LogScheduler, type LogStep } from './log-scheduler.ts';
 import { Scrubber } from './scrubber.ts';
 import {
   defaultLogSizes,
   type LogDamage,
   type LogEvents,
+  type LogHelp,
   type LogSizes,
   type LogSlice,
   type LogStats,
   type LogStore,
   type LogWrite,
+  type MendingProgress,
   type Recovery,
 } from '../log-store.ts';
+import { fetchUnread } from '../repair/fetch-unread.ts';
 import { openLogFiles } from './open-log-files.ts';
 import {
   performSnapshotCall,
@@ -25,7 +29,7 @@ import {
   snapshotDamage,
 } from '../snapshots/remote-snapshots.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
-import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 /** Work that can be scheduled: a step of the log, a call on snapshots, or the delivery of an answer. */
 export type DirectStep = LogStep | 'snapshot' | 'deliver';
@@ -54,7 +58,8 @@ export interface DirectLogOptions {
  * owner chooses. For simulators and tests.
  */
 export class DirectLogStore implements LogStore {
-  readonly recovery: Recovery;
+  recovery: Recovery;
+  fetchEntry?: NonNullable<LogStore['fetchEntry']>;
   readonly snapshots: RemoteSnapshots;
   readonly #options: DirectLogOptions;
   readonly #scheduler: LogScheduler;
@@ -67,6 +72,7 @@ export class DirectLogStore implements LogStore {
   #scheduled = false;
   #closed = false;
   readonly #engine: LogEngine;
+  readonly #mender: LogMender;
 
   /** Recovers the directory synchronously; throws the disk's errors. */
   constructor(options: DirectLogOptions) {
@@ -77,6 +83,7 @@ export class DirectLogStore implements LogStore {
     const opened = openLogFiles(disk, path, { sizes, owner, random }, options.create ?? true);
     this.recovery = opened.recovery;
     this.#engine = opened.engine;
+    this.#mender = opened.mender;
     const snapshotDirectory = `${path}/${SNAPSHOT_DIRECTORY}`;
     this.#files = new SnapshotFiles(disk, snapshotDirectory, owner, opened.latest);
     this.snapshots = new RemoteSnapshots(
@@ -126,17 +133,11 @@ export class DirectLogStore implements LogStore {
   }
 
   read(from: Index, to: Index, maxBytes: number, into: Uint8Array | null = null): Promise<LogSlice> {
-    return this.#request((answer) => {
-      this.#scheduler.read({ from, to, maxBytes, into }, (result) => {
-        answer(result);
-        if (CordwoodError.is(result) && result.code === 'LOG_DAMAGED')
-          this.#damaged({
-            file: `${this.#options.path}/${LOG_DIRECTORY}`,
-            offset: 0,
-            reason: result.message,
-          });
-      });
-    });
+    return this.#request<LogSlice>((answer) =>
+      this.#scheduler.read({ from, to, maxBytes, into }, answer),
+    ).catch((error: unknown) =>
+      fetchUnread(error, from, this, this.#options.path, (damage) => this.#damaged(damage)),
+    );
   }
 
   compact(through: Index): void {
@@ -150,7 +151,21 @@ export class DirectLogStore implements LogStore {
   }
 
   setQuarantine(reason: string | null): Promise<void> {
+    this.#mender.release();
     return this.#request<undefined>((answer) => this.#scheduler.setQuarantine(reason, answer));
+  }
+
+  offer(range: EntryRange): Promise<EntriesOffer> {
+    return this.#request((answer) => this.#scheduler.repair(() => this.#mender.offer(range), answer));
+  }
+
+  mend(help: LogHelp): Promise<MendingProgress> {
+    const mend = (): MendingProgress => {
+      const progress = this.#mender.mend(help);
+      this.recovery = progress.recovery ?? this.recovery;
+      return progress;
+    };
+    return this.#request((answer) => this.#scheduler.repair(mend, answer));
   }
 
   /** Checks the free space on the disk and reports it to `onSpace`, or a failure to `onFailure`. */

@@ -115,6 +115,23 @@ export class LogEngine {
     this.#damage ??= damage;
   }
 
+  /** Continues with the log that a repair has put in the place of the damaged one. */
+  adopt(repaired: RecoveredLog): void {
+    this.#run(() => {
+      Object.assign(this.image, repaired.image);
+      this.#tail.continueAfter(repaired);
+      this.#damage = null;
+      this.#obsolete = [...repaired.obsolete];
+      this.#noteReach();
+      this.#removeObsolete();
+    });
+  }
+
+  /** Whether the vote file says that something was lost and has not been fetched again. */
+  get isQuarantined(): boolean {
+    return this.#state.isQuarantined;
+  }
+
   /** Number of the last block written. */
   get lastBlock(): number {
     return this.#tail.lastBlock;
@@ -181,6 +198,8 @@ export class LogEngine {
     this.#run(() => {
       this.#writer.datasync();
       this.#state.synced(this.#wholeUpTo());
+      // Before the ack leaves, or an acknowledged block that rots after a kill would pass for a torn write.
+      this.#noteReach();
     });
   }
 
@@ -272,7 +291,9 @@ export class LogEngine {
     if (this.#failure === null && this.#damage === null) {
       this.#run(() => {
         // Records how far the log reached, so that the next start notices if a block has gone missing meanwhile.
-        if (this.#tail.seal()) this.#state.store(this.#wholeUpTo());
+        if (!this.#tail.seal()) return;
+        this.#noteReach();
+        this.#state.store(this.#wholeUpTo());
       });
     }
     this.#state.votes?.close();
@@ -304,7 +325,7 @@ export class LogEngine {
   }
 
   #noteReach(): void {
-    if (this.#damage === null && !this.#writer.dirty) this.#state.noteReach(this.lastBlock);
+    if (this.#damage === null && !this.#writer.dirty) this.#state.noteReach(this.lastBlock, this.image);
   }
 
   #reset(write: LogWrite, to: { readonly index: Index; readonly term: Term }): void {

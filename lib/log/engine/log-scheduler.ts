@@ -9,7 +9,7 @@ import { bytesOfWrite } from './log-tail.ts';
 import type { DiskSpace } from '../disk/disk.ts';
 
 /** The kinds of step a scheduler can take. */
-export type LogStep = 'write' | 'sync' | 'read' | 'compact' | 'vacuum' | 'quarantine' | 'prepare';
+export type LogStep = 'write' | 'sync' | 'read' | 'compact' | 'vacuum' | 'quarantine' | 'repair' | 'prepare';
 
 /** Callbacks of a scheduler, called from within `step`. */
 export interface LogSchedulerEvents {
@@ -39,6 +39,7 @@ type QueuedWork =
   | { readonly kind: 'read'; readonly range: ReadRange; readonly answer: OnResult<LogSlice> }
   | { readonly kind: 'compact'; readonly through: Index }
   | { readonly kind: 'vacuum'; readonly begins: boolean; readonly answer: OnResult<Index | null> }
+  | { readonly kind: 'repair'; readonly run: () => void; readonly answer: OnResult<never> }
   | { readonly kind: 'quarantine'; readonly reason: string | null; readonly answer: OnResult<undefined> };
 
 /**
@@ -102,6 +103,11 @@ export class LogScheduler {
     this.#queue.push({ kind: 'quarantine', reason, answer });
   }
 
+  /** Queues a call of the `LogMender`. An error that it throws ends the log. */
+  repair<Result>(call: () => Result, answer: OnResult<Result>): void {
+    this.#queue.push({ kind: 'repair', run: () => answer(call()), answer });
+  }
+
   /** What `step` would do next; null: nothing. `prepare` is work ahead, which can wait for everything else. */
   get next(): LogStep | null {
     if (this.#failure !== null) return this.#queue.length > 0 ? 'read' : null;
@@ -139,6 +145,7 @@ export class LogScheduler {
       else if (next === 'compact') this.#compact();
       else if (next === 'vacuum') this.#vacuum();
       else if (next === 'quarantine') this.#setQuarantine();
+      else if (next === 'repair') this.#repair();
       else this.#prepared = !this.#engine.prepare();
     } catch (error) {
       this.#fail(error);
@@ -267,6 +274,13 @@ export class LogScheduler {
     this.#queue.shift();
     this.#prepared &&= !operation.begins;
     operation.answer(result);
+  }
+
+  #repair(): void {
+    const operation = this.#queue[0]!;
+    // If this throws, the request stays, and is answered with the failure.
+    if (operation.kind === 'repair') operation.run();
+    this.#queue.shift();
   }
 
   #setQuarantine(): void {

@@ -1,21 +1,16 @@
-import { recordIndex, recordTerm } from '../../../protocol/record.ts';
-import { writeU32 } from '../../../protocol/byte-writer.ts';
-import type { HardState, Index, Term } from '../../core/types.ts';
+import type { Index, Term } from '../../core/types.ts';
 import { type LogImage, Segment } from '../segments/log-image.ts';
 import type { RecoveredLog } from '../recovery/log-recovery.ts';
 import type { LogWrite } from '../log-store.ts';
 import type { NodeState } from '../recovery/vote-file.ts';
 import {
   BLOCK_HEADER_BYTES,
-  BLOCK_MAGIC,
-  BlockChecksum,
   END_MAGIC,
   SEGMENT_HEADER_BYTES,
   type SegmentHeader,
-  writeBlockHeader,
 } from '../segments/segment-format.ts';
 import type { SegmentWriter } from '../segments/segment-writer.ts';
-import { encodeHardState, measureRecord } from '../segments/log-record.ts';
+import { BlockBuilder, refusedWrite } from '../segments/block-builder.ts';
 import type { Preallocation } from './preallocation.ts';
 
 /** Room kept at the end of a segment for two marks: of a clean close, and that the log continues elsewhere. */
@@ -44,16 +39,20 @@ interface TailDeps {
 export class LogTail {
   readonly #deps: TailDeps;
   readonly #builder = new BlockBuilder();
-  #nextBlock: number;
-  #nextSegment: number;
-  #rollFirst: boolean;
-  #sealed: boolean;
+  #nextBlock = 1;
+  #nextSegment = 1;
+  #rollFirst = true;
+  #sealed = false;
 
   constructor(deps: TailDeps, recovered: RecoveredLog | null) {
     this.#deps = deps;
-    this.#nextBlock = recovered?.nextBlock ?? 1;
-    this.#nextSegment = recovered?.nextSegment ?? 1;
-    this.#sealed = recovered?.clean ?? false;
+    if (recovered !== null) this.continueAfter(recovered);
+  }
+
+  continueAfter(recovered: RecoveredLog): void {
+    this.#nextBlock = recovered.nextBlock;
+    this.#nextSegment = recovered.nextSegment;
+    this.#sealed = recovered.clean;
     // There may be a torn block after the last one. A new segment has its own nonce, so the torn block can never be
     // mistaken for a part of it.
     this.#rollFirst = !this.#sealed;
@@ -183,74 +182,4 @@ export class LogTail {
     this.#builder.clear();
     this.#sealed = false;
   }
-}
-
-/** Gathers the parts of one block for writing: the header, then the writers' own record buffers, not copied. */
-export class BlockBuilder {
-  /** The block header, followed by the record buffers. */
-  readonly parts: Uint8Array[] = [new Uint8Array(BLOCK_HEADER_BYTES)];
-  /** Total size of the records. */
-  bytes = 0;
-  count = 0;
-  readonly #checksum = new BlockChecksum();
-
-  /** Current size of the block. */
-  get blockBytes(): number {
-    return BLOCK_HEADER_BYTES + this.bytes;
-  }
-
-  get empty(): boolean {
-    return this.count === 0;
-  }
-
-  clear(): void {
-    this.parts.length = 1;
-    this.#checksum.clear();
-    this.bytes = 0;
-    this.count = 0;
-  }
-
-  addHardState(state: HardState): void {
-    const record = encodeHardState(state);
-    this.parts.push(record);
-    this.#checksum.record(record, 0);
-    this.bytes += record.length;
-    this.count++;
-  }
-
-  /** Adds the records of `write` and reports each to `onRecord` with its offset from the block's start. */
-  addRecords(
-    write: LogWrite,
-    onRecord: (index: Index, term: number, offset: number, size: number) => void,
-  ): void {
-    for (const part of write.records) {
-      for (let at = 0; at < part.length;) {
-        const size = measureRecord(part, at, part.length);
-        if (size === 0) throw refusedWrite('a record is cut short');
-        onRecord(recordIndex(part, at), recordTerm(part, at), this.blockBytes + at, size);
-        this.#checksum.record(part, at);
-        this.count++;
-        at += size;
-      }
-      this.parts.push(part);
-      this.bytes += part.length;
-    }
-  }
-
-  /** Completes the header; from then on, the parts are the block's bytes. */
-  seal(
-    nonce: Uint8Array,
-    sequence: number,
-    lastIndex: Index,
-    magic: number = BLOCK_MAGIC,
-  ): readonly Uint8Array[] {
-    const header = this.parts[0]!;
-    writeBlockHeader(header, { magic, bytes: this.bytes, count: this.count, sequence, lastIndex });
-    writeU32(header, 4, this.#checksum.digest(nonce, header, 0));
-    return this.parts;
-  }
-}
-
-function refusedWrite(why: string): RangeError {
-  return new RangeError(`the log cannot take this write: ${why}`);
 }

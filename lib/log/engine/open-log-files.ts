@@ -1,16 +1,20 @@
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
-import type { Recovery, StoredSnapshot } from '../log-store.ts';
+import type { LogDamage, Recovery, StoredSnapshot } from '../log-store.ts';
 import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
 import { removeParity } from '../parity/parity-file.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
 import { type RecoveredLog, recoverFromSnapshot, recoverTail } from '../recovery/log-recovery.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
+import { LogRemains } from '../repair/log-remains.ts';
+import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
+import { LogMender } from './log-mender.ts';
 import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 export interface OpenedLogFiles {
   readonly engine: LogEngine;
+  readonly mender: LogMender;
   readonly recovery: Recovery;
   readonly latest: StoredSnapshot | null;
 }
@@ -41,23 +45,39 @@ export function openLogFiles(
   const { latest } = snapshots;
   const ifWhole = (rest: RecoveredLog | null): RecoveredLog | null =>
     rest !== null && isWhole(rest, snapshots, votes) ? rest : null;
-  const { engine, recovered } = LogEngine.recover(
-    disk,
-    logDirectory,
-    options,
-    create,
-    (damaged) =>
-      ifWhole(recoverFromSnapshot(disk, logDirectory, options.owner, latest?.meta ?? null, damaged)),
-    // Only a node with page files keeps a long log behind its snapshot.
-    () =>
-      latest?.pages === undefined
-        ? null
-        : ifWhole(recoverTail(disk, logDirectory, options.owner, latest.meta)),
-  );
+  const readLog = (): ReturnType<typeof LogEngine.recover> =>
+    LogEngine.recover(
+      disk,
+      logDirectory,
+      options,
+      create,
+      (damaged) =>
+        ifWhole(recoverFromSnapshot(disk, logDirectory, options.owner, latest?.meta ?? null, damaged)),
+      // Only a node with page files keeps a long log behind its snapshot.
+      () =>
+        latest?.pages === undefined
+          ? null
+          : ifWhole(recoverTail(disk, logDirectory, options.owner, latest.meta)),
+    );
+  const damageOf = ({ engine, recovered }: ReturnType<typeof readLog>): LogDamage | null =>
+    recovered.damage ?? checkSnapshots(engine, snapshots) ?? checkLength(engine, votes);
+  removeUnfinishedLog(disk, logDirectory);
+  let read = readLog();
+  const base = { index: latest?.meta.index ?? 0, term: latest?.meta.term ?? 0 };
+  const remains =
+    damageOf(read) === null && !read.recovered.isTorn
+      ? null
+      : new LogRemains(disk, { directory: logDirectory, owner: options.owner, votes, snapshots });
+  const corrected = remains?.files.corrections ?? [];
+  if (corrected.length > 0) {
+    remains!.files.writeCorrections();
+    read = readLog();
+  }
+  const { engine, recovered } = read;
   // If nothing was ever written to the log, the vote file may be missing: the start that created the log did not get
   // that far.
   const isNew = create && recovered.image.lastIndex === 0 && engine.hardState.term === 0;
-  const damage = recovered.damage ?? checkSnapshots(engine, snapshots) ?? checkLength(engine, votes);
+  const damage = damageOf(read);
   if (damage === null) {
     dropUnreadable(disk, snapshotDirectory, snapshots);
     removePageFiles(disk, path, unnamed.splice(0));
@@ -74,18 +94,32 @@ export function openLogFiles(
     const quarantine = (damage ?? doubt)?.reason ?? null;
     engine.keepVotes(VoteFile.create(disk, path, options.owner, { hardState, lastBlock, quarantine }));
   }
-  return {
-    engine,
-    recovery: {
-      ...describe(engine, recovered, snapshots.latest),
-      damage,
-      doubt,
-      ...(snapshots.repaired === undefined ? {} : { repaired: [snapshots.repaired] }),
-      ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
-      hardStateKnown: recovered.damage === null || typeof votes !== 'string',
-    },
-    latest: snapshots.latest,
+  const found: Recovery = {
+    ...describe(engine, recovered, snapshots.latest),
+    damage,
+    doubt,
+    ...(snapshots.repaired === undefined ? {} : { repaired: [snapshots.repaired] }),
+    ...(corrected.length > 0 ? { mended: corrected } : {}),
+    ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
+    hardStateKnown: recovered.damage === null || typeof votes !== 'string',
   };
+  const repaired = (log: RecoveredLog): Recovery => ({
+    ...found,
+    ...describe(engine, log, latest),
+    damage: null,
+    doubt: doubtIn(votes, `${path}/${VOTE_FILE}`),
+    mended: [...corrected, damage!],
+  });
+  const mender = new LogMender(
+    { ...options, disk, directory: logDirectory, engine, base, describe: repaired },
+    damage === null ? null : remains,
+  );
+  if (damage === null || remains === null || remains.ending === null) return { engine, mender, recovery: found, latest };
+  // Nothing may be missing but records that are not needed any more.
+  const { recovery, refusal } = mender.mend({});
+  // After an earlier loss, this log is not all that the node has acknowledged.
+  const ending = refusal === null && !engine.isQuarantined ? { ending: remains.ending } : {};
+  return { engine, mender, recovery: recovery ?? { ...found, ...ending }, latest };
 }
 
 /** Removes snapshots that cannot be read. They are not needed: the log reaches back far enough. */

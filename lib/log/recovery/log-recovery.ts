@@ -34,6 +34,8 @@ export interface RecoveredLog {
   readonly nextSegment: number;
   /** Whether the last thing written was the mark of a clean close: then the tail holds no remains of a torn write. */
   readonly clean: boolean;
+  /** Whether a part of another block follows the last one. That is a torn write, unless only a bit is wrong in it. */
+  readonly isTorn: boolean;
   /** Where the last whole block of the last segment starts. */
   readonly lastBlockOffset: number;
   readonly damage: LogDamage | null;
@@ -77,6 +79,7 @@ class LogReplay {
   #lastTimeMs = 0;
   #nextBlock = 1;
   #clean = false;
+  #isTorn = false;
   #lastBlockOffset = 0;
   #damage: LogDamage | null = null;
 
@@ -111,6 +114,7 @@ class LogReplay {
       nextBlock: this.#nextBlock,
       nextSegment,
       clean: this.#clean,
+      isTorn: this.#isTorn,
       lastBlockOffset: this.#lastBlockOffset,
       damage: this.#damage,
       covered: null,
@@ -183,6 +187,7 @@ class LogReplay {
     } else if (reader.atEndMark(this.#nextBlock)) {
       this.#damaged(path, reader.position, 'the segment after it is missing');
     } else {
+      this.#isTorn = reader.hasRemainsOf(this.#nextBlock);
       const later = reader.findLater(this.#nextBlock);
       const reason = `block ${this.#nextBlock} is damaged, a later one at ${later} is whole`;
       if (later >= 0) this.#damaged(path, reader.position, reason);

@@ -1,8 +1,10 @@
-import { crc32 } from '../../../protocol/crc.ts';
+import { crc32, crcOf } from '../../../protocol/crc.ts';
 import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
-import type { HardState } from '../../core/types.ts';
+import type { EntryId, HardState } from '../../core/types.ts';
 import { diskErrorCode, isDiskFull, unreadable } from '../disk/disk-error.ts';
 import { type Disk, readAt, untilRoom, withFile, writeFully } from '../disk/disk.ts';
+import { correctHeader } from '../segments/flipped-bit.ts';
+import type { LogImage } from '../segments/log-image.ts';
 
 export const VOTE_FILE = 'vote';
 
@@ -13,6 +15,11 @@ export interface VoteState {
   readonly lastBlock: number;
   /** Why the node is in quarantine: a part of its log is lost and not restored yet. Null: it is not in quarantine. */
   readonly quarantine: string | null;
+}
+
+/** A block that was durable, and the entry with which the log ended then. */
+export interface ReachNote extends EntryId {
+  readonly lastBlock: number;
 }
 
 const NEW_STATE: VoteState = { hardState: { term: 0, vote: 0 }, lastBlock: 0, quarantine: null };
@@ -35,12 +42,15 @@ const COPY_DISTANCE = 4096;
 /**
  * The recorded length of the log, in a separate page:
  * ```
- * 0       4     8       12         16          24
- * | magic | crc | owner | reserved | lastBlock |
+ * 0       4     8       12         16          24       28        32          40         48
+ * | magic | crc | owner | reserved | lastBlock | endCrc | version | lastIndex | lastTerm |
  * ```
+ * `crc` covers bytes 8–23, which is all that 0.2.0 reads and writes. `endCrc` continues it over bytes 28–47.
  */
 const REACH_OFFSET: number = 2 * COPY_DISTANCE;
-const REACH_BYTES = 24;
+const REACH_BYTES = 48;
+const REACH_BLOCK_BYTES = 24;
+const REACH_VERSION = 1;
 const REACH_MAGIC = 0x52565743; // "CWVR"
 const MAX_REASON_BYTES: number = COPY_BYTES - HEADER_BYTES;
 
@@ -60,7 +70,9 @@ export class VoteFile {
   readonly #owner: number;
   #generation: number;
   #state: VoteState;
-  /** The last block number recorded. */
+  /** The note that was found when the file was opened; null if there was none. */
+  readonly note: ReachNote | null;
+  /** The last block that has been noted. */
   #reach: number;
   readonly #reachBytes: Uint8Array = new Uint8Array(REACH_BYTES);
   #fd = -1;
@@ -91,22 +103,32 @@ export class VoteFile {
     try {
       if (!disk.exists(path)) return 'the file is missing';
       copies = readCopies(disk, path, owner);
+      if (copies.every((copy) => copy === null)) copies = readCopies(disk, path, owner, decodeCorrected);
     } catch (error) {
       return unreadable(error);
     }
     const best = copies.reduce((a, b) => (a === null || (b !== null && b.generation > a.generation) ? b : a));
     if (best === null) return 'neither of its copies verifies';
-    const lastBlock = Math.max(best.state.lastBlock, readReach(disk, path, owner));
-    return new VoteFile(disk, path, owner, best.generation, { ...best.state, lastBlock });
+    const { block, note } = readReach(disk, path, owner);
+    const lastBlock = Math.max(best.state.lastBlock, block);
+    return new VoteFile(disk, path, owner, best.generation, { ...best.state, lastBlock }, note);
   }
 
-  private constructor(disk: Disk, path: string, owner: number, generation: number, state: VoteState) {
+  private constructor(
+    disk: Disk,
+    path: string,
+    owner: number,
+    generation: number,
+    state: VoteState,
+    note: ReachNote | null = null,
+  ) {
     this.#disk = disk;
     this.path = path;
     this.#owner = owner;
     this.#generation = generation;
     this.#state = state;
-    this.#reach = state.lastBlock;
+    this.note = note;
+    this.#reach = note?.lastBlock ?? 0;
   }
 
   get state(): VoteState {
@@ -125,22 +147,26 @@ export class VoteFile {
     );
     this.#disk.datasync(this.#fd);
     this.#state = state;
-    this.#reach = Math.max(this.#reach, state.lastBlock);
   }
 
   /**
    * Records that block `lastBlock` is durable, without waiting for the disk: the kernel has the record, even if the
    * process dies, and writes it at some point. The record reveals that a log has been cut short at rest. Without it,
-   * several missing blocks would look like a single one that was never finished. If there is no space for the record,
+   * a lost last block would look like one that was never finished. If there is no space for the record,
    * the next one makes up for it.
    */
-  noteReach(lastBlock: number): void {
+  noteReach(lastBlock: number, end: LogEnd): void {
     if (lastBlock <= this.#reach) return;
     const b = this.#reachBytes;
     writeU32(b, 0, REACH_MAGIC);
     writeU32(b, 8, this.#owner);
     writeU64(b, 16, lastBlock);
-    writeU32(b, 4, crc32(b.subarray(8)));
+    const crc = crcOf(b, 8, REACH_BLOCK_BYTES);
+    writeU32(b, 4, crc);
+    writeU32(b, 28, REACH_VERSION);
+    writeU64(b, 32, end.lastIndex);
+    writeU64(b, 40, end.lastTerm);
+    writeU32(b, 24, crcOf(b, 28, REACH_BYTES, crc));
     if (this.#fd < 0) this.#fd = this.#disk.open(this.path, 'write');
     try {
       writeFully(this.#disk, this.#fd, [b], REACH_OFFSET);
@@ -176,23 +202,28 @@ export class VoteFile {
   }
 }
 
+type LogEnd = Pick<LogImage, 'lastIndex' | 'lastTerm'>;
+
 interface Copy {
   readonly state: VoteState;
   readonly generation: number;
 }
 
 /** Reads both copies; null stands for one that cannot be used. */
-function readCopies(disk: Disk, path: string, owner: number): (Copy | null)[] {
+function readCopies(disk: Disk, path: string, owner: number, read = decode): (Copy | null)[] {
   const copies = readParts(disk, path, [0, COPY_DISTANCE], COPY_BYTES);
-  return copies.map((bytes) => (bytes === null ? null : decode(bytes, owner)));
+  return copies.map((bytes) => (bytes === null ? null : read(bytes, owner)));
 }
 
-/** Reads the recorded length of the log; 0 if no record verifies. */
-function readReach(disk: Disk, path: string, owner: number): number {
+/** Reads the recorded length of the log. The block is 0 if no record verifies. */
+function readReach(disk: Disk, path: string, owner: number): { block: number; note: ReachNote | null } {
   const [b] = readParts(disk, path, [REACH_OFFSET], REACH_BYTES);
-  if (!b || readU32(b, 0) !== REACH_MAGIC || readU32(b, 8) !== owner) return 0;
-  const lastBlock = readU64(b, 16);
-  return crc32(b.subarray(8)) === readU32(b, 4) && lastBlock <= Number.MAX_SAFE_INTEGER ? lastBlock : 0;
+  if (!b || readU32(b, 0) !== REACH_MAGIC || readU32(b, 8) !== owner) return { block: 0, note: null };
+  const crc = crcOf(b, 8, REACH_BLOCK_BYTES);
+  const note = { lastBlock: readU64(b, 16), index: readU64(b, 32), term: readU64(b, 40) };
+  if (crc !== readU32(b, 4) || note.lastBlock > Number.MAX_SAFE_INTEGER) return { block: 0, note: null };
+  const hasEnd = readU32(b, 28) === REACH_VERSION && crcOf(b, 28, REACH_BYTES, crc) === readU32(b, 24);
+  return { block: note.lastBlock, note: hasEnd ? note : null };
 }
 
 /** Reads `length` bytes at each position; null stands for a part that is cut short, or that the disk cannot read. */
@@ -226,6 +257,11 @@ function encode(b: Uint8Array, state: VoteState, generation: number, owner: numb
   writeU32(b, 4, crc32(b.subarray(8, HEADER_BYTES + reason.length)));
 }
 
+/** Allows for one flipped bit. Other damage passes for that in one of a million cases at most. */
+function decodeCorrected(b: Uint8Array, owner: number): Copy | null {
+  return correctHeader(b, 0, COPY_BYTES, () => decode(b, owner) !== null) < 0 ? null : decode(b, owner);
+}
+
 function decode(b: Uint8Array, owner: number): Copy | null {
   if (readU32(b, 0) !== MAGIC || b[8] !== VERSION) return null;
   const reasonBytes = readU32(b, 12);
@@ -242,9 +278,6 @@ function decode(b: Uint8Array, owner: number): Copy | null {
   return { state: { hardState: { term, vote }, lastBlock, quarantine }, generation };
 }
 
-/** The length of the log is recorded while nothing is waiting, and after this many blocks in any case. */
-const NOTE_EVERY_BLOCKS = 64;
-
 /**
  * The state that a node must never lose, besides its entries: its term and vote, why it is in quarantine, and how far
  * its log reached. It is kept in memory, and in the vote file once there is one. The parameter `lastBlock` is the
@@ -255,8 +288,6 @@ export class NodeState {
   #hardState: HardState;
   #quarantine: string | null = null;
   #votes: VoteFile | null = null;
-  /** The last block recorded as durable in the file. */
-  #noted = 0;
 
   constructor(hardState: HardState) {
     this.#hardState = hardState;
@@ -264,6 +295,10 @@ export class NodeState {
 
   get hardState(): HardState {
     return this.#hardState;
+  }
+
+  get isQuarantined(): boolean {
+    return this.#quarantine !== null;
   }
 
   /** The vote file; null: there is none yet. */
@@ -316,16 +351,14 @@ export class NodeState {
     if (votes === null) return;
     const { term, vote } = votes.state.hardState;
     if (term !== this.#hardState.term || vote !== this.#hardState.vote) this.store(lastBlock);
-    if (lastBlock !== null && lastBlock - this.#noted >= NOTE_EVERY_BLOCKS) this.noteReach(lastBlock);
   }
 
   /**
    * Records that everything up to `lastBlock` is durable. If the log is cut short at rest, the next start then notices
    * that it was once longer.
    */
-  noteReach(lastBlock: number): void {
-    this.#votes?.noteReach(lastBlock);
-    this.#noted = lastBlock;
+  noteReach(lastBlock: number, end: LogEnd): void {
+    this.#votes?.noteReach(lastBlock, end);
   }
 }
 

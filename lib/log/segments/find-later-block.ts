@@ -68,7 +68,7 @@ const shifts = new CrcShift(RECORD_HEADER_BYTES);
  * ends. So however many fakes there are, no record is read twice and no real block is missed.
  */
 export class LaterBlockFinder {
-  readonly #header: SegmentHeader;
+  readonly #header: Pick<SegmentHeader, 'nonce' | 'firstBlock'>;
   readonly #fileBytes: number;
   /** Reads 40 bytes of the file; returns an array and their position in it, valid until the next call. */
   readonly #recordHeader: (position: number) => { readonly bytes: Uint8Array; readonly at: number };
@@ -79,7 +79,7 @@ export class LaterBlockFinder {
   #sums: Uint32Array | null = null;
 
   constructor(
-    header: SegmentHeader,
+    header: Pick<SegmentHeader, 'nonce' | 'firstBlock'>,
     fileBytes: number,
     recordHeader: (position: number) => { readonly bytes: Uint8Array; readonly at: number },
   ) {

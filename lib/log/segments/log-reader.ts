@@ -11,8 +11,8 @@ const MAX_GAP_BYTES = 4096;
 
 /**
  * Reads entries `from … to`, as many as fit `maxBytes` and at least one, from all segments that hold them. They are
- * read into `into` if it is large enough, otherwise into fresh memory. Throws `LOG_DAMAGED` if the bytes are not those
- * that were written.
+ * read into `into` if it is large enough, otherwise into fresh memory. They end before an entry whose bytes are not
+ * those that were written. If that is the first, this throws `LOG_DAMAGED`.
  */
 export function readEntries(
   disk: Disk,
@@ -37,9 +37,7 @@ export function readEntries(
         if (stretch.segment === segment) at = readStretch(disk, fd, stretch, out, at);
     });
   }
-  const slice = { first: from, last: stretches.at(-1)!.last, bytes: out.subarray(0, at) };
-  verify(image, slice);
-  return slice;
+  return wholePart(image, { first: from, last: stretches.at(-1)!.last, bytes: out.subarray(0, at) });
 }
 
 /** Entries that are fetched with one read. They are in the bytes `[start, end)` of a segment. */
@@ -88,13 +86,16 @@ function readStretch(disk: Disk, fd: number, stretch: Stretch, out: Uint8Array, 
   return at;
 }
 
-function verify(image: LogImage, { first, last, bytes }: LogSlice): void {
+function wholePart(image: LogImage, slice: LogSlice): LogSlice {
+  const { first, last, bytes } = slice;
   let at = 0;
   for (let index = first; index <= last; index++) {
     const size = verifyRecord(bytes, at, bytes.length);
     if (size === 0 || recordIndex(bytes, at) !== index || recordTerm(bytes, at) !== image.termAt(index)) {
+      if (index > first) return { first, last: index - 1, bytes: bytes.subarray(0, at) };
       throw new CordwoodError('LOG_DAMAGED', `entry ${index} no longer matches its checksum`);
     }
     at += size;
   }
+  return slice;
 }

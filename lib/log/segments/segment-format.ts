@@ -104,6 +104,13 @@ export function readBlockHeader(b: Uint8Array, at: number): BlockHeader {
   };
 }
 
+/** Whether the header at `b[at]` may be that of block `sequence`, with one flipped bit. */
+export function resemblesBlock(b: Uint8Array, at: number, sequence: number): boolean {
+  const differs = readU32(b, at + 16) ^ sequence;
+  // The magic alone would not do: a file that was used before is full of blocks with other numbers.
+  return differs === 0 || (readU32(b, at) === BLOCK_MAGIC && (differs & (differs - 1)) === 0);
+}
+
 export const blockCrc = (b: Uint8Array, at: number): number => readU32(b, at + 4);
 
 export function writeBlockHeader(b: Uint8Array, header: BlockHeader): void {

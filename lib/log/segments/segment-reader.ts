@@ -11,6 +11,7 @@ import {
   decodeSegmentHeader,
   END_MAGIC,
   readBlockHeader,
+  resemblesBlock,
   SEGMENT_HEADER_BYTES,
   type SegmentHeader,
   segmentSequence,
@@ -86,6 +87,13 @@ export class SegmentReader {
   atEndMark(sequence: number): boolean {
     const block = this.#blockAt(this.position);
     return block?.header.magic === END_MAGIC && block.header.sequence === sequence;
+  }
+
+  /** Whether something at `position` was meant to be this block. */
+  hasRemainsOf(sequence: number): boolean {
+    if (this.position + BLOCK_HEADER_BYTES > this.fileBytes) return false;
+    const at = this.#load(this.position, BLOCK_HEADER_BYTES);
+    return resemblesBlock(this.#window, at, sequence);
   }
 
   /**

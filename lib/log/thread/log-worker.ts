@@ -21,6 +21,7 @@ import {
 } from './thread-messages.ts';
 import { RingReader } from './thread-ring.ts';
 import type { LogEngine } from '../engine/log-engine.ts';
+import type { LogMender } from '../engine/log-mender.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
 
@@ -50,7 +51,7 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
   const { engine, recovery } = opened;
   send({ kind: 'opened', recovery, stats: engine.stats });
   return new Promise((resolve) => {
-    thread = new LogThread(task, disk, engine, resolve);
+    thread = new LogThread(task, disk, opened, resolve);
   });
 }
 
@@ -82,6 +83,7 @@ class LogThread {
   readonly #sizes: LogSizes;
   readonly #disk: NodeDisk;
   readonly #engine: LogEngine;
+  readonly #mender: LogMender;
   readonly #scheduler: LogScheduler;
   readonly #scrubber: Scrubber;
   readonly #removal = new GradualRemoval();
@@ -112,7 +114,7 @@ class LogThread {
   constructor(
     { port, ring, path, sizes }: LogThreadTask,
     disk: NodeDisk,
-    engine: LogEngine,
+    { engine, mender }: OpenedLogFiles,
     done: () => void,
   ) {
     this.#port = port;
@@ -121,6 +123,7 @@ class LogThread {
     this.#disk = disk;
     disk.removal = this.#removal;
     this.#engine = engine;
+    this.#mender = mender;
     this.#done = done;
     const events: LogSchedulerEvents = {
       durable: (ticket, acked, owed) => this.#ring.durable(ticket, acked, owed),
@@ -267,13 +270,27 @@ class LogThread {
         this.#neededBytes = message.neededBytes;
         this.#isSpaceWanted = true;
         break;
+      case 'offer':
+        this.#repair(message.id, () => this.#mender.offer(message.range));
+        break;
+      case 'mend':
+        this.#repair(message.id, () => this.#mender.mend(message.help));
+        break;
       case 'quarantine':
+        this.#mender.release();
         this.#scheduler.setQuarantine(message.reason, (result) => this.#answer(message.id, result));
         break;
       case 'close':
         this.#closing = true;
         break;
     }
+  }
+
+  #repair(id: number, call: () => object): void {
+    this.#scheduler.repair(call, (result) => {
+      this.#send({ kind: 'stats', stats: this.#engine.stats });
+      this.#send({ kind: 'answer', id, ...(result instanceof Error ? { error: toPlainError(result) } : { result }) });
+    });
   }
 
   #drain(): void {

@@ -1,20 +1,24 @@
 import { clearInterval, setInterval } from 'node:timers';
 import fs from 'node:fs';
 import { copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
+import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
 import type { Index } from '../../core/types.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import {
   defaultLogSizes,
   type LogEvents,
+  type LogHelp,
   type LogSizes,
   type LogSlice,
   type LogStats,
   type LogStore,
   type LogWrite,
+  type MendingProgress,
   type Recovery,
   type RecoveryProgress,
   type SegmentStats,
 } from '../log-store.ts';
+import { fetchUnread } from '../repair/fetch-unread.ts';
 import { type RemoteSnapshots, snapshotDamage } from '../snapshots/remote-snapshots.ts';
 import { segmentSequence } from '../segments/segment-format.ts';
 import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
@@ -81,6 +85,7 @@ const PROGRESS_MS = 100;
 class ThreadLogStore implements LogStore {
   /** Set before `open` resolves. */
   recovery!: Recovery;
+  fetchEntry?: NonNullable<LogStore['fetchEntry']>;
   readonly #path: string;
   readonly #events: LogEvents;
   readonly #thread: WorkerThread;
@@ -191,13 +196,17 @@ class ThreadLogStore implements LogStore {
   async read(from: Index, to: Index, maxBytes: number, memory: Uint8Array | null = null): Promise<LogSlice> {
     const range = { from, to, maxBytes };
     const into = memory === null ? null : viewOf(memory);
-    const { first, last, bytes } = (await this.#request((id) => ({
-      kind: 'read',
-      id,
-      range,
-      into,
-    }))) as PortSlice;
-    return { first, last, bytes: fromPortBytes(bytes) };
+    try {
+      const { first, last, bytes } = (await this.#request((id) => ({
+        kind: 'read',
+        id,
+        range,
+        into,
+      }))) as PortSlice;
+      return { first, last, bytes: fromPortBytes(bytes) };
+    } catch (error) {
+      return fetchUnread(error, from, this, this.#path, (damage) => this.#events.onDamage?.(damage));
+    }
   }
 
   compact(through: Index): void {
@@ -214,6 +223,16 @@ class ThreadLogStore implements LogStore {
 
   async setQuarantine(reason: string | null): Promise<void> {
     await this.#request((id) => ({ kind: 'quarantine', id, reason }));
+  }
+
+  offer(range: EntryRange): Promise<EntriesOffer> {
+    return this.#request((id) => ({ kind: 'offer', id, range })) as Promise<EntriesOffer>;
+  }
+
+  async mend(help: LogHelp): Promise<MendingProgress> {
+    const progress = (await this.#request((id) => ({ kind: 'mend', id, help }))) as MendingProgress;
+    this.recovery = progress.recovery ?? this.recovery;
+    return progress;
   }
 
   close(): Promise<void> {
@@ -267,12 +286,6 @@ class ThreadLogStore implements LogStore {
         break;
       case 'answer':
         this.#calls.settle(message);
-        if (message.error?.code === 'LOG_DAMAGED')
-          this.#events.onDamage?.({
-            file: `${this.#path}/${LOG_DIRECTORY}`,
-            offset: 0,
-            reason: message.error.message,
-          });
         break;
       case 'verified':
         this.#verified = { verifiedMs: message.sinceMs };

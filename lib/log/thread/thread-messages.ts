@@ -1,11 +1,13 @@
 import type { MessagePort } from 'node:worker_threads';
 import { CordwoodError, type ErrorCode, knownCode, messageOf } from '../../../protocol/errors.ts';
+import type { EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
 import { diskError, diskErrorCode, systemError } from '../disk/disk-error.ts';
 import { sendDirectAck } from './direct-ack-socket.ts';
 import type {
   AckChannel,
   DirectAckTarget,
   LogDamage,
+  LogHelp,
   LogSizes,
   LogSlice,
   LogWrite,
@@ -78,6 +80,8 @@ export type ToLogThread =
   | { readonly kind: 'vacuum'; readonly id: number; readonly begins: boolean }
   | { readonly kind: 'checkSpace'; readonly neededBytes: number }
   | { readonly kind: 'quarantine'; readonly id: number; readonly reason: string | null }
+  | { readonly kind: 'offer'; readonly id: number; readonly range: EntryRange }
+  | { readonly kind: 'mend'; readonly id: number; readonly help: LogHelp }
   | { readonly kind: 'close' };
 
 /** Messages from the log thread. Durable tickets come through the ring instead. */
@@ -86,7 +90,7 @@ export type FromLogThread =
   | { readonly kind: 'snapshots'; readonly latest: StoredSnapshot | null }
   | { readonly kind: 'opened'; readonly recovery: Recovery; readonly stats: SegmentStats }
   | { readonly kind: 'failed'; readonly error: PlainError }
-  /** The result of the `read` or `quarantine` with this id. */
+  /** The result of the request with this id. */
   | ({ readonly kind: 'answer' } & CallOutcome)
   | { readonly kind: 'damage'; readonly damage: LogDamage }
   | { readonly kind: 'verified'; readonly sinceMs: number }

@@ -52,6 +52,9 @@ import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../guards/effects-exchange.ts';
+import { EntryFetch } from '../repair/entry-fetch.ts';
+import { EntryQuestions } from '../repair/entry-questions.ts';
+import { LogRepair } from '../repair/log-repair.ts';
 import { LostCommands } from '../repair/lost-commands.ts';
 import { LostTimers } from '../repair/lost-timers.ts';
 import { PageRepair } from '../repair/page-repair.ts';
@@ -185,6 +188,9 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly lostTimers: LostTimers = new LostTimers(this);
   readonly reclaimer: SpaceReclaimer = new SpaceReclaimer(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
+  readonly entryQuestions: EntryQuestions = new EntryQuestions(this);
+  readonly logRepair: LogRepair = new LogRepair(this);
+  readonly entryFetch: EntryFetch = new EntryFetch(this);
 
   // Requests of clients, and those that the machine makes by itself.
   readonly forwarder: Forwarder = new Forwarder(this);

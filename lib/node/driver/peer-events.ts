@@ -210,6 +210,7 @@ export class PeerEvents implements TransportEvents {
         break;
       }
       default:
+        if (this.#driver.entryQuestions.handleFrame(from, kind, bytes, start, end)) break;
         if (this.#driver.pageRepair.handleFrame(from, kind, bytes, start, end)) break;
         if (this.#driver.services.handlePeerFrame(from, kind, bytes, start, end)) break;
         throw new CordwoodError('PROTOCOL_ERROR', `peer: frame of unknown kind 0x${kind.toString(16)}`);

@@ -62,6 +62,7 @@ export class Turn implements TurnSteps {
     this.#page();
     roleWatcher.followRole();
     driver.levelWatch.follow();
+    driver.logRepair.turn(now);
     driver.quarantine.turn(now);
     driver.wallTimer.turn(now);
     driver.memory.turn(now);

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import type { LogDamage, Recovery } from '../../log/log-store.ts';
+import type { LogDamage, LogEnding, Recovery } from '../../log/log-store.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PeerMemory } from '../peers/peer-registry.ts';
@@ -54,7 +54,8 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
   }
   if (alone) {
     const text =
-      'the log is damaged and no other node has a copy; restore a backup, or see `cordwood inspect`';
+      'the log is damaged and no other node has a copy; `cordwood recover` saves all other entries and lists those that ' +
+      'are lost, and a backup may have those too';
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   return where;
@@ -70,12 +71,25 @@ export function newestConfig(recovery: Recovery, fallback: Config): Config {
   return snapshot?.config ?? fallback;
 }
 
-type QuarantineDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake' | 'failed'>;
+export interface QuarantineDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake' | 'failed'> {
+  readonly environment: { readonly memory: Pick<PeerMemory, 'damage'> };
+}
 
 /**
- * The quarantine of a node that has lost something it had acknowledged. The core neither votes nor campaigns, requests
- * are refused, and the whole log is fetched from the leader. The quarantine ends by itself, first on disk and then in
- * the core.
+ * Returns where the damaged log ended, if the node may take part again with that log. One that has forgotten whom it has
+ * met may not: it might vote with a node that came back empty.
+ */
+export function endingOf({
+  environment,
+  log,
+}: Pick<QuarantineDeps, 'environment' | 'log'>): LogEnding | null {
+  return (environment.memory.damage ?? null) === null ? (log.recovery.ending ?? null) : null;
+}
+
+/**
+ * The quarantine of a node that has lost something it had acknowledged. The core does not campaign, and requests are
+ * refused. Unless `LogRepair` gets the missing entries, the whole log is fetched from the leader. The quarantine ends by
+ * itself, first on disk and then in the core.
  */
 export class QuarantineGuard {
   readonly #deps: QuarantineDeps;
@@ -83,24 +97,39 @@ export class QuarantineGuard {
   #leaving = false;
   #sinceMs: number;
   #toldLonely = false;
+  /** What the repair of the log waits for, and what to do about it; null if there is no such repair. */
+  obstacle: string | null = null;
 
   /** `reason` says why the node starts in quarantine; null if it does not. */
   constructor(deps: QuarantineDeps, reason: string | null) {
     const { core, log, options } = deps;
+    const ending = endingOf(deps);
     this.#deps = deps;
     this.#reason = reason;
     this.#sinceMs = options.runtime.now();
     if (reason === null) return;
-    core.enterQuarantine(this.#nonce(), log.recovery.damage !== null);
+    core.enterQuarantine(
+      this.#nonce(),
+      log.recovery.damage !== null,
+      ending?.isExact === true ? ending : null,
+    );
     options.logger.error(
       { reason },
-      'the node is in quarantine until it has fetched its data from the leader',
+      `the node is in quarantine until it has fetched ${ending === null ? 'its data from the leader' : 'the missing entries from other nodes'}`,
     );
   }
 
   /** Why the node is in quarantine; null if it is not. */
   get reason(): string | null {
-    return this.#reason;
+    if (this.#reason === null || this.obstacle === null) return this.#reason;
+    return `${this.#reason}. ${this.obstacle}`;
+  }
+
+  /** Called when the log has been repaired in place. The disk has no mark of such a quarantine. */
+  end(): void {
+    this.#reason = null;
+    this.#toldLonely = false;
+    this.#deps.core.leaveQuarantine();
   }
 
   /** Called once in each turn. */
@@ -146,9 +175,7 @@ export class QuarantineGuard {
       return;
     }
     this.#leaving = false;
-    this.#reason = null;
-    this.#toldLonely = false;
-    core.leaveQuarantine();
+    this.end();
     options.logger.info(
       { index: core.durableIndex },
       'all data has been fetched again: the quarantine is over',
@@ -161,9 +188,9 @@ export class QuarantineGuard {
     if (this.#toldLonely || nowMs - this.#sinceMs < LONELY_TIMEOUTS * options.electionTimeoutMs) return;
     this.#toldLonely = true;
     const text =
-      'no leader is known: this node can be repaired only if a majority of the nodes is undamaged. If ' +
-      'they are lost for good, see "Quorum lost" in docs/recovery.md';
-    options.logger.error({ reason: this.#reason }, text);
+      'no leader is known, and this node has not been repaired: start the members that are down. If ' +
+      'they are lost for good, or all are running, see "Quorum lost" in docs/recovery.md';
+    options.logger.error({ reason: this.reason }, text);
   }
 
   #nonce(): number {

@@ -24,6 +24,8 @@ export interface RecoveryPlan {
   readonly replaced: readonly NodeId[];
   /** Whether enough undamaged voters are left to continue without recovery. */
   readonly quorumLeft: boolean;
+  /** Whether enough voters are left if those count whose logs the others can repair. */
+  readonly healsItself: boolean;
   /** Whether acknowledged data may be lost, because only lost or damaged nodes had it. */
   readonly mayLose: boolean;
   /** A term above every term that any of the nodes has seen. */
@@ -36,8 +38,26 @@ export interface RecoveryPlan {
  * @throws CordwoodError `WRONG_CLUSTER` if they are of different clusters, `BAD_OPTION` if two are of one node
  */
 export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
+  for (const one of survivors) one.completeFrom(survivors);
+  const plan = planAsTheyAre(survivors);
+  const [best, ...others] = plan.ranked;
+  const lostIndex = best!.lost[0]?.first ?? Infinity;
+  // The snapshot of a node whose log is shorter may hold what is lost.
+  const end = { index: best!.lastIndex, term: best!.lastTerm };
+  const covering = others.filter(
+    (one) => one.committedIndex >= lostIndex && !plan.replaced.includes(one.identity.nodeId),
+  );
+  for (const one of covering) one.completeFrom(survivors, end);
+  return covering.length === 0 ? plan : planAsTheyAre(survivors);
+}
+
+function planAsTheyAre(survivors: readonly SalvagedLog[]): RecoveryPlan {
   const byLog = [...survivors].sort(
-    (a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || a.damagedPageFiles - b.damagedPageFiles,
+    (a, b) =>
+      b.lastTerm - a.lastTerm ||
+      b.lastIndex - a.lastIndex ||
+      lostCount(a) - lostCount(b) ||
+      a.damagedPageFiles - b.damagedPageFiles,
   );
   const replaced = byLog.filter((one) => isReplaced(one, byLog));
   const kept = byLog.filter((one) => !replaced.includes(one));
@@ -70,6 +90,10 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
       )
       .map(({ identity }) => identity.nodeId),
   );
+  const complete = new Set([
+    ...whole,
+    ...kept.filter((one) => one.isRepaired).map(({ identity }) => identity.nodeId),
+  ]);
   const { outgoing, outgoingCopies } = config;
   const sets: Config[] = [
     { ...config, outgoing: [] },
@@ -86,14 +110,19 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
     lost: memberIds(config).filter((id) => isVoter(config, id) && !present.includes(id)),
     replaced: replaced.map(({ identity }) => identity.nodeId),
     quorumLeft: sets.length > 0 && canElect(config, (id) => whole.has(id)),
+    healsItself: sets.length > 0 && canElect(config, (id) => complete.has(id)),
     // Nothing is lost only if the missing nodes could not commit anything in either set. While both sets are in force,
     // both must agree. But the change may have ended without the survivors, or may never have begun elsewhere, and then
     // one set decides by itself. Counter-example if one set were enough: 1 and 2 are left of {1, 2, 3} → {3, 4, 5},
     // switched off when they had acknowledged the change. The new three completed it and continued, and none of that is
     // here.
-    mayLose: sets.length === 0 || sets.some((set) => canWrite(set, (id) => !whole.has(id))),
+    mayLose: sets.length === 0 || sets.some((set) => canWrite(set, (id) => !complete.has(id))),
     term: 1 + Math.max(...ranked.map(({ hardState, lastTerm }) => Math.max(hardState.term, lastTerm))),
   };
+}
+
+function lostCount({ lost }: SalvagedLog): number {
+  return lost.reduce((sum, { first, last }) => sum + last + 1 - first, 0);
 }
 
 /** Returns the configuration in force, according to this log. */

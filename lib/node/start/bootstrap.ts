@@ -153,6 +153,10 @@ async function assemble(
   const bootstrap = environment.bootstrap ?? resolved.bootstrap;
   const known = newestConfig(log.recovery, bootstrap);
   const alone = isAlone(id, known, memory);
+  const { ending } = log.recovery;
+  if (alone && ending !== undefined) await log.mend({ end: ending, isLastResort: true });
+  for (const damage of log.recovery.mended ?? [])
+    logger.error({ ...damage }, 'damage at rest: the log has been repaired, and nothing is lost');
   const quarantine =
     quarantineReason(log.recovery, alone, logger) ?? (await forgotten(memory, log, id, bootstrap));
   await restoration.end(log);

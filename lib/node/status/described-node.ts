@@ -18,6 +18,7 @@ import type { Waiters } from '../requests/waiters.ts';
 import type { Services } from '../services/services.ts';
 import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
+import type { LogRepair } from '../repair/log-repair.ts';
 import type { PageRepair } from '../repair/page-repair.ts';
 
 /** A part of a node that knows by itself what is wrong with it. */
@@ -42,6 +43,7 @@ export interface DescribedNode extends CommonDeps {
   readonly waiters: Waiters;
   readonly snapshots: Snapshots;
   readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
+  readonly logRepair: Pick<LogRepair, 'counts'>;
   readonly pageRepair: Pick<PageRepair, 'counts' | 'findings'>;
   readonly services: Pick<Services, 'backupStatus' | 'findings' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;

@@ -104,6 +104,7 @@ export class NodeView {
           (log.recovery.repaired?.length ?? 0) +
           (this.#node.environment.repairedFiles?.() ?? 0) +
           snapshots.replacedFiles,
+        ...this.#node.logRepair.counts,
         catchUpBytes: catchUpBytesOf(this.#node),
         answersDiffer: [...this.#node.answers.findings()].length > 0,
       },

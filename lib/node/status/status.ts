@@ -165,6 +165,11 @@ export interface IntegrityStatus {
   readonly repairedBytes: number;
   /** Damaged files that the node has rebuilt from their parity, or replaced with a snapshot. */
   readonly repairedFiles: number;
+  /** Places in the log that the node has repaired by itself. */
+  readonly logCorrections: number;
+  /** Damaged entries of the log that other nodes have supplied. */
+  readonly repairedEntries: number;
+  readonly repairedEntryBytes: number;
   /** How often the node has gone back to its snapshot, to repair a page of its own or of a peer. */
   readonly rewinds: number;
   /** The free space that the node needs to receive a copy of all data; 0 if it is the only member. */

@@ -161,6 +161,17 @@ function describeIntegrity(to: MetricSink, status: IntegrityStatus): void {
     status.repairedFiles,
   );
   to.counter(
+    'cordwood_log_corrections_total',
+    'Places in the log that the node has repaired by itself.',
+    status.logCorrections,
+  );
+  to.counter(
+    'cordwood_log_entries_repaired_total',
+    'Damaged entries that other nodes have supplied.',
+    status.repairedEntries,
+  );
+  to.counter('cordwood_log_repaired_bytes_total', 'The size of those entries.', status.repairedEntryBytes);
+  to.counter(
     'cordwood_rewinds_total',
     'Times that a repair has made the node apply its log again.',
     status.rewinds,

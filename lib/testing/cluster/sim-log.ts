@@ -3,7 +3,7 @@ import { readU32 } from '../../../protocol/byte-writer.ts';
 import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { EntryKind, type Index, type Term } from '../../core/types.ts';
-import type { DurableAck, LogWrite } from '../../log/log-store.ts';
+import type { DurableAck, LogHelp, LogWrite, MendingProgress } from '../../log/log-store.ts';
 import { ModelDisk, type ModelEntry, ModelLog, type ModelWrite } from '../checks/model-log.ts';
 import { DirectLogStore, type DirectLogOptions } from '../../log/engine/direct-log-store.ts';
 
@@ -21,7 +21,7 @@ export interface LogObserver {
  */
 export class SimLog extends DirectLogStore {
   /** The log as the node believes it to be. */
-  readonly log: ModelLog;
+  log: ModelLog;
   readonly #disk = new ModelDisk();
   readonly #observer: LogObserver;
   readonly #writes: ModelWrite[] = [];
@@ -33,9 +33,20 @@ export class SimLog extends DirectLogStore {
     };
     super({ ...options, events: { ...options.events, onDurable } });
     this.#observer = observer;
+    this.#disk.hardState = this.recovery.hardState;
+    this.log = this.#load();
+  }
+
+  override async mend(help: LogHelp): Promise<MendingProgress> {
+    const progress = await super.mend(help);
+    if (progress.recovery !== null) this.log = this.#load();
+    return progress;
+  }
+
+  /** Takes what recovery has found as durable, and returns a copy. */
+  #load(): ModelLog {
     const { recovery } = this;
     const { log } = this.#disk;
-    this.#disk.hardState = recovery.hardState;
     // If the log is damaged, only the entries that the snapshot covers may be missing.
     if (recovery.damage !== null) log.reset(recovery.snapshot?.index ?? 0, recovery.snapshot?.term ?? 0);
     else {
@@ -45,10 +56,10 @@ export class SimLog extends DirectLogStore {
         const { term } = recovery.termRuns.findLast(({ first }) => first <= index)!;
         const config = recovery.configs.find((c) => c.index === index)?.config ?? null;
         const kind = config ? EntryKind.config : EntryKind.batch;
-        log.append({ index, term, kind, id: observer.idOf(index, term), sizeBytes, config });
+        log.append({ index, term, kind, id: this.#observer.idOf(index, term), sizeBytes, config });
       }
     }
-    this.log = log.clone();
+    return log.clone();
   }
 
   /** What is durable. */

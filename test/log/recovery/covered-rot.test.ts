@@ -134,13 +134,13 @@ t.test('if it is not certain that a segment is superfluous, a start changes noth
   const last = segments(whole).at(-1)!;
   const rotten = (): MemoryDisk => {
     const disk = whole.clone();
-    disk.corrupt(first!.path, 100, 1);
+    disk.corrupt(first!.path, 100, 3);
     return disk;
   };
   t.equal(open(rotten()).recovery.damage, null, 'it would start');
 
   const voteless = rotten();
-  for (const offset of [20, 4096 + 20]) voteless.corrupt('/d/vote', offset, 1);
+  for (const offset of [20, 4096 + 20]) voteless.corrupt('/d/vote', offset, 3);
   refuses(t, voteless, 'nobody can say how far the log reached, and in which terms it voted');
   t.equal(open(voteless).recovery.hardStateKnown, false);
 
@@ -153,19 +153,37 @@ t.test('if it is not certain that a segment is superfluous, a start changes noth
   const snapshot = twice.files().find((path) => path.endsWith('.snap'))!;
   twice.unlink(`${snapshot}.parity`);
   twice.corrupt(snapshot, 500, 1);
+  twice.corrupt(first!.path, 200, 3);
   refuses(t, twice, 'the snapshot has rotted as well');
 
   const needed = rotten();
-  needed.corrupt(last.path, 100, 1);
+  needed.corrupt(last.path, 230, 3);
   refuses(t, needed, 'a part that is needed has rotted as well');
+});
 
+t.test('a start writes the log anew if nothing that counts is missing', async (t) => {
+  const { disk: whole } = filled();
+  const [first] = coveredOf(whole);
+  const rotten = (): MemoryDisk => {
+    const disk = whole.clone();
+    disk.corrupt(first!.path, 100, 3);
+    return disk;
+  };
   const received = rotten();
   takeSnapshot(received, ENTRIES + 20, 3);
-  refuses(t, received, 'the log does not reach the snapshot, which was received and not installed');
+  t.match(
+    open(received).recovery,
+    { damage: null, prevIndex: ENTRIES + 20, lastIndex: ENTRIES + 20 },
+    'not installed yet',
+  );
 
   const other = rotten();
   takeSnapshot(other, SNAPSHOT + 1, 2);
-  refuses(t, other, 'the log holds another entry where the snapshot ends');
+  t.match(
+    open(other).recovery,
+    { damage: null, prevTerm: 2, lastIndex: SNAPSHOT + 1 },
+    'it overrules the log',
+  );
 
   // As in a damaged log that takes nothing but votes.
   const voted = whole.clone();
@@ -174,8 +192,8 @@ t.test('if it is not certain that a segment is superfluous, a start changes noth
   engine.write([writeOf(1, [], { term: 8, vote: 1 })]);
   engine.sync();
   voted.corrupt(first!.path, 100, 1);
-  refuses(t, voted, 'the vote file knows a later term than the log');
-  t.strictSame(open(voted).recovery.hardState, { term: 8, vote: 1 });
+  for (let starts = 0; starts < 2; starts++)
+    t.match(open(voted).recovery, { damage: null, lastIndex: ENTRIES, hardState: { term: 8, vote: 1 } });
 });
 
 t.test('recovering a cluster keeps the entries after rot that a snapshot covers', async (t) => {
@@ -196,10 +214,11 @@ t.test('recovering a cluster keeps the entries after rot that a snapshot covers'
   // Also where a start would not continue: what is there is there.
   const hurt = whole.clone();
   hurt.corrupt(covered[0]!.path, 100, 1);
-  const { path, prevIndex, end } = segments(whole).at(-1)!;
-  hurt.corrupt(path, end - 200, 1);
-  const { lastIndex, report } = new SalvagedLog(hurt, '/d');
-  t.ok(lastIndex >= prevIndex && lastIndex < ENTRIES, `${lastIndex}`);
+  const { path, end } = segments(whole).at(-1)!;
+  hurt.corrupt(path, end - 200, 3);
+  const { lastIndex, lost, report } = new SalvagedLog(hurt, '/d');
+  t.equal(lastIndex, ENTRIES);
+  t.match(lost, { length: 1, 0: { first: ENTRIES - 1, last: ENTRIES - 1 } });
   t.notMatch(report.problems, [{ reason: /a start removes/ }]);
   const survivor = new SalvagedLog(hurt, '/d');
   const kept = [

@@ -14,7 +14,7 @@ function damaged(hardState: HardState): MemoryDisk {
   engine.close();
   const body = Buffer.alloc(8, 2);
   const name = disk.files().find((path) => Buffer.from(disk.content(path)).includes(body))!;
-  disk.corrupt(name, Buffer.from(disk.content(name)).indexOf(body), 1);
+  disk.corrupt(name, Buffer.from(disk.content(name)).indexOf(body), 0xff);
   return disk;
 }
 

@@ -57,13 +57,15 @@ t.test('a last block that was torn at any byte is cut off, and nothing else', as
   for (let cut = start; cut < end; cut++) {
     for (const rest of [0x00, 0xa5]) {
       const disk = whole.clone();
+      // A block is noted only when it is durable.
+      overwrite(disk, '/d/vote', before.content('/d/vote'), 0);
       overwrite(disk, path, new Uint8Array(end - cut).fill(rest), cut);
       const opened = open(disk);
       if (opened.recovery.damage !== null) t.fail(`cut at ${cut}: ${opened.recovery.damage.reason}`);
-      // Padding at the very end may be what it was before.
+      // The last bytes are padding, which is corrected.
       const wanted = states.map((state) => state.show(0));
       const found = show(opened);
-      if (found !== wanted[2] && !(rest === 0 && found === wanted[3])) t.fail(`cut at ${cut}: ${found}`);
+      if (found !== wanted[2] && !(end - cut <= 4 && found === wanted[3])) t.fail(`cut at ${cut}: ${found}`);
       // The place is used again, and the log continues.
       const last = opened.recovery.lastIndex;
       opened.engine.write([writeOf(9, [entry(last + 1, 1, 99)])]);
@@ -85,7 +87,7 @@ t.test('after a clean close, a flipped byte anywhere is either harmless or repor
     const length = whole.content(path).length;
     for (let offset = 0; offset < length; offset++) {
       const disk = whole.clone();
-      disk.corrupt(path, offset, 1 << (offset % 8));
+      disk.corrupt(path, offset, 3 << (offset % 7));
       const opened = open(disk);
       if (opened.recovery.damage === null) {
         if (show(opened) !== wanted) t.fail(`${path} at ${offset}: wrong data and no word of it`);
@@ -106,17 +108,16 @@ t.test('after a clean close, a flipped byte anywhere is either harmless or repor
   t.ok(reported > 500, `${reported} flips reported`);
 });
 
-t.test('without a clean close, only the last block can count as torn', async (t) => {
+t.test('a flipped bit anywhere is corrected, also in the last block after a kill', async (t) => {
   const whole = new MemoryDisk();
   const states = fill(whole, 12, false);
-  const allowed = [states.at(-1)!.show(0), states.at(-2)!.show(0)];
   for (const path of segments(whole)) {
     const length = whole.content(path).length;
     for (let offset = 0; offset < length; offset += 3) {
       const disk = whole.clone();
-      disk.corrupt(path, offset, 0x10);
+      disk.corrupt(path, offset, 1 << (offset % 8));
       const opened = open(disk);
-      if (opened.recovery.damage === null && !allowed.includes(show(opened))) {
+      if (opened.recovery.damage !== null || show(opened) !== states.at(-1)!.show(0)) {
         t.fail(`${path} at ${offset}: ${show(opened)}`);
       }
     }
@@ -254,7 +255,7 @@ t.test('a start completes the installation of a snapshot whose log reset was los
 
 t.test('unknown record kinds, gaps and invalid numbers count as damage, and not as a torn end', async (t) => {
   const { encodeRecord } = await import('../../../lib/log/segments/log-record.ts');
-  const { BlockBuilder } = await import('../../../lib/log/engine/log-tail.ts');
+  const { BlockBuilder } = await import('../../../lib/log/segments/block-builder.ts');
   const { decodeSegmentHeader } = await import('../../../lib/log/segments/segment-format.ts');
   const body = new Uint8Array(4);
   const wrong = [

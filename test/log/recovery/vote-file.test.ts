@@ -38,6 +38,8 @@ t.test('a file without an intact copy, or of another node, is refused with the r
   t.equal(VoteFile.open(disk, 'd', OWNER + 1), 'neither of its copies verifies');
   disk.corrupt(PATH, 24, 1);
   disk.corrupt(PATH, 4096 + 24, 1);
+  t.type(VoteFile.open(disk, 'd', OWNER), VoteFile, 'one bit is corrected');
+  for (const offset of [24, 4096 + 24]) disk.corrupt(PATH, offset, 2);
   t.equal(VoteFile.open(disk, 'd', OWNER), 'neither of its copies verifies');
   disk.unlink(PATH);
   t.equal(VoteFile.open(disk, 'd', OWNER), 'the file is missing');
@@ -45,8 +47,8 @@ t.test('a file without an intact copy, or of another node, is refused with the r
 
 t.test('the length of the log is recorded without a sync, and never decreases', async (t) => {
   const { disk, file } = create(stateOf(5, 2));
-  file.noteReach(40);
-  file.noteReach(30);
+  file.noteReach(40, { lastIndex: 9, lastTerm: 2 });
+  file.noteReach(30, { lastIndex: 9, lastTerm: 2 });
   disk.kill();
   t.match(VoteFile.open(disk, 'd', OWNER), { state: { ...stateOf(5, 2), lastBlock: 40 } });
 });

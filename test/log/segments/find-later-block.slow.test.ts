@@ -1,5 +1,5 @@
 import t from 'tap';
-import { BlockBuilder } from '../../../lib/log/engine/log-tail.ts';
+import { BlockBuilder } from '../../../lib/log/segments/block-builder.ts';
 import { CrcShift, LaterBlockFinder, shiftBy } from '../../../lib/log/segments/find-later-block.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';

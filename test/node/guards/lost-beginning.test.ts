@@ -1,6 +1,7 @@
 // A cluster that began with one node has grown by entries of the log. Where those are lost, nothing in the directory but
 // the list of whom the node has met says that it is not alone.
 import t, { type Test } from 'tap';
+import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { Status } from '../../../protocol/constants.ts';
@@ -19,7 +20,7 @@ async function push(node: RaftNode, word: string, count: number): Promise<void> 
   }
 }
 
-/** Node 1 was alone for a while; now it has stopped, and one of two that joined leads. Of its log a bit has changed. */
+/** Node 1 was alone for a while; now it has stopped, and one of two that joined leads. A byte of its log has changed. */
 async function startDamaged(t: Test, where: string): Promise<{ cluster: NodeCluster; disk: MemoryDisk }> {
   // What is fetched again comes in small pieces, so that the members do not come with the first.
   const cluster = await NodeCluster.start(t, 1, { maxBatchBytes: 4096 }, 2);
@@ -34,7 +35,7 @@ async function startDamaged(t: Test, where: string): Promise<{ cluster: NodeClus
   const disk = cluster.disks.get(1)!;
   for (const path of disk.files()) {
     const offset = Buffer.from(disk.content(path)).indexOf(where);
-    if (offset >= 0) disk.corrupt(path, offset, 1);
+    if (offset >= 0) disk.corrupt(path, offset, 0xff);
   }
   return { cluster, disk };
 }
@@ -55,9 +56,11 @@ t.test('a first node that lost the entries about the other members is repaired b
 
 t.test('a first node that dies during this repair does not lead alone afterwards', async (t) => {
   const { cluster, disk } = await startDamaged(t, 'late 3 ');
+  // With no room for a repaired log, a leader has to replace it.
   // Its log begins again, and then the node dies: what it has is whole, and of the days when it was alone.
   let cut = false;
   disk.onCall = (call) => {
+    if (call.operation === 'write' && call.path.endsWith('repair.tmp')) throw systemError('ENOSPC', 'full');
     if (call.operation === 'unlink' && call.path.endsWith('.log')) cut = true;
     else if (cut && call.operation === 'write' && call.path.includes('/log/'))
       throw Object.assign(new Error('gone'), { code: 'EIO' });

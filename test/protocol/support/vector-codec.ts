@@ -19,6 +19,7 @@ import {
   isMessageKind,
 } from '../../../protocol/peer/peer-codec.ts';
 import * as introductions from '../../../protocol/peer/introduction.ts';
+import * as entries from '../../../protocol/peer/peer-log-repair.ts';
 import * as repair from '../../../protocol/peer/peer-repair.ts';
 import * as effects from '../../../protocol/peer/peer-effects.ts';
 import * as handshake from '../../../protocol/peer/peer-handshake.ts';
@@ -162,6 +163,10 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
       return repair.encodeRepairAnswer(withBytes(rest) as repair.RepairAnswer);
     case 'repairNotice':
       return repair.encodeRepairNotice(rest as repair.RepairNotice);
+    case 'entriesQuestion':
+      return entries.encodeEntriesQuestion(rest as entries.EntriesQuestion);
+    case 'entriesAnswer':
+      return entries.encodeEntriesAnswer(withBytes(rest) as entries.EntriesAnswer);
     case 'mergedQuestion':
     case 'mergedChanges':
     case 'mergedKeys':
@@ -232,6 +237,10 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
       return { kind: 'repairAnswer', ...withHex(repair.decodeRepairAnswer(bytes, 0, end)) };
     case PeerKind.repairNotice:
       return { kind: 'repairNotice', ...repair.decodeRepairNotice(bytes, 0, end) };
+    case PeerKind.entriesQuestion:
+      return { kind: 'entriesQuestion', ...entries.decodeEntriesQuestion(bytes, 0, end) };
+    case PeerKind.entriesAnswer:
+      return { kind: 'entriesAnswer', ...withHex(entries.decodeEntriesAnswer(bytes, 0, end)) };
     case PeerKind.mergedQuestion:
     case PeerKind.mergedChanges:
     case PeerKind.mergedKeys:
@@ -282,7 +291,7 @@ export function jsonOf(value: unknown): unknown {
 export const encodeJsonValue = ({ value }: Fields): Uint8Array => encodeValue(valueOf(value));
 
 /** The fields of repair frames that are binary. Vectors have them in hex. */
-const BINARY = ['key', 'before', 'content'];
+const BINARY = ['record', 'key', 'before', 'content'];
 
 function withBytes(fields: object): unknown {
   return JSON.parse(JSON.stringify(fields), (name, value: unknown) =>

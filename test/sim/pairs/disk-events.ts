@@ -1,9 +1,10 @@
-// What can happen to page files.
+// What can happen to page files and logs.
 import assert from 'node:assert/strict';
 import type { Client, JobQueue } from '../../../lib/index.ts';
 import { attempt, systemError } from '../../../lib/log/disk/disk-error.ts';
 import { describePlace } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { rotAllLogs } from '../support/log-rot.ts';
 import { isValueOf, rot, rotSnapshot } from '../support/rot.ts';
 import type { Deployment } from './deployment.ts';
 import type { ClusterEvent } from './pair-run.ts';
@@ -134,6 +135,28 @@ export const diskEvents: readonly ClusterEvent[] = [
       for (const { disk } of deployment.nodes.map(({ storage }) => storage))
         for (const path of disk.files())
           assert.ok(!Buffer.from(disk.content(path)).includes(secret.subarray(0, 32)), path);
+    },
+  },
+  {
+    name: 'rot in all logs',
+    isBrief: true,
+    losesNodes: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes, rng } = deployment;
+      const cutsPower = rng.next() < 0.3;
+      for (const node of nodes) {
+        node.crash(cutsPower);
+        deployment.kill(node);
+      }
+      rotAllLogs(nodes, rng, cutsPower);
+      for (const node of nodes) {
+        deployment.start(node);
+        await deployment.sleep(rng.between(0, 200));
+      }
+      await deployment.until('the end of all quarantines', () =>
+        nodes.every(({ raft }) => raft?.status().quarantine === null),
+      );
     },
   },
   passingFault('EIO for a second', 'EIO', () => true),

@@ -1,0 +1,112 @@
+import { randomFillSync } from 'node:crypto';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
+import type { EntryId } from '../../core/types.ts';
+import { isDiskFull } from '../disk/disk-error.ts';
+import type { Disk } from '../disk/disk.ts';
+import type { LogHelp, MendingProgress, Recovery } from '../log-store.ts';
+import { findLog, type RecoveredLog } from '../recovery/log-recovery.ts';
+import { copyOfOffer } from '../repair/entry-copies.ts';
+import { laterOf, LogAssembly } from '../repair/log-assembly.ts';
+import type { LogRemains } from '../repair/log-remains.ts';
+import { offerOfImage, offerOfRemains } from '../repair/offer-copies.ts';
+import { rewriteLog } from '../repair/rewrite-log.ts';
+import type { EngineOptions, LogEngine } from './log-engine.ts';
+
+/** What other nodes supply stays in memory until the log is complete. A leader can replace more than this. */
+const MAX_FETCHED_BYTES = 256 << 20;
+
+export interface MenderDeps extends Pick<EngineOptions, 'owner' | 'random'> {
+  readonly disk: Disk;
+  readonly directory: string;
+  readonly engine: LogEngine;
+  /** The last entry of the snapshot. */
+  readonly base: EntryId;
+  /** Returns what a start would report about the repaired log. */
+  readonly describe: (recovered: RecoveredLog) => Recovery;
+}
+
+/** Completes a damaged log with the copies of other nodes, and supplies copies to them. */
+export class LogMender {
+  readonly #deps: MenderDeps;
+  #remains: LogRemains | null;
+  #assembly: LogAssembly | null = null;
+  #fetchedBytes = 0;
+  #refusal: string | null = null;
+
+  /** `remains` is null if the log is whole. */
+  constructor(deps: MenderDeps, remains: LogRemains | null) {
+    this.#deps = deps;
+    this.#remains = remains;
+    if (remains?.ending?.isExact === true)
+      this.#assembly = new LogAssembly(remains.copies, deps.base, remains.ending);
+  }
+
+  /** Drops what was read of the damaged log, if that has been replaced. */
+  release(): void {
+    if (this.#deps.engine.damage === null) this.#remains = this.#assembly = null;
+  }
+
+  offer(range: EntryRange): EntriesOffer {
+    const { disk, engine } = this.#deps;
+    const { image, isQuarantined } = engine;
+    if (engine.damage === null) {
+      const end = isQuarantined ? null : { index: image.lastIndex, term: image.lastTerm };
+      return { end, copies: offerOfImage(disk, image, range) };
+    }
+    const remains = this.#remains;
+    const ending = isQuarantined ? null : (remains?.ending ?? null);
+    // The snapshot may have been installed after the log's last entry.
+    const end = ending && laterOf(ending, this.#deps.base);
+    return { end, copies: remains?.isUnderstood === true ? offerOfRemains(remains.copies, range) : [] };
+  }
+
+  /** Adds `help` to what is known, and replaces the log if that completes it. An error leaves the log unusable. */
+  mend({ from = 0, copies = [], end, isLastResort = false }: LogHelp): MendingProgress {
+    const { base, engine } = this.#deps;
+    const remains = this.#remains;
+    const progress = { wanted: null, recovery: null, refusal: this.#refusal, entries: 0, bytes: 0 };
+    if (engine.damage === null || remains === null || remains.ending === null)
+      return { ...progress, refusal: 'it is not known where the log ended' };
+    if (this.#refusal !== null) return progress;
+    remains.copies.isLastResort = isLastResort;
+    for (const copy of copies)
+      if (remains.copies.add(copyOfOffer(copy, from))) this.#fetchedBytes += copy.record.length;
+    if (this.#fetchedBytes > MAX_FETCHED_BYTES) return this.#refuse(progress, 'too much of the log is lost');
+    // An entry must not be in a log before its term is.
+    if (end !== undefined && end.term <= engine.hardState.term)
+      this.#assembly ??= new LogAssembly(remains.copies, base, laterOf(remains.ending, end));
+    if (this.#assembly === null) return progress;
+    const wanted = this.#assembly.advance();
+    return wanted === null ? this.#replaceLog(remains, this.#assembly, progress) : { ...progress, wanted };
+  }
+
+  #replaceLog(remains: LogRemains, assembly: LogAssembly, progress: MendingProgress): MendingProgress {
+    const { disk, directory, engine, owner, random = randomFillSync, describe } = this.#deps;
+    const { prev, entries } = assembly.finish();
+    const nonce = new Uint8Array(8);
+    random(nonce);
+    const firstBlock = Math.max(remains.lastBlock, engine.lastBlock) + 1;
+    try {
+      rewriteLog(disk, directory, { owner, nonce, firstBlock, hardState: engine.hardState, prev, entries });
+    } catch (error) {
+      const isHarmless = isDiskFull(error) || (CordwoodError.is(error) && error.code === 'LOG_DAMAGED');
+      if (!isHarmless || findLog(disk, directory, owner).image.segments[0]?.header.firstBlock === firstBlock)
+        throw error;
+      return this.#refuse(progress, `the repaired log cannot be written: ${messageOf(error)}`);
+    }
+    const recovered = findLog(disk, directory, owner);
+    if (recovered.damage !== null)
+      throw new CordwoodError('LOG_FAILED', `the repaired log does not verify: ${recovered.damage.reason}`);
+    engine.adopt(recovered);
+    this.release();
+    const restored = entries.filter(({ witness }) => witness !== 0);
+    const bytes = restored.reduce((sum, { size }) => sum + size, 0);
+    return { ...progress, recovery: describe(recovered), entries: restored.length, bytes };
+  }
+
+  #refuse(progress: MendingProgress, refusal: string): MendingProgress {
+    this.#refusal = refusal;
+    return { ...progress, refusal };
+  }
+}

@@ -1,0 +1,134 @@
+import { readU32 } from '../../../protocol/byte-writer.ts';
+import type { OfferedCopy } from '../../../protocol/peer/peer-log-repair.ts';
+import { readRecordHeader, recordBytes } from '../../../protocol/record.ts';
+import type { EntryId, Index, Term } from '../../core/types.ts';
+import { verifyBody } from '../segments/log-record.ts';
+import { combineCopies, correctBody, CorrectionLimit } from '../segments/correct-record.ts';
+
+/** Where the bytes of records are. What it returns is valid until the next call. */
+export interface RecordSource {
+  read(offset: number, size: number): Uint8Array;
+}
+
+/** What one disk has of an entry. */
+export interface EntryCopy extends EntryId {
+  /** The term of the entry before it; 0 if it is not known. */
+  readonly prevTerm: Term;
+  /** Tells the disks apart. */
+  readonly witness: number;
+  /**
+   * Whether the checksum of a block covers its header. Otherwise it only looks like a record: it may be a part of a client's
+   * value, or a sector that was meant for another file.
+   */
+  readonly isProven: boolean;
+  readonly isWhole: boolean;
+  readonly headerCrc: number;
+  /** Null if only index and terms are known. */
+  readonly source: RecordSource | null;
+  readonly offset: number;
+  readonly size: number;
+}
+
+const NO_RECORD = { isWhole: false, headerCrc: 0, source: null, offset: 0, size: 0 } as const;
+
+export function nameOnly({ index, term }: EntryId, witness: number): EntryCopy {
+  return { index, term, prevTerm: 0, witness, isProven: true, ...NO_RECORD };
+}
+
+export function bytesOfCopy({ source, offset, size }: EntryCopy): Uint8Array {
+  return source?.read(offset, size) ?? new Uint8Array(0);
+}
+
+/** Returns a copy in memory. A record that is not the named one counts as absent. */
+export function copyOfOffer({ record, ...entry }: OfferedCopy, witness: number): EntryCopy {
+  const header = readRecordHeader(record, 0);
+  const isIt = header?.index === entry.index && header.term === entry.term;
+  if (!isIt || recordBytes(header.bodyBytes) !== record.length) return { ...entry, witness, ...NO_RECORD };
+  const [isWhole, headerCrc] = [verifyBody(record, 0), readU32(record, 4)];
+  return {
+    ...entry,
+    witness,
+    isWhole,
+    headerCrc,
+    source: { read: () => record },
+    offset: 0,
+    size: record.length,
+  };
+}
+
+/**
+ * Copies of entries, from any logs of one cluster. Index and term identify an entry and all entries before it (Raft 5.3),
+ * so it does not matter who has a copy, or whether it is committed, or has been replaced there.
+ */
+export class EntryCopies {
+  /** Set if no other copies will come. What is only likely to be right then counts, too. */
+  isLastResort = false;
+  readonly #byIndex = new Map<Index, EntryCopy[]>();
+
+  /** Returns whether the copy adds anything. */
+  add(copy: EntryCopy): boolean {
+    const known = this.#byIndex.get(copy.index);
+    if (known === undefined) this.#byIndex.set(copy.index, [copy]);
+    else if (known.some((other) => isAsGood(other, copy))) return false;
+    else known.push(copy);
+    return true;
+  }
+
+  /** Records that an entry exists. */
+  addName(entry: EntryId, witness: number): void {
+    this.add(nameOnly(entry, witness));
+  }
+
+  /** All copies with this index, in the order in which they were added. */
+  at(index: Index): readonly EntryCopy[] {
+    return this.#byIndex.get(index) ?? [];
+  }
+
+  /** Those of them that can be believed: a block proves them, or another disk has the same header. */
+  credibleAt(index: Index): EntryCopy[] {
+    const all = this.at(index);
+    const isConfirmed = ({ witness, headerCrc }: EntryCopy): boolean =>
+      all.some((other) => other.witness !== witness && other.headerCrc === headerCrc);
+    return all.filter((copy) => copy.isProven || this.isLastResort || isConfirmed(copy));
+  }
+
+  /** Returns the term of the entry before this one; 0 if it is not known. */
+  termBefore({ index, term }: EntryId): Term {
+    const linked = this.credibleAt(index).find((copy) => copy.term === term && copy.prevTerm !== 0);
+    // A leader never replaces its own entries.
+    return linked?.prevTerm ?? (this.credibleAt(index - 1).some((copy) => copy.term === term) ? term : 0);
+  }
+
+  /** Returns a whole copy of an entry, which may be made of damaged ones; null if there is none. */
+  wholeCopy({ index, term }: EntryId): EntryCopy | null {
+    const credible = this.credibleAt(index).filter((copy) => copy.term === term && copy.source !== null);
+    const model = credible.find(({ isProven }) => isProven) ?? credible[0];
+    if (model === undefined) return null;
+    const copies = credible.filter(
+      ({ headerCrc, size }) => headerCrc === model.headerCrc && size === model.size,
+    );
+    const whole = copies.find(({ isWhole }) => isWhole);
+    if (whole !== undefined) return whole;
+    const damaged = copies.map((copy) => Uint8Array.from(bytesOfCopy(copy)));
+    const limitBytes = this.isLastResort ? CorrectionLimit.lastResort : CorrectionLimit.usual;
+    const record =
+      combineCopies(damaged) ?? damaged.find((bytes) => correctBody(bytes, 0, limitBytes) !== null);
+    if (record === undefined) return null;
+    const made = copyOfOffer({ index, term, prevTerm: 0, isProven: true, record }, MADE);
+    return made.isWhole ? made : null;
+  }
+}
+
+/** The witness of a copy that was made of damaged ones. */
+const MADE = -1;
+
+function isAsGood(known: EntryCopy, next: EntryCopy): boolean {
+  return (
+    known.witness === next.witness &&
+    known.term === next.term &&
+    known.size >= next.size &&
+    known.prevTerm >= next.prevTerm &&
+    (known.isWhole || !next.isWhole) &&
+    (known.isProven || !next.isProven)
+  );
+}

@@ -1,0 +1,87 @@
+import { Lane, PeerKind } from '../../../protocol/constants.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import {
+  decodeEntriesAnswer,
+  decodeEntriesQuestion,
+  encodeEntriesAnswer,
+  encodeEntriesQuestion,
+  type EntriesOffer,
+  type EntriesQuestion,
+  type EntryRange,
+} from '../../../protocol/peer/peer-log-repair.ts';
+import type { NodeId } from '../../core/types.ts';
+import type { CommonDeps } from '../common-deps.ts';
+
+type EntryQuestionsDeps = Pick<CommonDeps, 'log' | 'loop' | 'options' | 'registry' | 'transport'>;
+
+/** An answer may hold megabytes. After this many election timeouts, it counts as lost. */
+const ANSWER_TIMEOUTS = 2;
+/** The most questions of one peer that are worked on at once. It repeats those that are dropped. */
+const MAX_QUESTIONS = 4;
+
+/** Asks other nodes for their copies of entries, and answers them. Neither needs a leader. */
+export class EntryQuestions {
+  readonly #deps: EntryQuestionsDeps;
+  readonly #asked = new Map<number, { readonly peer: NodeId; settle(offer: EntriesOffer | null): void }>();
+  readonly #answering = new Map<NodeId, number>();
+  #token: number | null = null;
+
+  constructor(deps: EntryQuestionsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The peers that can be asked now. */
+  get peers(): NodeId[] {
+    const { registry } = this.#deps;
+    return [...registry.connected].filter((peer) => registry.supports(peer, PeerFeature.entries));
+  }
+
+  /** Resolves to null if there is no answer. */
+  ask(peer: NodeId, range: EntryRange): Promise<EntriesOffer | null> {
+    const { electionTimeoutMs, runtime } = this.#deps.options;
+    // An answer to an earlier process must not fit: it may say that a log is shorter than it is by now.
+    const token = (this.#token = (this.#token ?? runtime.random()) + 1);
+    if (!this.#send(peer, encodeEntriesQuestion({ ...range, token }))) return Promise.resolve(null);
+    return new Promise((resolve) => {
+      const settle = (offer: EntriesOffer | null): void => {
+        cancel();
+        this.#asked.delete(token);
+        resolve(offer);
+      };
+      const cancel = runtime.timer(ANSWER_TIMEOUTS * electionTimeoutMs, () => settle(null));
+      this.#asked.set(token, { peer, settle });
+    });
+  }
+
+  /** Returns whether the frame is one of these. */
+  handleFrame(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    if (kind === PeerKind.entriesQuestion) void this.#answer(from, decodeEntriesQuestion(bytes, start, end));
+    else if (kind === PeerKind.entriesAnswer) {
+      const answer = decodeEntriesAnswer(bytes, start, end);
+      const asked = this.#asked.get(answer.token);
+      if (asked?.peer === from) asked.settle(answer);
+    } else return false;
+    return true;
+  }
+
+  close(): void {
+    for (const asked of this.#asked.values()) asked.settle(null);
+  }
+
+  async #answer(peer: NodeId, { token, ...range }: EntriesQuestion): Promise<void> {
+    const open = this.#answering.get(peer) ?? 0;
+    if (open === MAX_QUESTIONS) return;
+    this.#answering.set(peer, open + 1);
+    // A log that has failed reports that by itself.
+    const offer = await this.#deps.log.offer(range).catch(() => null);
+    this.#answering.set(peer, this.#answering.get(peer)! - 1);
+    if (offer !== null) this.#send(peer, encodeEntriesAnswer({ ...offer, token }));
+  }
+
+  #send(peer: NodeId, frame: Uint8Array): boolean {
+    const { loop, transport } = this.#deps;
+    if (loop.stopped || !transport.send(peer, Lane.data, [frame])) return false;
+    transport.flush();
+    return true;
+  }
+}

@@ -1,0 +1,194 @@
+import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
+import type { EntryId, NodeId } from '../../core/types.ts';
+import type { LogEnding, LogHelp, MendingProgress } from '../../log/log-store.ts';
+import { laterOf } from '../../log/repair/log-assembly.ts';
+import { namedNodes } from '../../util/text.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import { endingOf, type QuarantineGuard } from '../guards/quarantine-guard.ts';
+import type { EntryCache } from '../loop/entry-cache.ts';
+import type { PeerMemory } from '../peers/peer-registry.ts';
+import type { EntryQuestions } from './entry-questions.ts';
+
+export interface LogRepairDeps extends Pick<
+  CommonDeps,
+  'id' | 'core' | 'clock' | 'log' | 'loop' | 'options' | 'registry' | 'wake' | 'failed'
+> {
+  readonly cache: Pick<EntryCache, 'reset'>;
+  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers'>;
+  readonly environment: { readonly memory: PeerMemory };
+  readonly quarantine: Pick<QuarantineGuard, 'end' | 'obstacle'>;
+}
+
+/** Asks only where the peer's log ends. */
+const NO_ENTRIES: EntryRange = { first: 1, last: 0 };
+/** A leader may replace the log once there has been no progress for so many election timeouts. */
+const PATIENCE_TIMEOUTS = 2;
+
+/**
+ * Repairs the log of a node that has started with damage in it, by fetching the missing entries from whoever has them.
+ * So nodes whose logs are all damaged repair each other, and nothing is fetched that is still there.
+ */
+export class LogRepair {
+  readonly counts: { logCorrections: number; repairedEntries: number; repairedEntryBytes: number };
+  readonly #deps: LogRepairDeps;
+  /** Null if there is nothing to repair, or no longer. */
+  #ending: LogEnding | null;
+  #wanted: EntryRange | null = null;
+  #isRunning = false;
+  #dueMs = 0;
+  #progressMs: number;
+  /** The peers that have been asked for what is wanted now, and those that have answered. */
+  readonly #asked = new Set<NodeId>();
+  readonly #answered = new Set<NodeId>();
+  /** Those that have not answered the last question. They may be frozen, so they are asked last. */
+  readonly #silent = new Set<NodeId>();
+  /** Where the logs of the others end, as far as they know. */
+  readonly #ends = new Map<NodeId, EntryId>();
+
+  constructor(deps: LogRepairDeps) {
+    const { core, log, options } = deps;
+    this.#deps = deps;
+    this.counts = {
+      logCorrections: log.recovery.mended?.length ?? 0,
+      repairedEntries: 0,
+      repairedEntryBytes: 0,
+    };
+    this.#ending = endingOf(deps);
+    this.#progressMs = options.runtime.now();
+    if (this.#ending !== null) core.keepDamagedLog(true);
+  }
+
+  nextTurnMs(): number {
+    return this.#ending === null || this.#isRunning ? Infinity : this.#dueMs;
+  }
+
+  turn(now: number): void {
+    if (this.#ending === null || this.#isRunning) return;
+    const { core, entryQuestions, failed, loop, options, quarantine, registry, wake } = this.#deps;
+    const keeps = this.#hasHope(now);
+    if (!core.keepDamagedLog(keeps) || registry.eviction !== null) {
+ this.#giveUp();
+ return;
+}
+    quarantine.obstacle = this.#obstacle();
+    if (now < this.#dueMs && entryQuestions.peers.every((peer) => this.#asked.has(peer))) return;
+    this.#dueMs = now + options.electionTimeoutMs;
+    if (!keeps) return;
+    this.#isRunning = true;
+    this.#round()
+      .catch((error: unknown) => loop.stopped || failed(error as Error))
+      .finally(() => {
+        this.#isRunning = false;
+        wake();
+      });
+  }
+
+  /** Without a leader there is no other way. A leader that has had its turn has only a snapshot, or other entries. */
+  #hasHope(now: number): boolean {
+    const { core, entryQuestions, options, registry } = this.#deps;
+    const { leader } = core;
+    if (leader === 0) return true;
+    if (!this.#ending!.isExact || this.#answered.has(leader)) return false;
+    if (registry.connected.has(leader) && !entryQuestions.peers.includes(leader)) return false;
+    return now - this.#progressMs < PATIENCE_TIMEOUTS * options.electionTimeoutMs;
+  }
+
+  /** Asks one peer after the other, until one has helped. */
+  async #round(): Promise<void> {
+    const { core, entryQuestions, loop, options } = this.#deps;
+    const { peers } = entryQuestions;
+    for (const peer of peers) this.#asked.add(peer);
+    if (this.#wanted === null && (await this.#mend({ end: this.#furthestEnd() }))) return;
+    const rank = (peer: NodeId): number => (this.#silent.has(peer) ? 2 : peer === core.leader ? 0 : 1);
+    for (const peer of peers.sort((a, b) => rank(a) - rank(b))) {
+      const offer = await entryQuestions.ask(peer, this.#wanted ?? NO_ENTRIES);
+      if (offer !== null && (await this.#take(peer, offer))) return;
+      if (offer !== null) continue;
+      this.#silent.add(peer);
+      this.#dueMs = Math.min(this.#dueMs, loop.now + options.heartbeatMs);
+    }
+  }
+
+  #take(from: NodeId, { end, copies }: EntriesOffer): Promise<boolean> {
+    this.#answered.add(from);
+    this.#silent.delete(from);
+    if (end !== null) this.#ends.set(from, end);
+    return this.#mend({ from, copies, end: this.#furthestEnd() });
+  }
+
+  /** Resolves to whether there was progress, or the repair is over. */
+  async #mend(help: LogHelp): Promise<boolean> {
+    const { core, log, loop, options, registry } = this.#deps;
+    if (loop.stopped || registry.eviction !== null) return true;
+    if (help.end !== undefined) core.learnTerm(help.end.term);
+    const progress = await log.mend(help);
+    const { recovery, refusal, wanted } = progress;
+    if (refusal !== null) {
+      options.logger.warn({}, `only a leader can replace the damaged log: ${refusal}`);
+      this.#giveUp();
+    } else if (recovery !== null) this.#regain(progress);
+    else if (wanted?.first === this.#wanted?.first && wanted?.last === this.#wanted?.last) return false;
+    this.#wanted = wanted;
+    this.#asked.clear();
+    this.#answered.clear();
+    this.#progressMs = this.#dueMs = options.runtime.now();
+    return true;
+  }
+
+  /**
+   * For a log whose own end is not known exactly: returns the end that would win an election among all members, once all have
+   * said theirs. That log has every committed entry of which anybody has a trace. A majority would not do: the one other
+   * node that has an entry which was committed with this node's help may be the one that is silent.
+   */
+  #furthestEnd(): EntryId | undefined {
+    if (this.#ending!.isExact || this.#others().some((id) => !this.#ends.has(id))) return undefined;
+    return [...this.#ends.values()].reduce(laterOf, this.#ending!);
+  }
+
+  /** Includes nodes that only the lost entries may name. */
+  #others(): NodeId[] {
+    const { environment, id, registry } = this.#deps;
+    const { members, retired = [] } = registry.config;
+    const met = environment.memory.known.map(([peer]) => peer).filter((peer) => !retired.includes(peer));
+    return [...new Set([...members.map((member) => member.id), ...met])].filter((peer) => peer !== id);
+  }
+
+  #regain({ recovery, entries, bytes }: MendingProgress): void {
+    const { cache, clock, core, loop, options, quarantine, registry } = this.#deps;
+    this.#ending = null;
+    quarantine.obstacle = null;
+    if (loop.stopped || registry.eviction !== null) return;
+    core.regainLog(recovery!);
+    cache.reset(core.lastIndex + 1);
+    clock.observe(recovery!.lastTimeMs);
+    registry.follow(core.config, core.configIndex);
+    quarantine.end();
+    core.campaignSoon();
+    this.counts.repairedEntries += entries;
+    this.counts.repairedEntryBytes += bytes;
+    options.logger.info(
+      { entries, bytes },
+      'the log has been repaired from other nodes: the quarantine is over',
+    );
+  }
+
+  #giveUp(): void {
+    this.#ending = null;
+    this.#deps.quarantine.obstacle = null;
+    this.#deps.core.keepDamagedLog(false);
+  }
+
+  #obstacle(): string | null {
+    if (this.#deps.core.leader !== 0) return null;
+    const wanted = this.#wanted;
+    const silent = this.#others().filter((id) => !(wanted === null ? this.#ends : this.#answered).has(id));
+    const what =
+      wanted === null
+        ? 'The end of the log is lost'
+        : `Entry ${Math.max(wanted.first, wanted.last)} is missing${wanted.first < wanted.last ? ', and some before it' : ''}`;
+    return silent.length > 0
+      ? `${what}. It waits for ${namedNodes(silent)}: start all members, with this version`
+      : `${what}, and no other log has a good copy. If no leader is elected, stop all nodes and run cordwood recover with ` +
+          'all their directories: it keeps all other entries';
+  }
+}

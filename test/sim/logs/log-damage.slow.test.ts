@@ -1,0 +1,178 @@
+// Damage to logs costs what is damaged, and nothing more.
+import assert from 'node:assert/strict';
+import t from 'tap';
+import type { RecordReport } from '../../../lib/log/directory/inspect-directory.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { changeBytes, clearSector, entriesOnDisk, flipBit, spoilBody, wipeEntry } from '../support/log-rot.ts';
+import { valueOf } from '../support/paged-cluster.ts';
+
+const VALUES = 12;
+
+/** A cluster that has an entry for each value. */
+async function filled(nodes: number): Promise<DamagedCluster> {
+  const cluster = new DamagedCluster(nodes);
+  for (const n of upTo(VALUES)) await cluster.one(cluster.client.map('v').put(keyOf(n), valueOf(n)));
+  await cluster.simulation.run(100);
+  return cluster;
+}
+
+function valuesOf(node: SimNode): RecordReport[] {
+  return [...entriesOnDisk(node).values()].filter(({ bodyBytes }) => bodyBytes > 3000);
+}
+
+/** Kills all nodes, and damages each. */
+function harm(cluster: DamagedCluster, damage: (node: SimNode, values: RecordReport[]) => void): void {
+  for (const node of cluster.nodes) node.crash(false);
+  for (const node of cluster.nodes) damage(node, valuesOf(node));
+}
+
+async function start(cluster: DamagedCluster, nodes = cluster.nodes): Promise<void> {
+  for (const node of nodes) node.start();
+  await cluster.simulation.run(2000);
+}
+
+/** Checks that nothing is lost, also after another crash. Resolves to how many entries each node has fetched. */
+async function healed(cluster: DamagedCluster): Promise<number[]> {
+  await start(cluster);
+  assert.deepEqual(await cluster.unread(VALUES), []);
+  await cluster.put(1, false);
+  await cluster.verify();
+  const fetched = cluster.nodes.map(({ raft }) => raft!.metrics().integrity!.repairedEntries);
+  const quarantines = cluster.count('quarantines');
+  for (const node of cluster.nodes) node.crash(true);
+  await cluster.verify();
+  assert.equal(cluster.count('quarantines'), quarantines);
+  return fetched;
+}
+
+for (const nodes of [1, 3]) {
+  t.test(`flipped bits in all of ${nodes} logs are corrected without a quarantine`, async (t) => {
+    const cluster = await filled(nodes);
+    harm(cluster, (node, values) => {
+      const [body, header, block, last] = [values[node.id]!, values[5]!, values[7]!, values.at(-1)!];
+      flipBit(node, body.file, body.offset + 1000);
+      flipBit(node, header.file, header.offset + 1);
+      flipBit(node, block.file, block.offset - 16);
+      flipBit(node, last.file, last.offset + 100);
+      flipBit(node, last.file, 8 + node.id);
+      for (const copy of [0, 4096]) flipBit(node, 'data/vote', copy + 24);
+    });
+    await start(cluster);
+    for (const { raft } of cluster.nodes) t.equal(raft!.metrics().integrity!.logCorrections, 5);
+    await healed(cluster);
+    t.equal(cluster.count('quarantines'), 0);
+  });
+
+  t.test(`entries that a snapshot covers are not missed on ${nodes}`, async (t) => {
+    const cluster = await filled(nodes);
+    await cluster.saveAll();
+    await cluster.put(1);
+    harm(cluster, (node, values) => wipeEntry(node, values.at(-2)!));
+    await healed(cluster);
+    t.equal(cluster.count('quarantines'), 0);
+  });
+}
+
+t.test('each entry has one good copy, and only what is lost is fetched', async (t) => {
+  const cluster = await filled(3);
+  harm(cluster, (node, values) => {
+    wipeEntry(node, values[2 + 2 * (node.id % 3)]!);
+    spoilBody(node, values[2 + 2 * ((node.id + 1) % 3)]!);
+  });
+  const fetched = await healed(cluster);
+  t.ok(
+    fetched.every((entries) => entries === 2),
+    fetched.join(),
+  );
+  t.equal(cluster.count('snapshots installed'), 0);
+});
+
+t.test('an entry is put together from copies that are all damaged', async (t) => {
+  const cluster = await filled(3);
+  harm(cluster, (node, values) => spoilBody(node, values[4]!, node.id / 4));
+  t.strictSame(await healed(cluster), [1, 1, 1]);
+});
+
+t.test('the first sector of one segment, all of another, and the end of the log', async (t) => {
+  const cluster = await filled(3);
+  harm(cluster, (node, values) => {
+    const { file } = values[node.id === 1 ? 3 : 0]!;
+    if (node.id === 1) clearSector(node, file, 0);
+    else if (node.id === 2) changeBytes(node, file, 0, Infinity, () => 0xff);
+    else wipeEntry(node, values.at(-1)!);
+  });
+  await t.resolves(healed(cluster));
+});
+
+t.test('the last entry, which only two nodes have, does not pass for a torn write', async (t) => {
+  const cluster = await filled(3);
+  const [away, hurt] = cluster.nodes.filter((node) => node !== cluster.leader) as [SimNode, SimNode];
+  const { leader } = cluster;
+  away.crash(false);
+  await cluster.one(cluster.client.map('v').put(keyOf(VALUES), valueOf(VALUES)));
+  for (const node of [leader, hurt]) node.crash(false);
+  wipeEntry(hurt, valuesOf(hurt).at(-1)!);
+  wipeEntry(leader, valuesOf(leader)[3]!);
+  await start(cluster, [away, hurt]);
+  t.equal(cluster.simulation.leader, undefined);
+  t.match(hurt.raft!.status().quarantine, `The end of the log is lost. It waits for node ${leader.id}`);
+  await healed(cluster);
+  t.strictSame(await cluster.unread(VALUES + 1), []);
+});
+
+t.test(
+  'nodes that know where their logs ended elect one that has only a snapshot of the entry',
+  async (t) => {
+    const cluster = await filled(3);
+    const [whole, ...others] = cluster.nodes;
+    for (let i = 0; i < 2; i++) {
+      await cluster.churn(2);
+      await cluster.save(whole!);
+    }
+    harm(cluster, (node, values) => {
+      if (others.includes(node)) wipeEntry(node, values[1]!);
+      else for (const record of values) wipeEntry(node, record);
+    });
+    await healed(cluster);
+    t.equal(cluster.count('snapshots installed'), 2);
+  },
+);
+
+t.test('an entry without a good copy is not skipped in silence', async (t) => {
+  const cluster = await filled(3);
+  let index = 0;
+  harm(cluster, (node, values) => {
+    ({ index } = values[4]!);
+    spoilBody(node, values[4]!);
+  });
+  await start(cluster);
+  t.equal(cluster.simulation.leader, undefined);
+  for (const { raft } of cluster.nodes)
+    t.match(
+      raft!.status().quarantine,
+      new RegExp(`Entry ${index} is missing, and no other log.*cordwood recover`),
+    );
+});
+
+t.test(
+  'a leader whose log rots while it runs gets the entries for a follower from the third node',
+  async (t) => {
+    const cluster = await filled(3);
+    const { leader } = cluster;
+    const away = cluster.nodes.find((node) => node !== leader)!;
+    away.crash(false);
+    for (let i = 0; i < 3; i++) await cluster.put(1, false);
+    // Only a node that has restarted has no entries in memory.
+    const others = cluster.nodes.filter((node) => node !== away);
+    for (const node of others) node.crash(false);
+    await start(cluster, others);
+    const [flipped, wiped] = valuesOf(cluster.leader).slice(-3) as [RecordReport, RecordReport];
+    flipBit(cluster.leader, flipped.file, flipped.offset + 99);
+    wipeEntry(cluster.leader, wiped);
+    away.start();
+    await cluster.verify();
+    t.ok(cluster.leader.raft!.metrics().integrity!.repairedEntries > 0);
+    t.strictSame([cluster.count('snapshots installed'), cluster.count('starts')], [0, 6]);
+  },
+);
