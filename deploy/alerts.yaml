@@ -44,7 +44,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} has lost data'
-          description: It neither votes nor serves until it has fetched its data again. Check its disk.
+          description: It neither leads nor serves until it has fetched its data again. Check its disk.
       - alert: CordwoodClockDiffers
         expr: abs(cordwood_clock_offset_seconds) >= 2
         for: 5m

@@ -11,7 +11,7 @@ import { writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
 import { SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { firstConfig, firstEntries } from '../../lib/node/backup/restored-log.ts';
-import { planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
+import { combineLogs, planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
 import { SERVICES } from '../../lib/built-in/services.ts';
 import { namedNodes, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
@@ -62,6 +62,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
         'BAD_OPTION',
         'none of these directories can be recovered: keep them, and give that of another node or restore a backup',
       );
+    combineLogs(survivors);
     const plan = planRecovery(survivors);
     // Each node may have changes in its journal that no other one has, whatever has happened to its log.
     const withJournals = [...plan.ranked.map(({ report }) => report), ...leftOut].filter(

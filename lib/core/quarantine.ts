@@ -41,13 +41,13 @@ export interface Quarantine {
   agreedTerm: Term;
   /** Entries up to this index must be durable again. */
   needed: Index;
-  /** The entry with which the log ended before the loss; null if that is not known. */
-  readonly lostEnd: EntryId | null;
+  /** The entry with which the log ended before the loss, or the end of a log that has all it had; null: not known. */
+  lostEnd: EntryId | null;
   /** The driver is repairing the damaged log, so nothing may replace it. */
   keepsLog: boolean;
 }
 
-/** Begins the quarantine: from now on this node neither votes nor campaigns, and asks each leader again. */
+/** Begins the quarantine: from now on this node does not campaign, and asks each leader again. */
 export function enterQuarantine(
   s: CoreState,
   nonce: number,

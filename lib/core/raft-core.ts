@@ -210,6 +210,11 @@ export class RaftCore extends CoreView {
     enterQuarantine(this.state, nonce, mustRestart, lostEnd);
   }
 
+  /** Called in quarantine, when the log that ends with `end` is known to have all committed entries that are left. */
+  boundLoss(end: EntryId): void {
+    if (this.state.quarantine !== null) this.state.quarantine.lostEnd = end;
+  }
+
   /** Sets whether a leader must wait before it replaces the damaged log. Returns false if one has begun to. */
   keepDamagedLog(keeps: boolean): boolean {
     return keepDamagedLog(this.state, keeps);

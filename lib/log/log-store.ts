@@ -241,6 +241,8 @@ export interface Recovery {
   readonly mended?: readonly LogDamage[];
   /** The log is whole, but may once have been longer: its recorded length is greater, or the record is lost. */
   readonly doubt: LogDamage | null;
+  /** Set if the only reason for `doubt` is that the vote file was lost. */
+  readonly lacksOnlyVotes?: boolean;
   /**
    * Whether `hardState` is at least what the node last acted on. If the log is damaged and this is false, the node must
    * not start.

@@ -89,7 +89,7 @@ export interface NodeSummary {
   readonly certificateUntil: number;
   /** On its own clock. */
   readonly startedAt: number;
-  /** Why it neither votes nor serves clients; empty if it does. */
+  /** Why it neither leads nor serves clients; empty if it does. */
   readonly quarantine: string;
   readonly findings: readonly SummaryFinding[];
   /** Absent: the same as in its last summary. */

@@ -2,6 +2,7 @@ import t from 'tap';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { changeBytes } from './support/log-rot.ts';
 
 /** Three nodes, led by node 1, and a rotten log on node 3, which takes its time to fetch it again. */
 async function withRottenLog(): Promise<Simulation> {
@@ -26,9 +27,10 @@ async function withRottenLog(): Promise<Simulation> {
   const file = storage.disk
     .files()
     .find((name) => name.endsWith('.log') && Buffer.from(storage.disk.content(name)).includes(rotten))!;
-  storage.disk.corrupt(file, Buffer.from(storage.disk.content(file)).indexOf(rotten), 1);
-  storage.tainted = true;
-  storage.damages++;
+  // With the end of the log gone, the node leaves the repair to the leader.
+  const offset = Buffer.from(storage.disk.content(file)).indexOf(rotten);
+  for (const name of storage.disk.files().filter((one) => one.endsWith('.log') && one >= file))
+    changeBytes(sick, name, name === file ? offset : 0, Infinity, () => 0);
   sick.start();
   await simulation.until('the quarantine', () => typeof quarantineOf(simulation) === 'string', 1000);
   simulation.slowDisks.set(3, 8000);

@@ -127,9 +127,9 @@ export class LogEngine {
     });
   }
 
-  /** Whether the vote file says that something was lost and has not been fetched again. */
-  get isQuarantined(): boolean {
-    return this.#state.isQuarantined;
+  /** What was lost and has not been fetched again, according to the vote file; null: nothing. */
+  get quarantine(): string | null {
+    return this.#state.quarantine;
   }
 
   /** Number of the last block written. */

@@ -6,6 +6,7 @@ import { isDiskFull } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { LogHelp, MendingProgress, Recovery } from '../log-store.ts';
 import { findLog, type RecoveredLog } from '../recovery/log-recovery.ts';
+import { isLossOfVotes } from '../recovery/vote-file.ts';
 import { copyOfOffer } from '../repair/entry-copies.ts';
 import { laterOf, LogAssembly } from '../repair/log-assembly.ts';
 import type { LogRemains } from '../repair/log-remains.ts';
@@ -49,7 +50,8 @@ export class LogMender {
 
   offer(range: EntryRange): EntriesOffer {
     const { disk, engine } = this.#deps;
-    const { image, isQuarantined } = engine;
+    const { image, quarantine } = engine;
+    const isQuarantined = quarantine !== null && !isLossOfVotes(quarantine);
     if (engine.damage === null) {
       const end = isQuarantined ? null : { index: image.lastIndex, term: image.lastTerm };
       return { end, copies: offerOfImage(disk, image, range) };

@@ -5,7 +5,7 @@ import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
 import { removeParity } from '../parity/parity-file.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
 import { type RecoveredLog, recoverFromSnapshot, recoverTail } from '../recovery/log-recovery.ts';
-import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
+import { isLossOfVotes, VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { LogRemains } from '../repair/log-remains.ts';
 import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
@@ -98,6 +98,7 @@ export function openLogFiles(
     ...describe(engine, recovered, snapshots.latest),
     damage,
     doubt,
+    ...(doubt !== null && isLossOfVotes(engine.quarantine) ? { lacksOnlyVotes: true } : {}),
     ...(snapshots.repaired === undefined ? {} : { repaired: [snapshots.repaired] }),
     ...(corrected.length > 0 ? { mended: corrected } : {}),
     ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
@@ -114,11 +115,12 @@ export function openLogFiles(
     { ...options, disk, directory: logDirectory, engine, base, describe: repaired },
     damage === null ? null : remains,
   );
-  if (damage === null || remains === null || remains.ending === null) return { engine, mender, recovery: found, latest };
+  if (damage === null || remains === null || remains.ending === null)
+    return { engine, mender, recovery: found, latest };
   // Nothing may be missing but records that are not needed any more.
   const { recovery, refusal } = mender.mend({});
   // After an earlier loss, this log is not all that the node has acknowledged.
-  const ending = refusal === null && !engine.isQuarantined ? { ending: remains.ending } : {};
+  const ending = refusal === null && engine.quarantine === null ? { ending: remains.ending } : {};
   return { engine, mender, recovery: recovery ?? { ...found, ...ending }, latest };
 }
 

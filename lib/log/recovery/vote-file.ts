@@ -22,6 +22,14 @@ export interface ReachNote extends EntryId {
   readonly lastBlock: number;
 }
 
+const MISSING = 'the file is missing';
+const NO_COPY = 'neither of its copies verifies';
+
+/** Whether this reason for a quarantine is only that the vote file was lost, and nothing is known to be wrong with the log. */
+export function isLossOfVotes(reason: string | null): boolean {
+  return reason === MISSING || reason === NO_COPY;
+}
+
 const NEW_STATE: VoteState = { hardState: { term: 0, vote: 0 }, lastBlock: 0, quarantine: null };
 
 /**
@@ -101,14 +109,14 @@ export class VoteFile {
     const path = `${directory}/${VOTE_FILE}`;
     let copies: (Copy | null)[];
     try {
-      if (!disk.exists(path)) return 'the file is missing';
+      if (!disk.exists(path)) return MISSING;
       copies = readCopies(disk, path, owner);
       if (copies.every((copy) => copy === null)) copies = readCopies(disk, path, owner, decodeCorrected);
     } catch (error) {
       return unreadable(error);
     }
     const best = copies.reduce((a, b) => (a === null || (b !== null && b.generation > a.generation) ? b : a));
-    if (best === null) return 'neither of its copies verifies';
+    if (best === null) return NO_COPY;
     const { block, note } = readReach(disk, path, owner);
     const lastBlock = Math.max(best.state.lastBlock, block);
     return new VoteFile(disk, path, owner, best.generation, { ...best.state, lastBlock }, note);
@@ -297,8 +305,8 @@ export class NodeState {
     return this.#hardState;
   }
 
-  get isQuarantined(): boolean {
-    return this.#quarantine !== null;
+  get quarantine(): string | null {
+    return this.#quarantine;
   }
 
   /** The vote file; null: there is none yet. */
@@ -330,7 +338,7 @@ export class NodeState {
 
   /** Called when the log is about to look whole although the lost entries have not been restored yet. */
   doubt(reason: string): void {
-    this.#quarantine ??= reason;
+    if (this.#quarantine === null || isLossOfVotes(this.#quarantine)) this.#quarantine = reason;
     this.store(null);
   }
 

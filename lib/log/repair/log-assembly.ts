@@ -29,13 +29,13 @@ export class LogAssembly {
   }
 
   /** Continues as far as the copies allow. Returns the entries that are needed next; null if the log is complete. */
-  advance(): EntryRange | null {
+  advance(maxEntries: number = MAX_WANTED_ENTRIES): EntryRange | null {
     for (;;) {
       const { index, term } = this.#resolved();
       if (index < this.#base.index || index === 0) return null;
       if (index === this.#base.index)
         return term !== 0 || this.#copies.isLastResort ? null : { first: index + 1, last: index };
-      if (!this.#takeNext()) return { first: this.#gapFrom(index), last: index };
+      if (!this.#takeNext()) return { first: this.#gapFrom(index, maxEntries), last: index };
     }
   }
 
@@ -86,8 +86,8 @@ export class LogAssembly {
   }
 
   /** Returns where the entries without a whole copy begin that end with `last`. */
-  #gapFrom(last: Index): Index {
-    const lowest = Math.max(this.#base.index + 1, last - MAX_WANTED_ENTRIES + 1);
+  #gapFrom(last: Index, maxEntries: number): Index {
+    const lowest = Math.max(this.#base.index + 1, last - maxEntries + 1);
     let first = last;
     while (first > lowest && !this.#copies.credibleAt(first - 1).some(({ isWhole }) => isWhole)) first--;
     return first;

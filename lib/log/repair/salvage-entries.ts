@@ -14,9 +14,9 @@ export interface SalvagedEntries {
 export function salvageEntries(copies: EntryCopies, base: EntryId, last: EntryId): SalvagedEntries {
   const assembly = new LogAssembly(copies, base, last);
   for (
-    let wanted = assembly.advance();
+    let wanted = assembly.advance(1);
     wanted !== null && wanted.first <= wanted.last;
-    wanted = assembly.advance()
+    wanted = assembly.advance(1)
   )
     assembly.skip((entry) => nameOnly(entry, 0));
   const entries = assembly.finish().entries.filter(({ index }) => index > base.index);

@@ -52,6 +52,7 @@ import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../guards/effects-exchange.ts';
+import { DoubtCheck } from '../repair/doubt-check.ts';
 import { EntryFetch } from '../repair/entry-fetch.ts';
 import { EntryQuestions } from '../repair/entry-questions.ts';
 import { LogRepair } from '../repair/log-repair.ts';
@@ -191,6 +192,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly entryQuestions: EntryQuestions = new EntryQuestions(this);
   readonly logRepair: LogRepair = new LogRepair(this);
   readonly entryFetch: EntryFetch = new EntryFetch(this);
+  readonly doubtCheck: DoubtCheck = new DoubtCheck(this);
 
   // Requests of clients, and those that the machine makes by itself.
   readonly forwarder: Forwarder = new Forwarder(this);

@@ -63,6 +63,7 @@ export class Turn implements TurnSteps {
     roleWatcher.followRole();
     driver.levelWatch.follow();
     driver.logRepair.turn(now);
+    driver.doubtCheck.turn(now);
     driver.quarantine.turn(now);
     driver.wallTimer.turn(now);
     driver.memory.turn(now);

@@ -125,9 +125,9 @@ export class QuarantineGuard {
     return `${this.#reason}. ${this.obstacle}`;
   }
 
-  /** Called when the log has been repaired in place. The disk has no mark of such a quarantine. */
+  /** Ends a quarantine of which the disk has no mark, as after a repair of the log. */
   end(): void {
-    this.#reason = null;
+    this.#reason = this.obstacle = null;
     this.#toldLonely = false;
     this.#deps.core.leaveQuarantine();
   }
@@ -139,7 +139,7 @@ export class QuarantineGuard {
     if (this.#reason === null) return;
     if (core.leader !== 0) this.#sinceMs = nowMs;
     else this.#tellLonely(nowMs);
-    if (core.healed && !this.#leaving) void this.#leave();
+    if (core.healed) void this.leave();
   }
 
   /**
@@ -165,8 +165,9 @@ export class QuarantineGuard {
    * Ends the quarantine, first on disk. After a crash before that is durable, the node starts in quarantine once more,
    * and leaves it when its log is complete.
    */
-  async #leave(): Promise<void> {
+  async leave(): Promise<void> {
     const { core, failed, log, options, wake } = this.#deps;
+    if (this.#leaving) return;
     this.#leaving = true;
     try {
       await log.setQuarantine(null);

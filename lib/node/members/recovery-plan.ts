@@ -32,26 +32,23 @@ export interface RecoveryPlan {
   readonly term: Term;
 }
 
+/** Fills the gaps in each log with what the others have. */
+export function combineLogs(survivors: readonly SalvagedLog[]): void {
+  for (const one of survivors) one.completeFrom(survivors);
+  const { ranked, replaced } = planRecovery(survivors);
+  const { lastIndex: index, lastTerm: term, lost } = ranked[0]!;
+  // The snapshot of a node whose log is shorter may hold what is lost.
+  for (const one of ranked)
+    if (one.committedIndex >= (lost[0]?.first ?? Infinity) && !replaced.includes(one.identity.nodeId))
+      one.completeFrom(survivors, { index, term });
+}
+
 /**
  * Ranks the remaining directories and determines what may be lost.
  *
  * @throws CordwoodError `WRONG_CLUSTER` if they are of different clusters, `BAD_OPTION` if two are of one node
  */
 export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
-  for (const one of survivors) one.completeFrom(survivors);
-  const plan = planAsTheyAre(survivors);
-  const [best, ...others] = plan.ranked;
-  const lostIndex = best!.lost[0]?.first ?? Infinity;
-  // The snapshot of a node whose log is shorter may hold what is lost.
-  const end = { index: best!.lastIndex, term: best!.lastTerm };
-  const covering = others.filter(
-    (one) => one.committedIndex >= lostIndex && !plan.replaced.includes(one.identity.nodeId),
-  );
-  for (const one of covering) one.completeFrom(survivors, end);
-  return covering.length === 0 ? plan : planAsTheyAre(survivors);
-}
-
-function planAsTheyAre(survivors: readonly SalvagedLog[]): RecoveryPlan {
   const byLog = [...survivors].sort(
     (a, b) =>
       b.lastTerm - a.lastTerm ||

@@ -11,8 +11,17 @@ import {
 } from '../../../protocol/peer/peer-log-repair.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PeerMemory } from '../peers/peer-registry.ts';
 
-type EntryQuestionsDeps = Pick<CommonDeps, 'log' | 'loop' | 'options' | 'registry' | 'transport'>;
+export interface EntryQuestionsDeps extends Pick<
+  CommonDeps,
+  'log' | 'loop' | 'options' | 'registry' | 'transport'
+> {
+  readonly environment: { readonly memory: Pick<PeerMemory, 'known'> };
+}
+
+/** Asks only where the peer's log ends. */
+export const NO_ENTRIES: EntryRange = { first: 1, last: 0 };
 
 /** An answer may hold megabytes. After this many election timeouts, it counts as lost. */
 const ANSWER_TIMEOUTS = 2;
@@ -28,6 +37,14 @@ export class EntryQuestions {
 
   constructor(deps: EntryQuestionsDeps) {
     this.#deps = deps;
+  }
+
+  /** All other members, including nodes that only lost entries may name. */
+  get members(): NodeId[] {
+    const { environment, options, registry } = this.#deps;
+    const { members, retired = [] } = registry.config;
+    const met = environment.memory.known.map(([peer]) => peer).filter((peer) => !retired.includes(peer));
+    return [...new Set([...members.map(({ id }) => id), ...met])].filter((peer) => peer !== options.id);
   }
 
   /** The peers that can be asked now. */

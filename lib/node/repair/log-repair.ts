@@ -7,20 +7,18 @@ import type { CommonDeps } from '../common-deps.ts';
 import { endingOf, type QuarantineGuard } from '../guards/quarantine-guard.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import type { PeerMemory } from '../peers/peer-registry.ts';
-import type { EntryQuestions } from './entry-questions.ts';
+import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
 
 export interface LogRepairDeps extends Pick<
   CommonDeps,
-  'id' | 'core' | 'clock' | 'log' | 'loop' | 'options' | 'registry' | 'wake' | 'failed'
+  'core' | 'clock' | 'log' | 'loop' | 'options' | 'registry' | 'wake' | 'failed'
 > {
   readonly cache: Pick<EntryCache, 'reset'>;
-  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers'>;
+  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
   readonly environment: { readonly memory: PeerMemory };
   readonly quarantine: Pick<QuarantineGuard, 'end' | 'obstacle'>;
 }
 
-/** Asks only where the peer's log ends. */
-const NO_ENTRIES: EntryRange = { first: 1, last: 0 };
 /** A leader may replace the log once there has been no progress for so many election timeouts. */
 const PATIENCE_TIMEOUTS = 2;
 
@@ -67,9 +65,9 @@ export class LogRepair {
     const { core, entryQuestions, failed, loop, options, quarantine, registry, wake } = this.#deps;
     const keeps = this.#hasHope(now);
     if (!core.keepDamagedLog(keeps) || registry.eviction !== null) {
- this.#giveUp();
- return;
-}
+      this.#giveUp();
+      return;
+    }
     quarantine.obstacle = this.#obstacle();
     if (now < this.#dueMs && entryQuestions.peers.every((peer) => this.#asked.has(peer))) return;
     this.#dueMs = now + options.electionTimeoutMs;
@@ -141,16 +139,9 @@ export class LogRepair {
    * node that has an entry which was committed with this node's help may be the one that is silent.
    */
   #furthestEnd(): EntryId | undefined {
-    if (this.#ending!.isExact || this.#others().some((id) => !this.#ends.has(id))) return undefined;
+    if (this.#ending!.isExact || this.#deps.entryQuestions.members.some((id) => !this.#ends.has(id)))
+      return undefined;
     return [...this.#ends.values()].reduce(laterOf, this.#ending!);
-  }
-
-  /** Includes nodes that only the lost entries may name. */
-  #others(): NodeId[] {
-    const { environment, id, registry } = this.#deps;
-    const { members, retired = [] } = registry.config;
-    const met = environment.memory.known.map(([peer]) => peer).filter((peer) => !retired.includes(peer));
-    return [...new Set([...members.map((member) => member.id), ...met])].filter((peer) => peer !== id);
   }
 
   #regain({ recovery, entries, bytes }: MendingProgress): void {
@@ -181,7 +172,9 @@ export class LogRepair {
   #obstacle(): string | null {
     if (this.#deps.core.leader !== 0) return null;
     const wanted = this.#wanted;
-    const silent = this.#others().filter((id) => !(wanted === null ? this.#ends : this.#answered).has(id));
+    const silent = this.#deps.entryQuestions.members.filter(
+      (id) => !(wanted === null ? this.#ends : this.#answered).has(id),
+    );
     const what =
       wanted === null
         ? 'The end of the log is lost'

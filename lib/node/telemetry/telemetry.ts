@@ -145,7 +145,7 @@ export class Telemetry {
     const { id, core } = this.#parts;
     this.#quarantined = core.quarantined;
     const text = core.quarantined
-      ? 'is in quarantine: it neither votes nor serves'
+      ? 'is in quarantine: it neither leads nor serves'
       : 'has left its quarantine';
     this.events.add('node', `node ${id} ${text}`);
   }

@@ -55,7 +55,7 @@ export function describeNode(
   if (metrics.paging !== undefined) describePaging(to, metrics.paging);
   if (metrics.integrity !== undefined) describeIntegrity(to, metrics.integrity);
   if (metrics.backup !== undefined) describeBackup(to, metrics.backup);
-  to.gauge('cordwood_quarantined', '1: neither votes nor serves.', Number(status.quarantine !== null));
+  to.gauge('cordwood_quarantined', '1: neither leads nor serves.', Number(status.quarantine !== null));
   const { wallMs = 0, clusterMs = 0 } = metrics.clockOffsets ?? {};
   to.gauge('cordwood_clock_offset_seconds', 'How far this clock is ahead of most nodes.', wallMs / 1000);
   to.gauge(

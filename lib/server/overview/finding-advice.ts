@@ -35,8 +35,8 @@ const START_VOTERS: StepsOf = () => [
 /** The steps that solve each problem, in their order. docs/monitoring.md has the same in full. */
 const STEPS: Readonly<Record<string, StepsOf>> = {
   QUARANTINED: ({ node }) => [
-    `Wait: node ${node} fetches its data from the leader, and serves again when it has all of it.`,
-    'Make sure that there is a leader.',
+    `Wait: node ${node} fetches what it lacks from the others, and serves again when it has all of it.`,
+    'Make sure that all members are running.',
     `Check the disk of node ${node}.`,
   ],
   STOPPED: ({ node }) => [`Read the log of node ${node}.`, 'Start it again.'],

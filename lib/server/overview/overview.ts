@@ -112,7 +112,7 @@ export interface OverviewNode {
   /** When the first of its certificates expires; null without TLS. */
   readonly certificateUntil: number | null;
   readonly startedAt: number | null;
-  /** Why it neither votes nor serves; null if it does. */
+  /** Why it neither leads nor serves; null if it does. */
   readonly quarantine: string | null;
 }
 

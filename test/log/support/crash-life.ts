@@ -126,6 +126,8 @@ export class CrashLife {
     const restarted = this.state.log.clone();
     restarted.apply(writeOf(0, [], null, { index, term }), []);
     // From the rename on, recovery finishes the installation by itself.
+    // A damaged log that ended before the snapshot is not missed then.
+    if (sick) this.expect({ snapshot: index, log: restarted, sick: false });
     this.expect({ snapshot: index, log: restarted, sick });
     this.snapshots.commit(handle);
     const log = restarted.clone();

@@ -371,6 +371,25 @@ const restart: CrashStory = {
   ],
 };
 
+const repair: CrashStory = {
+  operation: 'repair',
+  lives: [
+    // A flipped bit, and worse damage in an entry that the snapshot covers although it does not cover its segment.
+    ...[1, 3].map((mask) => () => {
+      const life = long();
+      const { first, path } = life.engine.image.segments[2]!;
+      const offset = life.engine.image.segments[2]!.offsetOf(first) + 40;
+      life.takeSnapshot(first, 100);
+      life.close();
+      life.disk.corrupt(path, offset, mask);
+      life.during(() => {
+        life.open();
+      });
+      return life;
+    }),
+  ],
+};
+
 const quarantine: CrashStory = {
   operation: 'quarantine',
   lives: [
@@ -439,5 +458,6 @@ export const logStories: readonly CrashStory[] = [
   taken,
   received,
   restart,
+  repair,
   quarantine,
 ];

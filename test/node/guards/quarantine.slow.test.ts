@@ -9,7 +9,7 @@ import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
 
 function corruptMiddle(disk: MemoryDisk): string {
   const path = disk.files().find((file) => file.endsWith('.log'))!;
-  disk.corrupt(path, 300, 0x10);
+  disk.corrupt(path, 300, 0xff);
   return path;
 }
 

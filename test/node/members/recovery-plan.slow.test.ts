@@ -66,11 +66,11 @@ t.test('a damaged directory provides its undamaged data, but does not count for 
   const file = path.join(log, segment!);
   const bytes = fs.readFileSync(file);
   // Somewhere in the middle of the entries behind the snapshot.
-  bytes[64 + 32 + 48 + 5 * 130]! ^= 1;
+  bytes[64 + 32 + 48 + 5 * 130]! ^= 3;
   fs.writeFileSync(file, bytes);
   const hurt = new SalvagedLog(disk, path.join(dir, 'a'));
   t.ok(hurt.report.problems.length > 0);
-  t.ok(hurt.lastIndex > 10 && hurt.lastIndex < 30, `usable up to ${hurt.lastIndex}`);
+  t.match(hurt, { lastIndex: 30, lost: { length: 1 } });
   const other = surviving(dir, 'b', { nodeId: 2, entries: 1 });
   t.match(planRecovery([hurt, other]), { quorumLeft: false, mayLose: true, lost: [3] });
   t.equal(planRecovery([hurt, other]).ranked[0], hurt, 'what is whole of it goes further all the same');

@@ -143,7 +143,7 @@ t.test('a node in quarantine tells no voter of a removal that may never have bee
   cut = false;
   for (const [i, each] of cluster.disks.entries()) putBack(each, copies[i]!);
   const { path, offset } = placeOf('first marker')!;
-  disk.corrupt(path, offset, 1);
+  disk.corrupt(path, offset, 0xff);
 
   await cluster.boot(witness);
   t.ok(cluster.nodes.get(witness)!.status().quarantine, 'it has lost what it may have acknowledged');

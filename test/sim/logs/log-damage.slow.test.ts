@@ -4,7 +4,14 @@ import t from 'tap';
 import type { RecordReport } from '../../../lib/log/directory/inspect-directory.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
-import { changeBytes, clearSector, entriesOnDisk, flipBit, spoilBody, wipeEntry } from '../support/log-rot.ts';
+import {
+  changeBytes,
+  clearSector,
+  entriesOnDisk,
+  flipBit,
+  spoilBody,
+  wipeEntry,
+} from '../support/log-rot.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 
 const VALUES = 12;
@@ -176,3 +183,14 @@ t.test(
     t.strictSame([cluster.count('snapshots installed'), cluster.count('starts')], [0, 6]);
   },
 );
+
+t.test('nodes that have all lost their vote files go on once all have answered', async (t) => {
+  const cluster = await filled(3);
+  const away = cluster.nodes.find((node) => node !== cluster.leader)!;
+  away.crash(false);
+  await cluster.put(1, false);
+  harm(cluster, (node) => changeBytes(node, 'data/vote', 0, Infinity, () => 0));
+  await start(cluster, [away, cluster.nodes[away.id % 3]!]);
+  t.equal(cluster.simulation.leader, undefined);
+  await t.resolves(healed(cluster));
+});
