@@ -289,7 +289,11 @@ class LogThread {
   #repair(id: number, call: () => object): void {
     this.#scheduler.repair(call, (result) => {
       this.#send({ kind: 'stats', stats: this.#engine.stats });
-      this.#send({ kind: 'answer', id, ...(result instanceof Error ? { error: toPlainError(result) } : { result }) });
+      this.#send({
+        kind: 'answer',
+        id,
+        ...(result instanceof Error ? { error: toPlainError(result) } : { result }),
+      });
     });
   }
 

@@ -33,6 +33,7 @@ export class LogRepair {
   #ending: LogEnding | null;
   #wanted: EntryRange | null = null;
   #isRunning = false;
+  #leader: NodeId = 0;
   #dueMs = 0;
   #progressMs: number;
   /** The peers that have been asked for what is wanted now, and those that have answered. */
@@ -63,6 +64,9 @@ export class LogRepair {
   turn(now: number): void {
     if (this.#ending === null || this.#isRunning) return;
     const { core, entryQuestions, failed, loop, options, quarantine, registry, wake } = this.#deps;
+    // A new leader may have repaired its own log since it was asked.
+    if (core.leader !== this.#leader) this.#askAnew();
+    this.#leader = core.leader;
     const keeps = this.#hasHope(now);
     if (!core.keepDamagedLog(keeps) || registry.eviction !== null) {
       this.#giveUp();
@@ -127,10 +131,14 @@ export class LogRepair {
     } else if (recovery !== null) this.#regain(progress);
     else if (wanted?.first === this.#wanted?.first && wanted?.last === this.#wanted?.last) return false;
     this.#wanted = wanted;
+    this.#askAnew();
+    return true;
+  }
+
+  #askAnew(): void {
     this.#asked.clear();
     this.#answered.clear();
-    this.#progressMs = this.#dueMs = options.runtime.now();
-    return true;
+    this.#progressMs = this.#dueMs = this.#deps.options.runtime.now();
   }
 
   /**

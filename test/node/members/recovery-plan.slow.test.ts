@@ -66,7 +66,7 @@ t.test('a damaged directory provides its undamaged data, but does not count for 
   const file = path.join(log, segment!);
   const bytes = fs.readFileSync(file);
   // Somewhere in the middle of the entries behind the snapshot.
-  bytes[64 + 32 + 48 + 5 * 130]! ^= 3;
+  bytes[bytes.indexOf(Buffer.alloc(50, 15))]! ^= 3;
   fs.writeFileSync(file, bytes);
   const hurt = new SalvagedLog(disk, path.join(dir, 'a'));
   t.ok(hurt.report.problems.length > 0);

@@ -27,7 +27,7 @@ function damage(disk: MemoryDisk, counter = 'likes'): void {
   const placeIn = (file: string): number => Buffer.from(disk.content(file)).indexOf(counter);
   const segments = disk.files().filter((name) => name.startsWith(`${MERGED}log/`) && name.endsWith('.log'));
   const file = segments.sort().find((name) => placeIn(name) >= 0)!;
-  disk.corrupt(file, placeIn(file), 1);
+  disk.corrupt(file, placeIn(file), 0xff);
 }
 
 /** Reads a counter out of the content of a snapshot. */
