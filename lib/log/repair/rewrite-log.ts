@@ -1,3 +1,4 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { EntryId, HardState } from '../../core/types.ts';
 import { attempt } from '../disk/disk-error.ts';
@@ -14,7 +15,9 @@ import { segmentsIn } from '../segments/segment-reader.ts';
 import { bytesOfCopy, type EntryCopy } from './entry-copies.ts';
 
 const UNFINISHED_FILE = 'repair.tmp';
-const BLOCK_BYTES = 256 << 10;
+/** Blocks are small, because damage to one header casts doubt on all entries of its block. */
+const BLOCK_BYTES = 2 << 10;
+const WRITE_BYTES = 256 << 10;
 /** Positions in a segment have 32 bits. */
 const MAX_BYTES = 2 ** 31;
 
@@ -79,21 +82,28 @@ function writeBlocks(
 ): number {
   const builder = new BlockBuilder();
   let [position, sequence] = [SEGMENT_HEADER_BYTES, firstBlock];
-  const flush = (lastIndex: number): void => {
-    position += writeFully(disk, fd, [Buffer.concat(builder.seal(nonce, sequence++, lastIndex))], position);
+  const blocks = new ByteWriter(2 * WRITE_BYTES);
+  const seal = (lastIndex: number): void => {
+    for (const part of builder.seal(nonce, sequence++, lastIndex)) blocks.bytes(part, 0, part.length);
     builder.clear();
+  };
+  const flush = (): void => {
+    position += writeFully(disk, fd, [blocks.buffer.subarray(0, blocks.position)], position);
+    blocks.clear();
     if (position > MAX_BYTES)
       throw new CordwoodError('LOG_DAMAGED', 'the log after the snapshot exceeds 2 GiB');
   };
   builder.addHardState(hardState);
-  flush(prev.index);
+  seal(prev.index);
   for (const entry of entries) {
     const record = Buffer.from(bytesOfCopy(entry));
     if (verifyRecord(record, 0, record.length) !== entry.size)
       throw new CordwoodError('LOG_DAMAGED', `entry ${entry.index} no longer matches its checksum`);
     builder.addRecords({ records: [record] }, () => undefined);
-    if (builder.bytes >= BLOCK_BYTES || entry === entries.at(-1)) flush(entry.index);
+    if (builder.bytes >= BLOCK_BYTES || entry === entries.at(-1)) seal(entry.index);
+    if (blocks.position >= WRITE_BYTES) flush();
   }
-  flush((entries.at(-1) ?? prev).index);
+  seal((entries.at(-1) ?? prev).index);
+  flush();
   return position;
 }

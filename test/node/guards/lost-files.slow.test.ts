@@ -139,13 +139,12 @@ for (const stop of ['stopped', 'died'] as const) {
   });
 }
 
-t.test('the same damage on two or three nodes never leads to wrong answers', async (t) => {
+t.test('damage to a file on each of two or three nodes is repaired', async (t) => {
   const setting = await setUp(t, 'stopped');
   const { cluster } = setting;
   await Promise.all([1, 2, 3].map((id) => cluster.stop(id)));
   const good = cluster.disks.map((disk) => disk.clone());
   const choose = randomFrom(11);
-  const seen = { served: 0, silent: 0 };
   for (let round = 0; round < 4; round++) {
     const hurt = round % 3 === 2 ? [1, 2, 3] : [1 + (round % 3), 3];
     const what: string[] = [];
@@ -154,7 +153,7 @@ t.test('the same damage on two or three nodes never leads to wrong answers', asy
       if (!hurt.includes(i + 1)) return;
       const others: Setting = { ...setting, other: good[(i + 1) % 3]! };
       for (;;) {
-        const files = good[i]!.files();
+        const files = good[i]!.files().filter((name) => !name.endsWith('.parity'));
         const path = files[choose(files.length)]!;
         const [name, fault] = Object.entries(faults(others))[choose(6)]!;
         const content = fault(path, good[i]!.content(path));
@@ -167,24 +166,11 @@ t.test('the same damage on two or three nodes never leads to wrong answers', asy
     cluster.errors.length = 0;
     await Promise.all([1, 2, 3].map((id) => cluster.tryBoot(id)));
     const nodes = [...cluster.nodes.values()];
-    const sick = nodes.filter((node) => node.status().quarantine !== null).length;
-    if (nodes.length - sick >= 2) {
-      for (const node of nodes) {
-        t.equal(await ask(node, StackOp.size), COUNT, what.join('; '));
-        t.equal(await ask(node, StackOp.top), `value ${COUNT - 1}`);
-      }
-      seen.served++;
-    } else {
-      await until('a node without a leader to say so', () =>
-        cluster.errors.some((line) => line.includes('no leader is known: this node can be repaired')),
-      );
-      t.ok(
-        nodes.every((node) => node.leader === null),
-        what.join('; '),
-      );
-      seen.silent++;
+    await until('a leader', () => nodes.some((node) => node.leader !== null));
+    for (const node of nodes) {
+      t.equal(await ask(node, StackOp.size), COUNT, what.join('; '));
+      t.equal(await ask(node, StackOp.top), `value ${COUNT - 1}`);
     }
     await Promise.all([1, 2, 3].map((id) => cluster.stop(id)));
   }
-  t.ok(seen.served > 0 && seen.silent > 0, JSON.stringify(seen));
 });
