@@ -7,9 +7,10 @@ import { Caller } from '../support/caller.ts';
 import { until } from '../../support/until.ts';
 import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
 
-function corruptMiddle(disk: MemoryDisk): string {
-  const path = disk.files().find((file) => file.endsWith('.log'))!;
-  disk.corrupt(path, 300, 0xff);
+function corruptMiddle(disk: MemoryDisk, value = 'value 10'): string {
+  const placeIn = (file: string): number => Buffer.from(disk.content(file)).indexOf(value);
+  const path = disk.files().find((file) => file.endsWith('.log') && placeIn(file) >= 0)!;
+  disk.corrupt(path, placeIn(path), 0xff);
   return path;
 }
 
@@ -80,7 +81,7 @@ t.test('a node is repaired through a snapshot, and again from the start after a 
   t.strictSame(await new Caller(node).query(StackOp.size, 's'), { status: Status.ok, value: 210 });
 });
 
-t.test('votes of a node in quarantine elect nobody', async (t) => {
+t.test('a node in quarantine elects nobody who lacks what it has lost', async (t) => {
   const cluster = await MemoryCluster.start(t, 3);
   await cluster.push(0, 20);
   const leader = await cluster.leader();
@@ -90,17 +91,17 @@ t.test('votes of a node in quarantine elect nobody', async (t) => {
   await cluster.stop(victim);
   await cluster.stop(leader.id);
   // The victim alone has what was acknowledged, besides the leader that is gone.
-  corruptMiddle(cluster.disks[victim - 1]!);
+  corruptMiddle(cluster.disks[victim - 1]!, 'value 40');
   const sick = await cluster.boot(victim);
   const old = await cluster.boot(behind);
   t.not(sick.status().quarantine, null);
   await until('a node without a leader to say so', () =>
-    cluster.errors.some((line) => line.includes('no leader is known: this node can be repaired')),
+    cluster.errors.some((line) => line.includes('no leader is known, and this node has not been repaired')),
   );
   t.equal(
     old.leader,
     null,
-    'two of three nodes, and no leader: one of them does not know what it has forgotten',
+    'two of three nodes, and no leader: one of them is behind, and the other cannot read what it has acknowledged',
   );
   await cluster.boot(leader.id);
   const next = await cluster.leader();

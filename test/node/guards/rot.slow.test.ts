@@ -76,12 +76,12 @@ for (const stop of ['clean', 'killed'] as const) {
     for (const place of places(good, 6, choose)) {
       putBack(disk, good);
       disk.corrupt(place.path, place.offset, 1 << choose(8));
+      const errors = cluster.errors.length;
       const node = await cluster.tryBoot(victim);
       if (node === null) {
         seen.refused++;
         continue;
       }
-      const errors = cluster.errors.length;
       const sick = node.status().quarantine !== null;
       await until('the node to serve', () => node.leader !== null && node.status().quarantine === null);
       await readsAll(node, COUNT);
@@ -109,7 +109,7 @@ t.test('a leader stops if it cannot read entries that its followers need', async
   await cluster.stop(id);
   const node = await cluster.boot(id);
   const { path, offset } = placeOf(disk, 'in doubt 4')!;
-  disk.corrupt(path, offset, 1);
+  disk.corrupt(path, offset, 0xff);
   await cluster.boot(other);
   await node.closed;
   t.match(node.failure, { code: 'LOG_DAMAGED', message: /no longer matches its checksum/ });
@@ -122,7 +122,7 @@ t.test('a leader stops if it cannot read entries that its followers need', async
   await readsAll(again, COUNT);
 });
 
-t.test('changed bits on two or three nodes never lead to wrong answers', async (t) => {
+t.test('changed bits on two or three nodes are repaired', async (t) => {
   const cluster = await filled(t);
   const leader = await cluster.leader();
   await until('followers that have everything', () =>
@@ -131,7 +131,6 @@ t.test('changed bits on two or three nodes never lead to wrong answers', async (
   await Promise.all([1, 2, 3].map((id) => cluster.stop(id)));
   const good = cluster.disks.map((disk) => disk.clone());
   const choose = chooser(3);
-  const seen = { served: 0, silent: 0 };
   for (let round = 0; round < 4; round++) {
     const damaged = round % 2 === 0 ? [1, 2] : [1, 2, 3];
     cluster.disks.forEach((disk, i) => {
@@ -144,25 +143,13 @@ t.test('changed bits on two or three nodes never lead to wrong answers', async (
     cluster.errors.length = 0;
     await Promise.all([1, 2, 3].map((id) => cluster.tryBoot(id)));
     const nodes = [...cluster.nodes.values()];
-    const sick = nodes.filter((n) => n.status().quarantine !== null).length;
-    // Two that are whole are enough for everyone; otherwise there is deadConnections, and a line that says so.
-    if (nodes.length - sick >= 2) {
-      await until('all nodes to serve', () =>
-        nodes.every((n) => n.leader !== null && n.status().quarantine === null),
-      );
-      for (const node of nodes) await readsAll(node, COUNT);
-      seen.served++;
-    } else {
-      if (sick > 0)
-        await until('a node without a leader to say so', () =>
-          cluster.errors.some((line) => line.includes('no leader is known: this node can be repaired')),
-        );
-      t.ok(nodes.every((n) => n.leader === null));
-      seen.silent++;
-    }
+    await until('all nodes to serve', () =>
+      nodes.every((n) => n.leader !== null && n.status().quarantine === null),
+    );
+    t.equal(nodes.length, 3);
+    for (const node of nodes) await readsAll(node, COUNT);
     await Promise.all([1, 2, 3].map((id) => cluster.stop(id)));
   }
-  t.ok(seen.served > 0 && seen.silent > 0, JSON.stringify(seen));
 });
 
 t.test('a single node starts although log entries that its snapshot covers are damaged', async (t) => {
