@@ -22,6 +22,7 @@ async function forgetful(nodes: number, voters: number[], learners: number[]): P
   const one = simulation.node(1)!;
   one.crash(false);
   one.storage.disk.corrupt('data/peers', 3, 1);
+  one.storage.disk.unlink('data/peers.parity');
   one.storage.tainted = true;
   one.storage.damages++;
   // A leader would end its quarantine before the test has looked.

@@ -257,7 +257,7 @@ t.test('a volume with a damaged file, and a copy of it that was made while it wa
   t.equal(await count((await replicas.startMany(3, () => ({ dataDir })))[0]!), 1);
   await replicas.stopAll();
   cpSync(dataDir, copyDir, { recursive: true });
-  writeFileSync(path.join(dataDir, '1', 'identity'), 'damaged');
+  for (const name of ['identity', 'identity.parity']) writeFileSync(path.join(dataDir, '1', name), 'damaged');
   const original = await replicas.startMany(3, () => ({ dataDir }));
   await replicas.become([2, 3, 4], [1]);
   t.ok(existsSync(path.join(dataDir, '1', 'log')), 'the damaged directory is left as it is');
