@@ -60,9 +60,10 @@ function print({ address, answer, problem }: Reloaded): void {
   const where = oneLine(address);
   if (answer === null) printLine(`${where} has not read its files: ${oneLine(problem)}`);
   else if (answer.files.length === 0) printLine(`${where} has no certificates and no --auth file`);
-  for (const { files, changed, fault } of answer?.files ?? []) {
+  for (const { files, changed, fault, warnings = [] } of answer?.files ?? []) {
     const result = changed ? 'the new ones are in use' : 'unchanged, the files are in use';
     const text = fault === null ? result : `the old ones stay in use: ${oneLine(withOwnCommand(fault))}`;
     printLine(`${where} ${NAMES[files]}: ${text}`);
+    for (const warning of warnings) process.stderr.write(`warning: ${where}: ${oneLine(warning)}\n`);
   }
 }

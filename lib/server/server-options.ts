@@ -110,4 +110,6 @@ export interface ReloadOutcome {
   readonly changed: boolean;
   /** Why the files on the disk are not in use, with the remedy; null if they are. */
   readonly fault: string | null;
+  /** What in the `--auth` file allows more or less than it seems to. Absent if there is nothing. */
+  readonly warnings?: readonly string[];
 }

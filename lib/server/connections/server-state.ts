@@ -151,6 +151,12 @@ export class ServerState {
       this.access?.reload(),
     ]);
     // Kinds that are not in use are left out.
-    return outcomes.flatMap((outcome, i) => (outcome ? [{ files: kinds[i]!, ...outcome }] : []));
+    return outcomes.flatMap((outcome, i) => {
+      const files = kinds[i]!;
+      const isInUse = files === 'identities' && outcome?.fault === null;
+      const mistakes = isInUse ? this.scopes.findings.filter(({ code }) => code === 'AUTH_FILE') : [];
+      const warnings = mistakes.map(({ message }) => message);
+      return outcome ? [{ files, ...outcome, ...(warnings.length > 0 && { warnings }) }] : [];
+    });
   }
 }
