@@ -38,7 +38,7 @@ export function register(program: Command): void {
     )
     .option(
       '--auth <file>',
-      'put the line into this file; a new file is strict, and lets clients without a token do everything',
+      'put the line into this file; in a new file, clients without a token may do everything',
     )
     .option('--namespace <name>', 'confine the client to this namespace (default: none, or as in the file)')
     .option(
@@ -47,6 +47,10 @@ export function register(program: Command): void {
       (role, before: readonly string[] | undefined) => [...(before ?? []), role],
     )
     .option('--no-namespace-drop', 'let the client use every namespace, but drop none')
+    .option(
+      '--strict',
+      'also make the --auth file refuse slips that leave or lift a namespace (needs nodes from 0.3.0)',
+    )
     .option('--json', 'print both as one JSON object on stdout')
     .action(printNewToken);
   token
@@ -83,6 +87,7 @@ interface TokenOptions {
   readonly namespace?: string;
   readonly role?: readonly string[];
   readonly namespaceDrop?: boolean;
+  readonly strict?: boolean;
   readonly auth?: string;
   readonly json?: boolean;
 }
@@ -107,6 +112,8 @@ interface UserEntry {
  * the file.
  */
 function printNewToken(name: string, options: TokenOptions): void {
+  if (options.strict === true && options.auth === undefined)
+    throw new UsageError('--strict is a setting of the whole file: name that with --auth');
   const only = options.role?.map(grantOf);
   const rights = options.rights === undefined ? undefined : rightsOf(options.rights);
   const { token, digest } = asUsage(() => newToken(name));
@@ -120,7 +127,8 @@ function printNewToken(name: string, options: TokenOptions): void {
     process.stderr.write(
       `warning: --rights lacks ${lacking.join(' and ')}, which the roles of ${name} need; leave --rights out\n`,
     );
-  if (options.auth !== undefined) addToken(options.auth, name, digest, rights, confined);
+  if (options.auth !== undefined)
+    addToken(options.auth, name, digest, rights, confined, options.strict === true);
   if (options.json === true) {
     printLine(JSON.stringify({ name, token, entry }));
     return;
@@ -168,10 +176,11 @@ function addToken(
   digest: string,
   rights: readonly Right[] | undefined,
   confined: Pick<UserEntry, 'namespace' | 'only' | 'mayDropNamespaces'>,
+  isStrict: boolean,
 ): void {
   const isNew = !existsSync(path);
   // In a new file, clients without a login may do everything, so that a node that gets it still serves all its clients.
-  const file: AuthFile = isNew ? { strict: true, users: {}, anonymous: { rights: Rights } } : read(path);
+  const file: AuthFile = isNew ? { users: {}, anonymous: { rights: Rights } } : read(path);
   const users = (file.users ??= {});
   const old = Object.hasOwn(users, name) ? users[name] : undefined;
   const tokens = old?.tokens ?? [];
@@ -190,6 +199,7 @@ function addToken(
     rights: rights ?? old?.rights ?? rightsOfRoles(confined.only),
     ...confined,
   };
+  if (isStrict) file.strict = true;
   write(path, file, isNew);
   const before = old?.namespace ?? DEFAULT_NAMESPACE;
   if (tokens.length > 0 && (confined.namespace ?? before) !== before)

@@ -133,6 +133,9 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
   const only = [{ role: 'worker', prefix: 'mail/' }, { role: 'cache', name: 'users' }, { role: 'cron' }];
   t.hasStrict(entry('mailer'), { rights: ['read', 'write'], only });
   await token('new', 'careful', '--rights', 'write', '--no-namespace-drop');
+  t.notMatch(readFileSync(auth, 'utf8'), 'strict', 'nodes of 0.2.0 could not read that');
+  await token('new', 'other', '--strict');
+  t.match(await run('token', 'new', 'other', '--strict'), { code: 2, out: '' });
   t.hasStrict(entry('careful'), { mayDropNamespaces: false });
   for (const role of ['worker:', 'worker:*', 'wroker', 'worker:mail,producer:sms'])
     t.match(await token('new', 'x', '--role', role), { code: 2 });
@@ -141,13 +144,13 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
   t.match(
     await token('namespace', 'mailer'),
     { code: 2, err: /no namespace was given/ },
-    'a new file is strict',
+    'the file is strict',
   );
   t.hasStrict(entry('mailer'), { namespace: 'shop' });
   t.match(await token('new', 'idle', '--role', 'worker:a,b', '--rights', 'read'), {
     err: /the one name "a,b"[^]*--rights lacks write/,
   });
-  writeFileSync(auth, readFileSync(auth, 'utf8').replace('"strict": true,', ''));
+  writeFileSync(auth, readFileSync(auth, 'utf8').replace('"strict": true', '"strict": false'));
   t.match(await token('namespace', 'mailer'), {
     code: 0,
     err: /no namespace was given, so mailer is no longer confined to shop/,
