@@ -52,7 +52,10 @@ function registerRestore(program: Command): void {
     )
     .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
     .option('--to <time>', 'a time with its zone, or the index of an entry (default: the latest state)')
-    .option('--accept-gaps', 'begin with the newest base, also if it lacks data that an older one has');
+    .option(
+      '--accept-gaps',
+      'begin with the newest base, also if it lacks data that an older one has; take older CRDTs for missing ones',
+    );
   newClusterOptions(sourceOptions(command), 'backup');
   const before = command.options.length;
   command.option(
@@ -65,6 +68,10 @@ function registerRestore(program: Command): void {
   const parts = command.options.slice(before);
   command
     .option('--as <name>', 'give it this name')
+    .option(
+      '--machine <file>',
+      'a module whose default export makes your own machine, if the backup cannot be read without',
+    )
     .option(
       '--merge',
       'if the cluster has data under that name, add to it; keys that a map has stay as they are',

@@ -15,6 +15,7 @@ import { clientPorts, peerList } from '../../lib/command-line/addresses.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { ownCommand } from '../../lib/command-line/own-command.ts';
 import { printLine } from '../../lib/command-line/print.ts';
+import { ownPartsIn } from './past-machine.ts';
 import type { ProgressDisk } from './progress-disk.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */
@@ -108,6 +109,8 @@ export interface ClusterSource {
   readonly facts?: object;
   /** Name of the state machine; undefined if it was not recorded. */
   readonly machine: string | undefined;
+  /** Whether it is known to have a user's code, whatever its name. */
+  readonly isOwn?: boolean | undefined;
   /** Features that the data depends on. */
   readonly features: readonly string[] | undefined;
   /** The disk that `write` uses, and about how much it counts for one directory. */
@@ -138,7 +141,7 @@ async function writeLocked(
 export async function writeCluster(
   cluster: NewCluster,
   options: NewClusterOptions,
-  { origin, parent, facts, machine, features, disk, bytes, write }: ClusterSource,
+  { origin, parent, facts, machine, isOwn, features, disk, bytes, write }: ClusterSource,
 ): Promise<void> {
   const { clusterId, members, places } = cluster;
   const written: { id: number; directory: string; incarnation: string }[] = [];
@@ -168,7 +171,7 @@ export async function writeCluster(
     printLine(`node ${id}: ${oneLine(directory)}`);
     // The `start` command runs stacks, and refuses the data of any other state machine.
     const start =
-      machine === undefined || machine === 'stack'
+      (machine ?? 'stack') === 'stack' && isOwn !== true && ownPartsIn(features ?? []).length === 0
         ? `${ownCommand()} ${oneLine(shellCommand('start', '--id', id, '--cluster', list, '--port', ports[id - 1]!, '--data', directory))}`
         : `start your program with id ${id}, cluster ${list} and this dataDir`;
     printLine(`  ${start}`);

@@ -8,7 +8,8 @@ import { MANY_FILES_LEVEL } from '../../lib/machine/engine-levels.ts';
 import { covers, engineLevelIn } from '../../lib/machine/features.ts';
 import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { knownFeatures, PAGE_WAIT_MS } from './past-state.ts';
+import { knownFeatures } from './past-machine.ts';
+import { PAGE_WAIT_MS } from './past-state.ts';
 
 /** A node loads less than this in a moment, and may never need page files for it. */
 const MIN_BYTES = 64 << 20;

@@ -3,11 +3,10 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { recordsIn } from '../../lib/backup/log-pieces.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
-import { UsageError } from '../../lib/command-line/exit-codes.ts';
-import type { LogSlice } from '../../lib/log/log-store.ts';
+import type { AnsweredSlice } from '../../lib/log/directory/new-directory.ts';
 import { PageThread } from '../../lib/log/thread/page-thread.ts';
 import { WORK } from '../../lib/machine/abilities.ts';
-import { CLUSTER_FEATURES, covers, isOfEngine, supportedFeatures } from '../../lib/machine/features.ts';
+import { covers, isOfEngine } from '../../lib/machine/features.ts';
 import { endsOf } from '../../lib/machine/router.ts';
 import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
 import { askMachine, type StateMachine } from '../../lib/machine/state-machine.ts';
@@ -16,6 +15,7 @@ import type { CopySource } from '../../lib/operations/data-copy.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, namespacePrefix } from '../../protocol/namespaces.ts';
+import { AnswerComparison, GIVE_MACHINE, knownFeatures, ownPartsIn, withStandIns } from './past-machine.ts';
 import { StepProgress } from './progress-disk.ts';
 
 /** Data beyond this goes to page files in a temporary directory. */
@@ -24,22 +24,38 @@ export const PAGE_WAIT_MS = 60_000;
 
 export interface PastContent {
   readonly machine: string;
+  /** Those of `content`. */
+  readonly features: readonly string[];
+  /** See `AboutBase.hasAnswers`. */
+  readonly hasAnswers: boolean;
   readonly bytes: number;
   content(): AsyncIterable<Uint8Array>;
-  entries(): AsyncIterable<LogSlice> | Iterable<LogSlice>;
+  entries(): AsyncIterable<AnsweredSlice> | Iterable<AnsweredSlice>;
 }
 
 /** The state in a backup, computed in this process. It has no node, so its time stands still and no timer fires. */
 export class PastState {
-  readonly #state = new ReplicatedState(builtInMachine());
+  #state!: ReplicatedState;
   readonly #directory = mkdtempSync(path.join(tmpdir(), 'cordwood-restore-'));
   readonly #pages = new PageThread(this.#directory, PAGE_WAIT_MS);
   /** The copy of the data must not outlast a command that is interrupted. */
   readonly remove = (): void => rmSync(this.#directory, { recursive: true, force: true });
 
-  async load(backup: PastContent): Promise<void> {
-    const state = this.#state;
-    if (backup.machine !== state.machine.name) throw ownMachine(`the machine "${backup.machine}"`);
+  /** `given`: the user's machine. Without it, the parts of a user are left out. */
+  async load(backup: PastContent, given?: StateMachine): Promise<void> {
+    const own = ownPartsIn(backup.features);
+    const hasStandIns = given === undefined && (own.length > 0 || backup.hasAnswers);
+    // Even a stand-in that is never active makes the state compute digests.
+    const machine = given ?? (hasStandIns ? withStandIns([...own, 'stand-in']) : builtInMachine());
+    const state = (this.#state = new ReplicatedState(machine));
+    const advice = given === undefined ? GIVE_MACHINE : 'Give --machine the code of the restored time';
+    const unfit = (fault: string): CordwoodError =>
+      new CordwoodError('INCOMPATIBLE_VERSION', `${fault}. Nothing was changed. ${advice}`);
+    if (backup.machine !== state.machine.name)
+      throw unfit(`the backup is of the machine "${backup.machine}"`);
+    const { effects } = state;
+    const comparison = new AnswerComparison(hasStandIns);
+    if (effects !== null) state.observe(comparison);
     state.startPaging(this.#pages, CACHE_BYTES);
     const progress = new StepProgress('reading the backup', backup.bytes);
     async function* counted(): AsyncGenerator<Uint8Array> {
@@ -49,20 +65,32 @@ export class PastState {
       }
     }
     try {
-      await state.restore(counted());
-      for await (const { bytes } of backup.entries()) {
+      await state.restore(counted()).catch((error: unknown) => {
+        if (!CordwoodError.is(error) || error.code !== 'INCOMPATIBLE_VERSION') throw error;
+        throw unfit(error.message.replace(/\.$/, ''));
+      });
+      for await (const { bytes, answers = [] } of backup.entries()) {
+        const records = new Map(answers.map((record) => [record.index, record]));
         progress.add(bytes.length);
         for (const at of recordsIn(bytes)) {
           if (state.pager.isBehind) await state.pager.caughtUp();
           applyRecord(state, state.appliedIndex + 1, bytes, at, []);
+          const digests = effects?.digests.buffer.subarray(0, effects.digests.position);
+          if (digests === undefined || comparison.agrees(digests, records.get(state.appliedIndex))) continue;
+          const how = hasStandIns ? "without the cluster's own parts" : 'with this machine';
+          throw unfit(`${how}, entry ${state.appliedIndex} may not do what it did in the cluster`);
         }
       }
     } finally {
       progress.end();
     }
     const known = knownFeatures(state.machine);
-    const unknown = state.features.find((feature) => !covers(known, feature));
-    if (unknown !== undefined) throw ownMachine(`"${unknown}"`);
+    const leftOut = hasStandIns ? ownPartsIn(state.features) : [];
+    const unknown = state.features.find(
+      (feature) => !covers(known, feature) && !leftOut.includes(feature.split('.')[0]!),
+    );
+    if (unknown !== undefined)
+      throw unfit(`the backup needs "${unknown}", which is a user's or of a later version`);
     // Older data is read with today's operations.
     for (const feature of known) if (!isOfEngine(feature)) state.machine.activate?.(feature);
   }
@@ -94,14 +122,4 @@ export class PastState {
   async close(): Promise<void> {
     await this.#pages.close().finally(this.remove);
   }
-}
-
-export function knownFeatures(machine: StateMachine): string[] {
-  return [...supportedFeatures(machine), ...CLUSTER_FEATURES];
-}
-
-function ownMachine(what: string): UsageError {
-  return new UsageError(
-    `the backup needs ${what}, which this command does not have: restore a whole cluster, and start your program on it`,
-  );
 }

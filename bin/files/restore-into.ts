@@ -35,11 +35,13 @@ import {
 } from './backup-source.ts';
 import { CopyProgress, type Origin } from './copy-progress.ts';
 import { CopySender, type Item, WINDOW } from './copy-sender.ts';
+import { importMachine } from './past-machine.ts';
 import { type PastContent, PastState } from './past-state.ts';
 import { ProgressDisk, StepProgress } from './progress-disk.ts';
 
 export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
   readonly as?: string;
+  readonly machine?: string;
   readonly replace?: boolean;
   readonly merge?: boolean;
   readonly paused?: boolean;
@@ -81,12 +83,15 @@ async function restorePart(
 ): Promise<void> {
   const to = kind === undefined ? (options.as ?? from) : from;
   if (!isNamespace(to)) throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
+  const machine = options.machine === undefined ? undefined : await importMachine(options.machine);
   // Connected first, so that a wrong address is not found out after an hour of reading.
   await whileConnected({ ...options, namespace: to }, async (client) => {
     const past = new PastState();
     const forget = removeOnSignal(past.remove);
     try {
-      const origin = await withContent(given, options, { from, client }, (content) => past.load(content));
+      const origin = await withContent(given, options, { from, client }, (content) =>
+        past.load(content, machine),
+      );
       const source = past.source(from, Date.now());
       const lost: string[] = [];
       const items = await itemsOf(source, kind, options, (what) => lost.push(what));
@@ -130,7 +135,11 @@ async function withContent(
 ): Promise<Read> {
   if (isContinuous(given)) {
     const repository = openRepository(given, options);
-    const target = { ...targetOf(options), cluster: clusterTagOf(client.clusterId ?? '') };
+    const target = {
+      ...targetOf(options),
+      cluster: clusterTagOf(client.clusterId ?? ''),
+      skipsJournal: true,
+    };
     const point = await findRestorePoint(repository, target);
     // A warning would come too late: this changes the cluster.
     if (point.passedOver.length > 0)
@@ -145,6 +154,8 @@ async function withContent(
     const { base, bytes } = point;
     await use({
       machine: base.about.machine,
+      features: base.about.meta.config.features ?? [],
+      hasAnswers: base.about.hasAnswers === true,
       bytes,
       content: () => base.content(),
       entries: () => point.entries(),
@@ -168,6 +179,8 @@ async function withContent(
     const { clusterId } = origin;
     await use({
       machine: origin.machine,
+      features: meta.config.features ?? [],
+      hasAnswers: false,
       bytes,
       content: () => Readable.from(backup.content()),
       entries: () => [],

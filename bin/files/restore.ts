@@ -114,6 +114,7 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
     origin: describePoint(point),
     parent: clusterId,
     machine,
+    isOwn: base.about.hasAnswers,
     features: firstConfig(cluster, meta.config).features,
     facts: { history: history.name, index: end.index, timeMs: end.timeMs },
     disk,

@@ -12,8 +12,10 @@ export interface Target {
   readonly history?: string | undefined;
   /** The `clusterTagOf` a cluster that is known to be running. For a time, its own histories go first. */
   readonly cluster?: string | undefined;
-  /** Begin with the newest base, also if it has gaps that an older one has not. */
+  /** Begin with the newest base, also if it has gaps that an older one has not; and take an older journal for a missing one. */
   readonly acceptsGaps?: boolean | undefined;
+  /** The caller reads no journal, so it may be missing. */
+  readonly skipsJournal?: boolean | undefined;
 }
 
 /** A history with at least one base, and how far it reaches. */

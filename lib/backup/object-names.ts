@@ -37,6 +37,8 @@ export interface Piece extends Mark, Writer {
   readonly refusals?: number;
   /** Of the digests of what a user's machine did with them. Default: 0. */
   readonly answerBytes?: number;
+  /** The `takenMs` of the latest copy of the journal that was complete when it was cut. Default: 0, for none. */
+  readonly journalMs?: number;
 }
 
 /** The state after the marked entry, as it was at `takenMs` on the cluster's clock. */
@@ -58,6 +60,8 @@ export function fullestOf(bases: readonly Base[]): Base[] {
 /** A copy of the data that is not in the log. */
 export interface JournalCopy extends Writer {
   readonly takenMs: number;
+  /** The `takenMs` of the copy before it. Default: 0, for the first and for that of a base. */
+  readonly beforeMs?: number;
 }
 
 /** A folder with bases of one log, and the entries after them without a gap. */
@@ -213,7 +217,7 @@ export const Pieces: ObjectKind<Piece> = new ObjectKind<Piece>(
   'log',
   [...MARK, 'first', 'crcBefore', 'bytes', ...WRITER],
   [8, 12],
-  ['refusals', 'answerBytes'],
+  ['refusals', 'answerBytes', 'journalMs'],
 );
 export const Bases: ObjectKind<Base> = new ObjectKind<Base>(
   'bases',
@@ -225,6 +229,7 @@ export const Journals: ObjectKind<JournalCopy> = new ObjectKind<JournalCopy>(
   'journals',
   ['takenMs', ...WRITER],
   [9],
+  ['beforeMs'],
 );
 
 /** A part of a base (`kind` 1) or of a journal (2) that is too large for one object. */

@@ -3,6 +3,7 @@ import type { AnsweredSlice } from '../log/directory/new-directory.ts';
 import { withRefusals } from '../machine/sessions/state-snapshot.ts';
 import { chooseHistory, type Extent, listExtents, type Target, timeText } from './choose-history.ts';
 import { type AboutBase, type Image, readBase, readJournal } from './images.ts';
+import { missingCopies } from './journal-chain.ts';
 import { type Chain, chainsOf, PieceReader } from './log-pieces.ts';
 import {
   type Base,
@@ -64,7 +65,10 @@ export async function findRestorePoint(repository: Repository, target: Target): 
   // An entry's state lasts until the next entry, and CRDTs change meanwhile.
   const untilMs =
     target.timeMs ?? (target.index === undefined ? Infinity : await lastMomentOf(reader, chain, end));
-  const copy = await latestJournal(repository, history, route, image.about.hasJournal, untilMs);
+  const copy =
+    target.skipsJournal === true
+      ? null
+      : await latestJournal(repository, chosen, route, image.about.hasJournal, untilMs, target);
   const used = chain.filter(({ first, index }) => index > base.index && first <= end.index);
   /** Retention goes on while a restore reads, and what it has deleted is no damage. */
   async function* unlessExpired<Item>(items: AsyncIterable<Item>): AsyncGenerator<Item, void, undefined> {
@@ -223,20 +227,40 @@ async function lastMomentOf(reader: PieceReader, chain: Chain, { index, timeMs }
 /** Only the writers of the route count: a copy of the cluster has other data. */
 async function latestJournal(
   repository: Repository,
-  history: History,
+  extent: Extent,
   { base, chain }: Route,
   hasJournal: boolean,
   untilMs: number,
+  { acceptsGaps = false }: Target,
 ): Promise<JournalCopy | null> {
   const writers = new Set([base.writer, ...chain.map(({ writer }) => writer)]);
   let latest: JournalCopy | null = hasJournal
     ? { takenMs: base.takenMs, claim: base.claim, writer: base.writer }
     : null;
-  for await (const copy of Journals.list(repository, history, base.takenMs)) {
-    if (copy.takenMs > untilMs) break;
-    if (writers.has(copy.writer) && copy.claim >= (latest?.claim ?? 0)) latest = copy;
+  const copies: JournalCopy[] = [];
+  /** The first copy after `untilMs` that names the one before it. */
+  let nextMs = Infinity;
+  for await (const copy of Journals.list(repository, extent.history, base.takenMs)) {
+    copies.push(copy);
+    if (!writers.has(copy.writer)) continue;
+    if (copy.takenMs <= untilMs && copy.claim >= (latest?.claim ?? 0)) latest = copy;
+    if (copy.takenMs <= untilMs || copy.beforeMs === undefined) continue;
+    nextMs = copy.takenMs;
+    break;
   }
-  return latest;
+  const named = [
+    ...copies.filter(({ writer }) => writers.has(writer)).map(({ beforeMs = 0 }) => beforeMs),
+    ...chain.map(({ journalMs = 0 }) => journalMs),
+  ].filter((takenMs) => takenMs > (latest?.takenMs ?? base.takenMs) && takenMs < nextMs);
+  // One that is missing right after `untilMs` counts, too: only it could have said whether another came before.
+  const [missingMs] = acceptsGaps ? [] : await missingCopies(repository, extent, copies, named);
+  if (missingMs === undefined) return latest;
+  const instead = latest === null ? 'without CRDTs' : `with those of ${timeText(latest.takenMs)}`;
+  throw new CordwoodError(
+    'BACKUP_DAMAGED',
+    `the object with the CRDTs of ${timeText(missingMs)} is missing from the history ${extent.history.name}. ` +
+      `cordwood restore --accept-gaps restores that time ${instead}`,
+  );
 }
 
 function severalBranches({ name }: History, branches: readonly Chain[]): CordwoodError {

@@ -17,7 +17,7 @@ import { drain, pipelined, type Repository } from './repository.ts';
 /** An upload that has no manifest this long before a newer base was taken has been given up. */
 const ABANDONED_MS = 3_600_000;
 /** Of the copies of the journal that have parts, and are older than this, one for each hour stays. */
-const THINNED_MS = 6 * 3_600_000;
+export const THINNED_MS: number = 6 * 3_600_000;
 const HOUR_MS = 3_600_000;
 const DELETIONS = 8;
 
@@ -106,7 +106,6 @@ async function* thinned(
 ): AsyncGenerator<string> {
   const keyOfCopy = (copy: JournalCopy): string => keyOf(partsOfJournal(copy));
   const partsIn = (copy: JournalCopy): number => large.get(keyOfCopy(copy)) ?? 0;
-  const hourOf = ({ takenMs }: JournalCopy): number => Math.floor(takenMs / HOUR_MS);
   const ofBases = new Set(bases.map(keyOfCopy));
   const orphans = new Set(large.keys());
   let before: JournalCopy | null = null;
@@ -122,6 +121,10 @@ async function* thinned(
   if (orphans.size === 0) return;
   for await (const part of Parts.list(repository, history))
     if (orphans.has(keyOf(part))) yield Parts.nameOf(history, part);
+}
+
+export function hourOf({ takenMs }: Pick<JournalCopy, 'takenMs'>): number {
+  return Math.floor(takenMs / HOUR_MS);
 }
 
 function keyOf({ takenMs, writer, kind }: PartsId): string {

@@ -2,8 +2,9 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import type { Index } from '../core/types.ts';
 import { describeState } from '../machine/sessions/state-snapshot.ts';
 import { counted } from '../util/text.ts';
-import type { Extent } from './choose-history.ts';
+import { type Extent, timeText } from './choose-history.ts';
 import { readBase, readJournal } from './images.ts';
+import { missingCopies } from './journal-chain.ts';
 import { downloadsLike, PieceReader } from './log-pieces.ts';
 import {
   type Base,
@@ -87,7 +88,7 @@ export class Problems {
 /** Finds out what can be restored from a history. */
 export async function surveyHistory(
   repository: Repository,
-  { history, bases: listed }: Extent,
+  { history, bases: listed, seenMs }: Extent,
   problems: Problems,
   { onVerified, onPiece }: SurveyEvents,
 ): Promise<Range[]> {
@@ -108,9 +109,11 @@ export async function surveyHistory(
 
   const reader = new PieceReader(repository, history);
   const runs: Run[] = [];
+  const namedCopies = new Set<number>();
   let lastIndex = listed.at(-1)!.index;
   const verifyPiece = async (piece: Piece): Promise<Piece | null> => {
     lastIndex = Math.max(lastIndex, piece.index);
+    namedCopies.add(piece.journalMs ?? 0);
     if (onVerified === null) return piece;
     const records = await problems.of(piece, reader.read(piece));
     onVerified(records?.length ?? 0);
@@ -131,9 +134,14 @@ export async function surveyHistory(
       async () =>
         (await Journals.list(repository, history, copy.takenMs).next()).value?.takenMs !== copy.takenMs,
     );
-  if (onVerified !== null) await drain(pipelined(Journals.list(repository, history), () => 4, verifyJournal));
+  const copies = await Journals.all(repository, history);
+  if (onVerified !== null) await drain(pipelined(copies, () => 4, verifyJournal));
 
   const [oldest] = await Bases.all(repository, history);
+  for (const { beforeMs = 0 } of copies) namedCopies.add(beforeMs);
+  const needed = [...namedCopies].filter((takenMs) => takenMs > (oldest?.takenMs ?? Infinity));
+  for (const takenMs of await missingCopies(repository, { history, seenMs }, copies, needed))
+    problems.add(`the object with the CRDTs of ${timeText(takenMs)} is missing`);
   const isLeft = ({ index }: Base): boolean => index >= (oldest?.index ?? 0);
   const ranges = rangesOf(whole.filter(isLeft), runs);
   for (const [i, range] of ranges.entries()) {

@@ -153,9 +153,7 @@ export class HistoryWriter {
     const why =
       base === undefined
         ? 'the store has none'
-        : (await this.#isReported(this.#repository, base))
-          ? REPORTED
-          : await checkRestorable(this.#repository, this.history, base, this.head!.index);
+        : await this.#inspect(this.#repository, base, this.head!.index);
     if (typeof why !== 'string') {
       if (why > 0 && this.#leader.node.state.effects !== null) await this.#tryLastBase(base!);
       return;
@@ -182,6 +180,13 @@ export class HistoryWriter {
     } finally {
       over.abort();
     }
+  }
+
+  /** See `checkRestorable`. */
+  async #inspect(repository: Repository, base: Base, lastIndex: Index): Promise<number | string> {
+    if (await this.#isReported(repository, base)) return REPORTED;
+    if (await this.#images.lacksCopy(repository, base)) return 'the last copy of the CRDTs is missing';
+    return checkRestorable(repository, this.history, base, lastIndex);
   }
 
   /** Uploads succeed in a folder or a bucket that somebody has emptied, and are of no use there. */
@@ -265,7 +270,14 @@ export class HistoryWriter {
       if (refused === null) return null;
       const answers = leader.node.answerRecorder?.between(first, mark.index) ?? [];
       const { content, sizes } = contentOfPiece(records, refused, answers);
-      const piece = { ...mark, first, crcBefore: before.crc, ...sizes, ...this.#writer };
+      const piece = {
+        ...mark,
+        first,
+        crcBefore: before.crc,
+        ...sizes,
+        journalMs: this.#images.lastCopyMs,
+        ...this.#writer,
+      };
       const sealed = await sealPiece(this.#repository, this.history, piece, content);
       return { mark, piece, sealed, last, cutMs };
     });
@@ -382,8 +394,7 @@ export class HistoryWriter {
     }
     const base = bases.findLast(({ index }) => index <= leader.node.core.commitIndex);
     if (base === undefined) return 'the store has none';
-    if (await this.#isReported(repository, base)) return REPORTED;
-    const weight = await checkRestorable(repository, history, base, shipped);
+    const weight = await this.#inspect(repository, base, shipped);
     if (typeof weight === 'string') return weight;
     const isKnown = versionsIn(leader.node.state.features) === '' || base.takenMs === this.base?.takenMs;
     if (!isKnown)

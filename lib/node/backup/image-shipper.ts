@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { writeBase, writeJournal } from '../../backup/images.ts';
-import type { Base, History, Mark, Writer } from '../../backup/object-names.ts';
+import { type Base, type History, Journals, type Mark, type Writer } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
@@ -10,6 +10,9 @@ import type { LeaderTerm } from './leader-term.ts';
 /** The journal is shipped whole, so a large one is shipped less often: at about this rate, and at least this often. */
 const JOURNAL_BYTES_PER_MS = 64;
 const LONGEST_JOURNAL_MS = 300_000;
+
+/** A new leader looks so far back for the last copy of its predecessor. */
+const LOOK_BACK_MS = 2 * LONGEST_JOURNAL_MS;
 
 /** What happens while a base is written. */
 export interface BaseEvents {
@@ -25,6 +28,8 @@ export class ImageShipper {
   journalDueMs: number | null = null;
   /** When the last base or copy of the journal was taken. */
   lastTakenMs = 0;
+  /** When the latest complete copy of the journal was taken, apart from those of bases; 0 if none is known. */
+  lastCopyMs = 0;
   readonly #leader: LeaderTerm;
   readonly #history: History;
   readonly #writer: Writer;
@@ -112,12 +117,26 @@ export class ImageShipper {
     }
   }
 
+  /** Whether a restore of the latest state from `base` would miss its copy of the journal. */
+  async lacksCopy(repository: Repository, base: Base): Promise<boolean> {
+    const takenMs = this.lastCopyMs;
+    if (takenMs <= base.takenMs) return false;
+    return (await Journals.list(repository, this.#history, takenMs).next()).done === true;
+  }
+
   async #shipJournal(repository: Repository, signal: AbortSignal): Promise<number> {
+    if (this.lastCopyMs === 0) {
+      const sinceMs = this.#leader.node.clock.read() - LOOK_BACK_MS;
+      const copies = await Journals.all(repository, this.#history, sinceMs);
+      this.lastCopyMs = copies.at(-1)?.takenMs ?? 0;
+    }
     const view = this.#leader.node.services.backup();
     if (view === null) return 0;
     try {
-      const copy = { takenMs: this.#takenMs(), ...this.#writer };
-      return await writeJournal(repository, this.#history, copy, this.#chunks(view, signal));
+      const copy = { takenMs: this.#takenMs(), beforeMs: this.lastCopyMs, ...this.#writer };
+      const bytes = await writeJournal(repository, this.#history, copy, this.#chunks(view, signal));
+      this.lastCopyMs = copy.takenMs;
+      return bytes;
     } finally {
       view.release();
     }

@@ -1,0 +1,108 @@
+import path from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { drain } from '../../lib/backup/repository.ts';
+import { builtInMachine } from '../../lib/built-in/machine.ts';
+import { writeText } from '../../lib/bytes/msgpack-in-place.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import type { AnswerRecord } from '../../lib/log/directory/answer-files.ts';
+import type { MachinePart } from '../../lib/machine/combined/combine.ts';
+import { CLUSTER_FEATURES, covers, supportedFeatures } from '../../lib/machine/features.ts';
+import type { ChangeObserver } from '../../lib/machine/sessions/machine-changes.ts';
+import type { StateMachine } from '../../lib/machine/state-machine.ts';
+import { readU32 } from '../../protocol/byte-writer.ts';
+import { Status } from '../../protocol/constants.ts';
+import { messageOf } from '../../protocol/errors.ts';
+import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
+
+/** The ops of `definePart`. */
+const [FIRST_OWN_OP, LAST_OP] = [500, 1023];
+
+export const GIVE_MACHINE =
+  'Give --machine FILE, a module whose default export is a function that returns the machine of your nodes';
+
+export function knownFeatures(machine: StateMachine): string[] {
+  return [...supportedFeatures(machine), ...CLUSTER_FEATURES];
+}
+
+/** Resolves to the machine that the module of `--machine` makes. */
+export async function importMachine(file: string): Promise<StateMachine> {
+  try {
+    const module = (await import(pathToFileURL(path.resolve(file)).href)) as { default?: unknown };
+    if (typeof module.default !== 'function') throw new Error('its default export is not a function');
+    const machine = (await (module.default as () => unknown)()) as Partial<StateMachine> | undefined;
+    if (typeof machine?.snapshot !== 'function') throw new Error('its function returns no machine');
+    return machine as StateMachine;
+  } catch (error) {
+    throw new UsageError(`--machine ${file} cannot be used: ${messageOf(error)}`);
+  }
+}
+
+/** Returns the names of the parts that `features` has, and the built-in machine has not. */
+export function ownPartsIn(features: readonly string[]): string[] {
+  const known = knownFeatures(builtInMachine());
+  return features.filter((feature) => !/[.:]/.test(feature) && !covers(known, feature));
+}
+
+/** Returns the built-in machine, with a part for each name that passes over its data and refuses its commands. */
+export function withStandIns(names: readonly string[]): StateMachine {
+  const refuse: MachinePart['apply'] = (_bytes, _start, _end, out) => {
+    writeText(out, 'Unknown operation.');
+    return Status.badCommand;
+  };
+  const parts = names.map((name, i): MachinePart => ({
+    name,
+    ops: [LAST_OP - i, LAST_OP - i],
+    version: 2 ** 32 - 1,
+    oldestVersion: 0,
+    apply: refuse,
+    query: refuse,
+    snapshot: () => ({ chunks: () => [], release: () => undefined }),
+    restore: drain,
+  }));
+  return builtInMachine({ parts });
+}
+
+/**
+ * Compares what the commands of an entry answer here with what they did in the cluster. A user's part changes no built-in data,
+ * so that can mostly be computed without it. But its timers take revisions, which may decide a later compare-and-set.
+ */
+export class AnswerComparison implements ChangeObserver {
+  readonly #hasStandIns: boolean;
+  /** For each command of this entry: whether it is left to a stand-in. */
+  #skipped: boolean[] = [];
+
+  constructor(hasStandIns: boolean) {
+    this.#hasStandIns = hasStandIns;
+  }
+
+  onCommand(command: Uint8Array, status: number): void {
+    this.#skipped.push(this.#hasStandIns && status === Status.badCommand && isOwn(command));
+  }
+
+  onTick(): void {}
+
+  onRestore(): void {}
+
+  /** Called after each entry, with the digests of its changes. Without a record, only the real machine is trusted. */
+  agrees(digests: Uint8Array, record: AnswerRecord | undefined): boolean {
+    const skipped = this.#skipped;
+    this.#skipped = [];
+    if (!this.#hasStandIns) return record === undefined || Buffer.compare(digests, record.digests) === 0;
+    if (record === undefined) return skipped.length === 0;
+    // A timer that has written comes first.
+    const ofTimer = record.digests.length - digests.length;
+    return (
+      (ofTimer === 0 || ofTimer === 4) &&
+      skipped.every((is, i) => is || readU32(digests, 4 * i) === readU32(record.digests, ofTimer + 4 * i))
+    );
+  }
+}
+
+function isOwn(command: Uint8Array): boolean {
+  try {
+    const [op] = decodeValue(command) as unknown[];
+    return typeof op === 'string' || (typeof op === 'number' && op >= FIRST_OWN_OP);
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,14 @@
+// A module for `restore --machine`.
+import { builtInMachine, collection, defineMachine, type StateMachine } from '../../../lib/index.ts';
+
+export default function machine(): StateMachine {
+  const notes = defineMachine({
+    name: 'notes',
+    collections: { notes: collection<number>() },
+    commands: { note: ({ notes }, key: string) => void notes.set(key, 1) },
+    queries: { has: ({ notes }, key: string) => notes.get(key) !== undefined },
+    dueMs: ({ notes }) => (notes.get('due') === undefined ? null : 1),
+    tick: ({ notes }) => void notes.delete('due'),
+  });
+  return builtInMachine({ parts: [notes] });
+}
