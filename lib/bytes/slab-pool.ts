@@ -59,8 +59,8 @@ export class SlabPool implements PagedPool, TabledPool {
   packer: { step(): boolean } | null = null;
   /** Set by an owner whose slabs have parts that are not in use. */
   survey: Survey | null = null;
-  /** The position of the owner's map of timers, or −1; and the lost keys whose timers do not run. */
-  timersAt = -1;
+  /** The positions of the owner's map of timers and of the maps with the same keys; and the lost keys whose timers do not run. */
+  timers: { readonly at: number; readonly keyedAlike: readonly number[] } | null = null;
   pausedKeys: readonly Pick<ContentRange, 'owner' | 'key' | 'before'>[] | null = null;
   /** Set during a vacuum. */
   wiper: SlabWiper | null = null;

@@ -52,6 +52,7 @@ export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
 export const READS: unique symbol = Symbol.for('cordwood.reads');
 export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
 export const DISCARDS_VALUES: unique symbol = Symbol.for('cordwood.discardsValues');
+export const EFFECT_OF_LOSS: unique symbol = Symbol.for('cordwood.effectOfLoss');
 export const NAME_VALUE: unique symbol = Symbol.for('cordwood.nameValue');
 export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
@@ -93,6 +94,9 @@ export interface StorageAbilities {
    * remove it. Where a client can overwrite one, a discard that comes a moment later would remove the new value.
    */
   readonly [DISCARDS_VALUES]?: boolean;
+
+  /** @internal Tells the operator what else a discard of these keys does; null if nothing. It must not change anything. */
+  [EFFECT_OF_LOSS]?(range: LostRange): string | null;
 
   /**
    * @internal Names the value with this key in this map of its store as users know it; null if it has no such name. It must

@@ -1,8 +1,8 @@
 import { crc32 } from '../../../protocol/crc.ts';
-import { diskErrorCode } from '../disk/disk-error.ts';
-import { type Disk, readSmallFile, replaceSmallFile, withFile } from '../disk/disk.ts';
+import { attempt, diskErrorCode } from '../disk/disk-error.ts';
+import { type Disk, readAt, readSmallFile, replaceSmallFile, withFile } from '../disk/disk.ts';
 import { MendedFile } from '../parity/mended-file.ts';
-import { removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
+import { PARITY_SUFFIX, removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
 
 const MAX_BYTES = 8 << 20;
 
@@ -66,6 +66,25 @@ function mend(disk: Disk, path: string): { file: MendedFile; bytes: Uint8Array }
     if (file === null) return null;
     const bytes = new Uint8Array(file.fileBytes);
     file.read(fd, bytes, 0);
-    return decodeCheckedLine(bytes) === undefined ? null : { file, bytes };
+    const own = attempt(() => readAt(disk, fd, 0, disk.size(fd)));
+    return decodeCheckedLine(bytes) === undefined || (own !== null && isOther(own, bytes))
+      ? null
+      : { file, bytes };
   });
+}
+
+/**
+ * Whether a damaged file ends with quite another checksum than the rebuilt one. Then the parity is that of its predecessor:
+ * version 0.2.0 leaves it there.
+ */
+function isOther(damaged: Uint8Array, rebuilt: Uint8Array): boolean {
+  const [own, other] = [damaged, rebuilt].map(
+    (bytes) => /\n([\da-f]{8})\n$/.exec(Buffer.from(bytes).toString('latin1'))?.[1],
+  );
+  return own !== undefined && own.split('').filter((digit, at) => digit !== other![at]).length > 2;
+}
+
+/** Creates a file that is missing although its parity is there, so that it counts as damaged and not as never written. */
+export function reinstate(disk: Disk, path: string): void {
+  if (!disk.exists(path) && disk.exists(path + PARITY_SUFFIX)) disk.close(disk.open(path, 'create'));
 }

@@ -15,7 +15,7 @@ import { makeDirectory, NodeDisk } from '../disk/node-disk.ts';
 import { ownerOfSegments, segmentsIn } from '../segments/segment-reader.ts';
 import { VoteFile } from '../recovery/vote-file.ts';
 import { PARITY_SUFFIX, removeParity } from '../parity/parity-file.ts';
-import { repairCheckedFile } from './checked-file.ts';
+import { reinstate, repairCheckedFile } from './checked-file.ts';
 import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
 import { UNFINISHED } from './new-directory.ts';
@@ -87,6 +87,7 @@ export class DataDirectory {
         ? createDirectory(disk, directory, options, await options.join?.())
         : readIdentity(disk, directory);
       check(identity, options, directory);
+      reinstate(disk, `${directory}/${PEER_FILE}`);
       return new DataDirectory(directory, identity, new PeerFile(disk, directory), isNew, lock);
     });
   }

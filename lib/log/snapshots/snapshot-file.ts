@@ -5,8 +5,8 @@ import { copyBytes, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
-import { diskErrorCode } from '../disk/disk-error.ts';
-import { type Disk, readFully, withFile, writeFully } from '../disk/disk.ts';
+import { attempt, diskErrorCode } from '../disk/disk-error.ts';
+import { type Disk, readAt, readFully, withFile, writeFully } from '../disk/disk.ts';
 import type { StoredSnapshot } from '../log-store.ts';
 import { decodePageList, encodePageList, pageBytesOf, PageStreamReader } from '../pages/named-pages.ts';
 import { MendedFile } from '../parity/mended-file.ts';
@@ -62,7 +62,7 @@ export class SnapshotFileReader {
       return reader;
     } catch (error) {
       if (!isDamage(error)) throw error;
-      const mended = withFile(disk, disk.open(path, 'read'), (fd) => MendedFile.of(disk, path, fd));
+      const mended = withFile(disk, disk.open(path, 'read'), (fd) => mend(disk, path, fd));
       if (mended === null) throw error;
       return new SnapshotFileReader(disk, path, false, null, mended);
     }
@@ -170,7 +170,7 @@ export class SnapshotFileReader {
     } catch (error) {
       if (!this.#mayMend || !isDamage(error)) throw error;
       this.#mayMend = false;
-      this.#mended = MendedFile.of(this.#disk, this.path, this.#fd);
+      this.#mended = mend(this.#disk, this.path, this.#fd);
       return this.#readChunk(number);
     }
   }
@@ -256,6 +256,19 @@ export class SnapshotFileWriter {
   close(): void {
     this.#disk.close(this.#fd);
   }
+}
+
+/** Returns null if the parity is that of another snapshot: version 0.2.0 leaves it there when it replaces one. */
+function mend(disk: Disk, path: string, fd: number): MendedFile | null {
+  const mended = MendedFile.of(disk, path, fd);
+  if (mended === null) return null;
+  const own = attempt(() =>
+    readAt(disk, fd, Math.max(0, disk.size(fd) - SNAPSHOT_FOOTER_BYTES), SNAPSHOT_FOOTER_BYTES),
+  );
+  if (own === null || decodeSnapshotFooter(own) === null) return mended;
+  const rebuilt = new Uint8Array(SNAPSHOT_FOOTER_BYTES);
+  mended.read(fd, rebuilt, Math.max(0, mended.fileBytes - SNAPSHOT_FOOTER_BYTES));
+  return Buffer.compare(own, rebuilt) === 0 ? mended : null;
 }
 
 function isDamage(error: unknown): boolean {

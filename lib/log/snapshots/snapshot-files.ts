@@ -102,9 +102,10 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
     if (!deep) checkPageSizes(disk, dataPathOf(file), pages, Math.ceil(pages.length / 2) - 1);
     const damagedPages = deep ? pages.flatMap((page) => damageOf(disk, dataPathOf(file), page)) : [];
     // While the file stays damaged, its parity is all that the next start has.
-    if (!deep && (mended?.save() ?? true)) renewParity(disk, file);
+    const isSound = deep || (mended?.save() ?? true);
+    if (!deep && isSound) renewParity(disk, file);
     const problem = damagedPages[0]?.reason ?? null;
-    return { file, snapshot, fileBytes, problem, damagedPages, ...(mended && { isMended: true }) };
+    return { file, snapshot, fileBytes, problem, damagedPages, ...(mended && isSound && { isMended: true }) };
   } catch (error) {
     if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;
     return {

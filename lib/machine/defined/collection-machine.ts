@@ -36,7 +36,7 @@ import type {
 } from './machine-types.ts';
 import { writePlain } from './plain-values.ts';
 import { readInput } from './read-input.ts';
-import type { LostRange } from '../../bytes/keyed/discard.ts';
+import { isInRanges, type LostRange } from '../../bytes/keyed/discard.ts';
 
 /** The definition of a machine whose state is collections, for `defineMachine`. */
 export interface CollectionMachineDefinition<
@@ -87,6 +87,12 @@ export interface CollectionMachineDefinition<
    * also causes one call (`meta.newLeader`), whether or not anything is due. An error in it stops the node.
    */
   readonly tick?: ((state: Collections<Types>, meta: TickMeta & CommandMeta) => void) | undefined;
+}
+
+/** @internal What a discard has taken out of the collections with these `names`. */
+export interface CollectionLoss {
+  readonly names: ReadonlySet<string>;
+  has(name: string, key: string): boolean;
 }
 
 type State = Collections<CollectionTypes>;
@@ -362,9 +368,13 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     return this.#with('read', () => look(this.#state));
   }
 
-  /** @internal For a subclass that mends its state after a discard. `lost` names the collections of the ranges. */
-  protected mend(ranges: readonly LostRange[], change: (state: State, lost: Set<string>) => void): void {
-    this.#with('write', () => change(this.#state, new Set(ranges.map(({ owner }) => this.#names[owner]!))));
+  /** @internal For a subclass that mends its state after a discard. */
+  protected mend(ranges: readonly LostRange[], change: (state: State, loss: CollectionLoss) => void): void {
+    const loss: CollectionLoss = {
+      names: new Set(ranges.map(({ owner }) => this.#names[owner]!)),
+      has: (name, key) => isInRanges(ranges, this.#names.indexOf(name), Buffer.from(key)),
+    };
+    this.#with('write', () => change(this.#state, loss));
   }
 
   #with<T>(mode: 'read' | 'write', run: () => T): T {

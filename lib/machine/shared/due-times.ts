@@ -31,11 +31,15 @@ export class DueTimes {
   #from: Uint8Array = NOTHING;
   #fromMs = -1;
 
-  /** @param map may be filled from a snapshot until `firstMs` is first read */
-  constructor(map: KeyedMap, form: TimeForm) {
+  /**
+   * @param map may be filled from a snapshot until `firstMs` is first read
+   * @param keyedAlike the maps whose keys these are. If some of those are lost, only their timers pause
+   */
+  constructor(map: KeyedMap, form: TimeForm, keyedAlike: readonly KeyedMap[] = []) {
     this.#map = map;
     this.#form = form;
-    map.memory.pool.timersAt = map.memory.maps.indexOf(map);
+    const { maps, pool } = map.memory;
+    pool.timers = { at: maps.indexOf(map), keyedAlike: keyedAlike.map((other) => maps.indexOf(other)) };
   }
 
   get isEmpty(): boolean {
@@ -120,7 +124,6 @@ export class DueTimes {
     for (const cursor = map.cursor({ from: this.#from }); cursor.next();) {
       this.#from = copyOf(cursor.key.buffer, 0, cursor.key.position);
       this.#fromMs = this.#timeOf(cursor.entry);
-      // A timer may need the entry with its key in any map.
       const key = this.#from.subarray(this.#form === 'u48' ? 6 : 8);
       if (!paused.some((range) => isInRange(range, key))) return map.seek(this.#from);
     }

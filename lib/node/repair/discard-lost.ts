@@ -5,7 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { LostRange } from '../../bytes/keyed/discard.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
-import { DISCARD, DISCARDS_VALUES } from '../../machine/abilities.ts';
+import { DISCARD, DISCARDS_VALUES, EFFECT_OF_LOSS } from '../../machine/abilities.ts';
 import { DISCARD_LEVEL } from '../../machine/engine-levels.ts';
 import { encodeDiscard } from '../../machine/sessions/discard-frame.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -74,7 +74,7 @@ export async function discardLost(
     throw new CordwoodError('UNSUPPORTED', 'finalize the upgrade first: cordwood activate');
   for (const { store, places } of byStore.values()) {
     // Afterwards, a job may have no name any more.
-    const names = new Set(places.map((place) => describePlace(store, place)));
+    const names = new Set(places.map((place) => describePlace(store, place) + effectOf(store, place)));
     const ranges = places.map(rangeOf);
     const objection =
       objectionOf(store, ranges) ?? (dryRun ? null : await propose(deps, store, ranges, limits));
@@ -104,6 +104,16 @@ async function readKeys(
     return loop.now >= untilMs || pool.isRetired || steps.next().done === true;
   };
   await waitUntil(loop, isOver, { deadlineMs: Infinity }, '').finally(() => steps.return(false));
+}
+
+function effectOf({ part: { machine } }: Store, place: Place): string {
+  try {
+    const effect = machine[EFFECT_OF_LOSS]?.(rangeOf(place)) ?? null;
+    return effect === null ? '' : ` (${effect})`;
+  } catch (error) {
+    if (error instanceof UnreadablePage) return ' (check all settings afterwards)';
+    throw error;
+  }
 }
 
 function objectionOf({ part: { machine } }: Store, ranges: readonly LostRange[]): string | null {

@@ -39,13 +39,15 @@ export class LostTimers {
     this.#proposed = new Map();
     for (const { offset, part, ranges: skipped } of state.timerPauses.ofParts()) {
       const { machine, namespace } = part;
-      const ranges = lost
+      const own = lost
         .filter(({ store }) => store.part.machine === machine)
         .map(({ place }) => rangeOf(place));
-      const timersAt = poolsOf(machine)[0]?.timersAt ?? -1;
-      // Other parts cannot skip a timer, and none can skip a lost page of timers.
-      if (timersAt < 0 || ranges.some(({ owner }) => owner === timersAt)) continue;
-      if (ranges.length === 0 || ranges.length > MAX_RANGES) continue;
+      const { at = -1, keyedAlike = [] } = poolsOf(machine)[0]?.timers ?? {};
+      const ranges = own.filter(({ owner }) => keyedAlike.includes(owner));
+      // No timer could run, and `explain` must go on saying so.
+      const isAll = ranges.some(({ key, before }) => key.length === 0 && before === null);
+      if (isAll || own.some(({ owner }) => owner === at) || ranges.length === 0 || ranges.length > MAX_RANGES)
+        continue;
       const frame = encodeDiscard({ namespace, part: machine.name ?? '', ranges, onlyPauses: true });
       const [crc, last] = [crc32(frame), before.get(offset)];
       // If a tick was refused in spite of these ranges, they would only cause the next rewind.

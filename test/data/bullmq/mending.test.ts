@@ -2,9 +2,17 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { gunzipSync } from 'node:zlib';
+import { Queue, Worker } from 'bullmq';
 import t from 'tap';
+import { isInRanges, type LostRange } from '../../../lib/bytes/keyed/discard.ts';
+import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
+import { combine } from '../../../lib/index.ts';
+import { pagedPartsOf } from '../../../lib/machine/paged-parts.ts';
+import { startTestNode } from '../../../lib/testing/index.ts';
+import { Twins } from '../../bytes/paging/twins.ts';
+import { until } from '../../support/until.ts';
 import { COMMANDS_BY_RULES, RulesPart } from '../../../lib/data/bullmq/state/bull-part.ts';
-import { List } from '../../../lib/data/bullmq/state/calls.ts';
+import { BULL_OP, List } from '../../../lib/data/bullmq/state/calls.ts';
 import type { Store } from '../../../lib/data/bullmq/state/store.ts';
 import { DISCARD } from '../../../lib/machine/abilities.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -18,6 +26,10 @@ const { commands } = JSON.parse(gunzipSync(readFileSync(file)).toString()) as {
   commands: [unknown, number][];
 };
 const log = commands.slice(0, 700).map(([command, timeMs]) => ({ bytes: encodeValue(command), timeMs }));
+
+/** Positions of tables in the store, which has them by name. */
+const [CONTENTS, JOBS, QUEUES, SETTINGS] = [1, 4, 11, 13];
+const all = (owner: number): LostRange => ({ owner, key: Buffer.alloc(0), before: null });
 
 function faultsOf(store: Store): string[] {
   const { queues, jobs, contents, lists, leases, leaseEnds, schedulers } = store.tables;
@@ -49,10 +61,14 @@ for (let seed = 0; seed < 15; seed++)
     for (const [at, { bytes, timeMs }] of log.entries()) {
       const meta = { index: at + 1, revision: at + 1, timeMs };
       if (at === discardAt) {
-        part[DISCARD](
-          [...owners].map((owner) => someRange(maps, owner, pick)),
-          at + 1,
-        );
+        const ranges = [...owners].map((owner) => someRange(maps, owner, pick));
+        const jobs = (): string[] => part.look('', ({ tables }) => [...tables.jobs.keys()]);
+        const isLost = (key: string): boolean =>
+          [CONTENTS, JOBS].some((owner) => isInRanges(ranges, owner, Buffer.from(key)));
+        const kept = jobs().filter((key) => !isLost(key));
+        part[DISCARD](ranges, at + 1);
+        const left = new Set(jobs());
+        faults.push(...kept.filter((key) => !left.has(key)));
         faults.push(...part.look('', faultsOf));
       }
       if ((part.dueMs!() ?? Infinity) <= timeMs) part.tick!({ ...meta, newLeader: false });
@@ -63,3 +79,57 @@ for (let seed = 0; seed < 15; seed++)
     }
     t.strictSame([...faults, ...part.look('', faultsOf)], []);
   });
+
+t.test('a queue keeps its settings, and a scheduler goes on without its next job', async (t) => {
+  const part = new RulesPart(COMMANDS_BY_RULES);
+  await using node = await startTestNode({ machine: combine({ name: 'jobs', parts: [part] }) });
+  const options = { connection: node.client };
+  const queue = new Queue('q', options, createCordwoodBackend);
+  await queue.pause();
+  await queue.setGlobalConcurrency(3);
+  await queue.upsertJobScheduler(
+    's',
+    { every: 50, limit: 3 },
+    { name: 'tick', data: 7, opts: { attempts: 4 } },
+  );
+  part[DISCARD]([all(JOBS), all(SETTINGS)], 1000);
+  await queue.setGlobalRateLimit(100, 1000);
+  t.strictSame([await queue.isPaused(), await queue.getGlobalConcurrency()], [true, 3]);
+  await queue.resume();
+  const runs: unknown[] = [];
+  const worker = new Worker(
+    'q',
+    async (job) => runs.push([job.name, job.data, job.opts.attempts]),
+    options,
+    createCordwoodBackend,
+  );
+  await until('three runs', () => runs.length === 3);
+  t.strictSame(runs, Array(3).fill(['tick', 7, 4]));
+  await worker.close();
+  part[DISCARD]([all(QUEUES), all(SETTINGS)], 2000);
+  t.ok(await queue.isPaused());
+  await queue.close();
+});
+
+t.test('a discard does not fill the cache with the jobs that it looks up', async (t) => {
+  const twins = new Twins(() => [
+    BULL_OP,
+    'add',
+    ['bull:q', [[null, 'job', '{}'.padEnd(400), '{}', 1, null]]],
+  ]);
+  const { pager } = twins.paged;
+  pager.budgetBytes = 0;
+  let peakBytes = 0;
+  const maintain = pager.maintain.bind(pager);
+  pager.maintain = () => {
+    peakBytes = Math.max(peakBytes, pager.status.cacheBytes);
+    maintain();
+  };
+  const lost = { owner: JOBS, key: Buffer.from('bull:q\u0000220'), before: Buffer.from('bull:q\u0000230') };
+  for (const { machine } of [twins.paged, twins.plain])
+    for (const part of pagedPartsOf(machine))
+      if (part.machine.name === 'bullmq') part.machine[DISCARD]!([lost], 1);
+  pager.maintain();
+  t.ok(peakBytes < 500_000, `${peakBytes} bytes`);
+  t.equal(twins.paged.hash(), twins.plain.hash());
+});

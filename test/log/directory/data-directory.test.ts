@@ -162,6 +162,10 @@ t.test('identity and peers are repaired from their parity, and it from them', as
   t.strictSame(second.repairSmallFiles(), [files[0], files[2]]);
   t.strictSame(read(), whole);
   await second.close();
+  fs.rmSync(`${path}/peers`);
+  const third = await DataDirectory.open(options(path));
+  t.equal(third.peers.incarnationOf(2), 'two');
+  await third.close();
 });
 
 t.test('with the identity of an earlier directory, the node cannot start', async (t) => {

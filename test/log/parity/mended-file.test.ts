@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
+import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { withFile } from '../../../lib/log/disk/disk.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
@@ -135,4 +136,19 @@ t.test('without space for parity, a snapshot counts, and that of its predecessor
   const content = stored.commit(randomBytes(5000));
   t.strictSame(stored.disk.files(), [stored.path]);
   t.ok(content.equals(Buffer.concat([...contentOfFile(stored.disk, stored.path)])));
+});
+
+t.test('parity that an earlier version has left brings no predecessor back', async (t) => {
+  const stored = new Stored(5000);
+  const { disk, path, parity } = stored;
+  disk.mkdir('/d');
+  const peers = new PeerFile(disk, '/d');
+  peers.remember(2, 'two');
+  const stale = [parity, '/d/peers.parity'].map((file) => [file, Buffer.from(disk.content(file))] as const);
+  stored.commit(randomBytes(5000));
+  peers.remember(3, 'three');
+  for (const [file, bytes] of stale) stored.overwrite(0, bytes, file);
+  for (const file of [path, '/d/peers']) disk.corrupt(file, file === path ? 3000 : 5, 1);
+  t.equal(recoverSnapshots(disk, DIR, 0).latest, null);
+  t.not(new PeerFile(disk, '/d').damage, null);
 });

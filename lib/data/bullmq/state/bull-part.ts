@@ -193,13 +193,14 @@ export class RulesPart extends CollectionPart {
   override [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
     super[DISCARD](ranges, revision);
     if (revision === null) return null;
-    this.mend(ranges, (state, lost) => {
+    this.mend(ranges, (state, loss) => {
       const tables = state as unknown as Tables;
-      mend(tables, lost as Set<keyof Tables>, (step) => {
+      mend(tables, loss, (step) => {
         const store = new Store(tables, { ...NO_TIME, revision }, this.#level.inForce, this.#node.idFloor);
         step(store);
         store.save();
         this.#idle.notice(store.queues);
+        tables.jobs.pager?.maintain();
       });
     });
     return null;

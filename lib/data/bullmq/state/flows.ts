@@ -87,9 +87,11 @@ function release(store: Store, parent: JobRecord, atMs: number): void {
   parent.queue.emit(['waiting', parent.id, 'prev', 'waiting-children']);
 }
 
-/** Makes a parent that waits for its children fail, as soon as a worker takes it. */
+/** Makes a parent fail as soon as a worker takes it, unless it has ended. */
 export function abandon(store: Store, parent: JobRecord, reason: string): void {
+  if (parent.state === List.completed || parent.state === List.failed) return;
   parent.note({ deferredFailure: reason });
+  if (parent.state !== List.waitingChildren) return;
   parent.delay = 0;
   release(store, parent, 0);
 }

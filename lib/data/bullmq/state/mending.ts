@@ -1,37 +1,44 @@
+import type { CollectionLoss } from '../../../machine/defined/collection-machine.ts';
 import { List, Standing } from './calls.ts';
 import { listPrefix } from './encoding.ts';
 import { abandon, childPrefix, hasChild, isLinked, link, readLink } from './flows.ts';
 import { configure } from './queue-commands.ts';
 import { type JobRecord, MIDDLE, numberAt, type QueueRecord, sortable, SORTABLE_LENGTH } from './records.ts';
-import { slotKey, type Store, type Tables } from './store.ts';
+import { replaceNextJob } from './scheduling.ts';
+import { Lease, slotKey, type Store, type Tables } from './store.ts';
 
 /*
  * What follows a discard of lost keys. A job goes if its row or its content is among them. Lists, counts, links and timers
  * follow from the jobs, and are rebuilt.
  */
 
-/** Runs `step` with a store of its own, and saves that. One store would keep all jobs in memory. */
+/**
+ * Runs `step` with a store of its own, saves that, and lets the pager evict. Otherwise all jobs would stay in memory until
+ * the discard ends.
+ */
 export type InStore = (step: (store: Store) => void) => void;
 
 const HASHED = '\0#';
 
-export function mend(tables: Tables, lost: ReadonlySet<keyof Tables>, inStore: InStore): void {
-  mendLeases(tables);
-  const needsJobs = (['queues', 'jobs', 'contents', 'lists', 'children', 'schedulers'] as const).some(
-    (name) => lost.has(name),
-  );
-  if (!needsJobs) return;
+export function mend(tables: Tables, loss: CollectionLoss, inStore: InStore): void {
+  mendLeases(tables, inStore);
+  const lacks = (...names: (keyof Tables)[]): boolean => names.some((name) => loss.names.has(name));
+  if (!lacks('queues', 'settings', 'jobs', 'contents', 'lists', 'children', 'schedulers')) return;
   const known = new Set(tables.queues.keys());
-  const listed = pruneLists(tables, inStore);
-  relist(tables, listed, inStore);
-  recount(tables, known, inStore);
-  mendFlows(tables, lost.has('children'), inStore);
+  const { hashed, gone } = pruneLists(tables, inStore);
+  relist(tables, hashed, inStore);
+  recount(tables, known, loss, inStore);
+  mendSchedulers(tables, gone, inStore);
+  mendFlows(tables, lacks('children'), inStore);
 }
 
-function mendLeases({ leases, leaseEnds }: Tables): void {
-  for (const key of leaseEnds.keys()) if (!leases.has(key.slice(SORTABLE_LENGTH))) leaseEnds.delete(key);
-  for (const [key, [, endMs]] of leases.entries())
-    if (endMs !== 0) leaseEnds.set(sortable(endMs) + key, true);
+function mendLeases({ leases, leaseEnds }: Tables, inStore: InStore): void {
+  for (const key of leaseEnds.keys())
+    inStore(() => leases.has(key.slice(SORTABLE_LENGTH)) || leaseEnds.delete(key));
+  for (const [key, [, endMs]] of leases.entries()) {
+    const end = sortable(endMs) + key;
+    if (endMs !== 0) inStore(() => leaseEnds.has(end) || leaseEnds.set(end, true));
+  }
 }
 
 function readListKey(key: string): { list: List; name: string; place: string } {
@@ -39,9 +46,15 @@ function readListKey(key: string): { list: List; name: string; place: string } {
   return { list: Number(key[0]) as List, name: key.slice(1, end), place: key.slice(end + 1) };
 }
 
-/** Removes the places of lost jobs and schedulers. Returns the keys of the others that are hashes: only a place has their ids. */
-function pruneLists({ lists, contents, schedulers }: Tables, inStore: InStore): Set<string> {
-  const hashed = new Set<string>();
+/**
+ * Removes the places of lost jobs and schedulers. Returns the keys of the others that are `hashed`, since only a place has
+ * their ids, and those of the jobs that were `gone` before they ended.
+ */
+function pruneLists(
+  { lists, contents, schedulers }: Tables,
+  inStore: InStore,
+): Record<'hashed' | 'gone', Set<string>> {
+  const [hashed, gone] = [new Set<string>(), new Set<string>()];
   for (const [key, id] of lists.entries())
     inStore((store) => {
       const { list, name } = readListKey(key);
@@ -49,17 +62,18 @@ function pruneLists({ lists, contents, schedulers }: Tables, inStore: InStore): 
       const job = isScheduler ? undefined : store.job(store.queue(name), id);
       const slot = isScheduler ? `${name}\0${store.slotOf(id)}` : (job?.slot ?? '');
       const exists = isScheduler ? schedulers.has(slot) : job && contents.has(slotKey(job) as string);
+      if (exists !== true && list <= List.active) gone.add(`${name}:${id}`);
       if (exists !== true) lists.delete(key);
       else if (slot.includes(HASHED)) hashed.add(slot);
     });
-  return hashed;
+  return { hashed, gone };
 }
 
 /** Gives each job and scheduler its place, and removes the halves of jobs. */
 function relist(tables: Tables, listed: ReadonlySet<string>, inStore: InStore): void {
   const { jobs, contents, lists, schedulers } = tables;
   const place = (key: string, id: string): unknown => lists.has(key) || lists.set(key, id);
-  for (const key of contents.keys()) if (!jobs.has(key)) contents.delete(key);
+  for (const key of contents.keys()) inStore(() => jobs.has(key) || contents.delete(key));
   for (const key of jobs.keys()) {
     if (key.startsWith(HASHED)) {
       if (!listed.has(key)) for (const table of [jobs, contents]) table.delete(key);
@@ -85,8 +99,13 @@ function relist(tables: Tables, listed: ReadonlySet<string>, inStore: InStore): 
 
 type Tally = Pick<QueueRecord, 'counts' | 'lastId' | 'places'>;
 
-/** Sets the lengths of all lists, and makes a new row for each queue that has lost its own. */
-function recount({ lists, settings, events }: Tables, known: ReadonlySet<string>, inStore: InStore): void {
+/** Sets the lengths of all lists. A queue's row and its settings each have what the other has lost. */
+function recount(
+  { lists, settings, events }: Tables,
+  known: ReadonlySet<string>,
+  loss: CollectionLoss,
+  inStore: InStore,
+): void {
   const tallies = new Map<string, Tally>();
   const tallyOf = (name: string): Tally => {
     if (!tallies.has(name))
@@ -109,6 +128,9 @@ function recount({ lists, settings, events }: Tables, known: ReadonlySet<string>
       const queue = store.queue(name);
       queue.counts.splice(0, Infinity, ...counts);
       queue.isChanged = true;
+      // Without its limits, a queue must not run.
+      if (loss.has('settings', name))
+        configure(store, queue, known.has(name) ? settingsIn(queue) : [['paused', '1']]);
       if (known.has(name)) return;
       queue.lastId = Math.max(queue.lastId, lastId);
       queue.places = places;
@@ -121,8 +143,26 @@ function recount({ lists, settings, events }: Tables, known: ReadonlySet<string>
     });
 }
 
-/** Links children again, and fails each parent that waits for a child which is gone. */
-function mendFlows({ lists, children }: Tables, lacksLinks: boolean, inStore: InStore): void {
+function settingsIn(queue: QueueRecord): [name: string, value: string][] {
+  const numbers = {
+    paused: queue.isPaused ? 1 : -1,
+    concurrency: queue.concurrency,
+    max: queue.limitMax,
+    duration: queue.limitMs,
+    'opts.maxLenEvents': queue.maxEvents,
+  };
+  return Object.entries(numbers).flatMap(([name, number]) => (number < 0 ? [] : [[name, String(number)]]));
+}
+
+/** Only the worker of a scheduler's next job advances it, so without that job it would never fire again. */
+function mendSchedulers({ lists }: Tables, gone: ReadonlySet<string>, inStore: InStore): void {
+  const places = [...lists.entries({ prefix: String(List.schedulers) })];
+  for (const [key, id] of places)
+    inStore((store) => replaceNextJob(store, store.queue(readListKey(key).name), id, (job) => gone.has(job)));
+}
+
+/** Links children again, fails each parent of a child that is gone, and empties the shelves of lost jobs. */
+function mendFlows({ lists, children, logs, leases }: Tables, lacksLinks: boolean, inStore: InStore): void {
   const eachJob = (prefix: string, visit: (store: Store, job: JobRecord) => void): void => {
     for (const [key, id] of lists.entries({ prefix })) {
       const { list, name } = readListKey(key);
@@ -140,13 +180,27 @@ function mendFlows({ lists, children }: Tables, lacksLinks: boolean, inStore: In
       if (job.state === List.completed) link(store, parent, Standing.processed, job.key, job.returnValue!);
       else if (job.state !== List.failed) link(store, parent, Standing.unprocessed, job.key);
     });
-  eachJob(String(List.waitingChildren), (store, parent) => {
-    const prefix = childPrefix(parent, Standing.unprocessed);
-    const gone = [...children.entries({ prefix })].filter(
-      ([key, value]) => store.jobAt(readLink(key.slice(prefix.length), value)[0]) === undefined,
-    );
-    for (const [key] of gone) children.delete(key);
-    if (gone.length > 0 || !hasChild(store, parent, Standing.unprocessed))
-      abandon(store, parent, 'a child was lost with damaged data');
+  const shelves = new Set([...leases.keys({ prefix: Lease.sweep })].map((key) => afterSlot(key.slice(1))));
+  eachJob('', (store, job) => {
+    const { isParent, logs: lines } = job.details ?? {};
+    if (isParent === true || lines !== undefined) shelves.add(job.shelf);
+    if (isParent !== true) return;
+    const prefix = childPrefix(job, Standing.unprocessed);
+    const gone: string[] = [];
+    for (const [key, value] of children.entries({ prefix }))
+      inStore((own) => own.jobAt(readLink(key.slice(prefix.length), value)[0]) ?? gone.push(key));
+    for (const key of gone) children.delete(key);
+    const isStranded =
+      job.state === List.waitingChildren && lacksLinks && !hasChild(store, job, Standing.unprocessed);
+    if (gone.length > 0 || isStranded) abandon(store, job, 'a child was lost with damaged data');
   });
+  // A job that is added again with the same id would inherit these.
+  for (const table of [children, logs])
+    for (const key of table.keys())
+      if (!shelves.has(key.slice(0, key.length - afterSlot(key).length))) inStore(() => table.delete(key));
+}
+
+/** A slot that is a hash, and the shelf of a generation, begin with a zero byte. All end with one. */
+function afterSlot(key: string): string {
+  return key.slice(key.indexOf('\0', 1) + 1);
 }

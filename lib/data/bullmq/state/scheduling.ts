@@ -124,6 +124,32 @@ export function removeScheduler(store: Store, queue: QueueRecord, id: string): b
   return true;
 }
 
+/** Makes a scheduler's next job from its template, if that job is missing. One with an end may have reached it, unless the job `isLost`. */
+export function replaceNextJob(
+  store: Store,
+  queue: QueueRecord,
+  id: string,
+  isLost: (key: string) => boolean,
+): void {
+  const scheduler = schedulerOf(store, queue, id)!;
+  const { pattern, tz, every, offset = 0, limit, startDate, endDate, next, iterations: count } = scheduler;
+  const jobId = jobIdOf(id, next);
+  if (store.job(queue, jobId) !== undefined) return;
+  if ((limit ?? endDate) !== undefined && !isLost(`${queue.name}:${jobId}`)) return;
+  // As BullMQ writes them. Its worker computes the job after this one from `repeat`.
+  const repeat = { pattern, tz, every, offset, limit, startDate, endDate, count };
+  const own = JSON.stringify({ repeat, prevMillis: next, repeatJobKey: id });
+  const options = scheduler.options === '{}' ? own : `${scheduler.options.slice(0, -1)},${own.slice(1)}`;
+  addNext(
+    store,
+    queue,
+    id,
+    scheduler,
+    { dueMs: next, options, offset, priority: 0, lifo: false },
+    Math.max(next - 1, 0),
+  );
+}
+
 function addNext(
   store: Store,
   queue: QueueRecord,

@@ -53,7 +53,7 @@ class CounterStore {
   /** By name: when the counter expires, if it does. */
   readonly ends: KeyedMap = this.store.map(NUMBER_BYTES);
   /** The same by time and name. */
-  readonly times: DueTimes = new DueTimes(this.store.map(), 'f64');
+  readonly times: DueTimes = new DueTimes(this.store.map(), 'f64', [this.values, this.ends]);
 }
 
 /**

@@ -237,6 +237,7 @@ export class LockTable {
       this.#enter(key);
       this.#times.add(key, claim.endMs);
       if (claim.token === 0) this.lookAgain(key, 0);
+      store.pool.pager?.maintain();
     }
   }
 

@@ -59,7 +59,7 @@ export class MapEntries {
   /** By `EntryKey`: all entries. */
   readonly entries: KeyedMap = this.store.map(HEAD_BYTES);
   /** The entries that expire. */
-  readonly times: DueTimes = new DueTimes(this.store.map(), 'u64');
+  readonly times: DueTimes = new DueTimes(this.store.map(), 'u64', [this.entries]);
   /** By name: the maps that have entries. */
   readonly names: KeyedMap = this.store.map(COUNT_BYTES);
 

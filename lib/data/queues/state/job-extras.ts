@@ -4,7 +4,7 @@ import { get48, set48 } from '../../../machine/shared/due-times.ts';
 import { JOB_AT, type JobKey, KEY_END, UNGROUPED } from './job-key.ts';
 
 export const EXTRAS_HEAD_BYTES = 39;
-const NO_NOTES = Buffer.alloc(2);
+export const NO_NOTES: Buffer = Buffer.alloc(2);
 const NOTHING = new Uint8Array(0);
 /** The bit of `reasonBytes` that says that a trace context follows it. Reasons are much shorter. */
 const HAS_TRACE = 0x8000;

@@ -16,7 +16,7 @@ import { FormerKeys } from './failed/former-keys.ts';
 import { type GroupCursor, Rule } from './groups/group-cursor.ts';
 import { JobGroups, readyOf } from './groups/job-groups.ts';
 import { cleared, JobCursor } from './job-cursor.ts';
-import { createTables, type JobTables, sectionsAt } from './job-tables.ts';
+import { createTables, type JobTables, sectionsAt, timedMapsOf } from './job-tables.ts';
 import { QueuePolicies } from './queue-policies.ts';
 import { ID_AT, JOB_AT, JobKey, KEY_END, NameIndex, type Text } from './job-key.ts';
 import { DEFAULTS, Head, QueueHead, Stat, State, STATES, STATS_BYTES } from './queue-head.ts';
@@ -86,7 +86,7 @@ export class JobStore {
   /** The ids of jobs with keys. */
   readonly keys: NameIndex = new NameIndex(this.tables.keys);
   readonly scheduleIds: NameIndex = new NameIndex(this.tables.keys, 1);
-  readonly timers: QueueTimers = new QueueTimers(this.tables.timers);
+  readonly timers: QueueTimers = new QueueTimers(this.tables.timers, timedMapsOf(this.tables));
   /** By `JobKey`: | name | rule | value |, as received. The head is the time of the next job. */
   readonly schedules: KeyedMap = this.tables.schedules;
   /** Numbers of dropped queues whose jobs have not all been removed yet. */

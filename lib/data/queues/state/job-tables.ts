@@ -110,6 +110,12 @@ export function createTables(store: KeyedStore): JobTables {
   return Object.fromEntries(SECTIONS.map(([name, headBytes]) => [name, store.map(headBytes)])) as JobTables;
 }
 
+/** Returns the maps in which a timer looks up its own `JobKey`. */
+export function timedMapsOf(tables: JobTables): KeyedMap[] {
+  const { waiting, ranked, delayed, taken, failed, results, extras, records, schedules, runs } = tables;
+  return [waiting, ranked, delayed, taken, failed, results, extras, records, schedules, runs];
+}
+
 /** Returns how many sections the snapshots of a level have. The later ones are empty until then. */
 export function sectionsAt(level: number): number {
   return SECTIONS.filter(([, , since]) => since <= level).length;

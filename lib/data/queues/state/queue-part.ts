@@ -13,6 +13,7 @@ import {
 import {
   DISCARD,
   DISCARDS_VALUES,
+  EFFECT_OF_LOSS,
   NAME_VALUE,
   READS,
   ATTACH,
@@ -63,6 +64,7 @@ import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { nameOfJob } from './failed/lost-jobs.ts';
+import { effectOfLoss } from './mending/loss-effects.ts';
 import { discardAndMend } from './mending/mend-queues.ts';
 
 /**
@@ -149,6 +151,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   /** @internal */
   [NAME_VALUE](map: number, key: Uint8Array): string | null {
     return nameOfJob(this.#jobs, this.#jobs.store.maps[map]!, key);
+  }
+
+  /** @internal */
+  [EFFECT_OF_LOSS](range: LostRange): string | null {
+    return effectOfLoss(this.#jobs, range);
   }
 
   /** @internal */

@@ -39,8 +39,8 @@ const BOUNDS_ID = 2 ** 48 - 1;
 export class QueueTimers extends DueTimes {
   readonly #key = new JobKey();
 
-  constructor(map: KeyedMap) {
-    super(map, 'u48');
+  constructor(map: KeyedMap, keyedAlike: readonly KeyedMap[]) {
+    super(map, 'u48', keyedAlike);
   }
 
   /** Returns the key of a queue's own timer. It is valid until the next call. */

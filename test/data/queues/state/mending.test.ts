@@ -2,7 +2,7 @@
 import t from 'tap';
 import { isInRanges } from '../../../../lib/bytes/keyed/discard.ts';
 import { QueueOp, Queues as Table } from '../../../../lib/data/queues/operations.ts';
-import { DISCARD } from '../../../../lib/machine/abilities.ts';
+import { DISCARD, EFFECT_OF_LOSS } from '../../../../lib/machine/abilities.ts';
 import { someRange, withMaps } from '../../../machine/support/lost-ranges.ts';
 import { randomFrom } from '../../../support/random.ts';
 import { RecordedJobs } from '../support/attempts.ts';
@@ -93,3 +93,15 @@ for (let seed = 0; seed < 31; seed++)
     );
     t.ok(used.length <= 5 && maps[TIMERS]!.count === 0, used.join());
   });
+
+t.test('lost notes leave a job in its group, and lost limits name the queues that they pause', async (t) => {
+  const jobs = new RecordedJobs();
+  const id = jobs.add(1, { group: 'g', delayMs: 100 });
+  const key = Buffer.from([0, 0, 0, 1, 0, 0, 0, 0, 0, id]);
+  jobs.part[DISCARD]([{ owner: 12, key, before: Buffer.concat([key, Buffer.of(0)]) }], ++jobs.revision);
+  t.match(jobs.job(id), { group: 'g' });
+  const limits = { owner: 13, key: Buffer.alloc(0), before: null };
+  t.match(jobs.part[EFFECT_OF_LOSS](limits), /paused: "q"$/);
+  jobs.part[DISCARD]([limits], ++jobs.revision);
+  t.match(jobs.part[EFFECT_OF_LOSS](limits), /"q" \(paused already\)$/);
+});

@@ -89,7 +89,9 @@ export class Ids {
   }
 
   static of(map: KeyedMap, queue: number): Ids {
-    return prune(map, queue, () => true);
+    const ids: number[] = [];
+    for (const entry of entriesOf(map, queue)) ids.push(idOf(entry));
+    return new Ids(ids);
   }
 
   has(id: number): boolean {

@@ -47,7 +47,7 @@ export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
     job.extras.write();
   }
   const ranks = prune(tables.ranks, queue, (id, entry) => {
-    if (!ranked.has(id) || !loss.touches(tables.extras, queue)) return ranked.has(id);
+    if (!ranked.has(id) || extras.has(id)) return ranked.has(id);
     // The rank has the group and the priority, too.
     const rank = readRank(entry);
     read(id);
@@ -71,8 +71,10 @@ export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
   prune(tables.retryable, queue, (id) => records.has(id));
   const waiters = prune(tables.keyWaiters, queue, (id) => records.has(id));
   if (loss.touches(tables.formerNames, queue) || loss.touches(tables.retryable, queue))
-    for (const id of records.all)
+    for (const id of records.all) {
       if (read(id)) jobs.formerKeys.relist(job, (map, lost) => loss.hasKey(map, lost));
+      evict(jobs, job);
+    }
   prune(tables.unreported, queue, (id) => failed.has(id));
   const claimed = prune(tables.claimed, queue, (id) => failed.has(id));
   const paired = mendPairs(jobs, job, own);
@@ -95,6 +97,12 @@ export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
   job.queue.set(Head.first, 0);
   job.queue.set(Head.schedules, schedules.all.length);
   return { ...own, claimed, unranked, stranded };
+}
+
+/** Lets the pager evict what has been looked up, which would otherwise stay until the discard ends. Opens the queue again. */
+export function evict(jobs: JobStore, job: JobCursor): void {
+  jobs.store.pool.pager?.maintain();
+  jobs.openQueueOf(job);
 }
 
 /** Moves a waiting job whose group and priority are lost to those that have neither. */

@@ -2,15 +2,16 @@ import { ByteWriter, getU64 } from '../../../../../protocol/byte-writer.ts';
 import type { LostRange } from '../../../../bytes/keyed/discard.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { NOTHING } from '../attempts/job-record.ts';
-import { textOf } from '../job-key.ts';
+import { NO_NOTES } from '../job-extras.ts';
+import { JOB_AT, KEY_END, textOf } from '../job-key.ts';
 import type { JobStore } from '../job-store.ts';
 import { Head, QueueHead, Stat } from '../queue-head.ts';
 import type { Schedules } from '../schedules/schedules.ts';
 import type { JobMoves } from '../job-moves.ts';
 import { keyOf, Loss, prefixOf } from './loss.ts';
-import { mendJobs } from './mend-jobs.ts';
+import { evict, mendJobs } from './mend-jobs.ts';
 import { mendGroups } from './mend-groups.ts';
-import { mendTimers, takeTimers } from './mend-timers.ts';
+import { mendTimers, timersOf } from './mend-timers.ts';
 
 /**
  * Gives up lost keys, and makes all that is left agree again. A job goes only if its own entry is among the keys: counts,
@@ -20,25 +21,25 @@ import { mendTimers, takeTimers } from './mend-timers.ts';
 export function discardAndMend(
   jobs: JobStore,
   { moves, schedules }: { readonly moves: JobMoves; readonly schedules: Schedules },
-  ranges: readonly LostRange[],
+  lost: readonly LostRange[],
 ): void {
   const { store, tables } = jobs;
+  const ranges = lost.filter((range) => !emptyNotes(jobs, range));
   store.discard(ranges);
   const loss = new Loss(store.maps, ranges);
   mendList(jobs, loss);
   const isHit = (queue: number): boolean =>
     loss.maps.some((map) => map !== tables.takes && (!jobs.isByQueue(map) || loss.touches(map, queue)));
   const queues = [...numbersIn(tables.names)].filter(isHit);
-  const timers = takeTimers(jobs, queues);
+  const timers = timersOf(jobs, queues);
   const job = jobs.cursor();
   for (const queue of queues) {
     job.key.queue = queue;
-    jobs.openQueueOf(job);
+    evict(jobs, job);
     const found = mendJobs(jobs, job, loss);
     const rates = mendTimers(jobs, job, schedules, found, timers.get(queue)!);
     const isWhole = mendGroups(jobs, job, found, rates);
-    const lacksPolicy = loss.hasKey(tables.policies, prefixOf(queue));
-    if (!isWhole || lacksPolicy || loss.touches(tables.pausedGroups, queue))
+    if (!isWhole || (job.queue.hasRules && loss.touches(tables.pausedGroups, queue)))
       job.queue.setStat(Stat.isPaused, 1);
     // These moves keep all else in step, so they come last.
     for (const id of found.stranded) {
@@ -48,6 +49,14 @@ export function discardAndMend(
     }
   }
   recountTakes(jobs);
+}
+
+/** If a range is just the lost notes of a job, empties them and returns true. The head beside them has the job's group. */
+function emptyNotes({ extras, store }: JobStore, { owner, key, before }: LostRange): boolean {
+  const isValue = before !== null && before.length === key.length + 1 && key.length === KEY_END - JOB_AT;
+  if (store.maps[owner] !== extras || !isValue) return false;
+  if (extras.find(key)) extras.set(key, 0, key.length, NO_NOTES, 0, NO_NOTES.length);
+  return true;
 }
 
 /** Heads and names each have what the other has lost. Jobs that have lost both are kept in a queue `lost-NUMBER`. */

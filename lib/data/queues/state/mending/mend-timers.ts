@@ -16,7 +16,7 @@ interface Timers {
 }
 
 /** Returns the timers of these queues. The map has them by time, so one pass serves all. */
-export function takeTimers(jobs: JobStore, queues: readonly number[]): Map<number, Timers> {
+export function timersOf(jobs: JobStore, queues: readonly number[]): Map<number, Timers> {
   const byQueue = new Map(queues.map((queue): [number, Timers] => [queue, { ids: [], timesMs: [] }]));
   jobs.timers.review();
   for (const cursor = jobs.tables.timers.cursor(); cursor.next();) {
