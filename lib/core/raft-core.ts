@@ -18,7 +18,15 @@ import { durable, markUnwritten, releaseMessages, takePersist } from './persiste
 import { justVoted, settlePreVotes } from './elections/pre-vote.ts';
 import { enterQuarantine, keepDamagedLog, regainLog } from './quarantine.ts';
 import { answersLost, askingLost, readIndex, readLost, startReadRound } from './reads.ts';
-import { peerLost, sendAllAppends, sendDueAck, sendHeartbeat, snapshotFinished } from './replication.ts';
+import {
+  adopt,
+  mayAdopt,
+  peerLost,
+  sendAllAppends,
+  sendDueAck,
+  sendHeartbeat,
+  snapshotFinished,
+} from './replication.ts';
 import { endQuiescence, endUnlessIdle, wakeLeader } from './quiescence.ts';
 import { dropLease, leaseUntil } from './elections/lease.ts';
 import { beginInstall, compact, snapshotInstalled, snapshotTraffic } from './snapshot.ts';
@@ -26,7 +34,7 @@ import { servesClients } from './spare-followers.ts';
 import { CoreState, type CoreInit, type CoreOptions, type StoredLog } from './state.ts';
 import { grantStallGrace, nextDeadlineMs, runTimeouts } from './elections/timeouts.ts';
 import { startTransfer, stepDown } from './elections/transfer.ts';
-import type { Decision, EntryId, Index, Message, NodeId, SnapshotMeta, Term } from './types.ts';
+import type { Append, Decision, EntryId, Index, Message, NodeId, SnapshotMeta, Term } from './types.ts';
 
 /**
  * Raft without I/O, clock or random source of its own: the same options and the same calls give the same effects, byte
@@ -223,6 +231,16 @@ export class RaftCore extends CoreView {
   /** Called when the damaged log, which was kept, is whole again on disk. `leaveQuarantine` is due then. */
   regainLog(log: StoredLog): void {
     regainLog(this.state, log);
+  }
+
+  /** Whether this node has no leader, and may take the log that ends with `end` from other nodes. */
+  mayAdopt(end: EntryId): boolean {
+    return mayAdopt(this.state, end);
+  }
+
+  /** Takes these entries without a leader. Returns the first index whose record the driver must take over, else 0. */
+  adopt(entries: Append): Index {
+    return adopt(this.state, entries);
   }
 
   /** Called when another node is known to have reached `term`. */

@@ -1,6 +1,6 @@
 /** Log replication: Raft 5.3, pipelined, with flow control in bytes and conflict back-off by terms. */
 import { advanceCommit, maybeCommit } from './commit.ts';
-import { becomeFollower, heardFromLeader, syncProgress } from './elections/election.ts';
+import { becomeFollower, hasLost, heardFromLeader, syncProgress } from './elections/election.ts';
 import { invariant } from './invariant.ts';
 import { markUnwritten, voidFrom } from './persistence.ts';
 import type { Progress } from './progress.ts';
@@ -15,6 +15,7 @@ import type {
   Append,
   AppendAck,
   Config,
+  EntryId,
   EntryKind,
   Heartbeat,
   HeartbeatAck,
@@ -194,23 +195,47 @@ export function handleAppend(s: CoreState, from: NodeId, m: Append): Index {
     return 0;
   }
   const first = firstNew(s, m);
-  if (first !== 0) {
-    if (first <= log.lastIndex) {
-      log.truncateFrom(first);
-      s.configs.truncateFrom(first);
-      voidFrom(s, first);
-    }
-    for (let index = first; index <= m.last; index++) {
-      const entry = m.entries[index - m.prevIndex - 1]!;
-      log.append(entry.term, entry.sizeBytes);
-      if (entry.config) s.configs.push(index, entry.config);
-    }
-    markUnwritten(s, first);
-  } else {
-    s.ackDue = true;
-  }
+  if (first !== 0) takeEntries(s, m, first);
+  else s.ackDue = true;
   s.verifiedIndex = Math.max(s.verifiedIndex, m.last);
   advanceCommit(s, Math.max(s.commitIndex, Math.min(m.commit, s.verifiedIndex)));
+  return first;
+}
+
+function takeEntries(s: CoreState, m: Append, first: Index): void {
+  const { log } = s;
+  if (first <= log.lastIndex) {
+    log.truncateFrom(first);
+    s.configs.truncateFrom(first);
+    voidFrom(s, first);
+  }
+  for (let index = first; index <= m.last; index++) {
+    const entry = m.entries[index - m.prevIndex - 1]!;
+    log.append(entry.term, entry.sizeBytes);
+    if (entry.config) s.configs.push(index, entry.config);
+  }
+  markUnwritten(s, first);
+}
+
+/** Whether this node may take the log that ends with `end` from nodes that do not lead. */
+export function mayAdopt(s: CoreState, { index, term }: EntryId): boolean {
+  const isIdle = s.leader === 0 && s.role !== 'candidate' && s.installing === null && !hasLost(s);
+  return isIdle && s.log.isUpToDate(index, term) && s.log.termAt(index) !== term;
+}
+
+/**
+ * Takes the end of a log that is more up to date than this one, as `handleAppend` would, but commits and acknowledges nothing.
+ * The result is a log that a leader once had. It has all committed entries of this one, or the election restriction would
+ * not hold either (Raft 5.4.1). Returns the first new index, or 0.
+ */
+export function adopt(s: CoreState, m: Append): Index {
+  const end = { index: m.last, term: m.entries.at(-1)?.term ?? 0 };
+  if (!mayAdopt(s, end) || s.log.termAt(m.prevIndex) !== m.prevTerm) return 0;
+  const first = firstNew(s, m);
+  if (end.term > s.term) becomeFollower(s, end.term, 0);
+  // The leader of this term may count on what it has verified.
+  if (first <= s.verifiedIndex) return 0;
+  takeEntries(s, m, first);
   return first;
 }
 

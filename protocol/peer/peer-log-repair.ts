@@ -1,6 +1,7 @@
 import type { EntryId, Index, Term } from '../../lib/core/types.ts';
 import { copyOf } from '../byte-writer.ts';
 import { MAX_PEER_BODY_BYTES, PeerKind } from '../constants.ts';
+import type { DecodedMap } from '../msgpack/msgpack.ts';
 import { decodeMap, mapFrame, peerError } from './peer-frame.ts';
 
 /* With these frames, a node gets from others what its log has lost. They are sent only to nodes with the feature `entries`. */
@@ -15,6 +16,8 @@ export interface EntryRange {
 
 export interface EntriesQuestion extends EntryRange {
   readonly token: number;
+  /** If the sender has asked for these in vain and knows no leader: the end of the logs that it would vote for. */
+  readonly stuckAt: EntryId | null;
 }
 
 /** What a node has of an entry, whether or not that is committed, or still part of its log. */
@@ -38,20 +41,25 @@ export interface EntriesAnswer extends EntriesOffer {
   readonly token: number;
 }
 
-export function encodeEntriesQuestion({ token, first, last }: EntriesQuestion): Uint8Array {
-  return mapFrame(PeerKind.entriesQuestion, { token, first, last });
+export function encodeEntriesQuestion({ token, first, last, stuckAt }: EntriesQuestion): Uint8Array {
+  return mapFrame(PeerKind.entriesQuestion, { token, first, last, stuckAt: fieldsOf(stuckAt) });
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeEntriesQuestion(bytes: Uint8Array, start: number, end: number): EntriesQuestion {
   const fields = decodeMap(bytes, start, end, 'entriesQuestion');
-  return { token: fields.integer('token'), first: fields.integer('first'), last: fields.integer('last') };
+  return {
+    token: fields.integer('token'),
+    first: fields.integer('first'),
+    last: fields.integer('last'),
+    stuckAt: entryOf(fields.fields('stuckAt')),
+  };
 }
 
 export function encodeEntriesAnswer({ token, end, copies }: EntriesAnswer): Uint8Array {
   return mapFrame(PeerKind.entriesAnswer, {
     token,
-    end: end && { index: end.index, term: end.term },
+    end: fieldsOf(end),
     copies,
   });
 }
@@ -59,7 +67,6 @@ export function encodeEntriesAnswer({ token, end, copies }: EntriesAnswer): Uint
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeEntriesAnswer(bytes: Uint8Array, start: number, end: number): EntriesAnswer {
   const fields = decodeMap(bytes, start, end, 'entriesAnswer', MAX_PEER_BODY_BYTES);
-  const last = fields.fields('end');
   const copies = fields.list('copies', MAX_OFFERED_COPIES).map((copy) => {
     const [index, term, prevTerm] = [copy.integer('index'), copy.integer('term'), copy.integer('prevTerm')];
     const record = copy.get('record');
@@ -69,7 +76,15 @@ export function decodeEntriesAnswer(bytes: Uint8Array, start: number, end: numbe
   });
   return {
     token: fields.integer('token'),
-    end: last && { index: last.integer('index'), term: last.integer('term') },
+    end: entryOf(fields.fields('end')),
     copies,
   };
+}
+
+function fieldsOf(entry: EntryId | null): EntryId | null {
+  return entry && { index: entry.index, term: entry.term };
+}
+
+function entryOf(fields: DecodedMap | null): EntryId | null {
+  return fields && { index: fields.integer('index'), term: fields.integer('term') };
 }

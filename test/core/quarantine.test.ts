@@ -256,3 +256,26 @@ t.test('a quarantine does not end before the term in which the leader answered i
   core.durable(persist!.ticket);
   t.ok(core.healed);
 });
+
+t.test('a node that knows where its log ended votes as that log would', async (t) => {
+  const grants = (lastIndex: number, lastTerm: number): boolean => {
+    const core = startedInTerm0();
+    core.enterQuarantine(7, true, { index: 5, term: 2 });
+    core.receive(2, { kind: 'voteRequest', term: 4, lastIndex, lastTerm, pre: false, transfer: false });
+    return core.vote === 2;
+  };
+  t.strictSame([grants(9, 1), grants(4, 2), grants(5, 2), grants(1, 3)], [false, false, true, true]);
+});
+
+t.test('no leader replaces a log that is being repaired', async (t) => {
+  const core = startedInTerm0();
+  core.enterQuarantine(7, true);
+  t.ok(core.keepDamagedLog(true));
+  core.receive(2, { kind: 'heartbeat', term: 1, commit: 0, readSeq: 0, sentAtMs: 0, restMs: 0 });
+  core.receive(2, { kind: 'refetch', term: 1, nonce: 7, index: 0 });
+  t.notOk(core.beginInstall({ index: 9, term: 1, config: core.config, configIndex: 0 }));
+  t.equal(core.drain().persist!.resetTo, null);
+  const termRuns = [{ first: 1, term: 1 }];
+  core.regainLog({ prevIndex: 0, prevTerm: 0, lastIndex: 2, termRuns, sizes: [40, 40], configs: [] });
+  t.strictSame([core.lastIndex, core.durableIndex, core.keepDamagedLog(true)], [2, 2, false]);
+});

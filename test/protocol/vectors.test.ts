@@ -602,7 +602,7 @@ golden(
       ],
     }),
     peer('repairNotice', { index: 771, lostAt: 64, refused: [{ index: 771, offset: 0 }] }),
-    peer('entriesQuestion', { token: 9, first: 770, last: 771 }),
+    peer('entriesQuestion', { token: 9, first: 770, last: 771, stuckAt: { index: 902, term: 6 } }),
     peer('entriesAnswer', {
       token: 9,
       end: { index: 900, term: 6 },

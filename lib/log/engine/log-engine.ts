@@ -193,14 +193,15 @@ export class LogEngine {
     });
   }
 
-  /** Makes everything written so far durable. */
-  sync(): void {
+  /** Makes everything written so far durable, and calls `onDurable` as soon as it is. */
+  sync(onDurable?: () => void): void {
     this.#run(() => {
       this.#writer.datasync();
       this.#state.synced(this.#wholeUpTo());
-      // Before the ack leaves, or an acknowledged block that rots after a kill would pass for a torn write.
-      this.#noteReach();
     });
+    onDurable?.();
+    // Without the note, an acknowledged block that rots after a kill would pass for a torn write. No ack waits for it.
+    this.#run(() => this.#noteReach());
   }
 
   read(from: Index, to: Index, maxBytes: number, into: Uint8Array | null = null): LogSlice {

@@ -139,7 +139,7 @@ export class LogScheduler {
       return;
     }
     try {
-      if (next === 'sync') this.#sync();
+      if (next === 'sync') this.#engine.sync(this.#synced);
       else if (next === 'write') this.#write();
       else if (next === 'read') this.#read();
       else if (next === 'compact') this.#compact();
@@ -223,15 +223,14 @@ export class LogScheduler {
     if (space !== null) this.#events.space(space);
   }
 
-  #sync(): void {
-    this.#engine.sync();
+  readonly #synced = (): void => {
     const ticket = this.#unsynced;
     this.#unsynced = -1;
     this.#compactTurn = true;
     const isSent = this.#ack !== null && this.#sendAck(this.#ack);
     if (isSent) this.#acked = ticket;
     this.#events.durable(ticket, this.#acked, this.#ack !== null && !isSent);
-  }
+  };
 
   #sendAck({ term, match, channel }: DurableAck): boolean {
     if (channel === null) return false;

@@ -94,6 +94,14 @@ export function openLogFiles(
     const quarantine = (damage ?? doubt)?.reason ?? null;
     engine.keepVotes(VoteFile.create(disk, path, options.owner, { hardState, lastBlock, quarantine }));
   }
+  const lastTerm = damage === null ? 0 : (remains?.ending?.term ?? 0);
+  // The process died before the vote file had this term, and its record in the log is lost. Nothing was said in it.
+  if (lastTerm > engine.hardState.term) {
+    engine.write([
+      { ticket: 0, hardState: { term: lastTerm, vote: 0 }, resetTo: null, first: 0, last: 0, records: [] },
+    ]);
+    engine.sync();
+  }
   const found: Recovery = {
     ...describe(engine, recovered, snapshots.latest),
     damage,

@@ -55,6 +55,7 @@ import { EffectsExchange } from '../guards/effects-exchange.ts';
 import { DoubtCheck } from '../repair/doubt-check.ts';
 import { EntryFetch } from '../repair/entry-fetch.ts';
 import { EntryQuestions } from '../repair/entry-questions.ts';
+import { LogAdoption } from '../repair/log-adoption.ts';
 import { LogRepair } from '../repair/log-repair.ts';
 import { LostCommands } from '../repair/lost-commands.ts';
 import { LostTimers } from '../repair/lost-timers.ts';
@@ -192,6 +193,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly entryQuestions: EntryQuestions = new EntryQuestions(this);
   readonly logRepair: LogRepair = new LogRepair(this);
   readonly entryFetch: EntryFetch = new EntryFetch(this);
+  readonly logAdoption: LogAdoption = new LogAdoption(this);
   readonly doubtCheck: DoubtCheck = new DoubtCheck(this);
 
   // Requests of clients, and those that the machine makes by itself.

@@ -9,7 +9,7 @@ import {
   type EntriesQuestion,
   type EntryRange,
 } from '../../../protocol/peer/peer-log-repair.ts';
-import type { NodeId } from '../../core/types.ts';
+import type { EntryId, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PeerMemory } from '../peers/peer-registry.ts';
 
@@ -30,6 +30,8 @@ const MAX_QUESTIONS = 4;
 
 /** Asks other nodes for their copies of entries, and answers them. Neither needs a leader. */
 export class EntryQuestions {
+  /** Called with the `stuckAt` of a question. */
+  onStuckPeer: (end: EntryId) => void = () => undefined;
   readonly #deps: EntryQuestionsDeps;
   readonly #asked = new Map<number, { readonly peer: NodeId; settle(offer: EntriesOffer | null): void }>();
   readonly #answering = new Map<NodeId, number>();
@@ -54,11 +56,11 @@ export class EntryQuestions {
   }
 
   /** Resolves to null if there is no answer. */
-  ask(peer: NodeId, range: EntryRange): Promise<EntriesOffer | null> {
+  ask(peer: NodeId, range: EntryRange, stuckAt: EntryId | null = null): Promise<EntriesOffer | null> {
     const { electionTimeoutMs, runtime } = this.#deps.options;
     // An answer to an earlier process must not fit: it may say that a log is shorter than it is by now.
     const token = (this.#token = (this.#token ?? runtime.random()) + 1);
-    if (!this.#send(peer, encodeEntriesQuestion({ ...range, token }))) return Promise.resolve(null);
+    if (!this.#send(peer, encodeEntriesQuestion({ ...range, token, stuckAt }))) return Promise.resolve(null);
     return new Promise((resolve) => {
       const settle = (offer: EntriesOffer | null): void => {
         cancel();
@@ -85,7 +87,8 @@ export class EntryQuestions {
     for (const asked of this.#asked.values()) asked.settle(null);
   }
 
-  async #answer(peer: NodeId, { token, ...range }: EntriesQuestion): Promise<void> {
+  async #answer(peer: NodeId, { token, stuckAt, ...range }: EntriesQuestion): Promise<void> {
+    if (stuckAt !== null) this.onStuckPeer(stuckAt);
     const open = this.#answering.get(peer) ?? 0;
     if (open === MAX_QUESTIONS) return;
     this.#answering.set(peer, open + 1);

@@ -103,12 +103,17 @@ export class LogRepair {
     if (this.#wanted === null && (await this.#mend({ end: this.#furthestEnd() }))) return;
     const rank = (peer: NodeId): number => (this.#silent.has(peer) ? 2 : peer === core.leader ? 0 : 1);
     for (const peer of peers.sort((a, b) => rank(a) - rank(b))) {
-      const offer = await entryQuestions.ask(peer, this.#wanted ?? NO_ENTRIES);
+      const offer = await entryQuestions.ask(peer, this.#wanted ?? NO_ENTRIES, this.#stuckAt(peer));
       if (offer !== null && (await this.#take(peer, offer))) return;
       if (offer !== null) continue;
       this.#silent.add(peer);
       this.#dueMs = Math.min(this.#dueMs, loop.now + options.heartbeatMs);
     }
+  }
+
+  #stuckAt(peer: NodeId): EntryId | null {
+    if (!this.#answered.has(peer) || this.#deps.core.leader !== 0) return null;
+    return this.#ending!.isExact ? this.#ending : (this.#furthestEnd() ?? null);
   }
 
   #take(from: NodeId, { end, copies }: EntriesOffer): Promise<boolean> {
@@ -122,7 +127,10 @@ export class LogRepair {
   async #mend(help: LogHelp): Promise<boolean> {
     const { core, log, loop, options, registry } = this.#deps;
     if (loop.stopped || registry.eviction !== null) return true;
-    if (help.end !== undefined) core.learnTerm(help.end.term);
+    if (help.end !== undefined) {
+      core.learnTerm(help.end.term);
+      core.boundLoss(help.end);
+    }
     const progress = await log.mend(help);
     const { recovery, refusal, wanted } = progress;
     if (refusal !== null) {

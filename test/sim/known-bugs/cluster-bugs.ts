@@ -17,8 +17,8 @@ export const clusterBugs: readonly Bug[] = [
     file: 'log/engine/log-engine',
     change: [
       [
-        'sync() {\n        this.#run(() => {\n            this.#writer.datasync();\n            this.#state.synced(',
-        'sync() {\n        this.#run(() => {\n            this.#state.synced(',
+        'sync(onDurable) {\n        this.#run(() => {\n            this.#writer.datasync();\n            this.#state.synced(',
+        'sync(onDurable) {\n        this.#run(() => {\n            this.#state.synced(',
       ],
     ],
     within: 30,
@@ -41,7 +41,7 @@ export const clusterBugs: readonly Bug[] = [
     name: 'a node with a damaged log votes',
     seenIn: 'NuRaft #185; Protocol-Aware Recovery (FAST 2018)',
     file: 'core/elections/election',
-    change: [['!hasLost(s) && (', '(']],
+    change: [['(!hasLost(s) || coversLoss) && (', '(']],
     options: DAMAGE,
     within: 1000,
     foundBy: 40,

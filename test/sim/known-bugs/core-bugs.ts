@@ -243,7 +243,7 @@ export const coreBugs: readonly Bug[] = [
     name: 'a node with a damaged log votes',
     seenIn: 'NuRaft #185; Protocol-Aware Recovery (FAST 2018)',
     file: 'elections/election',
-    change: [['!hasLost(s) && (', '(']],
+    change: [['(!hasLost(s) || coversLoss) && (', '(']],
     within: 1000,
     foundBy: 472,
   },

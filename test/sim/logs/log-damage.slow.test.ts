@@ -129,7 +129,7 @@ t.test('the last entry, which only two nodes have, does not pass for a torn writ
 });
 
 t.test(
-  'nodes that know where their logs ended elect one that has only a snapshot of the entry',
+  'nodes that know where their logs ended elect one that is behind, and has only a snapshot of the entry',
   async (t) => {
     const cluster = await filled(3);
     const [whole, ...others] = cluster.nodes;
@@ -137,6 +137,8 @@ t.test(
       await cluster.churn(2);
       await cluster.save(whole!);
     }
+    whole!.crash(false);
+    for (let i = 0; i < 3; i++) await cluster.put(1, false);
     harm(cluster, (node, values) => {
       if (others.includes(node)) wipeEntry(node, values[1]!);
       else for (const record of values) wipeEntry(node, record);

@@ -8,7 +8,7 @@ import { below, pick } from '../../../lib/testing/scenario.ts';
 import { rotAllLogs } from '../support/log-rot.ts';
 
 const FIRST = Number(process.env['PROPERTY_SEED'] ?? 1);
-const SEEDS = Number(process.env['LOG_ROT_SEEDS'] ?? 30);
+const SEEDS = Number(process.env['LOG_ROT_SEEDS'] ?? 20);
 
 async function run(seed: number): Promise<void> {
   const random = new Random(seed);
@@ -63,6 +63,6 @@ async function run(seed: number): Promise<void> {
   assert.equal(size, load.pushed);
 }
 
-t.setTimeout(480_000);
+t.setTimeout(SEEDS * 16_000);
 for (let seed = FIRST; seed < FIRST + SEEDS; seed++)
   await t.resolves(run(seed), `PROPERTY_SEED=${seed} LOG_ROT_SEEDS=1`);

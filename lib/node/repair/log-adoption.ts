@@ -1,0 +1,92 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { APPEND_HEADER_BYTES, decodeMessage, encodeAppendHeader } from '../../../protocol/peer/peer-codec.ts';
+import type { Append, EntryId } from '../../core/types.ts';
+import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../log/repair/entry-copies.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { RecordBuffer } from '../loop/record-buffer.ts';
+import type { EntryQuestions } from './entry-questions.ts';
+
+export interface LogAdoptionDeps extends Pick<CommonDeps, 'core' | 'loop' | 'options' | 'wake' | 'failed'> {
+  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'onStuckPeer'>;
+  readonly records: Pick<RecordBuffer, 'keep'>;
+  readonly space: Pick<SpaceGuard, 'refuses'>;
+}
+
+/** The entries stay in memory until the last has come. */
+const MAX_BYTES = 128 << 20;
+
+/**
+ * Lets an undamaged node that is behind get the newest entries from damaged ones. What those have lost may be only in this
+ * node's snapshot, which only a leader can send. They vote for no log that is behind theirs, so there would be none.
+ */
+export class LogAdoption {
+  readonly #deps: LogAdoptionDeps;
+  #isRunning = false;
+
+  constructor(deps: LogAdoptionDeps) {
+    this.#deps = deps;
+    deps.entryQuestions.onStuckPeer = (end) => {
+      if (this.#isRunning || !deps.core.mayAdopt(end)) return;
+      this.#isRunning = true;
+      this.#adopt(end)
+        .catch((error: unknown) => deps.failed(error as Error))
+        .finally(() => (this.#isRunning = false));
+    };
+  }
+
+  /** Goes backwards from `end` to an entry that this log has. */
+  async #adopt(end: EntryId): Promise<void> {
+    const { core } = this.#deps;
+    const copies = new EntryCopies();
+    const records: Uint8Array[] = [];
+    let [next, bytes] = [end, 0];
+    while (core.termAt(next.index) !== next.term) {
+      if (next.index <= core.commitIndex || bytes > MAX_BYTES || !(await this.#fetch(copies, next, end)))
+        return;
+      records.push(bytesOfCopy(copies.wholeCopy(next)!));
+      bytes += records.at(-1)!.length;
+      next = { index: next.index - 1, term: copies.termBefore(next) };
+    }
+    this.#append(next, end, records.reverse(), bytes);
+  }
+
+  /** Resolves to whether `copies` has the entry, and the term before it. */
+  async #fetch(copies: EntryCopies, entry: EntryId, end: EntryId): Promise<boolean> {
+    const { core, entryQuestions, loop } = this.#deps;
+    const isKnown = (): boolean =>
+      copies.wholeCopy(entry) !== null && (entry.index === 1 || copies.termBefore(entry) !== 0);
+    for (const peer of entryQuestions.peers) {
+      if (isKnown() || loop.stopped || !core.mayAdopt(end)) break;
+      const first = Math.max(1, Math.min(core.lastIndex, entry.index - 1));
+      const offer = await entryQuestions.ask(peer, { first, last: entry.index });
+      for (const copy of offer?.copies ?? []) copies.add(copyOfOffer(copy, peer));
+    }
+    return isKnown();
+  }
+
+  #append(prev: EntryId, end: EntryId, parts: readonly Uint8Array[], bytes: number): void {
+    const { core, loop, options, records, space, wake } = this.#deps;
+    if (loop.stopped || !core.mayAdopt(end)) return;
+    const fields = {
+      term: end.term,
+      prevIndex: prev.index,
+      prevTerm: prev.term,
+      commit: end.index,
+      last: end.index,
+    };
+    const header = new ByteWriter(APPEND_HEADER_BYTES);
+    encodeAppendHeader({ kind: 'append', ...fields, entries: [] }, bytes, parts.length, header);
+    const frame = Buffer.concat([header.take(), ...parts]);
+    const message = decodeMessage(frame, 0, frame.length) as Append;
+    const first = space.refuses(message) ? 0 : core.adopt(message);
+    if (first === 0) return;
+    records.keep(message, first, frame, APPEND_HEADER_BYTES);
+    options.logger.info(
+      { first, last: end.index },
+      'took the newest entries from damaged nodes, in order to lead',
+    );
+    core.campaignSoon();
+    wake();
+  }
+}
