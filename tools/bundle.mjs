@@ -30,6 +30,8 @@ const ascii = { name: 'ascii', renderChunk: (code) => ({ code: asAscii(code), ma
 
 /** Circles of imports are the lint's business; everything else that the bundler remarks would be a fault of the package. */
 function refuse(level, log) {
+  // The compiler's helper for `import(variable)` looks for a copy of itself in `this`, and does without.
+  if (log.code === 'THIS_IS_UNDEFINED' && log.frame?.includes('var __rewriteRelativeImportExtension')) return;
   if (log.code !== 'CIRCULAR_DEPENDENCY') throw new Error(`${level}: ${log.message}`);
 }
 
