@@ -23,6 +23,8 @@ export interface EffectsQuestion {
   readonly isWitness?: boolean | undefined;
   /** The id of that node. */
   readonly answerer?: number | undefined;
+  /** In place of `digests`: the sum of its answers up to entry `first`, if it went silent before it could say more. */
+  readonly sum?: number | undefined;
   /** The sender applies nothing until it knows which of the two is right, so their sums may never meet. */
   readonly isPaused?: boolean | undefined;
 }
@@ -76,6 +78,7 @@ export function decodeEffectsQuestion(bytes: Uint8Array, start: number, end: num
     answered: fields.has('answered') ? (answered as number[]) : undefined,
     isWitness: fields.get('isWitness') === true || undefined,
     answerer: fields.has('answerer') ? fields.integer('answerer') : undefined,
+    sum: fields.has('sum') ? fields.integer('sum') : undefined,
     isPaused: fields.get('isPaused') === true || undefined,
   };
 }

@@ -36,6 +36,8 @@ export interface Divergence {
   readonly term: Term;
   /** The digest of that entry on the node that has answered it; null if that is not known. */
   readonly digest: number | null;
+  /** The sum of that node's answers up to that entry, if only this is known. */
+  readonly sum?: number | undefined;
   /** The node from which it differs. */
   readonly peer: NodeId;
   /** Whether this node has told clients of its own history, too. */

@@ -12,7 +12,8 @@ import { setNewest } from '../../util/recently-used.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { ConfirmedEntries } from './confirmed-entries.ts';
-import { advice, type AnsweredBy, verdictOf } from './divergence.ts';
+import { detailOf, type Dispute, isContradiction, isOpen, isPaused } from './dispute.ts';
+import { advice, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
 import { TakeOverCheck } from './take-over-check.ts';
 
@@ -55,23 +56,6 @@ export interface AnswerCheckDeps extends Pick<
     end(): void;
   };
   readonly answerRecorder?: AnswerRecorder | null;
-}
-
-interface Dispute {
-  /** The last sum that differed. */
-  report: Pick<PeerReport, 'checkIndex' | 'answersHash'>;
-  /** Undefined while the nodes are looking for it; null if they have not found it. */
-  difference?: Difference | null;
-  /** The peer has not answered the question, or has abstained, so it is asked again after its next report. */
-  isUnanswered?: boolean;
-  /** What the other voters have done differently from this node. Undefined until they are asked, null until they have said. */
-  others?: readonly Difference[] | null;
-  /** No two nodes agree, so the machine is at fault and not a node. */
-  isOfMachine?: boolean;
-  /** The voters that have yet to say whether they have answered the entry. Undefined unless this node has paused for it. */
-  awaited?: Set<NodeId>;
-  /** The pause has lasted for a heartbeat, and is in the log. */
-  isLogged?: boolean;
 }
 
 /**
@@ -171,7 +155,9 @@ export class AnswerCheck {
     const mayWait = this.#isCatchingUp || this.#deps.core.role !== 'leader';
     return this.#someDispute(
       (dispute) =>
-        (dispute.difference === undefined && mayWait) || dispute.others === null || isPaused(dispute),
+        (dispute.difference === undefined && (mayWait || dispute.isWithLeader === true)) ||
+        dispute.others === null ||
+        isPaused(dispute),
     );
   }
 
@@ -282,9 +268,31 @@ export class AnswerCheck {
       this.#judge(from, known);
       return;
     }
-    const dispute: Dispute = { report };
+    const hasLed = this.#confirmed?.wasLedBy(from, report.checkIndex) === true;
+    const dispute: Dispute = { report, isWithLeader: hasLed && this.#mayYieldTo(from) };
     this.#differing.set(from, dispute);
-    this.#ask(from, dispute, MAX_QUESTIONS);
+    if (dispute.isWithLeader === true && !this.#deps.connected.has(from)) this.#judgeSilent(from, dispute);
+    else this.#ask(from, dispute, MAX_QUESTIONS);
+  }
+
+  /** With a clock in a command, no state is better than another. */
+  #mayYieldTo(peer: NodeId): boolean {
+    return !this.#hasUncheckedAnswers(peer) && !this.#someDispute(({ isOfMachine }) => isOfMachine === true);
+  }
+
+  #judgeSilent(peer: NodeId, dispute: Dispute): void {
+    dispute.difference = null;
+    dispute.isUnanswered = true;
+    this.#judge(peer, dispute);
+  }
+
+  /** Called when a witness has passed on the sum of a leader that went silent. */
+  #heedSum(answerer: NodeId, checkIndex: Index, answersHash: number): void {
+    const isEqual = (this.#sums.get(checkIndex) ?? answersHash) === answersHash;
+    if (isEqual || this.#differing.get(answerer)?.difference || !this.#mayYieldTo(answerer)) return;
+    const dispute: Dispute = { report: { checkIndex, answersHash }, isWithLeader: true };
+    this.#differing.set(answerer, dispute);
+    this.#judgeSilent(answerer, dispute);
   }
 
   #ask(peer: NodeId, dispute: Dispute, tries: number): void {
@@ -297,6 +305,8 @@ export class AnswerCheck {
       }
       dispute.difference ??= difference;
       dispute.isUnanswered = gap !== undefined;
+      // One that abstains knows that its own state is wrong.
+      if (gap !== 'unanswered') dispute.isWithLeader = false;
       const text = 'the answers of this node and of another differ: one of the two is faulty';
       logger.error({ peer, index }, text + detailOf(difference));
       this.#judge(peer, dispute);
@@ -306,6 +316,7 @@ export class AnswerCheck {
 
   handleQuestion(from: NodeId, question: EffectsQuestion): void {
     if (this.isWrong && question.isWitness === true) return;
+    if (question.sum !== undefined) this.#heedSum(question.answerer ?? from, question.first, question.sum);
     const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong, (index) => ({
       standing: this.#standingOf(index),
       leaders: this.#confirmed?.leadersSince(index),
@@ -451,8 +462,10 @@ export class AnswerCheck {
     }
     const unheard = this.#unheardIn(peer, dispute);
     const awaited = this.#awaitedAmong(unheard, dispute);
+    const differsFromSilentLeader = difference === null && dispute.isWithLeader === true;
     const verdict = verdictOf({
       answeredBy,
+      differsFromSilentLeader,
       runsSameVersion,
       isAheadAlone: this.#isAhead && !(isBacked && this.#runsSameVersion(core.leader)),
       isOutvoted,
@@ -477,6 +490,7 @@ export class AnswerCheck {
       index,
       term: core.termAt(index),
       digest,
+      sum: differsFromSilentLeader ? dispute.report.answersHash : undefined,
       peer,
       isUndecidable: verdict === 'undecidable',
     };
@@ -496,9 +510,12 @@ export class AnswerCheck {
 
   /** Whether a difference that was not found may be one that this node has told a client. No majority outvotes that. */
   #mayHaveAnswered(peer: NodeId, { isUnanswered = false }: Dispute): boolean {
+    return this.#corrected.has(peer) || (isUnanswered && this.#hasUncheckedAnswers(peer));
+  }
+
+  #hasUncheckedAnswers(peer: NodeId): boolean {
     const { effectsExchange, state } = this.#deps;
-    const isUnchecked = (state.effects?.answeredIndex ?? 0) > (effectsExchange.agreed.get(peer) ?? 0);
-    return this.#corrected.has(peer) || (isUnanswered && isUnchecked);
+    return (state.effects?.answeredIndex ?? 0) > (effectsExchange.agreed.get(peer) ?? 0);
   }
 
   /**
@@ -520,17 +537,14 @@ export class AnswerCheck {
     return asked.length > 0;
   }
 
-  #fetchState({ index, digest, peer }: Divergence, detail: string): void {
+  #fetchState(divergence: Divergence, detail: string): void {
+    const { index, peer } = divergence;
     const { effectsExchange, logger, repair } = this.#deps;
     this.#isCatchingUp = false;
     logger.warn({ peer }, FETCHING + detail);
     const failure = new CordwoodError('STATE_DIVERGED', advice.noSource(peer, this.#paths[0]) + detail);
     // The leader may have done the same as this node, and not know that it is wrong.
-    repair.begin(
-      failure,
-      index,
-      (leader) => digest === null || effectsExchange.testify(leader, index, digest, peer),
-    );
+    repair.begin(failure, index, (leader) => effectsExchange.testify(leader, divergence));
   }
 
   get #paths(): [file: string, directory: string] {
@@ -569,22 +583,4 @@ export class AnswerCheck {
     const { features } = registry.factsOf(id)!;
     return versions.every(({ prefix, version }) => versionIn(features, prefix) === Math.max(1, version));
   }
-}
-
-/** Whether the other node has told a client something else than this one has done. */
-function isContradiction(answeredBy: AnsweredBy | undefined): boolean {
-  return answeredBy === 'other' || answeredBy === 'both';
-}
-
-/** Whether the facts of a dispute are still being gathered. */
-function isOpen(dispute: Dispute): boolean {
-  return dispute.difference === undefined || dispute.others === null || isPaused(dispute);
-}
-
-function isPaused({ awaited }: Dispute): boolean {
-  return awaited !== undefined && awaited.size > 0;
-}
-
-function detailOf(difference: Difference | null | undefined): string {
-  return difference?.text ? `. First, ${difference.text}` : '';
 }

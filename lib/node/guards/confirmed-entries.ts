@@ -32,6 +32,13 @@ export class ConfirmedEntries {
     return (effectsExchange.agreed.get(this.#leaders.get(core.termAt(index)) ?? 0) ?? 0) >= index;
   }
 
+  /** Whether `peer` has made this entry as the leader, after its first, so that it may have answered it. */
+  wasLedBy(peer: NodeId, index: Index): boolean {
+    const { core } = this.#deps;
+    const term = core.termAt(index);
+    return this.#leaders.get(term) === peer && core.termAt(index - 1) === term;
+  }
+
   /**
    * Returns the nodes that may have answered an entry; undefined if this process has not seen them all. A leader answers
    * nothing before its own first entry is committed, so only the terms in the log count.

@@ -6,6 +6,8 @@ export type AnsweredBy = 'own' | 'other' | 'both' | null;
 /** What a node knows when its answers differ from those of a peer. */
 export interface DisputeFacts {
   readonly answeredBy: AnsweredBy;
+  /** The peer had another sum while it led, and went silent before it said more. This node has answered nothing since. */
+  readonly differsFromSilentLeader: boolean;
   readonly runsSameVersion: boolean;
   /** This node runs a version of the machine that has not begun, and its leader does not do as it does. */
   readonly isAheadAlone: boolean;
@@ -42,6 +44,8 @@ export type Verdict = 'stay' | 'pause' | 'repair' | 'stop' | 'undecidable';
  */
 export function verdictOf(facts: DisputeFacts): Verdict {
   const { answeredBy, runsSameVersion, isOutvoted, wasMissed, isLeader } = facts;
+  // A leader's results are what clients get, so its successors must not go on from others.
+  if (facts.differsFromSilentLeader) return 'repair';
   if (answeredBy === 'own') return 'stay';
   // No state is better than another, and replicas that fetched one after each command could never take over.
   if (runsSameVersion && facts.allDiffer) return 'stay';

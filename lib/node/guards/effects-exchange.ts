@@ -7,6 +7,7 @@ import {
   type Standing,
 } from '../../../protocol/peer/peer-effects.ts';
 import type { Index, NodeId } from '../../core/types.ts';
+import type { Divergence } from '../../log/directory/answer-files.ts';
 import { EFFECTS_LEVEL } from '../../machine/engine-levels.ts';
 import { type EntryEffects, firstDifference } from '../../machine/effects.ts';
 import { engineFeature } from '../../machine/features.ts';
@@ -110,17 +111,13 @@ export class EffectsExchange {
     });
   }
 
-  /** Tells `peer` what `answerer` has done with entry `index`, and told its clients. That node may be down. */
-  testify(peer: NodeId, index: Index, digest: number, answerer: NodeId): void {
+  /** Tells `peer` what another node has done and told its clients, if that is known. That node may be down. */
+  testify(peer: NodeId, { index, digest, sum, peer: answerer }: Divergence): void {
+    if (digest === null && sum === undefined) return;
+    const digests = digest === null ? [] : [digest];
     this.#send(
       peer,
-      encodeEffectsQuestion({
-        first: index,
-        digests: [digest],
-        answered: [index],
-        isWitness: true,
-        answerer,
-      }),
+      encodeEffectsQuestion({ first: index, digests, sum, answered: [index], isWitness: true, answerer }),
     );
   }
 

@@ -49,6 +49,7 @@ export async function replayChecked(
   try {
     if (divergence === null) await replay.check(files, Infinity);
     else if (await replay.mends(files, divergence)) files.endDivergence(divergence.index);
+    else if (await replay.reachesSum(divergence)) files.endDivergence(0);
     else return { bytes: replay.bytes, divergence };
     return { bytes: replay.bytes, divergence: null };
   } catch (error) {
@@ -104,6 +105,13 @@ class Replay {
     }
     await this.#applyThrough(divergence.index, (apply) => apply());
     return this.#effects.history.at(-1)?.digest === divergence.digest;
+  }
+
+  /** Like `mends`, if only a sum is known. Any earlier record may be wrong then, so none is checked. */
+  async reachesSum(divergence: Divergence): Promise<boolean> {
+    if (divergence.sum === undefined || !this.#isAhead(divergence)) return false;
+    await this.#applyThrough(divergence.index, (apply) => apply());
+    return this.#state.answersHash === divergence.sum;
   }
 
   /** Takes the records that lead up to the snapshot as the history, unless entries have been applied since. */

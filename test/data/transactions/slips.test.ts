@@ -61,6 +61,38 @@ t.test('a forgotten await is caught by the changes before it, or by those after 
   );
 });
 
+t.test('so is one whose answer the transaction knows already', async (t) => {
+  type Step = (tx: Transaction) => unknown;
+  const get: Step = (tx) => tx.map('stock').get('apple');
+  const cases: Record<string, [before: Step, read: Step]> = {
+    'read before': [get, get],
+    'put before': [(tx) => tx.map('stock').put('apple', 1), get],
+    counter: [(tx) => tx.counter('stock').get(), (tx) => tx.counter('stock').get()],
+    stack: [(tx) => tx.stack('stock').push(1), (tx) => tx.stack('stock').top()],
+    queue: [(tx) => tx.queue('stock').size(), (tx) => tx.queue('stock').size()],
+  };
+  for (const [name, [before, read]] of Object.entries(cases)) {
+    const sum = async (tx: Transaction, awaits: boolean): Promise<void> => {
+      await before(tx);
+      let total = 0;
+      const reads = [1, 2].map(async () => void (total += Number(await read(tx))));
+      tx.map('slip').put('total', total);
+      if (!awaits) return;
+      await Promise.all(reads);
+      throw new Error('came to its end');
+    };
+    await t.rejects(
+      client.transaction(async (tx) => sum(tx, false)),
+      { code: 'BAD_COMMAND' },
+      name,
+    );
+    await t.rejects(
+      client.transaction((tx) => sum(tx, true)),
+      { message: 'came to its end' },
+    );
+  }
+});
+
 t.test('a read under way that nothing depends on only causes a warning', async (t) => {
   await client.stack('harmless').pushMany([1, 2, 3]);
   const apples = (tx: Transaction) => tx.map('stock').get('apple');
@@ -131,6 +163,16 @@ t.test('a transaction inside another happens at most once', async (t) => {
   t.strictSame(await counts('plain'), [10, 0]);
   await client.transaction(nest('with key', 'inner'));
   t.strictSame(await counts('with key'), [10, 1]);
+  let keys = 0;
+  await t.rejects(
+    client.transaction((tx) => nest('new keys', `key ${keys++}`)(tx)),
+    {
+      code: 'UNSUPPORTED',
+      outcome: 'unknown',
+      message: /another idempotencyKey/,
+    },
+  );
+  t.strictSame(await counts('new keys'), [10, 0]);
   t.strictSame(warnings, []);
 });
 

@@ -7,17 +7,12 @@ import {
   type Collection,
   CommandError,
   defineMachine,
-  type StateMachine,
   type TickMeta,
 } from '../../../lib/machine/index.ts';
-import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
-import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
+import { AnswerCheck } from '../../../lib/node/guards/answer-check.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { simulateUpgrade } from '../../../lib/testing/simulate-upgrade.ts';
-import type { CordwoodError } from '../../../protocol/errors.ts';
-
-type Code = () => StateMachine;
+import { Cluster, type Code } from './support/roll-out-cluster.ts';
 
 /** `refuses` says, for the version in force, whether an overdraft is refused. */
 const bank =
@@ -43,104 +38,6 @@ const OLD = bank(1, () => false);
 const RIGHT = bank(2, (inForce) => inForce >= 2);
 const WITHOUT_VERSION = bank(1, () => true);
 const TOO_EARLY = bank(2, () => true);
-
-class Cluster {
-  readonly simulation: Simulation;
-  /** The last error with which each node has stopped, or has refused to start. */
-  readonly errors = new Map<SimNode, Error>();
-  readonly #codes = new Map<number, Code>();
-
-  constructor(code: Code, seed = 1, options: Partial<NodeOptions> = {}) {
-    this.simulation = new Simulation({
-      seed,
-      nodes: 3,
-      options,
-      machine: (id) => (this.#codes.get(id) ?? code)(),
-      onDiverged: (id, error) => this.errors.set(this.simulation.node(id)!, error),
-    });
-  }
-
-  /** Resolves to the leader, and then the others. */
-  async roles(): Promise<[SimNode, SimNode, SimNode]> {
-    await this.simulation.run(1000);
-    const { leader, nodes } = this.simulation;
-    return [leader!, ...nodes.filter((node) => node !== leader)] as never;
-  }
-
-  async done<T>(call: Promise<T>): Promise<T | string> {
-    let isOver = false;
-    const ended = call
-      .catch((error: unknown) => (error as CordwoodError).code)
-      .finally(() => (isOver = true));
-    await this.simulation.until('an answer', () => isOver, 10_000);
-    return ended;
-  }
-
-  send(command: unknown): Promise<unknown> {
-    return this.done(this.simulation.client({ timeoutMs: 3000 }).send(command));
-  }
-
-  /** What each node that runs answers by itself. */
-  balances(): Promise<unknown[] | string> {
-    const ask = ({ id }: SimNode): Promise<unknown> =>
-      this.simulation
-        .client({ addresses: [clientAddressOf(id)], preferLeader: false, timeoutMs: 1000 })
-        .ask(['balance'], { level: 'local' })
-        .catch(() => 'none');
-    return this.done(Promise.all(this.simulation.nodes.filter(({ up }) => up).map(ask)));
-  }
-
-  async stop(node: SimNode): Promise<void> {
-    await this.done(new Promise((resolve) => node.run(() => resolve(node.raft?.close()))));
-    node.crash(false);
-  }
-
-  async start(code: Code, ...nodes: SimNode[]): Promise<void> {
-    for (const node of nodes) {
-      this.errors.delete(node);
-      this.#codes.set(node.id, code);
-      node.start();
-    }
-    await this.simulation.run(1500);
-  }
-
-  async replace(code: Code, ...nodes: SimNode[]): Promise<void> {
-    for (const node of nodes) {
-      await this.stop(node);
-      await this.start(code, node);
-    }
-  }
-
-  async startWithoutAnswers(code: Code, node: SimNode): Promise<void> {
-    await this.stop(node);
-    const { answers } = node.storage;
-    for (const name of answers.readdir('/answers')) answers.unlink(`/answers/${name}`);
-    await this.start(code, node);
-  }
-
-  /** Starts the nodes that stop, as a supervisor does, until all run. */
-  async supervise(code: Code): Promise<void> {
-    for (let i = 0; i < 2 || (i < 5 && this.errors.size > 0); i++)
-      await this.start(code, ...this.errors.keys());
-  }
-
-  async lead(node: SimNode): Promise<void> {
-    const leader = this.simulation.leader!;
-    if (leader !== node) leader.run(() => void leader.raft!.transferLeadershipTo(node.id));
-    await this.simulation.until('the transfer', () => this.simulation.leader === node, 3000);
-    await this.simulation.run(200);
-  }
-
-  /** Kills the leader as soon as it has answered, before nodes have compared their answers. */
-  async answerAndDie(leader: SimNode, command: unknown): Promise<unknown> {
-    return this.done(
-      this.simulation
-        .client()
-        .send(command)
-        .finally(() => leader.crash(false)),
-    );
-  }
-}
 
 /** Two followers get other code, and the leader then accepts an overdraft that they refuse. */
 async function overdrawn(code: Code, seed = 1): Promise<[Cluster, SimNode, SimNode, SimNode]> {
@@ -291,6 +188,50 @@ t.test('a leader that dies right after its answer is still right when it returns
   await cluster.start(OLD, leader);
   await cluster.supervise(WITHOUT_VERSION);
   t.strictSame(await cluster.balances(), [-50, -50, -50]);
+});
+
+/** No question is answered, and perhaps the leader's reports miss one follower. Returns a function that ends this. */
+function silence(leader: SimNode, missesOne: boolean): () => void {
+  const { prototype } = AnswerCheck;
+  const { compare, handleQuestion } = Object.getOwnPropertyDescriptors(prototype);
+  const missed = new Set<AnswerCheck>();
+  prototype.compare = function (from, report) {
+    if (missesOne && from === leader.id && missed.size === 0) missed.add(this);
+    if (from !== leader.id || !missed.has(this)) compare.value!.call(this, from, report);
+  };
+  prototype.handleQuestion = function (from, question) {
+    if (question.isWitness === true) handleQuestion.value!.call(this, from, question);
+  };
+  return () => void Object.defineProperties(prototype, { compare, handleQuestion });
+}
+
+t.test('nodes that have only the sum of a dead leader serve nothing; each way out works', async (t) => {
+  for (const code of [WITHOUT_VERSION, TOO_EARLY])
+    for (const way of ['it returns', 'its code', 'only one knows']) {
+      const cluster = new Cluster(OLD);
+      const [leader, ...others] = await cluster.roles();
+      await cluster.replace(code, ...others);
+      await cluster.send(['add', 0]);
+      await cluster.simulation.run(200);
+      const speakAgain = silence(leader, way === 'only one knows');
+      t.equal(await cluster.send(['add', -50]), -50);
+      await cluster.simulation.run(250);
+      leader.crash(false);
+      await cluster.simulation.run(3000);
+      speakAgain();
+      const isServed = async (): Promise<boolean> =>
+        [await cluster.balances()].flat().some((one) => one !== 'none');
+      t.notOk(await isServed(), way);
+      for (const node of others) if (node.up) await cluster.stop(node);
+      await cluster.start(way === 'its code' ? OLD : code, ...others);
+      if (way !== 'its code') {
+        t.notOk(await isServed(), 'restarts decide nothing');
+        await cluster.start(OLD, leader);
+        await cluster.supervise(OLD);
+      }
+      await cluster.simulation.run(2000);
+      t.strictSame(new Set(await cluster.balances()), new Set([-50]));
+    }
 });
 
 /** The leader accepts an overdraft and dies. Of the others, `odd` refuses it. */

@@ -23,7 +23,7 @@ export class CounterInTransaction {
   async get(options?: unknown): Promise<number> {
     checkReadOptions(options);
     const added = this.#added;
-    return (await this.#attempt.paced((this.#base ??= this.#fetch()))) + added;
+    return (await this.#attempt.known((this.#base ??= this.#fetch()))) + added;
   }
 
   /** Adds a whole number. With `ttlMs`, a counter that has no TTL yet expires that long after the commit. */

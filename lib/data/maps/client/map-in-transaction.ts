@@ -210,11 +210,11 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     const attempt = this.#attempt;
     if (this.#own.hides(key)) {
       const value = this.#own.get(key);
-      return attempt.paced(value && { value, revision: 0, endMs: undefined });
+      return attempt.known(value && { value, revision: 0, endMs: undefined });
     }
     const read = (this.#read ??= new Map<string, Promise<Stored | undefined>>());
     const known = read.get(key);
-    if (known !== undefined) return attempt.paced(known);
+    if (known !== undefined) return attempt.known(known);
     const { name } = this;
     const fetched = attempt
       .ask(decodeStored, (out) => writeKeyOp(out, MapOp.get, name, key))

@@ -76,7 +76,7 @@ export class QueueInTransaction<Value = unknown> {
         'UNSUPPORTED',
         'a transaction cannot know the size of a queue after a push with a key or a cancel: ask before it',
       );
-    return (await this.#attempt.paced((this.#stored ??= this.#fetch()))) + added;
+    return (await this.#attempt.known((this.#stored ??= this.#fetch()))) + added;
   }
 
   /** Cancels the job with a key or an id, like `queue.cancel`. If there is none, that is no error. */

@@ -45,7 +45,7 @@ export class StackInTransaction<T = unknown> {
   async pop(options?: unknown): Promise<T | undefined> {
     checkChangeOptions(this.#attempt, options);
     this.#attempt.willChange(true);
-    return decode(await this.#attempt.paced(this.#pushed.pop() ?? this.#storedAt(this.#pops++))) as
+    return decode(await this.#attempt.known(this.#pushed.pop() ?? this.#storedAt(this.#pops++))) as
       | T
       | undefined;
   }
@@ -54,7 +54,7 @@ export class StackInTransaction<T = unknown> {
   top(): Promise<T | undefined>;
   async top(options?: unknown): Promise<T | undefined> {
     checkReadOptions(options);
-    return decode(await this.#attempt.paced(this.#pushed.at(-1) ?? this.#storedAt(this.#pops))) as
+    return decode(await this.#attempt.known(this.#pushed.at(-1) ?? this.#storedAt(this.#pops))) as
       | T
       | undefined;
   }
@@ -64,7 +64,7 @@ export class StackInTransaction<T = unknown> {
   async size(options?: unknown): Promise<number> {
     checkReadOptions(options);
     const [pops, pushes] = [this.#pops, this.#pushed.length];
-    await this.#attempt.paced(this.#fetch(0));
+    await this.#attempt.known(this.#fetch(0));
     this.#isSizeSeen = true;
     return Math.max(this.#size! - pops, 0) + pushes;
   }

@@ -110,8 +110,21 @@ export class Attempt {
   /** @internal Every read that a handle answers by itself passes here, or a loop of them could block the process for good. */
   paced<T>(answer: T | Promise<T>): T | Promise<T> {
     if (!this.#mustPause()) return answer;
-    if (answer instanceof Promise) answer.catch(() => undefined);
+    if (answer instanceof Promise) answer.catch(ignore);
     return this.#underWay(this.#pause().then(() => answer));
+  }
+
+  /**
+   * @internal Like `paced`, for an answer that may be known already. If the function goes on to a change without waiting for
+   * it, it takes a turn like any other. Otherwise `forEach(async …)` would end before the function does, and pass unnoticed.
+   */
+  known<T>(answer: T | Promise<T>): Promise<T> {
+    const paced = this.paced(answer);
+    if (paced instanceof Promise) paced.catch(ignore);
+    const { changes } = this.#strays;
+    return Promise.resolve().then(() =>
+      this.#strays.changes === changes ? paced : this.#underWay(this.#pause().then(() => paced)),
+    );
   }
 
   /** Adds a condition for something that was read. Its fields are read when the function has ended. */
@@ -314,6 +327,8 @@ export class Attempt {
     steps.push(new Step(operation, fields, write));
   }
 }
+
+function ignore(): void {}
 
 function closed(): CordwoodError {
   return withFault(

@@ -1,6 +1,9 @@
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { sourceHashOf } from './origin.ts';
 
+/** So many of the latest keys are remembered. */
+const MAX_RECENT = 4096;
+
 /** What tells a transaction from another with the same idempotency key. */
 export interface KeyUser {
   readonly work: object;
@@ -17,7 +20,24 @@ export class RunningKeys {
   /** The oldest running transaction with each key. */
   readonly #oldest = new Map<string, KeyUse>();
 
+  /** A ring of the latest uses. */
+  readonly #recent: (readonly [key: string, source: number])[] = [];
+  /** How many uses there have been. */
+  count = 0;
+
+  /**
+   * Whether the uses from number `from` to before `to` have this source only with other keys, as if a key were made for each
+   * call. False if they are forgotten.
+   */
+  hadOtherKey(key: string, work: object, from: number, to: number): boolean {
+    if (from < this.count - MAX_RECENT) return false;
+    const uses = Array.from({ length: to - from }, (_, i) => this.#recent[(from + i) % MAX_RECENT]!);
+    const source = sourceHashOf(work);
+    return uses.every((use) => use[0] !== key) && uses.some((use) => use[1] === source);
+  }
+
   begin(key: string, user: KeyUser): KeyUse {
+    this.#recent[this.count++ % MAX_RECENT] = [key, sourceHashOf(user.work)];
     const outer = this.#oldest.get(key);
     const use = new KeyUse(user, outer, () => outer === undefined && this.#oldest.delete(key));
     if (outer === undefined) this.#oldest.set(key, use);

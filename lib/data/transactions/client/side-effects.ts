@@ -24,12 +24,15 @@ let watched = 0;
 export class SideEffects {
   /** Why the transaction must fail, even if its function catches this; null if it need not. */
   fault: CordwoodError | null = null;
+  /** The uses of idempotency keys by its client during the last attempt, by their numbers in `RunningKeys`. */
+  lastKeys: readonly [from: number, to: number] = [0, 0];
   readonly #owner: object;
   /** Whether an earlier attempt may have committed a transaction of its own, and whether this one may have. */
   #hadNested: boolean;
   #hasNested = false;
   /** The beginnings of the commands that this attempt has sent. */
   #heads: Buffer[] = [];
+  #hasKeyedNested = false;
   #writingAttempts = 0;
   #ownConflicts = 0;
   #isWatched = false;
@@ -48,7 +51,7 @@ export class SideEffects {
 
   /** Whether the last attempt has sent commands. */
   get hasWritten(): boolean {
-    return this.#heads.length > 0;
+    return this.#heads.length > 0 || this.#hasKeyedNested;
   }
 
   /** Whether further attempts would only do more harm. */
@@ -66,6 +69,7 @@ export class SideEffects {
   watch(work: () => unknown): unknown {
     this.#hadNested ||= this.#hasNested;
     this.#heads = [];
+    this.#hasKeyedNested = false;
     this.#isWatched = true;
     watched++;
     commandWatch.listener = SideEffects.#onCommand;
@@ -87,11 +91,20 @@ export class SideEffects {
    */
   admitNested(): void {
     this.#hasNested = true;
-    if (!this.#hadNested) return;
+    if (this.#hadNested) this.#refuseNested('');
+  }
+
+  /** Like `admitNested`, for one with a key. `isNew`: whether it had another in the last attempt, so that the key is no protection. */
+  admitKeyed(isNew: boolean): void {
+    this.#hasKeyedNested = true;
+    if (isNew) this.#refuseNested(', and with another idempotencyKey than before');
+  }
+
+  #refuseNested(detail: string): never {
     throw (this.fault ??= new CordwoodError(
       'UNSUPPORTED',
-      'client.transaction was called inside a transaction that had to run again. The outer one has changed nothing, but ' +
-        'the inner one may have been committed once, in an earlier attempt. Pass tx to the inner function instead',
+      `client.transaction was called inside a transaction that had to run again${detail}. The outer one has changed nothing, ` +
+        'but the inner one may have been committed once, in an earlier attempt. Pass tx to the inner function instead',
       { outcome: 'unknown' },
     ));
   }

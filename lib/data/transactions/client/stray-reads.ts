@@ -29,6 +29,8 @@ function endTurn(): void {
  * end, and a function with changes that has waited for nothing since its last read.
  */
 export class StrayReads {
+  /** How many changes the function has made. */
+  changes = 0;
   #hasAny = false;
   #hasChanges = false;
   #hasLateChange = false;
@@ -55,6 +57,7 @@ export class StrayReads {
   }
 
   onChange(isLate: boolean): void {
+    this.changes++;
     if (isLate) this.#hasLateChange = true;
     else this.#hasChanges = true;
   }

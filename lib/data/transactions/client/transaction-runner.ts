@@ -114,11 +114,14 @@ export class TransactionRunner<Handle> {
     try {
       const levels = idempotencyKey === undefined ? null : calls.whenLevelsKnown();
       if (levels !== null) await limit.race(levels);
+      let keysBefore = 0;
       for (let attempts = 1; ; attempts++, beganMs = runtime.now()) {
         limit.assertNotOver();
         const attempt = new Attempt(this.#readers, limit, idempotencyKey !== undefined, beganMs);
         limit.attempt = attempt;
         use?.beginAttempt(effects);
+        if (effects !== undefined) effects.lastKeys = [keysBefore, this.#keys.count];
+        keysBefore = this.#keys.count;
         const ending = await this.#try(work, attempt, limit, effects);
         const mayHaveNested = this.#begun !== begun;
         const endedMs = runtime.now();
@@ -140,7 +143,10 @@ export class TransactionRunner<Handle> {
           effects ??= new SideEffects(this, mayHaveNested);
           continue;
         }
-        if (isWriter && idempotencyKey === undefined) outer?.admitNested();
+        if (isWriter && outer !== undefined) {
+          if (idempotencyKey === undefined) outer.admitNested();
+          else outer.admitKeyed(this.#keys.hadOtherKey(idempotencyKey, work, ...outer.lastKeys));
+        }
         const tookMs = endedMs - beganMs;
         const isSlow = tookMs >= SLOW_MS;
         const wantsTurn = attempts >= FIRST_WITH_TICKET;

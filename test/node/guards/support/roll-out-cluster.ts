@@ -1,0 +1,107 @@
+import type { StateMachine } from '../../../../lib/machine/index.ts';
+import type { NodeOptions } from '../../../../lib/node/options/node-options.ts';
+import { clientAddressOf } from '../../../../lib/testing/cluster/sim-network.ts';
+import type { SimNode } from '../../../../lib/testing/cluster/sim-node.ts';
+import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
+import type { CordwoodError } from '../../../../protocol/errors.ts';
+
+export type Code = () => StateMachine;
+
+/** Three simulated nodes, each of which can be started with other code. */
+export class Cluster {
+  readonly simulation: Simulation;
+  /** The last error with which each node has stopped, or has refused to start. */
+  readonly errors: Map<SimNode, Error> = new Map();
+  readonly #codes = new Map<number, Code>();
+
+  constructor(code: Code, seed = 1, options: Partial<NodeOptions> = {}) {
+    this.simulation = new Simulation({
+      seed,
+      nodes: 3,
+      options,
+      machine: (id) => (this.#codes.get(id) ?? code)(),
+      onDiverged: (id, error) => this.errors.set(this.simulation.node(id)!, error),
+    });
+  }
+
+  /** Resolves to the leader, and then the others. */
+  async roles(): Promise<[SimNode, SimNode, SimNode]> {
+    await this.simulation.run(1000);
+    const { leader, nodes } = this.simulation;
+    return [leader!, ...nodes.filter((node) => node !== leader)] as never;
+  }
+
+  async done<T>(call: Promise<T>): Promise<T | string> {
+    let isOver = false;
+    const ended = call
+      .catch((error: unknown) => (error as CordwoodError).code)
+      .finally(() => (isOver = true));
+    await this.simulation.until('an answer', () => isOver, 10_000);
+    return ended;
+  }
+
+  send(command: unknown): Promise<unknown> {
+    return this.done(this.simulation.client({ timeoutMs: 3000 }).send(command));
+  }
+
+  /** What each node that runs answers by itself. */
+  balances(): Promise<unknown[] | string> {
+    const ask = ({ id }: SimNode): Promise<unknown> =>
+      this.simulation
+        .client({ addresses: [clientAddressOf(id)], preferLeader: false, timeoutMs: 1000 })
+        .ask(['balance'], { level: 'local' })
+        .catch(() => 'none');
+    return this.done(Promise.all(this.simulation.nodes.filter(({ up }) => up).map(ask)));
+  }
+
+  async stop(node: SimNode): Promise<void> {
+    await this.done(new Promise((resolve) => node.run(() => resolve(node.raft?.close()))));
+    node.crash(false);
+  }
+
+  async start(code: Code, ...nodes: SimNode[]): Promise<void> {
+    for (const node of nodes) {
+      this.errors.delete(node);
+      this.#codes.set(node.id, code);
+      node.start();
+    }
+    await this.simulation.run(1500);
+  }
+
+  async replace(code: Code, ...nodes: SimNode[]): Promise<void> {
+    for (const node of nodes) {
+      await this.stop(node);
+      await this.start(code, node);
+    }
+  }
+
+  async startWithoutAnswers(code: Code, node: SimNode): Promise<void> {
+    await this.stop(node);
+    const { answers } = node.storage;
+    for (const name of answers.readdir('/answers')) answers.unlink(`/answers/${name}`);
+    await this.start(code, node);
+  }
+
+  /** Starts the nodes that stop, as a supervisor does, until all run. */
+  async supervise(code: Code): Promise<void> {
+    for (let i = 0; i < 2 || (i < 5 && this.errors.size > 0); i++)
+      await this.start(code, ...this.errors.keys());
+  }
+
+  async lead(node: SimNode): Promise<void> {
+    const leader = this.simulation.leader!;
+    if (leader !== node) leader.run(() => void leader.raft!.transferLeadershipTo(node.id));
+    await this.simulation.until('the transfer', () => this.simulation.leader === node, 3000);
+    await this.simulation.run(200);
+  }
+
+  /** Kills the leader as soon as it has answered, before nodes have compared their answers. */
+  async answerAndDie(leader: SimNode, command: unknown): Promise<unknown> {
+    return this.done(
+      this.simulation
+        .client()
+        .send(command)
+        .finally(() => leader.crash(false)),
+    );
+  }
+}
