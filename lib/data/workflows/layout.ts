@@ -45,7 +45,7 @@ export class RunKeys {
   readonly input: string;
   /** Followed by a place: a `StepRecord`. Only the worker that has the run's job writes these. */
   readonly steps: string;
-  /** Followed by anything unique: a `Message`. They are received in the order of their revisions, then of their keys. */
+  /** Followed by anything unique: a `Message`. They are received in the order of `byArrival`. */
   readonly inbox: string;
   /** Followed by the idempotency key of an event. */
   readonly seen: string;
@@ -79,12 +79,14 @@ export function idInList(key: string): string {
   return key.slice(key.indexOf('/', LISTS.length) + 15);
 }
 
-/** The code that the last worker has started with. */
+/** The code that the last worker has started with, or that has outlived it. */
 export interface Deployed {
   readonly hash: string;
   readonly sinceMs: number;
   /** Random, and kept by later deployments. The nonces of scheduled runs derive from it. */
   readonly seed?: string | undefined;
+  /** `asked`: a worker with other code wants to know whether this one still has workers. `answered`: it has. */
+  readonly rollCall?: 'asked' | 'answered' | undefined;
   /** A run was cancelled when there was no room for its `close` job, nor for a key of its own. */
   readonly lacksJobs?: true | undefined;
 }
@@ -192,8 +194,22 @@ export interface Message {
   readonly sentMs: number;
   /** The event's schema has accepted the value. */
   readonly isChecked?: true | undefined;
+  /** A wait had taken it when the run continued as new, and no code had read it. */
+  readonly isCarried?: true | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
+}
+
+/** Orders messages by their arrival. One that is stored for the second time is older than all that had stayed in the inbox. */
+export function byArrival(a: Stored, b: Stored): number {
+  const rank = ({ revision, value }: Stored): number => (value.isCarried === true ? -revision : revision);
+  return rank(a) - rank(b) || (a.key < b.key ? -1 : 1);
+}
+
+interface Stored {
+  readonly key: string;
+  readonly revision: number;
+  readonly value: Message;
 }
 
 /** The value of a job in the queue of the runs. Its key is the run's id. */

@@ -10,6 +10,7 @@ import { malformed } from '../../operations/operation-request.ts';
 import { MAX_PAGE_LENGTH, type RunOptions } from '../../operations/run-operation.ts';
 import { Maps } from '../maps/operations.ts';
 import type { TransactionOptions } from '../transactions/client/transaction-runner.ts';
+import { checkStart } from './client/definition.ts';
 import { cancelRun, removeRun, retryRun, sendEvent, startRun } from './client/run-changes.ts';
 import { awaitEnd, getRun, listRuns, resultOf, stepOf } from './client/run-reads.ts';
 import { type Entry, RunStore } from './client/run-store.ts';
@@ -52,6 +53,7 @@ function run(serve: (request: Request) => Promise<Result | null>, action?: strin
       checkWorkflowName(name);
       for (const field of ['id', 'event', 'group'])
         if (field in fields) checkName(`the ${field}`, fields[field]);
+      if (action === 'start') checkStart({ id });
       if (action === 'send' && idempotencyKey !== undefined) checkName('the idempotency key', idempotencyKey);
     });
     if (action !== undefined) call.onCommand?.({ action: `workflow.${action}`, target: name });

@@ -108,6 +108,21 @@ t.test('a worker warns of a Promise.race in its code', async (t) => {
   t.match(warnings[1], /^CORDWOOD_WORKFLOW_RACE: the workflow "plain" uses Promise.race.*use run.race/);
 });
 
+t.test('a worker warns of an event that may have gone to the loser of a race', async (t) => {
+  const flow = client.workflow('outlived', async (run, isLast: boolean) => {
+    if (isLast) return undefined;
+    const stopped = run.waitFor('stop').then(() => 'stopped');
+    await run.race('race', { stopped: () => stopped, due: () => 0 });
+    await run.waitFor('next');
+    return run.continueAsNew(true);
+  });
+  const id = await flow.start(false);
+  for (const event of ['stop', 'next']) await flow.send(id, event);
+  working(t, flow);
+  await until('the warning has come', () => warnings.length > 2);
+  t.match(warnings[2], /^CORDWOOD_WORKFLOW_EVENT: the wait "stop"/);
+});
+
 t.test('run can be taken apart', async (t) => {
   const flow = client.workflow('apart', async ({ id, step, sleep, race, transaction }) => {
     await sleep('nap', 0);

@@ -161,6 +161,72 @@ t.test('races in a loop lose no event, also if all have come before', async (t) 
   t.strictSame(await flow.result(id), [...sent.keys()]);
 });
 
+t.test('continueAsNew keeps the events that waits have taken and no code has read', async (t) => {
+  const uses: Record<string, [(run: WorkflowRun, wait: Promise<unknown>) => unknown, number[]]> = {
+    lost: [(run, wait) => run.race('race', { a: () => wait, b: () => 0 }), [1, 2]],
+    'lost, in a function': [
+      (run, wait) => run.race('race', { a: async () => t.fail(String(await wait)), b: () => 0 }),
+      [1, 2],
+    ],
+    'never awaited': [() => 0, [1, 2]],
+    won: [(run, wait) => run.race('race', { a: () => wait, b: () => run.sleep('late', DAY_MS) }), [2]],
+    'awaited after the race': [
+      (run, wait) => run.race('race', { a: () => wait, b: () => 0 }).then(() => wait),
+      [2],
+    ],
+    handled: [(_, wait) => void wait.finally(() => 0), [2]],
+  };
+  const flow = client.workflow('carried', async (run, use: string | null) => {
+    if (use === null) {
+      const got: unknown[] = [];
+      for (let one; (one = await run.waitFor('event', { timeoutMs: 0 })) !== undefined;) got.push(one);
+      return got;
+    }
+    await uses[use]![0](run, run.waitFor('event'));
+    await (run.id === 'replayed'
+      ? run.sleep('next', DAY_MS)
+      : run.step('next', () => until('taken', isTaken)));
+    return run.continueAsNew(null);
+  });
+  const isTaken = async (): Promise<boolean> => (await flow.inspect('direct'))!.events.length < 2;
+  working(t, flow);
+  for (const [use, [, left]] of Object.entries(uses))
+    for (const id of ['direct', 'replayed']) {
+      await client.transaction(async (tx) => {
+        await tx.workflow(flow).start(use, { id });
+        for (const value of [1, 2]) await tx.workflow(flow).send(id, 'event', value);
+      });
+      await clock.advance(2 * DAY_MS);
+      t.strictSame(await flow.result(id), left, `${use}, ${id}`);
+      await flow.delete(id);
+    }
+});
+
+t.test(
+  'if the workers were away, a branch whose events have all come in time beats its deadline',
+  async (t) => {
+    const flow = client.workflow('away', async (run) => {
+      const { name } = await run.race('race', {
+        both: () => run.waitFor('a').then(() => run.waitFor('b')),
+        other: () => run.waitFor('c'),
+        late: () => run.sleep('deadline', DAY_MS),
+      });
+      return name;
+    });
+    working(t, flow);
+    const ids = ['both', 'late'];
+    for (const id of ids) await flow.start(null, { id });
+    await parked(flow);
+    await flow.queue.pause();
+    for (const id of ids) await flow.send(id, 'a');
+    await flow.send('both', 'b');
+    await clock.advance(2 * DAY_MS);
+    for (const id of ids) for (const event of ['c', 'b']) await flow.send(id, event);
+    await flow.queue.resume();
+    t.strictSame(await Promise.all(ids.map((id) => flow.result(id))), ids);
+  },
+);
+
 t.test('a branch that throws has won too, and a retry continues it', async (t) => {
   let isBroken = true;
   const flow = client.workflow('thrown', (run) =>

@@ -1,6 +1,9 @@
 // What can be done with runs from outside.
 import t from 'tap';
 import { Client, UnrecoverableError } from '../../../lib/client/index.ts';
+import { Definition } from '../../../lib/data/workflows/client/definition.ts';
+import { RunStore } from '../../../lib/data/workflows/client/run-store.ts';
+import { RollCall } from '../../../lib/data/workflows/worker/deployments.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import type { StandardSchema } from '../../../lib/util/standard-schema.ts';
 import { until } from '../../support/until.ts';
@@ -327,6 +330,36 @@ t.test('a run that old code has parked during a rollout reaches the new code', a
   working(t, after);
   await clock.advance(60_000);
   t.match(await after.get(id), { state: 'done', result: 'no approval needed' });
+});
+
+t.test('a run reaches the new code although an old worker has been the last to start', async (t) => {
+  const before = client.workflow('restarted', (run) => run.waitFor('approval'));
+  const after = client.workflow('restarted', () => 'no approval needed');
+  // The workers look every five seconds of real time, so these stand in for them.
+  const [old, next] = [before, after].map(
+    (flow) => new RollCall(new RunStore(client.partCalls, 'restarted'), Definition.of(flow).hash),
+  ) as [RollCall, RollCall];
+  const stored = async (): Promise<unknown> => client.map('workflow:restarted').get('code');
+  const look = async (...calls: RollCall[]): Promise<void> => {
+    for (let ms = 0; ms < 40_000; ms += 5000) {
+      for (const call of calls) await call.look();
+      await clock.advance(5000);
+    }
+  };
+  await next.look();
+  const { stop } = working(t, before);
+  const id = await before.start(null);
+  await look(old, next);
+  t.match(await stored(), { hash: Definition.of(before).hash }, 'the codes do not take turns');
+  await stop();
+  t.match(await before.queue.status(), { waiting: 0, delayed: 1 });
+  await look(next);
+  t.match(await stored(), { hash: Definition.of(after).hash });
+  working(t, after);
+  t.equal(await after.result(id), 'no approval needed');
+  const settled = await stored();
+  await look(next);
+  t.strictSame(await stored(), settled, 'nothing is written afterwards');
 });
 
 t.test('older code leaves a run alone while newer code lives, and takes it after a rollback', async (t) => {

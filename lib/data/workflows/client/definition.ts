@@ -21,6 +21,8 @@ export const START_RULES: Rules<RunStartOptions> = {
 
 export function checkStart({ id, group }: RunStartOptions): void {
   if (id !== undefined) checkName('the id of a run', id);
+  if (id === '.' || id === '..')
+    throw badArgument(new TypeError('the id of a run must not be "." or "..", which no URL could name'));
   if (group !== undefined) checkName('the name of a group', group);
 }
 

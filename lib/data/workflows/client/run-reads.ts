@@ -4,6 +4,7 @@ import { givenOf } from '../../../util/check-options.ts';
 import { pause } from '../../../util/runtime.ts';
 import { noResult, noRun } from '../errors.ts';
 import {
+  byArrival,
   checkFormat,
   type Head,
   idInList,
@@ -56,7 +57,7 @@ export async function inspectRun(
       .sort((a, b) => a.value.startedMs - b.value.startedMs || orderOf(a) - orderOf(b))
       .map(({ key, value }) => stepOf(head, key.slice(keys.steps.length), value)),
     events: under<Message>(keys.inbox)
-      .sort((a, b) => a.revision - b.revision)
+      .sort(byArrival)
       .flatMap(({ value: { event: name, sentMs, value } }) =>
         name === undefined ? [] : { name, sentMs, value },
       ),

@@ -3,9 +3,11 @@ import { call } from '../../../client/part-calls.ts';
 import { MapInTransaction } from '../../maps/client/map-in-transaction.ts';
 import { Maps } from '../../maps/operations.ts';
 import { isOutage } from '../../queues/client/failure.ts';
+import { hasCode } from '../../queues/client/insist.ts';
 import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import { RunEdit } from '../client/run-edit.ts';
+import type { RunStore } from '../client/run-store.ts';
 import {
   CODE_KEY,
   type Deployed,
@@ -21,33 +23,77 @@ import { randomNonce } from '../step-key.ts';
 import type { WorkerContext } from './context.ts';
 import type { Journal } from './journal.ts';
 
-/* Lets each run reach the code that was deployed last. One that is parked for a wait which that code lacks would stay so. */
+/* Lets each run reach the code that stays after a deployment. One that is parked for a wait which that code lacks would stay so. */
 
 /** After a deployment, so many runs are woken in a second. */
 const WOKEN_AT_ONCE = 500;
 const ANNOUNCE_MS = 5000;
 const VERSION_TTL_MS = 20_000;
+/** Workers that take no part in a roll call for so long are gone. */
+const SILENCE_MS = 20_000;
+/** Old code parks runs for half the age of the new one. After a rollout as long as this, they are woken when it has gone. */
+const LONG_ROLLOUT_MS = 120_000;
 const MIN_PARKED_MS = 1000;
+
+/**
+ * Keeps the stored code that of a worker that lives. The last to start need not be the last to stay: an old worker may restart
+ * during a rollout, and it then parks runs as if its code were the newest.
+ *
+ * Workers with other code ask, and those with the stored code answer. So nothing is written while all have the same.
+ */
+export class RollCall {
+  readonly #store: RunStore;
+  readonly #hash: string;
+  #hasStarted = false;
+  /** The revision of the stored code, and since when this worker has seen that. */
+  #seen = { revision: 0, sinceMs: 0 };
+
+  constructor(store: RunStore, hash: string) {
+    this.#store = store;
+    this.#hash = hash;
+  }
+
+  /** Called when the worker starts, and then every few seconds. */
+  async look(): Promise<void> {
+    const [store, hash] = [this.#store, this.#hash];
+    const level = this.#hasStarted ? { level: 'local' as const } : undefined;
+    const [entry] = (await store.page<Deployed>(CODE_KEY, undefined, 1, level)).entries;
+    const { value: stored, revision = 0 } = entry ?? {};
+    const nowMs = store.wallNow();
+    if (revision !== this.#seen.revision) this.#seen = { revision, sinceMs: nowMs };
+    const isSilent = nowMs - this.#seen.sinceMs >= SILENCE_MS;
+    const put = (deployed: Deployed, wakesRuns: boolean): Promise<void> =>
+      store.commit((attempt) => {
+        attempt.require(Maps.expect, { name: store.name, key: CODE_KEY, revision });
+        new MapInTransaction<Deployed>(attempt, store.name).put(CODE_KEY, deployed);
+        const upkeep = new QueueInTransaction<UpkeepJob>(attempt, upkeepName(store.workflow));
+        if (wakesRuns) upkeep.push({ task: 'wake' }, { key: WAKE_KEY, debounce: true });
+      });
+    const own = { ...stored, hash, sinceMs: nowMs, seed: stored?.seed ?? randomNonce(), rollCall: undefined };
+    try {
+      if (stored === undefined) {
+        if (!this.#hasStarted) await put(own, false);
+      } else if (stored.hash === hash) {
+        if (stored.rollCall === 'asked') await put({ ...stored, rollCall: 'answered' }, false);
+        else if (stored.rollCall === 'answered' && isSilent)
+          await put({ ...stored, rollCall: undefined }, nowMs - stored.sinceMs > LONG_ROLLOUT_MS);
+      } else if (!this.#hasStarted || (stored.rollCall === 'asked' && isSilent)) await put(own, true);
+      else if (stored.rollCall !== 'asked') await put({ ...stored, rollCall: 'asked' }, false);
+    } catch (error) {
+      if (!hasCode(error, 'CONFLICT')) throw error;
+      if (!this.#hasStarted) return this.look();
+    }
+    this.#hasStarted = true;
+  }
+}
 
 /** Says which code this worker has, until the returned function is called. If that is new, all runs are woken. */
 export function announceCode({ store, definition: { version, hash }, onError }: WorkerContext): () => void {
-  let hasCompared = false;
-  const compare = (): Promise<void> =>
-    store.commit(async (attempt) => {
-      const map = new MapInTransaction<Deployed>(attempt, store.name);
-      const stored = await map.get(CODE_KEY);
-      if (stored?.hash === hash) return;
-      map.put(CODE_KEY, { ...stored, hash, sinceMs: store.wallNow(), seed: stored?.seed ?? randomNonce() });
-      if (stored === undefined) return;
-      const upkeep = new QueueInTransaction<UpkeepJob>(attempt, upkeepName(store.workflow));
-      upkeep.push({ task: 'wake' }, { key: WAKE_KEY, debounce: true });
-    });
+  const rollCall = new RollCall(store, hash);
   const announce = async (): Promise<void> => {
     const entry = { name: store.name, key: VERSIONS + version, value: true, ttlMs: VERSION_TTL_MS };
     if (version > 0) await call(store.calls, Maps.put, entry, undefined);
-    if (!hasCompared) await compare();
-    hasCompared = true;
-    if (version === 0) clearInterval(timer);
+    await rollCall.look();
   };
   let hasReported = false;
   const tryTo = (): void =>

@@ -14,6 +14,7 @@ import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
 import { hasLost, ResultOrder, type Step, type Turn } from './step.ts';
 import { ambiguousName, StepNames } from './step-names.ts';
+import { UnreadEvents } from './unread-events.ts';
 import { type Waiter, Waits } from './waits.ts';
 
 /** Why an execution is over. */
@@ -26,7 +27,7 @@ export type Ending =
       /** If a retry would repeat no step: the failed steps that the code has got over. */
       readonly deadEnd?: readonly string[] | undefined;
     }
-  | { readonly kind: 'continued'; readonly input: unknown }
+  | { readonly kind: 'continued'; readonly input: unknown; readonly unread?: readonly Message[] }
   /** All its branches wait. The records of `unsaved` must be stored with that. */
   | { readonly kind: 'parked'; readonly runAt: number; readonly unsaved: readonly Step[] }
   /** The worker cannot go on, for a reason that is not the run's. */
@@ -58,6 +59,7 @@ export class Execution {
   /** Whether the function of a step is being called. */
   isInStep = false;
   readonly branches: Branches = new Branches();
+  readonly #unread = new UnreadEvents(this.branches);
   readonly #changing = new ChangingNames();
   readonly #names: StepNames;
   readonly #results: ResultOrder;
@@ -169,12 +171,15 @@ export class Execution {
       this.fail(ambiguousName(kind, name));
     if (record === undefined) this.#checkLimits();
     if (record === undefined && journal.records.size > 0) this.#changing.noteNew(name);
+    let step!: Step;
     const promise = new Promise<Result>((resolve, reject) => {
       if (this.#ending !== undefined) return;
       this.#latest = name;
       const handOver = (ended: StepRecord): void => {
         this.#latest = undefined;
         this.#names.close(step);
+        this.#waits.noteResult(step);
+        this.#unread.noteResult(step);
         try {
           resolve(outcomeOf(ended));
         } catch (error) {
@@ -185,7 +190,7 @@ export class Execution {
       };
       const after = this.#lastOrder;
       const since = this.#added.since(after, record);
-      const step: Step = { place, name, branch, after, since, record, saving: undefined, handOver };
+      step = { place, name, branch, after, since, record, saving: undefined, handOver };
       branch?.add(place, step);
       this.#added.noteBegin(kind, step);
       journal.records.delete(place);
@@ -194,7 +199,8 @@ export class Execution {
       if (record?.order === undefined || kind === 'race') resume(step);
       else this.#results.add(step, record);
     });
-    return promise;
+    const isWait = events !== undefined && this.#ending === undefined;
+    return isWait ? (this.#unread.watch(step, promise) as Promise<Result>) : promise;
   }
 
   /** Lets the stored result of a race take its turn. */
@@ -208,6 +214,7 @@ export class Execution {
     branch.lose(winnerStored);
     for (const step of branch.steps) {
       this.#names.close(step);
+      this.#waits.noteResult(step);
       const offer = this.#offered.get(step);
       if (offer !== undefined) {
         this.settle(offer.turn, null);
@@ -283,6 +290,7 @@ export class Execution {
   /** Says what has become of a reserved place. */
   settle(turn: Turn, record: StepRecord | null, bytes = 0): void {
     turn.record = record;
+    if (record !== null) turn.step.record = record;
     this.journal.bytes += bytes;
     this.#hasProgressed ||= record !== null;
   }
@@ -558,7 +566,7 @@ export class Execution {
     this.branches.close();
     signal.removeEventListener('abort', this.#onAbort);
     workerStopped!.removeEventListener('abort', this.#wake);
-    this.#onEnd(ending);
+    this.#onEnd(ending.kind === 'continued' ? { ...ending, unread: this.#unread.list() } : ending);
   }
 }
 

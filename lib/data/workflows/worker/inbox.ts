@@ -2,7 +2,7 @@ import { isRetryable } from '../../../client/retry.ts';
 import { pause } from '../../../util/runtime.ts';
 import { PAUSE_MS } from '../../queues/client/insist.ts';
 import type { Entry } from '../client/run-store.ts';
-import type { Message } from '../layout.ts';
+import { byArrival, type Message } from '../layout.ts';
 import type { Journal } from './journal.ts';
 
 /** A node keeps a query that was aborted until its wait is over. */
@@ -36,11 +36,17 @@ export class Inbox {
     return oldest !== undefined && oldest[0]!.value.sentMs <= latestMs ? oldest.shift() : undefined;
   }
 
-  /** Returns an event that was taken for a wait which no longer needs it. */
-  putBack(event: Entry<Message>): void {
-    const events = this.#events.get(event.value.event!)!;
-    const later = events.findIndex(({ number }) => number > (event as Received).number);
-    events.splice(later < 0 ? events.length : later, 0, event as Received);
+  /** Returns a message that was taken and not used. */
+  putBack(taken: Entry<Message>): void {
+    const message = taken as Received;
+    const { event, place } = message.value;
+    if (place !== undefined) {
+      this.#byPlace.set(place, message);
+      return;
+    }
+    const events = this.#events.get(event!)!;
+    const later = events.findIndex(({ number }) => number > message.number);
+    events.splice(later < 0 ? events.length : later, 0, message);
   }
 
   takeFor(place: string): Entry<Message> | undefined {
@@ -89,7 +95,7 @@ export class Inbox {
     const news = entries
       .filter((one): one is Entry<Message> => one.value !== undefined)
       .filter((one) => one.revision > this.#revision && one.revision <= revision)
-      .sort((a, b) => a.revision - b.revision || (a.key < b.key ? -1 : 1));
+      .sort(byArrival);
     this.#revision = Math.max(this.#revision, revision);
     for (const entry of news) {
       const { event, place } = entry.value;

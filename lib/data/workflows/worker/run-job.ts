@@ -10,7 +10,7 @@ import { Queues } from '../../queues/operations.ts';
 import { cancelChildren, clearInPieces } from '../client/run-changes.ts';
 import type { RunEdit } from '../client/run-edit.ts';
 import { infoOf } from '../client/run-reads.ts';
-import { adviceAtDeadEnd, describeFailure, failureOf, StepError } from '../errors.ts';
+import { adviceAtDeadEnd, describeFailure, describeRun, failureOf, StepError } from '../errors.ts';
 import { FORMAT, hasFailed, type Head, parsePlace, type RunJob, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
 import { checkArrival } from './arrivals.ts';
@@ -210,8 +210,13 @@ async function conclude(
       if (isOutage(error)) throw error;
       const deadEnd = ending.deadEnd && { code: context.definition.hash, steps: ending.deadEnd };
       let failure = failureOf(error);
-      if (isRetry && deadEnd !== undefined)
-        failure = { ...failure, message: `${failure.message} (${adviceAtDeadEnd(deadEnd.steps)})` };
+      if (isRetry && deadEnd !== undefined) {
+        // The error of its parent repeats this.
+        const whom = head.parent
+          ? `: first ${describeRun(store.workflow, id)}, and then its parent without it`
+          : '';
+        failure = { ...failure, message: `${failure.message} (${adviceAtDeadEnd(deadEnd.steps)}${whom})` };
+      }
       const failed = { error: failure, failedJob: job.id, retryFrom, deadEnd };
       await changeHead(journal, (edit) =>
         failRun(context, edit, id, head, journal.input, { endedMs: journal.nowMs, ...failed }),
@@ -250,6 +255,8 @@ async function conclude(
       return changeHead(journal, (edit) => {
         edit.replaceHead(head, { ...head, round: round + 1, isChecked: true });
         edit.putInput(input);
+        for (const [i, event] of (ending.unread ?? []).entries())
+          edit.map.put(`${keys.inbox}carried/${round}/${String(i).padStart(5, '0')}`, event);
         // The next execution removes a journal that is too long for this.
         if (journal.steps <= CLEARED_AT_ONCE) edit.map.clear(`${keys.steps}${round}/`);
         if (journal.openChildren > 0 && journal.steps <= CLEARED_AT_ONCE)

@@ -1,5 +1,5 @@
 import type { Entry } from '../client/run-store.ts';
-import type { Message } from '../layout.ts';
+import { byArrival, type Message } from '../layout.ts';
 import type { Inbox } from './inbox.ts';
 import type { Step } from './step.ts';
 
@@ -19,6 +19,12 @@ export class Waits {
   readonly #inbox: Inbox;
   /** In the order in which they began. */
   readonly #all = new Map<Step, Waiter>();
+  /**
+   * The steps that a message has ended, and when that was sent, until the code has their results. It may answer with another
+   * wait whose event has come in time too, so a later deadline must not end before.
+   */
+  readonly #unanswered = new Map<Step, number>();
+  #isDeferring = false;
   #hasNews = false;
 
   constructor(inbox: Inbox) {
@@ -46,7 +52,7 @@ export class Waits {
    */
   poll(reachedMs: number): void {
     if (!this.#hasNews) return;
-    this.#hasNews = this.wantsMessages = false;
+    this.#hasNews = this.#isDeferring = this.wantsMessages = false;
     this.dueMs = Infinity;
     const due: [Step, Waiter][] = [];
     const received: [Step, Waiter, Entry<Message>][] = [];
@@ -64,19 +70,34 @@ export class Waits {
       }
     }
     due.sort(([a], [b]) => a.record!.untilMs! - b.record!.untilMs!).reverse();
-    const endDue = (beforeMs: number): void => {
+    /** Returns false if a time must wait for the code. */
+    const endDue = (beforeMs: number): boolean => {
       while (due.length > 0 && due.at(-1)![0].record!.untilMs! < beforeMs) {
         const [step, { onDue }] = due.pop()!;
+        this.#isDeferring = [...this.#unanswered.values()].some((sentMs) => sentMs <= step.record!.untilMs!);
+        if (this.#isDeferring) return false;
         this.remove(step);
         onDue!();
       }
+      return true;
     };
-    for (const [step, { onMessage }, message] of received.sort((a, b) => a[2].revision - b[2].revision)) {
-      endDue(message.value.sentMs);
+    received.sort((a, b) => byArrival(a[2], b[2]));
+    for (const [i, [step, { onMessage }, message]] of received.entries()) {
+      if (!endDue(message.value.sentMs)) {
+        for (const [, , later] of received.slice(i)) this.#inbox.putBack(later);
+        return;
+      }
       this.remove(step);
+      const { events, child } = step.record!;
+      if ((events ?? child) !== undefined) this.#unanswered.set(step, message.value.sentMs);
       onMessage!(message);
     }
     endDue(Infinity);
+  }
+
+  /** Called when the code gets the result of a step, or no longer needs it. */
+  noteResult(step: Step): void {
+    if (this.#unanswered.delete(step) && this.#isDeferring) this.#hasNews = true;
   }
 
   /** Returns whether the step was waiting. */
