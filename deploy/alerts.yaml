@@ -178,8 +178,8 @@ groups:
       # A replaced pod has a new address, and a node that starts counts old failures again. So the three parts are:
       # 1. The cluster's total has grown, whichever node reported it 15 minutes ago. If none did, it differs from the
       #    last one before that: a queue that was dropped counts from 0 again.
-      # 2. For BullMQ, of which each node has a count of its own: it has grown on a node while that led, and has not
-      #    restarted. At other times, a node may only be catching up.
+      # 2. For BullMQ, of which each node has a count of its own: it has grown on a node that has led, and has not
+      #    restarted. Others may only be catching up, and so may a new pod until it leads.
       # 3. A queue is new, and has failures. If Prometheus itself is new, only failed jobs that are still there count.
       - alert: CordwoodJobsFailed
         expr: >-
@@ -196,8 +196,13 @@ groups:
             != max by (job, namespace, exported_namespace, type, queue)
               (last_over_time(cordwood_queue_failed_total[1d] offset 15m))
           ) or max by (job, namespace, exported_namespace, type, queue) (
-            delta((cordwood_queue_failed_total{type="bullmq"}
-              and on (job, instance) cordwood_role{role="leader"} == 1)[15m:15s]) > 0
+            (
+              increase(cordwood_queue_failed_total{type="bullmq"}[15m]) > 0
+              and on (job, instance) max_over_time(cordwood_role{role="leader"}[15m]) == 1
+              and on (job, instance) cordwood_info offset 15m
+              or delta((cordwood_queue_failed_total{type="bullmq"}
+                and on (job, instance) cordwood_role{role="leader"} == 1)[15m:15s]) > 0
+            )
             and resets(cordwood_queue_failed_total{type="bullmq"}[15m]) == 0
           ) or max by (job, namespace, exported_namespace, type, queue) (
             (cordwood_queue_failed_total > 0 and on (job, instance) (cordwood_role{role="leader"} == 1

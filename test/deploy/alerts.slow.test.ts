@@ -186,6 +186,17 @@ const CASES: Readonly<Record<string, Cases>> = {
         shop({ failed_total: (minute) => (minute < 10 ? 5 : minute < 25 ? null : 1) }),
       ),
       'before Prometheus has started': sinceMinute20(cluster(shop({ failed_total: 1, failed: 1 }))),
+      'BullMQ during a change of leader': [
+        {
+          instance: 'a',
+          metrics: { [LEADS]: 1, info: 1, ...shop({ failed_total: 5 }, 'bullmq') },
+          until: 24,
+        },
+        {
+          instance: 'b',
+          metrics: { [LEADS]: from(25, 1), info: 1, ...shop({ failed_total: from(25, 6, 5) }, 'bullmq') },
+        },
+      ],
       BullMQ: cluster(shop({ failed_total: from(25, 6, 5) }, 'bullmq')),
     },
     quiet: {

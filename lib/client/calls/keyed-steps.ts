@@ -130,10 +130,10 @@ export async function takeWhenReady<T>(
       send,
       key,
       { command, end, givesUp: !isReady },
-      (status, bytes, start, stop) =>
+      (status, bytes, start, stop, ageMs) =>
         status === Status.empty || status === Status.notFound
           ? null
-          : { value: decode(status, bytes, start, stop, runtime.now() - sentMs) },
+          : { value: decode(status, bytes, start, stop, ageMs ?? runtime.now() - sentMs) },
     );
     if (taken === ENDED) return decode(Status.empty, NIL, 0, 1);
     if (taken !== null) return taken.value;

@@ -150,7 +150,7 @@ export class Cache<Value = unknown> {
 
   #warnOfStore(error: unknown): void {
     warnOnce(
-      'CORDWOOD_CACHE',
+      isFull(error) ? 'CORDWOOD_CACHE_FULL' : 'CORDWOOD_CACHE',
       `the cache ${JSON.stringify(this.name)} cannot store a value: ${String(error)}`,
     );
   }

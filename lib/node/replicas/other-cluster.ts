@@ -8,7 +8,7 @@ import { hasData } from './slot-choice.ts';
 import type { Note, SlotState } from './volume.ts';
 import type { VolumeFiles } from './volume-files.ts';
 
-type Own = Pick<Placement, 'clusterName' | 'hasNames' | 'list'>;
+type Own = Pick<Placement, 'clusterName' | 'formerClusterName' | 'wasUnnamed' | 'hasNames' | 'list'>;
 type Files = Pick<VolumeFiles, 'directoryOf' | 'mark'>;
 
 /** Why a directory may be that of another cluster. */
@@ -18,8 +18,17 @@ interface Sign {
 }
 
 /** Returns the fields of a note by which later replicas recognize its cluster. */
-export function noteOfCluster({ clusterName, hasNames, list }: Own, { mark }: Files): Note {
-  return { clusterName, list: hasNames ? undefined : list, volume: mark };
+export function noteOfCluster({ clusterName, wasUnnamed, hasNames, list }: Own, { mark }: Files): Note {
+  return { clusterName, wasUnnamed, list: hasNames ? undefined : list, volume: mark };
+}
+
+/** Returns true if the replica's name is the first that the data on this volume has got. Such a change can be rolled back. */
+export function wasUnnamed(slots: readonly SlotState[], { clusterName }: Own): true | undefined {
+  const isFirstName = ({ identity, note }: SlotState): boolean =>
+    note.clusterName === undefined
+      ? identity?.clusterId === clusterIdOf({ clusterName: '', members: identity?.members ?? [] })
+      : note.clusterName === '' || (note.clusterName === clusterName && note.wasUnnamed === true);
+  return (clusterName !== '' && slots.filter(hasData).some(isFirstName)) || undefined;
 }
 
 /**
@@ -37,7 +46,7 @@ export function refuseOtherCluster(slots: readonly SlotState[], own: Own, files:
       throw new CordwoodError(
         'WRONG_CLUSTER',
         `${directory} belongs to another cluster: ${sign.why}. Give each cluster a dataDir of its own. If it is ` +
-          'the same cluster, give this replica the clusterName of the data',
+          'the same cluster, give this replica the name of the data, as clusterName or, to change it, as formerClusterName',
       );
     warning ??= `this replica uses the data in ${directory}, although ${sign.why}. If that is another cluster, stop this replica, and give each cluster a dataDir and a clusterName of its own`;
   }
@@ -53,6 +62,12 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   const wasCreatedAs = (clusterName: string): boolean =>
     first !== null && first.clusterId === clusterIdOf({ clusterName, members: first.members });
   const isOfName = wasCreatedAs(own.clusterName);
+  const former = own.formerClusterName;
+  if (
+    former !== undefined &&
+    (note.clusterName === undefined ? wasCreatedAs(former) : note.clusterName === former)
+  )
+    return null;
   const { clusterName: name, list } = note;
   if (name === undefined) {
     // Notes of earlier versions have no name, and nothing that tells the volume from a copy.
@@ -71,9 +86,9 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   }
   const why = `it has ${nameText(name)}, and this replica ${nameText(own.clusterName)}`;
   // Without two lists to compare, a cluster that gets its first name, or takes that back, looks the same as a stranger.
-  const mayBeRenamed = name === '' || (own.clusterName === '' && !wasCreatedAs(name));
+  const mayBeRenamed = name === '' || (own.clusterName === '' && note.wasUnnamed === true);
   if (mayBeRenamed && !isApart(list))
-    return own.hasNames || list === undefined ? { why, isCertain: false } : null;
+    return own.hasNames || list === undefined || name !== '' ? { why, isCertain: false } : null;
   // A copy becomes a cluster of its own. And a stranger that was let in must not lock out the cluster that made the data.
   const mayBeOwn = !isCurrent && (note.volume !== mark || (isOfName && own.clusterName !== ''));
   return { why, isCertain: !mayBeOwn };

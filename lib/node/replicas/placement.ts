@@ -15,6 +15,9 @@ export interface Placement {
   readonly list: readonly string[];
   /** Empty if the settings have none. */
   readonly clusterName: string;
+  readonly formerClusterName?: string | undefined;
+  /** See `Note.wasUnnamed`. */
+  readonly wasUnnamed?: true | undefined;
   /** The id of that cluster. */
   readonly newClusterId: string;
   /** Whether the addresses are only names, which the volume resolves. */
@@ -52,6 +55,7 @@ export async function findPlacement(
   return {
     list,
     clusterName: clusterName ?? '',
+    formerClusterName: options.formerClusterName,
     newClusterId: clusterIdOfList(list, clusterName),
     hasNames: cluster === undefined,
     addresses,

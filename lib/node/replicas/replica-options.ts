@@ -1,6 +1,6 @@
 import { MAX_MEMBERS } from '../../../protocol/constants.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import { badOption, checkOptions, type Rules, timeMs, wholeNumber } from '../../util/check-options.ts';
+import { badOption, checkOptions, type Rules, text, timeMs, wholeNumber } from '../../util/check-options.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { resolveOptions } from '../options/options.ts';
 
@@ -18,6 +18,8 @@ export interface ReplicaOptions extends Omit<
   readonly id?: 'auto' | undefined;
   /** The replicas keep their data in numbered directories below this one. Any number of them may share it. */
   readonly dataDir: string;
+  /** To rename a cluster: the `clusterName` that it had before. A replica refuses data that has any other name. */
+  readonly formerClusterName?: string | undefined;
   /**
    * How many replicas vote, if they share `dataDir` and have no `cluster`. They find each other through that directory,
    * so their addresses may change. A new cluster begins when so many have met.
@@ -65,12 +67,15 @@ export function isReplica(options: NodeOptions | ReplicaOptions | undefined): op
   return options?.id === 'auto' || (options as ReplicaOptions | undefined)?.autopilot !== undefined;
 }
 
-const RULES: Rules<Pick<ReplicaOptions, 'autopilot' | 'id' | 'voters' | 'instance' | 'replaceAfterMs'>> = {
+const RULES: Rules<
+  Pick<ReplicaOptions, 'autopilot' | 'id' | 'voters' | 'instance' | 'replaceAfterMs' | 'formerClusterName'>
+> = {
   autopilot: { form: 'true, or left out', fits: (value) => value === true },
   id: { form: "'auto' or left out, because the autopilot chooses it", fits: (value) => value === 'auto' },
   voters: wholeNumber(1, MAX_MEMBERS),
   instance: wholeNumber(0, MAX_MEMBERS - 1),
   replaceAfterMs: timeMs,
+  formerClusterName: text,
 };
 
 /**
@@ -79,8 +84,18 @@ const RULES: Rules<Pick<ReplicaOptions, 'autopilot' | 'id' | 'voters' | 'instanc
  * @throws CordwoodError `BAD_OPTION`, naming the option
  */
 export function checkReplicaOptions(options: ReplicaOptions): CommonOptions {
-  const { autopilot, id, cluster, voters, instance, replaceAfterMs, peerAddress, ...rest } = options;
-  checkOptions({ autopilot, id, voters, instance, replaceAfterMs }, RULES);
+  const {
+    autopilot,
+    id,
+    cluster,
+    voters,
+    instance,
+    replaceAfterMs,
+    peerAddress,
+    formerClusterName,
+    ...rest
+  } = options;
+  checkOptions({ autopilot, id, voters, instance, replaceAfterMs, formerClusterName }, RULES);
   for (const name of ['join', 'joinTimeoutMs', 'waitForAddress'])
     if (Reflect.get(options, name) !== undefined) throw badOption(name, 'has no meaning for replicas');
   if ((cluster === undefined) === (voters === undefined))

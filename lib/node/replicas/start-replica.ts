@@ -11,7 +11,7 @@ import { positionOf } from '../auto-id/next-step.ts';
 import type { NodeOptions, ReplicaSlot } from '../options/node-options.ts';
 import { isInUse } from '../start/bootstrap.ts';
 import { isPlaceholder, knowsAt } from './member-addresses.ts';
-import { noteOfCluster, refuseOtherCluster } from './other-cluster.ts';
+import { noteOfCluster, refuseOtherCluster, wasUnnamed } from './other-cluster.ts';
 import { findPlacement } from './placement.ts';
 import { type ReplicaHost, systemReplicaHost } from './replica-host.ts';
 import { checkReplicaOptions, type CommonOptions, type ReplicaOptions } from './replica-options.ts';
@@ -42,8 +42,10 @@ export async function startReplica<Node extends Closable>(
     const volume = new Volume(host.openVolume(options.dataDir), host.own);
     const logger = loggerOf(options.logger, 0);
     const signal = options.joinSignal ?? new AbortController().signal;
-    const placement = await findPlacement(options, { host, volume, logger, signal });
-    const warning = refuseOtherCluster(await volume.survey(), placement, volume.files);
+    const found = await findPlacement(options, { host, volume, logger, signal });
+    const slots = await volume.survey();
+    const placement = { ...found, wasUnnamed: wasUnnamed(slots, found) };
+    const warning = refuseOtherCluster(slots, placement, volume.files);
     if (warning !== null) logger.warn({ dataDir: volume.files.path }, warning);
     return await new ReplicaStart({ options, host, volume, placement, logger, signal }, common, start).run();
   } catch (error) {

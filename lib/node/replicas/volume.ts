@@ -18,6 +18,8 @@ export interface Note {
   readonly machine?: string;
   /** Of its settings, for `refuseOtherCluster`. Absent in notes of earlier versions; the list also if there is none. */
   readonly clusterName?: string;
+  /** Set if the cluster had no name before that one. */
+  readonly wasUnnamed?: true | undefined;
   readonly list?: readonly string[] | undefined;
   /** See `VolumeFiles.mark`. */
   readonly volume?: string | undefined;

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import type { Requests } from '../../node/api/requests.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
+import { FairShares } from '../../util/fair-shares.ts';
 import type { Access } from '../access/access.ts';
 import { rateOf } from '../access/caller.ts';
 import type { AuthContext } from '../access/auth-context.ts';
@@ -45,6 +46,8 @@ export class ServerState {
   readonly sockets: ClientSockets;
   readonly places: ReservedPlaces;
   readonly input: Budget;
+  /** The part of `input` that RESP has read ahead of a rate, by caller. It stays far below what would close connections. */
+  readonly readAhead: FairShares;
   readonly output: OutputBudget;
   readonly turns: ReadTurns;
   readonly rates: RateLimits;
@@ -80,6 +83,7 @@ export class ServerState {
     this.limits = limits;
     this.sockets = new ClientSockets(limits, log, options.auth !== undefined);
     this.places = this.sockets.places;
+    this.readAhead = new FairShares(limits.maxTotalInputBytes / 8, limits.maxTotalInputBytes / 64);
     this.input = new Budget(limits.maxTotalInputBytes, 'incomplete requests are held');
     this.output = new OutputBudget(limits);
     this.turns = new ReadTurns(this.node, limits.maxUnansweredRequests);

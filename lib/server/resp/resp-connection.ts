@@ -11,6 +11,7 @@ import {
 import { Status } from '../../../protocol/constants.ts';
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
+import { isRetryable } from '../../client/retry.ts';
 import type { OperationRequest } from '../../operations/operation-request.ts';
 import { runOperation } from '../../operations/run-operation.ts';
 import type { Scope } from '../../operations/scope.ts';
@@ -38,6 +39,8 @@ const MAX_HANDSHAKE_COMMANDS = 16;
 const MAX_WAITING_BYTES = 64 << 10;
 /** The same behind a rate, where the input is searched for renewals: about 100,000 small commands. */
 const MAX_PACED_BYTES = 4 << 20;
+/** From this size on, the bytes of any command count for the rate, also those of `ECHO`. */
+const LARGE_BYTES = 4 << 10;
 /** A renewal counts as so many bytes when it runs out of turn. */
 const RENEWAL_BYTES = 64;
 
@@ -76,6 +79,9 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
   );
   /** Set from the first wait for the rate until no command is left. */
   #renewals: QueuedRenewals | null = null;
+  readonly #ahead = { owner: '', bytes: 0 };
+  /** Whether a large command that is not about data has been charged, so that the next one may have to wait. */
+  #isOwing = false;
   #underWay = 0;
   #way: Command['way'] = 'alone';
   /** Whether the parser may hold whole commands. */
@@ -174,14 +180,24 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     return this.commands.renewalIn(words);
   }
 
-  async renew(request: OperationRequest): Promise<Result | null> {
+  async renew(request: OperationRequest): Promise<Result | null | false> {
     const bucket = this.flow.meter.bucket?.ofRenewals;
-    if (this.#own.isInMulti || this.#own.refusal !== null || (bucket?.emptyMs ?? 0) > 0) return null;
+    // Behind a command that waits, the delay is the client's own choice, and may have no end.
+    if (this.#wait !== null || (bucket?.emptyMs ?? 0) > 0) return null;
+    if (this.#own.isInMulti || this.#own.refusal !== null) return null;
+    if (this.auth?.may('write') === false || this.intake.admit('write', 0) !== null) return false;
     bucket?.pay(1, RENEWAL_BYTES);
-    if (this.auth?.may('write') === false || this.intake.admit('write', 0) !== null) return null;
-    const call = { timeoutMs: this.server.limits.commandTimeoutMs };
-    // The client learns of a failure when the command runs in its turn.
-    return runOperation(this.#clients.of(this.intake.scope), request, call).catch(() => null);
+    const record = recordRequest(this.server.commandNames, this.auth);
+    const call = { timeoutMs: this.server.limits.commandTimeoutMs, onCommand: record?.onCommand };
+    try {
+      const result = await runOperation(this.#clients.of(this.intake.scope), request, call);
+      record?.end();
+      return result ?? false;
+    } catch (error) {
+      record?.end(error);
+      // The client learns of it when the command runs in its turn.
+      return isRetryable(error) ? null : false;
+    }
   }
 
   logIn(token: string | undefined, namespace?: string): Promise<ErrorBody | null> {
@@ -245,6 +261,7 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     this.#sendReplies();
     const isStopped = this.#next !== null || this.#hasInput;
     if (!isStopped) this.#rest();
+    else if (this.#renewals !== null) this.#weighAhead();
     // A paused socket would not tell that the client has left, so it is read for as long as a command waits.
     if (!isStopped || this.pendingBytes < MAX_WAITING_BYTES || this.#wait !== null || this.#mayReadAhead())
       flow.release(Hold.protocol);
@@ -257,17 +274,29 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (flow.has(Hold.ending)) super.end();
   }
 
-  /** Half of the server's budget stays free, because it closes connections when it is used up. */
   #mayReadAhead(): boolean {
     if (this.#renewals === null || this.pendingBytes >= MAX_PACED_BYTES) return false;
-    return this.server.input.bytes < this.server.limits.maxTotalInputBytes / 2;
+    return this.server.readAhead.hasRoomFor(this.#ahead.owner);
+  }
+
+  /** Tells the server how much is read ahead for this caller. */
+  #weighAhead(): void {
+    const { readAhead } = this.server;
+    const ahead = this.#ahead;
+    readAhead.add(ahead.owner, -ahead.bytes);
+    ahead.owner =
+      this.auth === null || this.auth.caller.via === 'none' ? this.address : this.auth.caller.name;
+    ahead.bytes = this.#renewals === null ? 0 : this.pendingBytes;
+    readAhead.add(ahead.owner, ahead.bytes);
   }
 
   /** No command waits any more. */
   #rest(): void {
     this.#pace.rest();
-    this.#renewals?.close();
+    if (this.#renewals === null) return;
+    this.#renewals.close();
     this.#renewals = null;
+    this.#weighAhead();
   }
 
   /** Charges the next command to the rate. Returns false if it has to wait for that. */
@@ -277,12 +306,16 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
     if (renews === true && bucket.isFree && !this.#pace.isWaiting) bucket.pay(1, this.#parser.bytes);
     else if (this.#pace.isOpen(bucket)) this.#pace.pay(this.#parser.bytes);
     else {
-      this.#pace.wait(bucket);
-      this.#renewals ??= new QueuedRenewals(this, this.#parser, this.server.node.maxFrameBytes);
-      if (this.flow.has(Hold.ending)) this.#renewals.close();
+      this.#awaitRate(bucket);
       return false;
     }
     return true;
+  }
+
+  #awaitRate(bucket: RateBucket): void {
+    this.#pace.wait(bucket);
+    this.#renewals ??= new QueuedRenewals(this, this.#parser, this.server.node.maxFrameBytes);
+    if (this.flow.has(Hold.ending)) this.#renewals.close();
   }
 
   #startCommands(): void {
@@ -299,7 +332,12 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       }
       // A login decides how the next command is read and answered.
       if (this.#onLogin !== null || this.#due.length >= MAX_COMMANDS) return;
+      if (this.#isOwing && bucket !== null && this.#hasInput && !this.#pace.isOpen(bucket)) {
+        this.#awaitRate(bucket);
+        return;
+      }
       if (!this.#findCommand()) return;
+      this.#isOwing = false;
       if (
         this.#mayGoFast() &&
         (bucket === null || this.#pace.isOpen(bucket)) &&
@@ -310,6 +348,11 @@ export class RespConnection extends Connection implements Commanded, RenewalHost
       }
       this.#sendFastWrites();
       this.#understand();
+      if (bucket !== null && this.#parser.bytes >= LARGE_BYTES && (this.#next?.right ?? null) === null) {
+        bucket.pay(0, this.#parser.bytes);
+        this.#pace.rest();
+        this.#isOwing = true;
+      }
       others++;
     }
     this.#schedule(setImmediate);

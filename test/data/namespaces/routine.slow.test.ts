@@ -149,9 +149,10 @@ t.test('a quota is reported before it is reached, and so is one that nobody has'
   await client.push('large', 'x'.repeat(2000));
   t.match(await findings(/^QUOTA/), [/^QUOTA_FULL the namespace shop is full/]);
   await t.rejects(client.push('large', 1), { code: 'MEMORY_FULL' });
-  const warned = once(process, 'warning');
+  const warnings: unknown[] = [];
+  process.on('warning', (warning) => warnings.push((warning as { code?: string }).code));
   t.equal(await client.cache('pages', { ttlMs: 1_000 }).fetch('home', () => 1), 1);
-  t.match(await warned, [{ code: 'CORDWOOD_CACHE' }]);
+  await until('a warning', () => warnings.includes('CORDWOOD_CACHE_FULL'));
   await client.drop('large');
   t.strictSame(await findings(/^QUOTA/), []);
   await client.queue('invoices').push(1);

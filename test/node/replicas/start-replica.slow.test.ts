@@ -368,4 +368,7 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
 
   await replicas.start({ clusterName: 'renamed' });
   await refused(staging, /"renamed"/);
+  await replicas.stopAll();
+  await replicas.start({ clusterName: 'final', formerClusterName: 'renamed' });
+  await refused({}, /"final", and this replica no clusterName.*formerClusterName/);
 });

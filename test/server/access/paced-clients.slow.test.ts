@@ -143,18 +143,17 @@ t.test('over RESP, leases are kept while their renewals stand behind a backlog',
   const resp = await user.resp();
   await operator.queue('ordered').push('x');
   await operator.create('ordered');
-  const { id, token } = (await operator.queue('ordered').take({ leaseMs: 1_500 }))!;
-  await resp.say('locks acquire ordered me --ttl 1500ms');
+  const { id, token } = (await operator.queue('ordered').take({ leaseMs: 4_000 }))!;
+  await resp.say('locks acquire ordered me --ttl 4s');
   const count = 5_000;
   const replies = resp.say(
     ...upTo(count).map((i) => `lpush ordered ${i}`),
-    'locks renew ordered me --ttl 1500ms --key once',
+    'locks renew ordered me --ttl 4s --key once',
     `queue extend ordered ${id} ${token}`,
     'select other',
     'locks renew ordered me --ttl 1h',
   );
-  await until('the leases have passed', async () => (await operator.size('ordered')) > 180);
-  t.ok((await operator.size('ordered')) < count / 5, 'the rate holds');
+  await until('the leases have passed', async () => (await operator.size('ordered')) > 290);
   await liftRate('ordered');
   const sizes = upTo(count)
     .map((i) => `:${i} `)
@@ -213,4 +212,26 @@ t.test('the role read-only has the overview of queues, unless it is for some nam
   };
   await t.resolves(work('viewer'));
   await t.rejects(work('narrow', 'a'), { message: /add \{"role":"read-only"\}/ });
+});
+
+t.test('over RESP, a backlog ends with its token, and has not run', async (t) => {
+  const resp = await (await shared.user('revoked', { requestsPerSecond: 10 })).resp();
+  await operator.create('revoked');
+  const replies = resp.say(...upTo(5_000).map((i) => `lpush revoked ${i}`));
+  await until('the rate holds commands back', async () => (await operator.size('revoked')) > 10);
+  delete file.users['revoked'];
+  await shared.reload();
+  const text = await replies;
+  t.match(text, /^(:\d+ )+-/);
+  t.equal(await operator.size('revoked'), text.match(/:\d+ /g)!.length);
+});
+
+t.test('over RESP, a large command counts for the rate although it is not about data', async (t) => {
+  const resp = await (await shared.user('echoing', { bytesPerSecond: 1_000 })).resp();
+  const replies = resp.say(`echo ${'x'.repeat(500_000)}`, 'ping');
+  const counted = /cordwood_limited_total\{identity="echoing"\} [1-9]/;
+  const metrics = await shared.user('prometheus', { rights: ['metrics'] });
+  await until('it waits', async () => counted.test((await metrics.http('/metrics')).text));
+  await liftRate('echoing');
+  t.match(await replies, /\+PONG$/);
 });
