@@ -121,11 +121,11 @@ function printReport(report: DirectoryReport): void {
 }
 
 function adviceOn({ missing, ending }: RepairReport): string {
-  if (missing.length === 0 && ending.isExact)
+  if (missing.length === 0 && (ending.isExact || ending.isSeen))
     return 'no entry is missing: start the node, and it repairs its log';
   const lost = [
     ...missing.map(nameEntries),
-    ...(ending.isExact ? [] : [`anything after entry ${ending.index}`]),
+    ...(ending.isExact || ending.isSeen ? [] : [`anything after entry ${ending.index}`]),
   ];
   return (
     `the log lacks ${lost.join(', ')}. Start all members: they repair each other, also if all are damaged. ` +

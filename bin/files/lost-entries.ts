@@ -5,7 +5,13 @@ import type { EntryRange } from '../../protocol/peer/peer-log-repair.ts';
 import { recordBodyBytes, recordKind } from '../../protocol/record.ts';
 import { isoTime } from '../../lib/command-line/print.ts';
 import { EntryKind } from '../../lib/core/types.ts';
-import type { LostEntries, SalvagedLog, StandIn } from '../../lib/log/directory/salvage-log.ts';
+import type {
+  DoubtfulEntry,
+  LostEntries,
+  SalvagedLog,
+  StandIn,
+} from '../../lib/log/directory/salvage-log.ts';
+import { describeChance } from '../../lib/log/segments/correct-record.ts';
 import { covers } from '../../lib/machine/features.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
 
@@ -22,6 +28,14 @@ export function describeLost(lost: LostEntries): string {
   return `${nameEntries(lost)}${after}${before}`;
 }
 
+export function describeDoubt({ index, size, why }: DoubtfulEntry): string {
+  if (why === 'bit')
+    return `CORRECTED: a bit in entry ${index}. No other copy confirms it, and ${describeChance(size)}.`;
+  return why === 'unproven'
+    ? `UNCERTAIN: entry ${index} matches its checksum, but its block does not.`
+    : `UNCERTAIN: entry ${index} and some before it may never have been committed.`;
+}
+
 /**
  * Returns what takes the place of lost entries. Most are empty. But if the entry that opened a session were simply left out,
  * all later commands of that client would be refused; and without the one that activated features, later commands would run
@@ -35,8 +49,8 @@ export function standInsFor(log: SalvagedLog): Map<number, StandIn> {
   for (const lost of log.lost) {
     const { last, afterMs, beforeMs } = lost;
     const ids = sessions.filter((id) => id >= afterMs && id <= beforeMs);
-    // Entry 1 is the first leader's.
-    let index = Math.max(2, lost.first);
+    // No term begins with a batch.
+    let index = lost.first + Number(lost.beginsTerm);
     if (features !== null && index <= last) {
       const body = encodeConfig({ ...(log.config ?? bootstrapOf(log.identity.members)), features });
       standIns.set(index++, { kind: EntryKind.config, timeMs: afterMs, body });

@@ -17,7 +17,7 @@ import { namedNodes, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printError, printLine } from '../../lib/command-line/print.ts';
-import { describeLost, standInsFor } from './lost-entries.ts';
+import { describeDoubt, describeLost, standInsFor } from './lost-entries.ts';
 import {
   checkPausable,
   type NewCluster,
@@ -153,7 +153,7 @@ function show(
   options: RecoverOptions,
 ): void {
   const best = plan.ranked[0]!;
-  const isWhole = best.damagedPageFiles === 0 && best.lost.length === 0;
+  const isWhole = best.damagedPageFiles === 0 && best.lost.length + best.doubtful.length === 0;
   if (options.json === true) {
     printLine(
       JSON.stringify({
@@ -173,6 +173,7 @@ function show(
         quorumLeft: plan.quorumLeft,
         healsItself: plan.healsItself,
         lostEntries: best.lost,
+        doubtfulEntries: best.doubtful,
         mayLose: plan.mayLose || !isWhole,
       }),
     );
@@ -198,6 +199,7 @@ function show(
         'and `cordwood explain` will name the keys. Nodes that are started as they are repair each other.',
     );
   for (const lost of best.lost) printLine(`LOST: the commands in ${describeLost(lost)}.`);
+  for (const entry of best.doubtful) printLine(describeDoubt(entry));
   if (best.lost.length > 0)
     printLine(
       'All other entries are kept. Later commands run without the lost ones, so those that depended on them may have ' +

@@ -203,8 +203,8 @@ export interface LogHelp {
   readonly copies?: readonly OfferedCopy[];
   /** The furthest end of the logs of all members. It is needed only if the end of this one is not known exactly. */
   readonly end?: EntryId | undefined;
-  /** No other node can help, so what is only likely to be right counts, too. */
-  readonly isLastResort?: boolean;
+  /** From this entry on, no other node can help, so what is only likely to be right counts, too. */
+  readonly lastResortFrom?: Index;
 }
 
 export interface MendingProgress {
@@ -212,7 +212,9 @@ export interface MendingProgress {
   readonly wanted: EntryRange | null;
   /** The log once it is whole; null until then. */
   readonly recovery: Recovery | null;
-  /** How many of its entries were lost or damaged, and their size. */
+  /** Its entries in which a bit was corrected that no other copy confirms. */
+  readonly guessed: readonly { readonly index: Index; readonly size: number }[];
+  /** How many of its other entries were lost or damaged, and their size. */
   readonly entries: number;
   readonly bytes: number;
   /** Why no copies can help; null if they may. */
@@ -221,8 +223,12 @@ export interface MendingProgress {
 
 /** The entry with which a damaged log ended. */
 export interface LogEnding extends EntryId {
-  /** Otherwise the log reached at least this far: its last blocks are gone, and a power cut may have lost their note. */
+  /** Otherwise the log reached at least this far: a power cut may have lost the note of later blocks. */
   readonly isExact: boolean;
+  /** Whether the last block is whole and nothing suggests a later one. A start without damage knows no more than that. */
+  readonly isSeen: boolean;
+  /** Former members, according to all that is left of the log. */
+  readonly retired: readonly NodeId[];
 }
 
 export interface Recovery {

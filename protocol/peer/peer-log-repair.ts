@@ -33,12 +33,16 @@ export interface OfferedCopy extends EntryId {
 export interface EntriesOffer {
   /** The last entry of the sender's log; null if the sender has lost an unknown part of it. */
   readonly end: EntryId | null;
+  /** Otherwise the log reached at least that far. */
+  readonly isExact: boolean;
   /** From the entry after the range downwards, as many as fit. */
   readonly copies: readonly OfferedCopy[];
 }
 
 export interface EntriesAnswer extends EntriesOffer {
   readonly token: number;
+  /** The sender's current term. */
+  readonly term: Term;
 }
 
 export function encodeEntriesQuestion({ token, first, last, stuckAt }: EntriesQuestion): Uint8Array {
@@ -56,10 +60,12 @@ export function decodeEntriesQuestion(bytes: Uint8Array, start: number, end: num
   };
 }
 
-export function encodeEntriesAnswer({ token, end, copies }: EntriesAnswer): Uint8Array {
+export function encodeEntriesAnswer({ token, term, end, isExact, copies }: EntriesAnswer): Uint8Array {
   return mapFrame(PeerKind.entriesAnswer, {
     token,
+    term,
     end: fieldsOf(end),
+    isExact,
     copies,
   });
 }
@@ -76,7 +82,9 @@ export function decodeEntriesAnswer(bytes: Uint8Array, start: number, end: numbe
   });
   return {
     token: fields.integer('token'),
+    term: fields.integer('term'),
     end: entryOf(fields.fields('end')),
+    isExact: fields.flag('isExact'),
     copies,
   };
 }

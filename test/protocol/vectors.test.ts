@@ -605,7 +605,9 @@ golden(
     peer('entriesQuestion', { token: 9, first: 770, last: 771, stuckAt: { index: 902, term: 6 } }),
     peer('entriesAnswer', {
       token: 9,
+      term: 7,
       end: { index: 900, term: 6 },
+      isExact: true,
       copies: [{ index: 772, term: 6, prevTerm: 5, isProven: true, record: '' }],
     }),
     peer('mergedQuestion', { content: '0100' }),

@@ -23,7 +23,7 @@ import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import { hasDamagedParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import type { LogDamage, LogEnding } from '../log-store.ts';
 import { LogRemains } from '../repair/log-remains.ts';
-import { salvageEntries } from '../repair/salvage-entries.ts';
+import { type SalvagedEntries, salvageEntries } from '../repair/salvage-entries.ts';
 import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { HARD_STATE_KIND, decodeHardState, measureRecord } from '../segments/log-record.ts';
@@ -158,11 +158,11 @@ function inspectFiles(
       ? null
       : new LogRemains(disk, { directory: logDirectory, owner, votes, snapshots: { latest, unreadable } });
   // One flipped bit makes the last block look like a torn write.
-  const damage = log ?? remains?.files.corrections[0] ?? null;
+  const damage = log ?? remains?.files.corrections[0] ?? remains?.doubtfulEnd ?? null;
   if (damage !== null) problems.push(damage);
   const ending = damage === null ? null : remains!.ending;
   const base = latest?.meta ?? { index: 0, term: 0 };
-  const repair = ending && { ending, missing: salvageEntries(remains!.copies, base, ending).lost };
+  const repair = ending && { ending, missing: missingOf(salvageEntries(remains!.copies, base, ending)) };
   if (covered !== null)
     problems.push({
       ...covered,
@@ -205,6 +205,12 @@ export function refuseOtherDirectory(disk: Disk, path: string): void {
   throw new CordwoodError(
     'BAD_OPTION',
     `${path} is not a data directory: it contains neither an identity file nor a log`,
+  );
+}
+
+function missingOf({ lost, guessed }: SalvagedEntries): EntryRange[] {
+  return [...lost, ...guessed.map((index) => ({ first: index, last: index }))].sort(
+    (a, b) => a.first - b.first,
   );
 }
 

@@ -42,6 +42,16 @@ const READ_BYTES = 4 << 20;
 export interface LostEntries extends EntryRange {
   readonly afterMs: number;
   readonly beforeMs: number;
+  /** Whether a leader's first entry is among them. */
+  readonly beginsTerm: boolean;
+}
+
+/** An entry that is kept although it is only likely to be right. */
+export interface DoubtfulEntry {
+  readonly index: Index;
+  readonly size: number;
+  /** See `EntryCopy.doubt`. `replaced`: the lost entries may have replaced it, and some before it. */
+  readonly why: NonNullable<EntryCopy['doubt']> | 'replaced';
 }
 
 /** What takes the place of a lost entry. */
@@ -69,6 +79,7 @@ export class SalvagedLog {
   /** The newest configuration up to `lastIndex`; null: the one in the identity. */
   config: Config | null;
   lost: readonly LostEntries[] = [];
+  doubtful: readonly DoubtfulEntry[] = [];
   /** How many of the page files that a new directory would get have records that do not verify. */
   readonly damagedPageFiles: number;
   readonly #disk: Disk;
@@ -117,14 +128,20 @@ export class SalvagedLog {
   get isRepaired(): boolean {
     const { log, votes } = this.report;
     const { isExact = false, index = 0 } = log.repair?.ending ?? {};
-    return isExact && this.lastIndex >= index && this.lost.length === 0 && votes?.quarantine === null;
+    return (
+      isExact &&
+      this.lastIndex >= index &&
+      this.lost.length + this.doubtful.length === 0 &&
+      votes?.quarantine === null
+    );
   }
 
   /** Reads past damage, with copies from those of `others` that this node has met. With `end`, the log goes on to there. */
   completeFrom(others: readonly SalvagedLog[], end?: EntryId): void {
     if (end === undefined && this.#entries === null && others.length > 0) return;
     const copies = new EntryCopies();
-    copies.isLastResort = true;
+    copies.lastResortFrom = 0;
+    copies.isForOperator = true;
     const remains = this.#remains(copies, 0);
     // A node that came back empty may have other entries under the same indexes and terms.
     const isMet = ({ identity }: SalvagedLog): boolean =>
@@ -133,7 +150,10 @@ export class SalvagedLog {
     const base = this.#snapshot?.meta ?? { index: 0, term: 0 };
     const { index, term } = end ?? remains.lastSeen;
     if (!remains.isUnderstood || index <= base.index) return;
-    const { entries, lost } = salvageEntries(copies, base, { index, term: term || this.hardState.term });
+    const { entries, lost, guessed } = salvageEntries(copies, base, {
+      index,
+      term: term || this.hardState.term,
+    });
     // What was compacted is the snapshot's to have. A log without it would make a state that never existed.
     const compacted = Math.max(remains.firstIndex - 1, this.#unreadableIndex());
     if (entries.every(({ isWhole }) => !isWhole) || (lost[0] !== undefined && lost[0].first <= compacted))
@@ -143,8 +163,14 @@ export class SalvagedLog {
       return entry === undefined ? 0 : recordTimeMs(bytesOfCopy(entry), 0);
     };
     this.#entries = entries;
+    this.doubtful = entries.flatMap(({ index, size, doubt }) => {
+      const why = doubt ?? (guessed.includes(index) ? 'replaced' : undefined);
+      return why === undefined ? [] : [{ index, size, why }];
+    });
     this.lost = lost.map((range) => ({
       ...range,
+      beginsTerm:
+        entries[range.last - base.index - 1]!.term > (entries[range.first - base.index - 2] ?? base).term,
       afterMs: timeOf(range.first - 1),
       beforeMs: timeOf(range.last + 1),
     }));

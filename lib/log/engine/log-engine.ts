@@ -123,6 +123,7 @@ export class LogEngine {
       this.#damage = null;
       this.#obsolete = [...repaired.obsolete];
       this.#noteReach();
+      this.#state.store(this.lastBlock);
       this.#removeObsolete();
     });
   }
@@ -142,7 +143,7 @@ export class LogEngine {
     if (this.#damage !== null) this.#tail.skipTo(votes.state.lastBlock);
     this.#state.keep(votes);
     votes.makeRoom = () => this.#preallocation.make();
-    this.#run(() => votes.settle());
+    this.#run(() => votes.settle(this.#damage === null));
   }
 
   /** Sets why the node is in quarantine; null: it is not, or no longer. Durable when this returns. */
@@ -292,9 +293,9 @@ export class LogEngine {
     if (this.#failure === null && this.#damage === null) {
       this.#run(() => {
         // Records how far the log reached, so that the next start notices if a block has gone missing meanwhile.
-        if (!this.#tail.seal()) return;
+        this.#tail.seal();
         this.#noteReach();
-        this.#state.store(this.#wholeUpTo());
+        this.#state.store(this.#wholeUpTo(), true);
       });
     }
     this.#state.votes?.close();

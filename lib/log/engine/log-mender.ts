@@ -32,6 +32,8 @@ export class LogMender {
   readonly #deps: MenderDeps;
   #remains: LogRemains | null;
   #assembly: LogAssembly | null = null;
+  /** The entry from which `#assembly` goes back. */
+  #end: EntryId | null = null;
   #fetchedBytes = 0;
   #refusal: string | null = null;
 
@@ -39,8 +41,6 @@ export class LogMender {
   constructor(deps: MenderDeps, remains: LogRemains | null) {
     this.#deps = deps;
     this.#remains = remains;
-    if (remains?.ending?.isExact === true)
-      this.#assembly = new LogAssembly(remains.copies, deps.base, remains.ending);
   }
 
   /** Drops what was read of the damaged log, if that has been replaced. */
@@ -54,31 +54,43 @@ export class LogMender {
     const isQuarantined = quarantine !== null && !isLossOfVotes(quarantine);
     if (engine.damage === null) {
       const end = isQuarantined ? null : { index: image.lastIndex, term: image.lastTerm };
-      return { end, copies: offerOfImage(disk, image, range) };
+      return { end, isExact: quarantine === null, copies: offerOfImage(disk, image, range) };
     }
     const remains = this.#remains;
     const ending = isQuarantined ? null : (remains?.ending ?? null);
     // The snapshot may have been installed after the log's last entry.
     const end = ending && laterOf(ending, this.#deps.base);
-    return { end, copies: remains?.isUnderstood === true ? offerOfRemains(remains.copies, range) : [] };
+    return {
+      end,
+      isExact: ending?.isExact === true,
+      copies: remains?.isUnderstood === true ? offerOfRemains(remains.copies, range) : [],
+    };
   }
 
   /** Adds `help` to what is known, and replaces the log if that completes it. An error leaves the log unusable. */
-  mend({ from = 0, copies = [], end, isLastResort = false }: LogHelp): MendingProgress {
+  mend({ from = 0, copies = [], end, lastResortFrom = Infinity }: LogHelp): MendingProgress {
     const { base, engine } = this.#deps;
     const remains = this.#remains;
-    const progress = { wanted: null, recovery: null, refusal: this.#refusal, entries: 0, bytes: 0 };
+    const progress = {
+      wanted: null,
+      recovery: null,
+      refusal: this.#refusal,
+      guessed: [],
+      entries: 0,
+      bytes: 0,
+    };
     if (engine.damage === null || remains === null || remains.ending === null)
       return { ...progress, refusal: 'it is not known where the log ended' };
     if (this.#refusal !== null) return progress;
-    remains.copies.isLastResort = isLastResort;
+    remains.copies.lastResortFrom = lastResortFrom;
     for (const copy of copies)
       if (remains.copies.add(copyOfOffer(copy, from))) this.#fetchedBytes += copy.record.length;
     if (this.#fetchedBytes > MAX_FETCHED_BYTES) return this.#refuse(progress, 'too much of the log is lost');
+    const last = end === undefined ? remains.ending : laterOf(remains.ending, end);
     // An entry must not be in a log before its term is.
-    if (end !== undefined && end.term <= engine.hardState.term)
-      this.#assembly ??= new LogAssembly(remains.copies, base, laterOf(remains.ending, end));
-    if (this.#assembly === null) return progress;
+    if ((end === undefined && !remains.ending.isExact) || last.term > engine.hardState.term) return progress;
+    if (this.#assembly === null || last.index !== this.#end?.index || last.term !== this.#end.term)
+      this.#assembly = new LogAssembly(remains.copies, base, (this.#end = last));
     const wanted = this.#assembly.advance();
     return wanted === null ? this.#replaceLog(remains, this.#assembly, progress) : { ...progress, wanted };
   }
@@ -102,9 +114,12 @@ export class LogMender {
       throw new CordwoodError('LOG_FAILED', `the repaired log does not verify: ${recovered.damage.reason}`);
     engine.adopt(recovered);
     this.release();
-    const restored = entries.filter(({ witness }) => witness !== 0);
+    const guessed = entries
+      .filter(({ doubt }) => doubt === 'bit')
+      .map(({ index, size }) => ({ index, size }));
+    const restored = entries.filter(({ witness, doubt }) => witness !== 0 && doubt !== 'bit');
     const bytes = restored.reduce((sum, { size }) => sum + size, 0);
-    return { ...progress, recovery: describe(recovered), entries: restored.length, bytes };
+    return { ...progress, recovery: describe(recovered), guessed, entries: restored.length, bytes };
   }
 
   #refuse(progress: MendingProgress, refusal: string): MendingProgress {

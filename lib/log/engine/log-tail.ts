@@ -142,17 +142,15 @@ export class LogTail {
   }
 
   /**
-   * Marks the log as closed cleanly: everything before the mark was durable. Returns false if no mark was written,
-   * because there is one already or there cannot be one.
+   * Marks the log as closed cleanly: everything before the mark was durable. There may be a mark already, or no place for one.
    */
-  seal(): boolean {
-    if (this.#sealed || this.#rollFirst) return false;
+  seal(): void {
+    if (this.#sealed || this.#rollFirst) return;
     const { writer } = this.#deps;
     writer.datasync();
     this.#put();
     writer.datasync();
     this.#sealed = true;
-    return true;
   }
 
   #addRecords(write: LogWrite, segment: Segment): void {

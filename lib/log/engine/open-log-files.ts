@@ -73,11 +73,13 @@ export function openLogFiles(
     remains!.files.writeCorrections();
     read = readLog();
   }
+  if (typeof votes !== 'string' && votes.isCorrected)
+    corrected.push({ file: votes.path, offset: 0, reason: 'a bit has flipped in both copies' });
   const { engine, recovered } = read;
   // If nothing was ever written to the log, the vote file may be missing: the start that created the log did not get
   // that far.
   const isNew = create && recovered.image.lastIndex === 0 && engine.hardState.term === 0;
-  const damage = damageOf(read);
+  const damage = damageOf(read) ?? remains?.doubtfulEnd ?? null;
   if (damage === null) {
     dropUnreadable(disk, snapshotDirectory, snapshots);
     removePageFiles(disk, path, unnamed.splice(0));
@@ -126,7 +128,7 @@ export function openLogFiles(
   if (damage === null || remains === null || remains.ending === null)
     return { engine, mender, recovery: found, latest };
   // Nothing may be missing but records that are not needed any more.
-  const { recovery, refusal } = mender.mend({});
+  const { recovery, refusal } = mender.mend(remains.ending.isSeen ? { end: remains.ending } : {});
   // After an earlier loss, this log is not all that the node has acknowledged.
   const ending = refusal === null && engine.quarantine === null ? { ending: remains.ending } : {};
   return { engine, mender, recovery: recovery ?? { ...found, ...ending }, latest };

@@ -15,6 +15,8 @@ export interface VoteState {
   readonly lastBlock: number;
   /** Why the node is in quarantine: a part of its log is lost and not restored yet. Null: it is not in quarantine. */
   readonly quarantine: string | null;
+  /** Set if the log was closed at `lastBlock`, and has not been written since. */
+  readonly isClosed?: boolean;
 }
 
 /** A block that was durable, and the entry with which the log ended then. */
@@ -37,12 +39,13 @@ const NEW_STATE: VoteState = { hardState: { term: 0, vote: 0 }, lastBlock: 0, qu
  * 0       4     8         9       10         12            16           24     32     40          48      52
  * | magic | crc | version | flags | reserved | reasonBytes | generation | term | vote | lastBlock | owner | reason …
  * ```
- * `crc` covers bytes 8 to the end of the reason. Flag 1: in quarantine.
+ * `crc` covers bytes 8 to the end of the reason. Flag 1: in quarantine. Flag 2: closed.
  */
 const HEADER_BYTES = 52;
 const MAGIC = 0x54565743; // "CWVT"
 const VERSION = 1;
 const FLAG_QUARANTINE = 1;
+const FLAG_CLOSED = 2;
 /** Each copy fits one sector, so a crash leaves either the old copy or the new one. */
 const COPY_BYTES = 512;
 /** Distance between the two copies: damage to one page spares the other. */
@@ -80,6 +83,8 @@ export class VoteFile {
   #state: VoteState;
   /** The note that was found when the file was opened; null if there was none. */
   readonly note: ReachNote | null;
+  /** Whether neither copy verified as it was. */
+  isCorrected = false;
   /** The last block that has been noted. */
   #reach: number;
   readonly #reachBytes: Uint8Array = new Uint8Array(REACH_BYTES);
@@ -108,10 +113,12 @@ export class VoteFile {
   static open(disk: Disk, directory: string, owner: number): VoteFile | string {
     const path = `${directory}/${VOTE_FILE}`;
     let copies: (Copy | null)[];
+    let isCorrected: boolean;
     try {
       if (!disk.exists(path)) return MISSING;
       copies = readCopies(disk, path, owner);
-      if (copies.every((copy) => copy === null)) copies = readCopies(disk, path, owner, decodeCorrected);
+      isCorrected = copies.every((copy) => copy === null);
+      if (isCorrected) copies = readCopies(disk, path, owner, decodeCorrected);
     } catch (error) {
       return unreadable(error);
     }
@@ -119,7 +126,8 @@ export class VoteFile {
     if (best === null) return NO_COPY;
     const { block, note } = readReach(disk, path, owner);
     const lastBlock = Math.max(best.state.lastBlock, block);
-    return new VoteFile(disk, path, owner, best.generation, { ...best.state, lastBlock }, note);
+    const file = new VoteFile(disk, path, owner, best.generation, { ...best.state, lastBlock }, note);
+    return Object.assign(file, { isCorrected });
   }
 
   private constructor(
@@ -187,10 +195,11 @@ export class VoteFile {
   /**
    * Makes the state that was read durable. A process may have died between its write and its fdatasync, and then the
    * state exists only in the kernel's memory. If the node acted on the state and then lost it, it would return to an
-   * earlier state.
+   * earlier state. With `opens`, the log may grow from now on.
    */
-  settle(): void {
-    if (this.#fd < 0) this.store(this.#state);
+  settle(opens = true): void {
+    const { isClosed: _, ...open } = this.#state;
+    if (this.#fd < 0) this.store(opens ? open : this.#state);
   }
 
   /**
@@ -254,7 +263,7 @@ function encode(b: Uint8Array, state: VoteState, generation: number, owner: numb
   const reason = Buffer.from(quarantine ?? '').subarray(0, MAX_REASON_BYTES);
   writeU32(b, 0, MAGIC);
   b[8] = VERSION;
-  b[9] = quarantine === null ? 0 : FLAG_QUARANTINE;
+  b[9] = (quarantine === null ? 0 : FLAG_QUARANTINE) | (state.isClosed === true ? FLAG_CLOSED : 0);
   writeU32(b, 12, reason.length);
   writeU64(b, 16, generation);
   writeU64(b, 24, hardState.term);
@@ -283,7 +292,8 @@ function decode(b: Uint8Array, owner: number): Copy | null {
   if (Math.max(generation, term, vote, lastBlock) > Number.MAX_SAFE_INTEGER) return null;
   const reason = Buffer.from(b.subarray(HEADER_BYTES, HEADER_BYTES + reasonBytes)).toString('utf8');
   const quarantine = (b[9]! & FLAG_QUARANTINE) === 0 ? null : reason;
-  return { state: { hardState: { term, vote }, lastBlock, quarantine }, generation };
+  const closed = (b[9]! & FLAG_CLOSED) === 0 ? {} : { isClosed: true };
+  return { state: { hardState: { term, vote }, lastBlock, quarantine, ...closed }, generation };
 }
 
 /**
@@ -343,11 +353,13 @@ export class NodeState {
   }
 
   /** Writes the whole state to the file. */
-  store(lastBlock: number | null): void {
+  store(lastBlock: number | null, closes = false): void {
     const votes = this.#votes;
     if (votes === null) return;
     const reached = lastBlock ?? votes.state.lastBlock;
-    votes.store({ hardState: this.#hardState, lastBlock: reached, quarantine: this.#quarantine });
+    const staysClosed = lastBlock === null && this.#quarantine === null && votes.state.isClosed === true;
+    const closed = closes || staysClosed ? { isClosed: true } : {};
+    votes.store({ hardState: this.#hardState, lastBlock: reached, quarantine: this.#quarantine, ...closed });
   }
 
   /**

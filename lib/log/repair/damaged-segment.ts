@@ -1,4 +1,4 @@
-import { readU32, writeU32 } from '../../../protocol/byte-writer.ts';
+import { copyOf, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { readRecordHeader } from '../../../protocol/record.ts';
 import { LaterBlockFinder } from '../segments/find-later-block.ts';
@@ -36,11 +36,15 @@ export type SegmentKey = Pick<SegmentHeader, 'nonce' | 'firstBlock'>;
 
 /** How many places that look like a given block are examined. Clients may have chosen the bytes. */
 const MAX_LOOKALIKES = 16;
+const PAGE_BYTES = 4096;
+const SECTOR_BYTES = 512;
 
 /** Reads all that is left of a segment, whose content is in memory. Flipped bits are corrected there. */
 export class DamagedSegment {
   /** Positions of the bytes that were corrected. */
   readonly corrected: number[] = [];
+  /** Where the last block begins, if it may be a torn write as well as a durable one with a flipped bit; else -1. */
+  doubtfulAt = -1;
   readonly #bytes: Uint8Array;
   readonly #checksum = new BlockChecksum();
 
@@ -70,9 +74,14 @@ export class DamagedSegment {
       for (let at = offset + BLOCK_HEADER_BYTES; at < end; at += measureRecord(bytes, at, end)) {
         let isWhole = verifyBody(bytes, at);
         if (!isWhole) {
-          const isInDoubt = mayBeTorn();
-          const fixed = correctBody(bytes, at, isInDoubt ? CorrectionLimit.inDoubt : CorrectionLimit.usual);
-          if (fixed === null && isInDoubt) return;
+          const fixed = correctBody(bytes, at, CorrectionLimit.atOnce);
+          if (fixed === null && mayBeTorn()) {
+            if (!this.#mayHaveFlipped(at, end)) {
+              this.doubtfulAt = -1;
+              return;
+            }
+            this.doubtfulAt = offset;
+          }
           changed.push(...(fixed ?? []));
           isWhole = fixed !== null;
         }
@@ -86,24 +95,67 @@ export class DamagedSegment {
     }
   }
 
+  /** Whether one bit is all that is wrong with a record, and no sector that a torn write has left out explains it. */
+  #mayHaveFlipped(at: number, end: number): boolean {
+    const bytes = this.#bytes;
+    const changed = correctBody(
+      copyOf(bytes, at, at + measureRecord(bytes, at, end)),
+      0,
+      CorrectionLimit.lastResort,
+    );
+    if (changed?.length !== 1) return false;
+    const sector = at + changed[0]! - ((at + changed[0]!) % SECTOR_BYTES);
+    return bytes.subarray(sector, sector + SECTOR_BYTES).some((byte) => byte !== 0);
+  }
+
   /**
    * For a segment whose header is lost: returns a nonce with which the block `sequence` verifies, and so do all others
    * that were written with it. Null if that block is not there.
    */
   nonceOf(sequence: number): Uint8Array | null {
+    return (
+      this.#findKey(
+        (found) => found === sequence,
+        () => true,
+      )?.nonce ?? null
+    );
+  }
+
+  /** The same if it is only known that the blocks come after `lastBlock`. More than one misdirected page must verify. */
+  guessKey(lastBlock: number): SegmentKey | null {
     const bytes = this.#bytes;
-    const nonce = new Uint8Array(8);
+    return this.#findKey(
+      (found) => found > lastBlock,
+      (key, offset) => {
+        const finder = new LaterBlockFinder(key, bytes.length, (at) => ({ bytes, at }));
+        return this.#find(offset + PAGE_BYTES, (at) => finder.isBlock(bytes, at, at, key.firstBlock)) >= 0;
+      },
+    );
+  }
+
+  #findKey(
+    isWanted: (sequence: number) => boolean,
+    isConfirmed: (key: SegmentKey, offset: number) => boolean,
+  ): SegmentKey | null {
+    const bytes = this.#bytes;
+    const key = { nonce: new Uint8Array(8), firstBlock: 0 };
     let tries = 0;
     const offset = this.#find(SEGMENT_HEADER_BYTES, (at) => {
-      const header = readBlockHeader(bytes, at);
-      if (header.magic !== BLOCK_MAGIC || header.sequence !== sequence) return false;
-      return ++tries <= MAX_LOOKALIKES && this.#sumRecords(at, null);
+      const { magic, sequence, count } = readBlockHeader(bytes, at);
+      if (
+        magic !== BLOCK_MAGIC ||
+        !isWanted(sequence) ||
+        ++tries > MAX_LOOKALIKES ||
+        !this.#sumRecords(at, null)
+      )
+        return false;
+      const syndrome = this.#checksum.digest(key.nonce.fill(0), bytes, at) ^ blockCrc(bytes, at);
+      writeU32(key.nonce, 4, changeOf(syndrome, BLOCK_HEADER_BYTES + RECORD_HEADER_BYTES * count));
+      // The search for blocks begins after the one that is expected first.
+      key.firstBlock = sequence - 1;
+      return isConfirmed(key, at);
     });
-    if (offset < 0) return null;
-    const syndrome = this.#checksum.digest(nonce, bytes, offset) ^ blockCrc(bytes, offset);
-    const summedBytes = BLOCK_HEADER_BYTES + RECORD_HEADER_BYTES * readBlockHeader(bytes, offset).count;
-    writeU32(nonce, 4, changeOf(syndrome, summedBytes));
-    return nonce;
+    return offset < 0 ? null : key;
   }
 
   /**

@@ -1,7 +1,7 @@
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import type { OfferedCopy } from '../../../protocol/peer/peer-log-repair.ts';
 import { readRecordHeader, recordBytes } from '../../../protocol/record.ts';
-import type { EntryId, Index, Term } from '../../core/types.ts';
+import { type EntryId, EntryKind, type Index, type Term } from '../../core/types.ts';
 import { verifyBody } from '../segments/log-record.ts';
 import { combineCopies, correctBody, CorrectionLimit } from '../segments/correct-record.ts';
 
@@ -22,6 +22,9 @@ export interface EntryCopy extends EntryId {
    */
   readonly isProven: boolean;
   readonly isWhole: boolean;
+  readonly isBatch: boolean;
+  /** Set if it is only likely to be right: a bit was corrected that no other copy confirms, or no block proves it. */
+  readonly doubt?: 'bit' | 'unproven';
   readonly headerCrc: number;
   /** Null if only index and terms are known. */
   readonly source: RecordSource | null;
@@ -29,7 +32,7 @@ export interface EntryCopy extends EntryId {
   readonly size: number;
 }
 
-const NO_RECORD = { isWhole: false, headerCrc: 0, source: null, offset: 0, size: 0 } as const;
+const NO_RECORD = { isWhole: false, isBatch: false, headerCrc: 0, source: null, offset: 0, size: 0 } as const;
 
 export function nameOnly({ index, term }: EntryId, witness: number): EntryCopy {
   return { index, term, prevTerm: 0, witness, isProven: true, ...NO_RECORD };
@@ -49,6 +52,7 @@ export function copyOfOffer({ record, ...entry }: OfferedCopy, witness: number):
     ...entry,
     witness,
     isWhole,
+    isBatch: header.kind === EntryKind.batch,
     headerCrc,
     source: { read: () => record },
     offset: 0,
@@ -61,14 +65,20 @@ export function copyOfOffer({ record, ...entry }: OfferedCopy, witness: number):
  * so it does not matter who has a copy, or whether it is committed, or has been replaced there.
  */
 export class EntryCopies {
-  /** Set if no other copies will come. What is only likely to be right then counts, too. */
-  isLastResort = false;
+  /** From this entry on, no other copies will come. What is only likely to be right then counts, too. */
+  lastResortFrom: Index = Infinity;
+  /** Set if an operator is shown all that is in doubt, so that more of it may count. */
+  isForOperator = false;
   readonly #byIndex = new Map<Index, EntryCopy[]>();
+  /** The lowest index of each term that a block proves. */
+  readonly #firstOfTerm = new Map<Term, Index>();
 
   /** Returns whether the copy adds anything. */
   add(copy: EntryCopy): boolean {
-    const known = this.#byIndex.get(copy.index);
-    if (known === undefined) this.#byIndex.set(copy.index, [copy]);
+    const { index, term, isProven } = copy;
+    if (isProven && index < (this.#firstOfTerm.get(term) ?? Infinity)) this.#firstOfTerm.set(term, index);
+    const known = this.#byIndex.get(index);
+    if (known === undefined) this.#byIndex.set(index, [copy]);
     else if (known.some((other) => isAsGood(other, copy))) return false;
     else known.push(copy);
     return true;
@@ -84,19 +94,31 @@ export class EntryCopies {
     return this.#byIndex.get(index) ?? [];
   }
 
-  /** Those of them that can be believed: a block proves them, or another disk has the same header. */
+  /** Those of them that can be believed. Two disks may agree on a record inside a value, so that is a last resort. */
   credibleAt(index: Index): EntryCopy[] {
     const all = this.at(index);
-    const isConfirmed = ({ witness, headerCrc }: EntryCopy): boolean =>
-      all.some((other) => other.witness !== witness && other.headerCrc === headerCrc);
-    return all.filter((copy) => copy.isProven || this.isLastResort || isConfirmed(copy));
+    const isLastResort = index >= this.lastResortFrom;
+    return all.filter(
+      (copy) =>
+        copy.isProven ||
+        (isLastResort && this.isForOperator) ||
+        all.some((other) => confirms(other, copy) && (other.isProven || isLastResort)),
+    );
   }
 
   /** Returns the term of the entry before this one; 0 if it is not known. */
   termBefore({ index, term }: EntryId): Term {
     const linked = this.credibleAt(index).find((copy) => copy.term === term && copy.prevTerm !== 0);
     // A leader never replaces its own entries.
-    return linked?.prevTerm ?? (this.credibleAt(index - 1).some((copy) => copy.term === term) ? term : 0);
+    return linked?.prevTerm ?? ((this.#firstOfTerm.get(term) ?? Infinity) < index ? term : 0);
+  }
+
+  /** Returns the highest term, up to `term`, that any log has had at `index` or before it; 0 if there is none. */
+  highestTermBy(index: Index, term: Term): Term {
+    let highest = 0;
+    for (const [each, first] of this.#firstOfTerm)
+      if (first <= index && each <= term) highest = Math.max(highest, each);
+    return highest;
   }
 
   /** Returns a whole copy of an entry, which may be made of damaged ones; null if there is none. */
@@ -107,16 +129,28 @@ export class EntryCopies {
     const copies = credible.filter(
       ({ headerCrc, size }) => headerCrc === model.headerCrc && size === model.size,
     );
-    const whole = copies.find(({ isWhole }) => isWhole);
-    if (whole !== undefined) return whole;
+    const found = copies.find(({ isWhole }) => isWhole) ?? this.#makeWhole(copies);
+    const isBacked = model.isProven || copies.some((other) => confirms(other, model));
+    return found === null || isBacked ? found : { doubt: 'unproven', ...found };
+  }
+
+  #makeWhole(copies: readonly EntryCopy[]): EntryCopy | null {
+    const { index, term } = copies[0]!;
     const damaged = copies.map((copy) => Uint8Array.from(bytesOfCopy(copy)));
-    const limitBytes = this.isLastResort ? CorrectionLimit.lastResort : CorrectionLimit.usual;
-    const record =
-      combineCopies(damaged) ?? damaged.find((bytes) => correctBody(bytes, 0, limitBytes) !== null);
+    const corrected = (limitBytes: number): Uint8Array | undefined =>
+      damaged.find((bytes) => correctBody(bytes, 0, limitBytes) !== null);
+    const sure = combineCopies(damaged) ?? corrected(CorrectionLimit.atOnce);
+    const limitBytes = this.isForOperator ? CorrectionLimit.byOperator : CorrectionLimit.lastResort;
+    const record = sure ?? (index >= this.lastResortFrom ? corrected(limitBytes) : undefined);
     if (record === undefined) return null;
     const made = copyOfOffer({ index, term, prevTerm: 0, isProven: true, record }, MADE);
-    return made.isWhole ? made : null;
+    if (!made.isWhole) return null;
+    return sure === undefined ? { ...made, doubt: 'bit' } : made;
   }
+}
+
+function confirms(one: EntryCopy, other: EntryCopy): boolean {
+  return one.witness !== other.witness && one.headerCrc === other.headerCrc;
 }
 
 /** The witness of a copy that was made of damaged ones. */

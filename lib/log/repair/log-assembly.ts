@@ -1,6 +1,6 @@
 import type { EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
 import type { EntryId, Index } from '../../core/types.ts';
-import type { EntryCopies, EntryCopy } from './entry-copies.ts';
+import { type EntryCopies, type EntryCopy, nameOnly } from './entry-copies.ts';
 
 /** The most entries that are asked for at once. */
 export const MAX_WANTED_ENTRIES = 1024;
@@ -17,7 +17,7 @@ export class LogAssembly {
   readonly #entries: EntryCopy[] = [];
   readonly #copies: EntryCopies;
   readonly #base: EntryId;
-  /** The entry before those. Its term is 0 while that is not known. */
+  /** The entry before those. Its term is 0 unless it is the last. */
   #next: EntryId;
 
   /** `base` is the last entry of the snapshot. */
@@ -34,21 +34,22 @@ export class LogAssembly {
       const { index, term } = this.#resolved();
       if (index < this.#base.index || index === 0) return null;
       if (index === this.#base.index)
-        return term !== 0 || this.#copies.isLastResort ? null : { first: index + 1, last: index };
+        return term !== 0 || this.#copies.lastResortFrom === 0 ? null : { first: index + 1, last: index };
       if (!this.#takeNext()) return { first: this.#gapFrom(index, maxEntries), last: index };
     }
   }
 
-  /** Goes on without the entry that is needed next, and with `standIn` in its place. */
-  skip(standIn: (entry: EntryId) => EntryCopy): void {
-    const { index, term } = this.#next;
-    const after = this.#entries.at(-1)?.term ?? Infinity;
-    // Without a link, the entry that was written last in this place is the likeliest.
-    const seen = this.#copies
-      .credibleAt(index)
-      .findLast((copy) => copy.term <= after && copy.term >= this.#base.term);
-    if (term === 0 && seen !== undefined) this.#next = { index, term: seen.term };
-    else this.#push(standIn({ index, term: term || after }));
+  /**
+   * Goes on although the entry that is needed next is missing. If only its term is not known, it takes the likeliest entry with
+   * that index, which the lost blocks may have replaced. It then returns true.
+   */
+  skip(): boolean {
+    const { index, term } = this.#resolved();
+    const after = this.#entries.at(-1)?.term ?? term;
+    const likeliest = { index, term: this.#copies.highestTermBy(index, after) };
+    const guess = term === 0 && likeliest.term >= this.#base.term ? this.#copies.wholeCopy(likeliest) : null;
+    this.#push(guess ?? nameOnly({ index, term: term || after }, 0));
+    return guess !== null;
   }
 
   /** The complete log. It is empty if it ended before the snapshot or disagreed with it, as after an installation. */
@@ -58,6 +59,8 @@ export class LogAssembly {
     if (index < base.index || (term !== 0 && term !== base.term)) return { prev: base, entries: [] };
     let [prev, count] = [base, this.#entries.length];
     this.#next = base;
+    // What the snapshot has is not worth a guess.
+    this.#copies.lastResortFrom = Math.max(this.#copies.lastResortFrom, base.index + 1);
     for (let bytes = 0; bytes < KEPT_BYTES && prev.index > 0 && this.#takeNext(); count++) {
       const before = this.#resolved();
       if (before.term === 0 && before.index > 0) break;
@@ -69,13 +72,15 @@ export class LogAssembly {
 
   #resolved(): EntryId {
     const after = this.#entries.at(-1);
-    if (this.#next.term === 0 && after !== undefined)
-      this.#next = { index: this.#next.index, term: this.#copies.termBefore(after) };
-    return this.#next;
+    const { index, term } = this.#next;
+    if (term !== 0 || after === undefined) return this.#next;
+    // No term begins with a batch. That is not enough to overrule a snapshot.
+    const likely = after.isBatch && index > this.#base.index ? after.term : 0;
+    return { index, term: this.#copies.termBefore(after) || likely };
   }
 
   #takeNext(): boolean {
-    const copy = this.#copies.wholeCopy(this.#next);
+    const copy = this.#copies.wholeCopy(this.#resolved());
     if (copy !== null) this.#push(copy);
     return copy !== null;
   }

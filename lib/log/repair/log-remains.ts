@@ -9,10 +9,10 @@ import {
   recordTerm,
 } from '../../../protocol/record.ts';
 import type { TermRun } from '../../core/log-view.ts';
-import { type EntryId, EntryKind, type Index, type Term } from '../../core/types.ts';
+import { type EntryId, EntryKind, type Index, type NodeId, type Term } from '../../core/types.ts';
 import { attempt } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
-import type { LogEnding } from '../log-store.ts';
+import type { LogDamage, LogEnding } from '../log-store.ts';
 import type { VoteFile } from '../recovery/vote-file.ts';
 import { HARD_STATE_KIND } from '../segments/log-record.ts';
 import { END_MAGIC } from '../segments/segment-format.ts';
@@ -57,7 +57,10 @@ export class LogRemains {
   #wholeFrom = 0;
   /** The last block that is known to have been durable. */
   #durable: number;
-  #isEndUnreadable = false;
+  /** Whether nothing suggests that there was more after the last block, or less. */
+  #isEndSure = true;
+  #doubtfulEnd: LogDamage | null = null;
+  readonly #retired = new Set<NodeId>();
   #isUnderstood = true;
 
   constructor(disk: Disk, options: RemainsOptions) {
@@ -79,16 +82,26 @@ export class LogRemains {
     const { block, index } = this.#last;
     const isNoted = note !== null && note.index === index && note.lastBlock >= this.#wholeFrom - 1;
     const term = this.#termAt(index) || (isNoted ? note.term : 0);
-    const isExact = block >= this.#durable && !this.#isEndUnreadable && (term !== 0 || index === 0);
+    const isSeen = block >= this.#durable && this.#isEndSure && (term !== 0 || index === 0);
     this.lastBlock = Math.max(block, this.#durable);
     this.lastSeen =
       note !== null && note.lastBlock > block ? { index: note.index, term: note.term } : { index, term };
     // A snapshot that was installed may have been the end.
     const lacksSnapshot = (snapshots.unreadable[0]?.index ?? 0) > this.lastSeen.index;
+    const retired = [...this.#retired];
     if (!this.#isUnderstood || votes === null || lacksSnapshot) this.ending = null;
-    else if (isExact) this.ending = { index, term, isExact };
-    else if (note === null || note.lastBlock < this.lastBlock) this.ending = null;
-    else this.ending = { index: note.index, term: note.term, isExact };
+    else if (note !== null && note.lastBlock >= this.lastBlock && !isSeen) {
+      const isExact = votes.state.isClosed === true && votes.state.lastBlock === note.lastBlock;
+      this.ending = { index: note.index, term: note.term, isExact, isSeen, retired };
+    } else if (block >= this.#durable && (term !== 0 || index === 0)) {
+      // An older note means a power cut. More than a torn write may be missing then.
+      this.ending = { index, term, isExact: isSeen && votes.state.lastBlock >= block - 1, isSeen, retired };
+    } else this.ending = null;
+  }
+
+  /** The last block, if it may have been acknowledged although it looks like a torn write. */
+  get doubtfulEnd(): LogDamage | null {
+    return this.#doubtfulEnd;
   }
 
   /** Whether all blocks that verify hold records that this version could have written. */
@@ -103,6 +116,7 @@ export class LogRemains {
     const { bytes, unreadableAt } = this.files.load(path);
     const segment = new DamagedSegment(bytes);
     let key: SegmentKey | null = header;
+    let isGuessed = false;
     if (header !== null) {
       const { prevIndex: index, prevTerm: term } = header;
       if (index > 0) this.copies.addName({ index, term }, this.#witness);
@@ -114,7 +128,8 @@ export class LogRemains {
       const nonce = lastBlock > this.#last.block ? segment.nonceOf(lastBlock) : null;
       // If earlier segments are gone, the blocks of this one may begin anywhere before that block.
       const firstBlock = Math.max(this.#last.block + 1, lastBlock - Math.floor(bytes.length / 32));
-      key = nonce && { nonce, firstBlock };
+      isGuessed = nonce === null && until === Infinity;
+      key = isGuessed ? segment.guessKey(this.#last.block) : nonce && { nonce, firstBlock };
     }
     // A segment gets its name only when its first block is durable.
     this.#durable = Math.max(this.#durable, this.#last.block + 1);
@@ -129,7 +144,9 @@ export class LogRemains {
         readUpTo = part.offset + part.header.bytes;
       }
     }
-    this.#isEndUnreadable = unreadableAt >= readUpTo;
+    this.#isEndSure = unreadableAt < readUpTo && !isGuessed && segment.doubtfulAt < 0;
+    const reason = 'the last block may have a flipped bit';
+    this.#doubtfulEnd = segment.doubtfulAt < 0 ? null : { file: path, offset: segment.doubtfulAt, reason };
     this.files.keepCorrections(path, segment.corrected);
   }
 
@@ -147,7 +164,7 @@ export class LogRemains {
       const prevTerm = this.#termAt(index - 1);
       const skips = this.#runs.length > 0 && index > this.#last.index + 1;
       if (kind > EntryKind.config || index < 1 || term < prevTerm || skips) this.#isUnderstood = false;
-      if (kind === EntryKind.config && isWhole && !isConfig(bytes, at)) this.#isUnderstood = false;
+      if (kind === EntryKind.config && isWhole) this.#addConfig(bytes, at);
       while (this.#runs.length > 0 && this.#runs.at(-1)!.first >= index) this.#runs.pop();
       if (this.#runs.at(-1)?.term !== term) this.#runs.push({ first: index, term });
       this.#last.index = index;
@@ -155,6 +172,13 @@ export class LogRemains {
     }
     if (this.#runs.length > 0 && lastIndex !== this.#last.index) this.#isUnderstood = false;
     this.#last = { block: sequence, index: lastIndex };
+  }
+
+  #addConfig(bytes: Uint8Array, at: number): void {
+    const body = at + RECORD_HEADER_BYTES;
+    const config = attempt(() => decodeConfig(bytes, body, body + recordBodyBytes(bytes, at)));
+    if (config === null) this.#isUnderstood = false;
+    for (const id of config?.retired ?? []) this.#retired.add(id);
   }
 
   /** A file that was used before still has its old entries, all of which are at or below `prevIndex`. */
@@ -184,6 +208,7 @@ export class LogRemains {
       witness: this.#witness,
       isProven,
       isWhole,
+      isBatch: recordKind(bytes, at) === EntryKind.batch,
       headerCrc: readU32(bytes, at + 4),
       source,
       offset: at,
@@ -195,9 +220,4 @@ export class LogRemains {
   #termAt(index: Index): Term {
     return index > this.#last.index ? 0 : (this.#runs.findLast(({ first }) => first <= index)?.term ?? 0);
   }
-}
-
-function isConfig(bytes: Uint8Array, at: number): boolean {
-  const body = at + RECORD_HEADER_BYTES;
-  return attempt(() => decodeConfig(bytes, body, body + recordBodyBytes(bytes, at))) !== null;
 }

@@ -5,14 +5,21 @@ import { verifyBody } from './log-record.ts';
 import { findFlippedBit, flip } from './flipped-bit.ts';
 
 /** The longest bodies in which a flipped bit is corrected. flipped-bit.ts says why there are limits. */
-export const CorrectionLimit: Readonly<Record<'inDoubt' | 'usual' | 'lastResort', number>> = {
-  /** In a block that may be a torn write, which is far more likely than rot: wrong for one in 131,072 of those. */
-  inDoubt: 4 << 10,
-  /** Wrong for one in 8,192 bodies with other damage. Other nodes supply longer ones. */
-  usual: 64 << 10,
-  /** If the entry would be lost otherwise, and no sector of it is blank: one in 128 at most, one in 512 at 1 MiB. */
-  lastResort: (4 << 20) + (4 << 10),
+export const CorrectionLimit: Readonly<Record<'atOnce' | 'lastResort' | 'byOperator', number>> = {
+  /** No sector fits into such a body, and other damage passes for one bit in one of a million cases. */
+  atOnce: 511,
+  /** If no other node has a copy. */
+  lastResort: 64 << 10,
+  /** In `recover`, which lists each correction. */
+  byOperator: (4 << 20) + (4 << 10),
 };
+/** A longer body with a blank sector has more likely lost that than held it. */
+const MAX_BLANK_BODY_BYTES = 4 << 10;
+
+/** Says how sure the correction of a bit in a record of this size is. */
+export function describeChance(bytes: number): string {
+  return `other damage passes for one bit in 1 of ${Math.floor(2 ** 29 / bytes)} cases`;
+}
 
 const SECTOR_BYTES = 512;
 /** Two copies are combined in every way from this many pieces. */
@@ -30,7 +37,7 @@ export function correctBody(bytes: Uint8Array, at: number, limitBytes: number): 
   if (syndrome !== 0) {
     if (length > limitBytes) return null;
     const bit = findFlippedBit(syndrome, length);
-    if (bit < 0 || (length > CorrectionLimit.usual && hasBlankSector(bytes.subarray(start, start + length))))
+    if (bit < 0 || (length > MAX_BLANK_BODY_BYTES && hasBlankSector(bytes.subarray(start, start + length))))
       return null;
     changed.push(flip(bytes, start, bit));
   }

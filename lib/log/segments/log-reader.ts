@@ -1,6 +1,7 @@
 import { recordIndex, recordTerm } from '../../../protocol/record.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
+import { diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readFully, withFile } from '../disk/disk.ts';
 import type { LogImage, Segment } from './log-image.ts';
 import type { LogSlice } from '../log-store.ts';
@@ -28,6 +29,22 @@ export function readEntries(
     );
   }
   const stretches = stretchesOf(image, from, to, maxBytes);
+  try {
+    return readStretches(disk, image, stretches, into);
+  } catch (error) {
+    const { last } = stretches.at(-1)!;
+    if (last === from || diskErrorCode(error) !== 'EIO') throw error;
+    // The entries before a bad sector can still be read.
+    return readEntries(disk, image, from, Math.floor((from + last) / 2), maxBytes, into);
+  }
+}
+
+function readStretches(
+  disk: Disk,
+  image: LogImage,
+  stretches: readonly Stretch[],
+  into: Uint8Array | null,
+): LogSlice {
   const room = stretches.reduce((sum, { start, end }) => sum + end - start, 0);
   const out = into !== null && into.length >= room ? into : new Uint8Array(room);
   let at = 0;
@@ -37,7 +54,11 @@ export function readEntries(
         if (stretch.segment === segment) at = readStretch(disk, fd, stretch, out, at);
     });
   }
-  return wholePart(image, { first: from, last: stretches.at(-1)!.last, bytes: out.subarray(0, at) });
+  return wholePart(image, {
+    first: stretches[0]!.first,
+    last: stretches.at(-1)!.last,
+    bytes: out.subarray(0, at),
+  });
 }
 
 /** Entries that are fetched with one read. They are in the bytes `[start, end)` of a segment. */

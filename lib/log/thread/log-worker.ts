@@ -69,8 +69,7 @@ const IDLE_SCRUB_SPEED = 16;
 /** After this long without a write, the log will probably stay idle for a while. */
 const QUIET_MS = 5;
 /**
- * The same after a steady stream of writes. At 200 a second, the thread would otherwise wake up between any two of them, and
- * note the length of the log in another file.
+ * The same after a steady stream of writes. At 200 a second, the thread would otherwise wake up between any two of them.
  */
 const QUIET_AFTER_STREAM_MS = 25;
 const STREAM_WRITES = 64;

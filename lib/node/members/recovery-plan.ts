@@ -54,6 +54,7 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
       b.lastTerm - a.lastTerm ||
       b.lastIndex - a.lastIndex ||
       lostCount(a) - lostCount(b) ||
+      a.doubtful.length - b.doubtful.length ||
       a.damagedPageFiles - b.damagedPageFiles,
   );
   const replaced = byLog.filter((one) => isReplaced(one, byLog));

@@ -1,9 +1,11 @@
+import type { Term } from '../../core/types.ts';
 import { laterOf } from '../../log/repair/log-assembly.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { QuarantineGuard } from '../guards/quarantine-guard.ts';
 import type { PeerMemory } from '../peers/peer-registry.ts';
 import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
+import { ENDS_IN_DOUBT } from './log-repair.ts';
 
 export interface DoubtCheckDeps extends Pick<
   CommonDeps,
@@ -23,6 +25,8 @@ export class DoubtCheck {
   readonly #deps: DoubtCheckDeps;
   /** `Infinity` while the others are being asked, and if there is no doubt. */
   #dueMs: number;
+  /** A term in which this node cannot have voted before. */
+  #safeTerm: Term | null = null;
 
   constructor(deps: DoubtCheckDeps) {
     const { environment, log, options } = deps;
@@ -48,7 +52,7 @@ export class DoubtCheck {
   }
 
   async #ask(): Promise<void> {
-    const { core, entryQuestions, loop, quarantine, registry } = this.#deps;
+    const { core, entryQuestions, loop, options, quarantine, registry } = this.#deps;
     const isLeaderless = (): boolean =>
       core.leader === 0 && core.quarantined && !loop.stopped && registry.eviction === null;
     if (!isLeaderless()) return;
@@ -63,9 +67,19 @@ export class DoubtCheck {
       quarantine.obstacle = `It waits for ${namedNodes(silent)}: start all members, with this version`;
       return;
     }
+    // The lost file may have had a later vote than the log has. Whoever got it has reached that term.
+    this.#safeTerm ??= 1 + Math.max(core.term, ...offers.map((offer) => offer!.term));
+    core.learnTerm(this.#safeTerm);
+    if (core.state.durableTerm < this.#safeTerm) return;
     const own = { index: core.lastIndex, term: core.termAt(core.lastIndex) };
     const furthest = ends.reduce(laterOf, own);
     core.boundLoss(furthest);
-    if (furthest.index === own.index && furthest.term === own.term) await quarantine.leave();
+    if (furthest.index !== own.index || furthest.term !== own.term) {
+      quarantine.obstacle =
+        'Another log goes further. If no leader is elected, stop all nodes and run cordwood recover';
+      return;
+    }
+    if (offers.some((offer) => !offer!.isExact)) options.logger.warn({ index: own.index }, ENDS_IN_DOUBT);
+    await quarantine.leave();
   }
 }

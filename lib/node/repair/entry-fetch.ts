@@ -1,4 +1,3 @@
-import type { OfferedCopy } from '../../../protocol/peer/peer-log-repair.ts';
 import type { Index } from '../../core/types.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../log/repair/entry-copies.ts';
@@ -29,24 +28,24 @@ export class EntryFetch {
     const own = (await log.offer(range)).copies.find((copy) => copy.index === index);
     if (own === undefined) return null;
     const copies = new EntryCopies();
-    const take = (offered: readonly OfferedCopy[], witness: number): LogSlice | null => {
-      for (const copy of offered) copies.add(copyOfOffer(copy, witness));
-      const whole = copies.wholeCopy(own);
-      return whole && { ...range, bytes: bytesOfCopy(whole) };
-    };
-    const corrected = take([own], 0);
-    if (corrected !== null) return corrected;
+    copies.add(copyOfOffer(own, 0));
+    let whole = copies.wholeCopy(own);
     for (const peer of entryQuestions.peers) {
-      const slice = take((await entryQuestions.ask(peer, range))?.copies ?? [], peer);
-      if (slice === null) continue;
-      logRepair.counts.repairedEntries++;
-      logRepair.counts.repairedEntryBytes += slice.bytes.length;
-      options.logger.error(
-        { index, peer },
-        'damage at rest: an entry of the log has been fetched from another node',
-      );
-      return slice;
+      if (whole !== null) break;
+      for (const copy of (await entryQuestions.ask(peer, range))?.copies ?? [])
+        copies.add(copyOfOffer(copy, peer));
+      whole = copies.wholeCopy(own);
     }
-    return null;
+    if (whole === null) return null;
+    // A read that has failed may succeed the next time.
+    if (whole.witness !== 0) {
+      logRepair.counts.repairedEntries++;
+      logRepair.counts.repairedEntryBytes += whole.size;
+      options.logger.error(
+        { index },
+        'damage at rest: an entry of the log has been corrected, or fetched from a peer',
+      );
+    }
+    return { ...range, bytes: bytesOfCopy(whole) };
   }
 }

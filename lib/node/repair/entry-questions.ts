@@ -5,7 +5,7 @@ import {
   decodeEntriesQuestion,
   encodeEntriesAnswer,
   encodeEntriesQuestion,
-  type EntriesOffer,
+  type EntriesAnswer,
   type EntriesQuestion,
   type EntryRange,
 } from '../../../protocol/peer/peer-log-repair.ts';
@@ -15,7 +15,7 @@ import type { PeerMemory } from '../peers/peer-registry.ts';
 
 export interface EntryQuestionsDeps extends Pick<
   CommonDeps,
-  'log' | 'loop' | 'options' | 'registry' | 'transport'
+  'core' | 'log' | 'loop' | 'options' | 'registry' | 'transport'
 > {
   readonly environment: { readonly memory: Pick<PeerMemory, 'known'> };
 }
@@ -33,7 +33,7 @@ export class EntryQuestions {
   /** Called with the `stuckAt` of a question. */
   onStuckPeer: (end: EntryId) => void = () => undefined;
   readonly #deps: EntryQuestionsDeps;
-  readonly #asked = new Map<number, { readonly peer: NodeId; settle(offer: EntriesOffer | null): void }>();
+  readonly #asked = new Map<number, { readonly peer: NodeId; settle(offer: EntriesAnswer | null): void }>();
   readonly #answering = new Map<NodeId, number>();
   #token: number | null = null;
 
@@ -43,10 +43,11 @@ export class EntryQuestions {
 
   /** All other members, including nodes that only lost entries may name. */
   get members(): NodeId[] {
-    const { environment, options, registry } = this.#deps;
+    const { environment, log, options, registry } = this.#deps;
     const { members, retired = [] } = registry.config;
-    const met = environment.memory.known.map(([peer]) => peer).filter((peer) => !retired.includes(peer));
-    return [...new Set([...members.map(({ id }) => id), ...met])].filter((peer) => peer !== options.id);
+    const gone = [options.id, ...retired, ...(log.recovery.ending?.retired ?? [])];
+    const met = environment.memory.known.map(([peer]) => peer);
+    return [...new Set([...members.map(({ id }) => id), ...met])].filter((peer) => !gone.includes(peer));
   }
 
   /** The peers that can be asked now. */
@@ -56,13 +57,13 @@ export class EntryQuestions {
   }
 
   /** Resolves to null if there is no answer. */
-  ask(peer: NodeId, range: EntryRange, stuckAt: EntryId | null = null): Promise<EntriesOffer | null> {
+  ask(peer: NodeId, range: EntryRange, stuckAt: EntryId | null = null): Promise<EntriesAnswer | null> {
     const { electionTimeoutMs, runtime } = this.#deps.options;
     // An answer to an earlier process must not fit: it may say that a log is shorter than it is by now.
     const token = (this.#token = (this.#token ?? runtime.random()) + 1);
     if (!this.#send(peer, encodeEntriesQuestion({ ...range, token, stuckAt }))) return Promise.resolve(null);
     return new Promise((resolve) => {
-      const settle = (offer: EntriesOffer | null): void => {
+      const settle = (offer: EntriesAnswer | null): void => {
         cancel();
         this.#asked.delete(token);
         resolve(offer);
@@ -95,7 +96,8 @@ export class EntryQuestions {
     // A log that has failed reports that by itself.
     const offer = await this.#deps.log.offer(range).catch(() => null);
     this.#answering.set(peer, this.#answering.get(peer)! - 1);
-    if (offer !== null) this.#send(peer, encodeEntriesAnswer({ ...offer, token }));
+    if (offer !== null)
+      this.#send(peer, encodeEntriesAnswer({ ...offer, token, term: this.#deps.core.term }));
   }
 
   #send(peer: NodeId, frame: Uint8Array): boolean {

@@ -2,6 +2,8 @@ import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-r
 import type { EntryId, NodeId } from '../../core/types.ts';
 import type { LogEnding, LogHelp, MendingProgress } from '../../log/log-store.ts';
 import { laterOf } from '../../log/repair/log-assembly.ts';
+import { describeChance } from '../../log/segments/correct-record.ts';
+import type { Logger } from '../../util/logger.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { endingOf, type QuarantineGuard } from '../guards/quarantine-guard.ts';
@@ -17,6 +19,17 @@ export interface LogRepairDeps extends Pick<
   readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
   readonly environment: { readonly memory: PeerMemory };
   readonly quarantine: Pick<QuarantineGuard, 'end' | 'obstacle'>;
+}
+
+export const ENDS_IN_DOUBT =
+  'several nodes cannot tell exactly where their logs ended: writes after this entry that only they had may be lost';
+
+export function logGuesses(logger: Logger, guessed: MendingProgress['guessed']): void {
+  for (const { index, size } of guessed)
+    logger.error(
+      { index, size },
+      `corrected a bit in an entry that has no other copy; ${describeChance(size)}`,
+    );
 }
 
 /** A leader may replace the log once there has been no progress for so many election timeouts. */
@@ -42,7 +55,7 @@ export class LogRepair {
   /** Those that have not answered the last question. They may be frozen, so they are asked last. */
   readonly #silent = new Set<NodeId>();
   /** Where the logs of the others end, as far as they know. */
-  readonly #ends = new Map<NodeId, EntryId>();
+  readonly #ends = new Map<NodeId, EntryId & { readonly isExact: boolean }>();
 
   constructor(deps: LogRepairDeps) {
     const { core, log, options } = deps;
@@ -99,6 +112,8 @@ export class LogRepair {
   async #round(): Promise<void> {
     const { core, entryQuestions, loop, options } = this.#deps;
     const { peers } = entryQuestions;
+    // Nothing is guessed in the first round: the others may be about to repair themselves, or to elect a leader.
+    const isRepeated = entryQuestions.members.every((id) => this.#answered.has(id));
     for (const peer of peers) this.#asked.add(peer);
     if (this.#wanted === null && (await this.#mend({ end: this.#furthestEnd() }))) return;
     const rank = (peer: NodeId): number => (this.#silent.has(peer) ? 2 : peer === core.leader ? 0 : 1);
@@ -109,6 +124,9 @@ export class LogRepair {
       this.#silent.add(peer);
       this.#dueMs = Math.min(this.#dueMs, loop.now + options.heartbeatMs);
     }
+    const wanted = this.#wanted;
+    if (wanted !== null && core.leader === 0 && isRepeated)
+      await this.#mend({ end: this.#furthestEnd(), lastResortFrom: wanted.first });
   }
 
   #stuckAt(peer: NodeId): EntryId | null {
@@ -116,10 +134,10 @@ export class LogRepair {
     return this.#ending!.isExact ? this.#ending : (this.#furthestEnd() ?? null);
   }
 
-  #take(from: NodeId, { end, copies }: EntriesOffer): Promise<boolean> {
+  #take(from: NodeId, { end, isExact, copies }: EntriesOffer): Promise<boolean> {
     this.#answered.add(from);
     this.#silent.delete(from);
-    if (end !== null) this.#ends.set(from, end);
+    if (end !== null) this.#ends.set(from, { ...end, isExact });
     return this.#mend({ from, copies, end: this.#furthestEnd() });
   }
 
@@ -157,11 +175,16 @@ export class LogRepair {
   #furthestEnd(): EntryId | undefined {
     if (this.#ending!.isExact || this.#deps.entryQuestions.members.some((id) => !this.#ends.has(id)))
       return undefined;
-    return [...this.#ends.values()].reduce(laterOf, this.#ending!);
+    return [...this.#ends.values()].reduce<EntryId>(laterOf, this.#ending!);
   }
 
-  #regain({ recovery, entries, bytes }: MendingProgress): void {
+  #regain({ recovery, guessed, entries, bytes }: MendingProgress): void {
     const { cache, clock, core, loop, options, quarantine, registry } = this.#deps;
+    const { isExact, isSeen } = this.#ending!;
+    if (!isExact && !isSeen && [...this.#ends.values()].some((end) => !end.isExact))
+      options.logger.warn({ index: recovery!.lastIndex }, ENDS_IN_DOUBT);
+    logGuesses(options.logger, guessed);
+    this.counts.logCorrections += guessed.length;
     this.#ending = null;
     quarantine.obstacle = null;
     if (loop.stopped || registry.eviction !== null) return;

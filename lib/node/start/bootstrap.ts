@@ -26,6 +26,7 @@ import { movedAddress } from '../peers/cluster-list.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import { mustKnowFeatures, type PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
 import { AnswerRecorder } from '../loop/answer-recorder.ts';
+import { logGuesses } from '../repair/log-repair.ts';
 import { replayChecked } from './checked-replay.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
 import type { EarlyEvents } from './early-events.ts';
@@ -154,11 +155,15 @@ async function assemble(
   const known = newestConfig(log.recovery, bootstrap);
   const alone = isAlone(id, known, memory);
   const { ending } = log.recovery;
-  if (alone && ending !== undefined) await log.mend({ end: ending, isLastResort: true });
+  // If the end is only a lower bound, an operator must be told that more may be lost.
+  if (alone && (ending?.isExact === true || ending?.isSeen === true))
+    logGuesses(logger, (await log.mend({ end: ending, lastResortFrom: 0 })).guessed);
   for (const damage of log.recovery.mended ?? [])
-    logger.error({ ...damage }, 'damage at rest: the log has been repaired, and nothing is lost');
-  const quarantine =
-    quarantineReason(log.recovery, alone, logger) ?? (await forgotten(memory, log, id, bootstrap));
+    logger.error({ ...damage }, 'damage at rest: the log has been repaired');
+  const lost = quarantineReason(log.recovery, alone, logger);
+  // Its mark must be on the disk in any case: the list of peers is soon written again.
+  const forgot = await forgotten(memory, log, id, bootstrap);
+  const quarantine = lost ?? forgot;
   await restoration.end(log);
   const { state } = restoration;
   const { effects } = state;

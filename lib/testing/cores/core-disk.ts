@@ -2,7 +2,7 @@ import type { ConfigAt } from '../../core/config-stack.ts';
 import type { AckOffer } from '../../core/effects.ts';
 import type { Random } from '../../core/random.ts';
 import type { CoreInit } from '../../core/state.ts';
-import type { Config, Index, SnapshotMeta, Term } from '../../core/types.ts';
+import type { Config, EntryId, Index, SnapshotMeta, Term } from '../../core/types.ts';
 import { ModelDisk, type ModelWrite } from '../checks/model-log.ts';
 import { below } from '../scenario.ts';
 
@@ -20,6 +20,8 @@ export class CoreDisk extends ModelDisk {
    * restart after the snapshot; `short`: the log is consistent but incomplete.
    */
   damage: 'hole' | 'short' | null = null;
+  /** The entry with which the log ended before a `hole`, if the node can tell. */
+  lostEnd: EntryId | null = null;
   #writes: CoreWrite[] = [];
 
   submit(write: CoreWrite): void {
@@ -55,7 +57,9 @@ export class CoreDisk extends ModelDisk {
   rot(random: Random): void {
     const { log } = this;
     const keep = below(random, log.entries.length + 1);
+    const knowsEnd = this.damage === null && keep % 2 === 0;
     this.damage = random.next() < 0.5 ? 'hole' : 'short';
+    this.lostEnd = knowsEnd && this.damage === 'hole' ? { index: log.lastIndex, term: log.lastTerm } : null;
     if (this.damage === 'short') log.truncateFrom(log.prevIndex + keep + 1);
     else log.reset(this.snapshot?.index ?? 0, this.snapshot?.term ?? 0);
   }
@@ -91,6 +95,8 @@ export class CoreDisk extends ModelDisk {
 
   override store(write: ModelWrite): void {
     super.store(write);
-    if (write.resetTo && this.damage === 'hole') this.damage = 'short';
+    if (!write.resetTo || this.damage !== 'hole') return;
+    this.damage = 'short';
+    this.lostEnd = null;
   }
 }

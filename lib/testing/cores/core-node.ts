@@ -83,7 +83,8 @@ export class CoreNode {
     this.log = disk.log.clone();
     const before = this.incarnation === 0 ? 0 : disk.hardState.term;
     this.core = new RaftCore({ ...options, id: this.id, seed: random.next() * 2 ** 32 }, init);
-    if (disk.damage !== null) this.core.enterQuarantine(below(random, 2 ** 32) + 1, disk.damage === 'hole');
+    if (disk.damage !== null)
+      this.core.enterQuarantine(below(random, 2 ** 32) + 1, disk.damage === 'hole', disk.lostEnd);
     this.#leavesQuarantine = false;
     this.incarnation++;
     this.up = true;

@@ -1,7 +1,10 @@
 import t from 'tap';
+import type { EntryId } from '../../../lib/core/types.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { OpenedLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import type { MendingProgress } from '../../../lib/log/log-store.ts';
+import { copyOfOffer, EntryCopies } from '../../../lib/log/repair/entry-copies.ts';
+import { salvageEntries } from '../../../lib/log/repair/salvage-entries.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
 import { entry, type ModelEntry, open, show, tinySizes, writeOf } from '../support/log-model.ts';
 
@@ -29,17 +32,17 @@ function logOf(writes: readonly ModelEntry[][], lost: readonly number[] = []): O
 }
 
 /** Asks a peer for as long as that helps. */
-function ask({ mender }: OpenedLogFiles, peer: OpenedLogFiles, from: number): MendingProgress {
-  let progress = mender.mend({});
+function ask({ mender }: OpenedLogFiles, peer: OpenedLogFiles, from: number, end?: EntryId): MendingProgress {
+  let progress = mender.mend({ end });
   for (let rounds = 0; progress.wanted !== null && rounds < 5; rounds++)
-    progress = mender.mend({ from, copies: peer.mender.offer(progress.wanted).copies });
+    progress = mender.mend({ from, end, copies: peer.mender.offer(progress.wanted).copies });
   return progress;
 }
 
 t.test('entries that a lost block had replaced do not come back', async (t) => {
   const writes = [run(1, 1, 5), run(2, 3, 6), run(3, 7, 8)];
   const hurt = logOf(writes, [1]);
-  t.strictSame(hurt.recovery.ending, { index: 8, term: 3, isExact: true });
+  t.match(hurt.recovery.ending, { index: 8, term: 3, isExact: true });
   t.equal(ask(hurt, logOf([run(1, 1, 8)]), 2).recovery, null, 'from a peer that still has them');
   const peer = logOf(writes);
   const { recovery, entries } = ask(hurt, peer, 3);
@@ -56,15 +59,43 @@ t.test('a record inside a value is not taken for an entry', async (t) => {
     engine.sync();
   }
   disk.corrupt(SEGMENT, engine.image.current.offsetOf(2) + 16, 0xff);
-  t.strictSame(open(disk, 2, roomy).mender.mend({}).wanted, { first: 2, last: 2 });
+  t.strictSame(open(disk, 2, roomy).mender.mend({ lastResortFrom: 0 }).wanted, { first: 2, last: 2 });
 });
 
 t.test('a lost last block is known from its note, but only as a lower bound', async (t) => {
   const writes = [run(1, 1, 2), run(1, 3, 4)];
   const hurt = logOf(writes, [1]);
-  t.strictSame(hurt.recovery.ending, { index: 4, term: 1, isExact: false });
+  t.match(hurt.recovery.ending, { index: 4, term: 1, isExact: false });
   t.match(hurt.mender.mend({}), { wanted: null, recovery: null });
   const peer = logOf([...writes, run(2, 5, 5)]);
-  hurt.mender.mend({ end: { index: 5, term: 2 } });
-  t.equal(show({ ...hurt, recovery: ask(hurt, peer, 2).recovery! }), show(peer));
+  t.equal(show({ ...hurt, recovery: ask(hurt, peer, 2, { index: 5, term: 2 }).recovery! }), show(peer));
+});
+
+t.test('after a clean stop, the note says exactly where the log ended', async (t) => {
+  const disk = new MemoryDisk();
+  const { engine } = open(disk, 1, roomy);
+  engine.write([writeOf(1, run(1, 1, 2), { term: 1, vote: 0 })]);
+  engine.sync();
+  engine.close();
+  const cut = (from: MemoryDisk): MemoryDisk => {
+    const copy = from.clone();
+    copy.truncate(copy.open(SEGMENT, 'write'), 200);
+    return copy;
+  };
+  t.match(open(cut(disk), 2, roomy).recovery.ending, { index: 2, isExact: true });
+  open(disk, 2, roomy);
+  t.match(open(cut(disk), 2, roomy).recovery.ending, { index: 2, isExact: false }, 'until the next start');
+});
+
+t.test('a salvage does not fill a gap with the entries of a deposed leader', async (t) => {
+  const copies = new EntryCopies();
+  copies.lastResortFrom = 0;
+  const logs = [
+    logOf([run(1, 1, 9)]),
+    logOf([run(1, 1, 4), run(2, 5, 8), run(2, 9, 9), run(2, 10, 12)], [2]),
+  ];
+  for (const [i, { mender }] of logs.entries())
+    for (const copy of mender.offer({ first: 1, last: 12 }).copies) copies.add(copyOfOffer(copy, i));
+  const { entries, lost } = salvageEntries(copies, { index: 0, term: 0 }, { index: 12, term: 2 });
+  t.strictSame([entries.map(({ term }) => term).join(''), lost], ['111122222222', [{ first: 9, last: 9 }]]);
 });

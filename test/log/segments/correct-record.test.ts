@@ -36,7 +36,7 @@ t.test('a long body is not corrected if it may have lost a sector', async (t) =>
   const body = recordOf(100_000).fill(0, 5000, 5512);
   const record = Buffer.from(encodeRecord(1, 2, 3, 4, body));
   record[90_000]! ^= 1;
-  t.equal(correctBody(record, 0, CorrectionLimit.lastResort), null);
+  t.equal(correctBody(record, 0, CorrectionLimit.byOperator), null);
 });
 
 t.test('copies that are damaged in different places are combined', async (t) => {

@@ -54,21 +54,24 @@ async function healed(cluster: DamagedCluster): Promise<number[]> {
 }
 
 for (const nodes of [1, 3]) {
-  t.test(`flipped bits in all of ${nodes} logs are corrected without a quarantine`, async (t) => {
+  t.test(`flipped bits in all of ${nodes} logs are repaired`, async (t) => {
     const cluster = await filled(nodes);
     harm(cluster, (node, values) => {
       const [body, header, block, last] = [values[node.id]!, values[5]!, values[7]!, values.at(-1)!];
       flipBit(node, body.file, body.offset + 1000);
       flipBit(node, header.file, header.offset + 1);
       flipBit(node, block.file, block.offset - 16);
-      flipBit(node, last.file, last.offset + 100);
+      flipBit(node, last.file, last.offset + 100 * node.id);
       flipBit(node, last.file, 8 + node.id);
       for (const copy of [0, 4096]) flipBit(node, 'data/vote', copy + 24);
     });
     await start(cluster);
-    for (const { raft } of cluster.nodes) t.equal(raft!.metrics().integrity!.logCorrections, 5);
-    await healed(cluster);
-    t.equal(cluster.count('quarantines'), 0);
+    for (const { raft } of cluster.nodes) t.ok(raft!.metrics().integrity!.logCorrections >= 4);
+    t.strictSame(
+      await healed(cluster),
+      nodes === 1 ? [0] : [2, 2, 2],
+      'bodies are not guessed while there are peers',
+    );
   });
 
   t.test(`entries that a snapshot covers are not missed on ${nodes}`, async (t) => {
@@ -195,4 +198,31 @@ t.test('nodes that have all lost their vote files go on once all have answered',
   await start(cluster, [away, cluster.nodes[away.id % 3]!]);
   t.equal(cluster.simulation.leader, undefined);
   await t.resolves(healed(cluster));
+});
+
+t.test('a bit is corrected in an entry that no other node has, once all have been asked', async (t) => {
+  const cluster = await filled(3);
+  harm(cluster, (node, values) => {
+    if (node.id === 1) flipBit(node, values[4]!.file, values[4]!.offset + 99);
+    else wipeEntry(node, values[4]!);
+  });
+  await start(cluster, cluster.nodes.slice(0, 2));
+  t.equal(cluster.simulation.leader, undefined);
+  await t.resolves(healed(cluster));
+});
+
+t.test('a single node does not take the note of its last block for the end of its log', async (t) => {
+  const cluster = await filled(1);
+  const [node] = cluster.nodes as [SimNode];
+  const stale = node.storage.disk.content('data/vote');
+  await cluster.churn(2);
+  await cluster.saveAll();
+  await cluster.put(1);
+  harm(cluster, (_, values) => {
+    let at = 0;
+    changeBytes(node, 'data/vote', 0, Infinity, () => stale[at++]!);
+    clearSector(node, values.at(-1)!.file, 0);
+  });
+  await start(cluster);
+  t.match(node.refused, { code: 'LOG_DAMAGED' });
 });

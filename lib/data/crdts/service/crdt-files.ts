@@ -100,7 +100,7 @@ export async function recoverCrdts(
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${describeDamage(damage)}`);
   }
   for (const mended of store.recovery.mended ?? [])
-    logger.error({ ...mended }, 'damage at rest: the CRDT data has been repaired, and nothing is lost');
+    logger.error({ ...mended }, 'damage at rest: the CRDT data has been repaired');
   const loaded = await readNewest(store.snapshots, runtime, (pieces) => loadCrdts(state, pieces));
   for await (const { changes, notes } of readJournal(store, Math.max(loaded, prevIndex) + 1, lastIndex)) {
     state.data.receive(changes, 0, changes.length);
