@@ -69,7 +69,7 @@ export function describeFailure({ step, message }: RunFailure): string {
 export function adviceAtDeadEnd(steps: readonly string[]): string {
   const names = JSON.stringify(steps);
   return (
-    `a retry does not repeat the failed steps ${names}, because other steps have begun since and may have undone their ` +
+    `a retry does not repeat the steps ${names}, which have failed or timed out, because other steps have begun since and may have undone their ` +
     `work. If they are safe to repeat, retry with the option steps: ${names}`
   );
 }

@@ -173,10 +173,9 @@ export interface StepRecord {
   readonly events?: readonly string[] | undefined;
   readonly event?: string | undefined;
   readonly child?: StepInfo['child'] | undefined;
-  /** Of a race: the branch that has won, the places that the others have used, and the hash of the code that had them. */
+  /** Of a race: the branch that has won, and the places that the others have used. */
   readonly winner?: string | undefined;
   readonly lost?: readonly string[] | undefined;
-  readonly code?: string | undefined;
 }
 
 export function hasFailed({ state }: StepRecord): boolean {

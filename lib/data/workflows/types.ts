@@ -166,7 +166,7 @@ export interface RunSteps<Events = AnyEvents> {
 
   /**
    * Calls all branches, and resolves to the name and value of the first that ends, or throws what that throws. The winner is
-   * stored, and a replay calls only that branch. The others are stopped: their waits take no event, the signals of their
+   * stored, so it is the same in each replay. The others are stopped: their waits take no event, the signals of their
    * steps abort, and their children are cancelled.
    */
   race<Branches extends Record<string, () => unknown>>(

@@ -140,6 +140,86 @@ t.test('the losers are stopped', async (t) => {
   );
 });
 
+t.test('a replay takes the losers as far as they had come, and no further', async (t) => {
+  const deaf = gate();
+  const seen: string[] = [];
+  const define = (version: number) =>
+    client.workflow('saga', { version }, async (run) => {
+      const done: unknown[] = [];
+      const note = async (name: string, work: () => unknown = () => 0): Promise<unknown> =>
+        done.push(await run.step(name, work).then(() => name));
+      await run.race('order', {
+        fulfil: async () => {
+          if (version > 0) await run.step('added', () => t.fail('a loser has begun a step'));
+          await note('charge');
+          done.push(await run.waitFor('part'));
+          await run.race('decided', { a: () => note('a'), b: () => run.waitFor('part') });
+          await run.race('open', { c: () => note('c').then(() => note('deaf', () => deaf.opened)) });
+        },
+        late: () => run.waitFor('late'),
+      });
+      deaf.open();
+      seen.push(done.join());
+      return run.waitFor('part');
+    });
+  const flow = define(0);
+  const old = working(t, flow);
+  const id = await flow.start(null);
+  await flow.send(id, 'part', 'box');
+  await until('c is done', async () => (await flow.inspect(id))!.steps.some(({ name }) => name === 'c'));
+  await flow.send(id, 'late');
+  await until('the race is over', () => seen.length > 0);
+  await parked(flow);
+  await flow.retry(id);
+  await parked(flow);
+  await old.stop();
+  t.ok(seen.length > 1);
+  t.strictSame([new Set(seen), old.errors], [new Set(['charge,box,a,c']), []]);
+  const { errors } = working(t, define(1));
+  await flow.send(id, 'part', 'next');
+  t.equal(await flow.result(id), 'next');
+  t.match(errors[0], { message: /stops at the new step "added", and no longer gets the result of "charge"/ });
+});
+
+t.test('a renamed wait takes over what the old one has got, and no other wait does', async (t) => {
+  const any = async (run: WorkflowRun, name: string, event = 'ok', timeoutMs = 60_000): Promise<unknown> =>
+    (await run.waitForAny(name, [event, 'other'], { timeoutMs }))?.value ?? 'none';
+  const before: Code = async (run) => [
+    await run.waitFor('ok'),
+    await run.waitFor('ok'),
+    await run.waitFor('paid', { timeoutMs: 0 }),
+    await run.step('ship', () => 'shipped'),
+  ];
+  const changes: [Code, unknown[], number][] = [
+    [
+      async (run) => [await any(run, 'a'), await any(run, 'b'), await any(run, 'c', 'paid', 99 * DAY_MS)],
+      [1, 2, 'none'],
+      0,
+    ],
+    [async (run) => [await any(run, 'a'), await run.waitFor('ok'), await any(run, 'c')], [1, 2, 'none'], 0],
+    [async (run) => [await run.step('ship', () => 'again'), await any(run, 'later')], ['shipped', 'none'], 1],
+  ];
+  for (const [i, [after, result, reports]] of changes.entries()) {
+    const [old, next] = [before, after].map((code, version) =>
+      client.workflow(
+        `renamed-${i}`,
+        { version },
+        async (run) => [await code(run), await run.waitFor('end')][0],
+      ),
+    );
+    const id = await old!.start(null);
+    for (const value of [1, 2]) await old!.send(id, 'ok', value);
+    const { stop } = working(t, old!);
+    await parked(old!);
+    await stop();
+    const { errors } = working(t, next!);
+    await next!.retry(id);
+    await clock.advance(DAY_MS);
+    await next!.send(id, 'end');
+    t.strictSame([await next!.result(id), errors.length], [result, reports]);
+  }
+});
+
 t.test('races in a loop lose no event, also if all have come before', async (t) => {
   const sent = ['a', 'b', 'b', 'a', 'a', 'b'];
   const flow = client.workflow('inbox', async (run) => {

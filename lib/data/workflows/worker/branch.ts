@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { parsePlace, type StepKind, type StepRecord } from '../layout.ts';
 import type { Step } from './step.ts';
 
 /** A branch calls the `run` of the code around it, so only its context tells whose step that is. */
@@ -6,18 +7,58 @@ const current = new AsyncLocalStorage<Branch>();
 /** Before Node.js 24, `AsyncLocalStorage` slows down every promise of the process. So it is on only while these use it. */
 let users = 0;
 
-/** One branch of a `run.race` that was undecided when this execution reached it. */
+/** How far the losers of a decided race have come. */
+export class Past {
+  /** The first step that a loser has now, and did not have then. */
+  unknownStep: string | undefined;
+  /** By kind and name: their places that have not been asked for, in the order of their counts. */
+  readonly #places = new Map<string, Set<string>>();
+  readonly #order: number;
+
+  /** `outer`: that of a loser around this race, whose list includes these places. */
+  constructor({ lost = [], order }: StepRecord, outer: Past | undefined) {
+    this.#order = order!;
+    const places = lost.map((place) => ({ place, ...parsePlace(place) })).sort((a, b) => a.count - b.count);
+    for (const { place, kind, name } of places) {
+      const key = `${kind}/${name}`;
+      this.#places.set(key, (this.#places.get(key) ?? new Set<string>()).add(place));
+      if (outer !== undefined) outer.#places.get(key)?.delete(place);
+    }
+  }
+
+  get unasked(): string[] {
+    return [...this.#places.values()].flatMap((places) => [...places]);
+  }
+
+  take(kind: StepKind, name: string): string | undefined {
+    const places = this.#places.get(`${kind}/${name}`);
+    const [place] = places ?? [];
+    if (place === undefined) this.unknownStep ??= name;
+    else places!.delete(place);
+    return place;
+  }
+
+  /** Whether the code had got this result when the race was decided. */
+  hasGot(record: StepRecord | undefined): boolean {
+    return (record?.order ?? Infinity) <= this.#order;
+  }
+}
+
+/** One branch of a `run.race`. In a replay, the winner needs none. */
 export class Branch {
   /** The steps that it has begun, with those of the races within it. */
   readonly steps: Step[] = [];
   /** Their places, and those of the losers of races that had been decided before. */
   readonly places: string[] = [];
   readonly owner: Branches;
+  /** Set if it has lost in an earlier execution. */
+  readonly past: Past | undefined;
   readonly #outer: Branch | undefined;
   /** Once another branch has won: resolves when that is stored. */
   #defeat: Promise<unknown> | undefined;
 
-  constructor(owner: Branches, outer: Branch | undefined) {
+  constructor(owner: Branches, outer: Branch | undefined, past?: Past) {
+    this.past = past;
     this.owner = owner;
     this.#outer = outer;
   }

@@ -1,29 +1,82 @@
-import { parsePlace } from '../layout.ts';
+import { parsePlace, type StepRecord } from '../layout.ts';
 
 /** What a time, a random number or a random id looks like. */
 const VARYING = /[\da-f]{8}-[\da-f-]{27}|\d\d:\d\d:[\d.]+|(?=[a-f]*\d)[\da-f]{8,}/g;
 
-/** Finds steps whose name has the time or a random number in it, so that each replay carries them out again. */
+export interface AwaitedEvents {
+  readonly names: readonly string[];
+  readonly hasTimeout: boolean;
+}
+
+/**
+ * Finds new steps that are stored ones under another name. A wait then takes over what the old one has got, because its event
+ * will not come again. A name with the time or a random number in it makes each replay carry the step out again.
+ */
 export class ChangingNames {
+  readonly #unasked: ReadonlyMap<string, StepRecord>;
+  readonly #hasLostRace: (place: string) => boolean;
   /** The names of the new steps, by what is left of them without such parts. */
   readonly #names = new Map<string, string>();
+  /** The places of the waits that have ended, and that the code had not asked for when it began a new one. */
+  #endedWaits: string[] | undefined;
+  /** A new wait, and one of those that has received its event at another point of the code. */
+  #twin: { readonly name: string; readonly place: string } | undefined;
 
-  noteNew(name: string): void {
-    const shape = name.replace(VARYING, '#');
-    if (shape !== name) this.#names.set(shape, name);
+  constructor(unasked: ReadonlyMap<string, StepRecord>, hasLostRace: (place: string) => boolean) {
+    this.#unasked = unasked;
+    this.#hasLostRace = hasLostRace;
   }
 
-  /** Returns a new step that differs only in such parts from a stored one which the code has not asked for, and that one. */
-  find(
-    unasked: Iterable<string>,
-    hasLostRace: (place: string) => boolean,
-  ): [now: string, before: string] | undefined {
-    if (this.#names.size === 0) return undefined;
-    for (const place of unasked) {
+  /**
+   * For a wait, returns the place of the one that it replaces. That must have been open at this point of the code: if the first
+   * of two approvals is removed, the second must not pass with its event.
+   *
+   * @param order that of the last result that the code has got
+   */
+  noteNew(name: string, order: number, events: AwaitedEvents | undefined): string | undefined {
+    const shape = name.replace(VARYING, '#');
+    if (shape !== name) this.#names.set(shape, name);
+    if (events === undefined) return undefined;
+    const unasked = this.#unasked;
+    this.#endedWaits = (this.#endedWaits ?? [...unasked.keys()]).filter((place) => {
+      const record = unasked.get(place);
+      return record?.events !== undefined && record.order !== undefined && !this.#hasLostRace(place);
+    });
+    const isAwaited = (event: string): boolean => events.names.includes(event);
+    const fitting = this.#endedWaits
+      .map((place) => ({ ...unasked.get(place)!, place }))
+      .filter((old) =>
+        old.event === undefined ? events.hasTimeout && old.events!.some(isAwaited) : isAwaited(old.event),
+      )
+      .sort((a, b) => a.order! - b.order!);
+    const replaced = fitting.find((old) => (old.after ?? 0) <= order && order < old.order!);
+    const twin = fitting.find(({ event }) => event !== undefined);
+    if (replaced === undefined && twin !== undefined) this.#twin ??= { name, place: twin.place };
+    return replaced?.place;
+  }
+
+  /** At the end of an execution: returns what is to be reported, and about which steps. */
+  *doubts(): Generator<[step: string, message: string]> {
+    const shown = JSON.stringify;
+    const twin = this.#twin;
+    if (twin !== undefined && this.#unasked.has(twin.place))
+      yield [
+        twin.name,
+        `the new wait ${shown(twin.name)} needs a further event ${shown(this.#unasked.get(twin.place)!.event)}, because the ` +
+          `wait ${shown(parsePlace(twin.place).name)} has received one at another point of the code. If it is meant to ` +
+          'replace that wait, send the event again',
+      ];
+    if (this.#names.size === 0) return;
+    for (const place of this.#unasked.keys()) {
       const before = parsePlace(place).name;
       const now = this.#names.get(before.replace(VARYING, '#'));
-      if (now !== undefined && now !== before && !hasLostRace(place)) return [now, before];
+      if (now === undefined || now === before || this.#hasLostRace(place)) continue;
+      yield [
+        now,
+        `the step ${shown(now)} seems to have been ${shown(before)} in an earlier replay. ` +
+          'A name with the time or a random number in it makes a step run again in each replay: give it a fixed one',
+      ];
+      return;
     }
-    return undefined;
   }
 }

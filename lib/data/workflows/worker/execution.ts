@@ -2,36 +2,19 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { MovableTimer } from '../../../util/movable-timer.ts';
 import { MAX_LEASE_MS } from '../../queues/limits.ts';
-import { warnOnce } from '../../../util/warn-once.ts';
 import type { Entry } from '../client/run-store.ts';
 import { hasFailed, type Message, type StepKind, type StepRecord } from '../layout.ts';
 import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
-import { abandon } from './abandon.ts';
 import { AddedSteps } from './added-steps.ts';
 import { type Branch, Branches } from './branch.ts';
-import { ChangingNames } from './changing-names.ts';
+import { type AwaitedEvents, ChangingNames } from './changing-names.ts';
+import type { Ending } from './ending.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
-import { hasLost, ResultOrder, type Step, type Turn } from './step.ts';
-import { ambiguousName, StepNames } from './step-names.ts';
+import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from './step.ts';
+import { ambiguousName, StepNames, warnOfUnawaited } from './step-names.ts';
 import { UnreadEvents } from './unread-events.ts';
 import { type Waiter, Waits } from './waits.ts';
-
-/** Why an execution is over. */
-export type Ending =
-  | { readonly kind: 'done'; readonly result: unknown }
-  | {
-      readonly kind: 'failed';
-      readonly error: unknown;
-      readonly retryFrom: number;
-      /** If a retry would repeat no step: the failed steps that the code has got over. */
-      readonly deadEnd?: readonly string[] | undefined;
-    }
-  | { readonly kind: 'continued'; readonly input: unknown; readonly unread?: readonly Message[] }
-  /** All its branches wait. The records of `unsaved` must be stored with that. */
-  | { readonly kind: 'parked'; readonly runAt: number; readonly unsaved: readonly Step[] }
-  /** The worker cannot go on, for a reason that is not the run's. */
-  | { readonly kind: 'broken'; readonly error: unknown };
 
 /**
  * A run keeps its job through waits until these add up to so much for each step in its journal. A replay takes far less
@@ -60,7 +43,7 @@ export class Execution {
   isInStep = false;
   readonly branches: Branches = new Branches();
   readonly #unread = new UnreadEvents(this.branches);
-  readonly #changing = new ChangingNames();
+  readonly changing: ChangingNames;
   readonly #names: StepNames;
   readonly #results: ResultOrder;
   readonly #added: AddedSteps;
@@ -102,6 +85,7 @@ export class Execution {
     this.#results = new ResultOrder(journal.records.values());
     this.#added = new AddedSteps(journal.records.values(), this.#results.highest);
     this.#names = new StepNames(journal.head!.round ?? 0);
+    this.changing = new ChangingNames(journal.records, (place) => this.#names.isLost(place));
     this.#inbox = new Inbox(journal);
     this.#waits = new Waits(this.#inbox);
     this.#leaseMs = journal.job.leaseMs;
@@ -126,11 +110,6 @@ export class Execution {
     return !this.#isOver && (this.#ending === undefined || ['failed', 'broken'].includes(this.#ending.kind));
   }
 
-  /** A new step, and a stored one that it seems to have been in an earlier replay. */
-  get changedName(): [now: string, before: string] | undefined {
-    return this.#changing.find(this.journal.records.keys(), (place) => this.#names.isLost(place));
-  }
-
   run(code: () => unknown): void {
     const { signal, workerStopped } = this.journal.job;
     if (signal.aborted) {
@@ -153,54 +132,84 @@ export class Execution {
    * Answers a call of the code. `resume` is called unless the step has ended already, and always for a race.
    *
    * @param outcomeOf returns what the code gets for the record of an ended step, or throws it
-   * @param events those that the step waits for
    */
   begin<Result>(
     kind: StepKind,
     name: string,
     outcomeOf: (record: StepRecord) => Result,
     resume: (step: Step) => void,
-    events?: readonly string[],
+    events?: AwaitedEvents,
   ): Promise<Result> {
     const { journal } = this;
     const branch = this.branches.current;
     if (branch?.defeat !== undefined) return new Promise(() => undefined);
-    const [place, isAmbiguous] = this.#names.next(kind, name, events);
-    const record = journal.records.get(place);
+    if (branch?.past !== undefined) return this.#repeat(branch, kind, name, outcomeOf, resume);
+    const [place, isAmbiguous] = this.#names.next(kind, name, events?.names);
+    let record = journal.records.get(place);
     if ((isAmbiguous && record === undefined) || this.#names.isUsedByLoser(place))
       this.fail(ambiguousName(kind, name));
+    let oldPlace: string | undefined;
+    if (record === undefined && journal.records.size > 0) {
+      oldPlace = this.changing.noteNew(name, this.#lastOrder, events);
+      if (oldPlace !== undefined) record = { ...journal.records.get(oldPlace)!, events: events!.names };
+    }
     if (record === undefined) this.#checkLimits();
-    if (record === undefined && journal.records.size > 0) this.#changing.noteNew(name);
-    let step!: Step;
-    const promise = new Promise<Result>((resolve, reject) => {
-      if (this.#ending !== undefined) return;
-      this.#latest = name;
-      const handOver = (ended: StepRecord): void => {
-        this.#latest = undefined;
-        this.#names.close(step);
-        this.#waits.noteResult(step);
-        this.#unread.noteResult(step);
-        try {
-          resolve(outcomeOf(ended));
-        } catch (error) {
-          // The code may be awaiting another step first, and an unhandled rejection would end each worker in turn.
-          promise.catch(() => undefined);
-          reject(error instanceof Error ? error : new Error(String(error)));
-        }
-      };
-      const after = this.#lastOrder;
-      const since = this.#added.since(after, record);
-      step = { place, name, branch, after, since, record, saving: undefined, handOver };
-      branch?.add(place, step);
-      this.#added.noteBegin(kind, step);
-      journal.records.delete(place);
-      this.#survivedOrder = this.#lastOrder;
-      this.#planTurn();
-      if (record?.order === undefined || kind === 'race') resume(step);
-      else this.#results.add(step, record);
+    const { promise, handOver: settle } = pendingResult(outcomeOf);
+    if (this.#ending !== undefined) return promise;
+    this.#latest = name;
+    const handOver = (ended: StepRecord): void => {
+      this.#latest = undefined;
+      this.#names.close(step);
+      this.#waits.noteResult(step);
+      this.#unread.noteResult(step);
+      settle(ended);
+    };
+    const after = this.#lastOrder;
+    const since = this.#added.since(after, record);
+    const step: Step = { place, name, branch, after, since, record, saving: undefined, handOver };
+    branch?.add(place, step);
+    this.#added.noteBegin(kind, step);
+    journal.records.delete(place);
+    this.#survivedOrder = this.#lastOrder;
+    this.#planTurn();
+    if (oldPlace !== undefined) this.#rename(step, oldPlace);
+    else if (record?.order === undefined || kind === 'race') resume(step);
+    else this.#results.add(step, record);
+    return events === undefined ? promise : (this.#unread.watch(step, promise) as Promise<Result>);
+  }
+
+  /** Moves the record, so that its event never serves two waits. */
+  #rename(step: Step, oldPlace: string): void {
+    const { journal } = this;
+    const turn = this.#results.add(step, undefined, step.record!.order);
+    journal.records.delete(oldPlace);
+    const moved = journal.commit(({ map }) => {
+      map.delete(journal.keys.steps + oldPlace);
+      map.put(journal.keys.steps + step.place, step.record);
     });
-    const isWait = events !== undefined && this.#ending === undefined;
-    return isWait ? (this.#unread.watch(step, promise) as Promise<Result>) : promise;
+    this.request(moved, () => this.settle(turn, step.record!));
+  }
+
+  /** Like `begin`, for a branch that has lost in an earlier execution. It gets the results that it got then, and begins nothing. */
+  #repeat<Result>(
+    branch: Branch,
+    kind: StepKind,
+    name: string,
+    outcomeOf: (record: StepRecord) => Result,
+    resume: (step: Step) => void,
+  ): Promise<Result> {
+    const { promise, handOver } = pendingResult(outcomeOf);
+    const place = branch.past!.take(kind, name);
+    if (place === undefined || this.#ending !== undefined) return promise;
+    this.#names.noteLost(place, true);
+    this.#survivedOrder = this.#lastOrder;
+    this.#planTurn();
+    const stored = this.journal.records.get(place);
+    const record = branch.past!.hasGot(stored) ? stored : undefined;
+    const step = { place, name, branch, after: 0, since: undefined, record, saving: undefined, handOver };
+    if (kind === 'race') resume(step);
+    else if (record !== undefined) this.#results.add(step, record);
+    return promise;
   }
 
   /** Lets the stored result of a race take its turn. */
@@ -227,24 +236,25 @@ export class Execution {
     for (const [abort, step] of this.#running) if (hasLost(step)) abort(reason);
   }
 
-  /** Accounts for the branches that a replay does not call. Their worker may have died before it cancelled their children. */
-  skipLosers(race: Step, places: readonly string[], isSameCode: boolean): void {
+  /** Keeps other steps out of the places of a decided race's losers. Their worker may have died before it cancelled their children. */
+  reserveForLosers(race: Step, places: readonly string[]): void {
     const { journal } = this;
     for (const place of places) {
-      this.#names.noteLost(place, isSameCode);
+      if (this.#names.isLost(place)) continue;
+      this.#names.noteLost(place, false);
       race.branch?.add(place);
       const record = journal.records.get(place);
       if (record !== undefined) this.#added.noteAsked(record);
       if (record?.state !== 'waiting' || record.child === undefined) continue;
       journal.records.delete(place);
-      this.request(abandon(journal, place, record), () => undefined);
+      this.request(journal.abandon(place, record), () => undefined);
     }
   }
 
   #abandon({ place, record, saving, branch }: Step): void {
     const earlier = Promise.all([saving, branch!.defeat]);
     this.request(
-      earlier.then(() => abandon(this.journal, place, record!)),
+      earlier.then(() => this.journal.abandon(place, record!)),
       () => undefined,
     );
   }
@@ -439,7 +449,8 @@ export class Execution {
     const held = this.#added.release();
     if (held !== undefined) for (const { step, record } of held) this.#results.add(step, record!);
     let turn = this.#results.next();
-    while (turn !== undefined && this.#added.hold(turn)) turn = this.#results.next();
+    while (turn !== undefined && turn.step.branch?.past === undefined && this.#added.hold(turn))
+      turn = this.#results.next();
     return turn;
   }
 
@@ -568,12 +579,4 @@ export class Execution {
     workerStopped!.removeEventListener('abort', this.#wake);
     this.#onEnd(ending.kind === 'continued' ? { ...ending, unread: this.#unread.list() } : ending);
   }
-}
-
-function warnOfUnawaited(step: string): void {
-  warnOnce(
-    'CORDWOOD_WORKFLOW_UNAWAITED',
-    `the code of a workflow has returned without awaiting the step ${JSON.stringify(step)}, which may not ` +
-      'finish: await it, and use Promise.all instead of forEach',
-  );
 }

@@ -134,6 +134,21 @@ export class Journal {
     return this.insist(() => this.store.commit((attempt) => work(this.editIn(attempt), attempt)));
   }
 
+  /** Stores that a step which was waiting has lost its race, and cancels its child. */
+  abandon(place: string, record: StepRecord): Promise<void> {
+    const { keys } = this;
+    const { child } = record;
+    return this.commit(async (edit, attempt) => {
+      if (child !== undefined) {
+        const own = new RunEdit(attempt, child.workflow, child.id);
+        await own.cancel(this.store.wallNow(), true, this.parentAt(place));
+        edit.map.delete(`${keys.inbox}child/${place}`);
+      }
+      // Without the child in the record, its end is not sent here, where nothing would receive it.
+      edit.map.put(keys.steps + place, { ...record, state: 'abandoned', child: undefined });
+    });
+  }
+
   /** Like a `commit` of one put. It is written by hand, because every step takes this path. */
   put(key: string, value: Uint8Array): Promise<void> {
     const { job, store } = this;

@@ -1,9 +1,10 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { failureOf, StepError } from '../errors.ts';
-import type { StepRecord } from '../layout.ts';
+import { parsePlace, type StepRecord } from '../layout.ts';
 import { checkName, checkSize, MAX_VALUE_BYTES } from '../limits.ts';
-import { Branch } from './branch.ts';
+import { Branch, Past } from './branch.ts';
+import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
 import type { Step } from './step.ts';
 
@@ -12,31 +13,35 @@ const MAX_BRANCHES = 100;
 type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
 /**
- * One call of `run.race`. The first branch to end is stored as the winner before the code hears of it, and a replay calls
- * only that branch. So no deployment can make another one win.
+ * One call of `run.race`. The first branch to end is stored as the winner before the code hears of it, so no deployment
+ * can make another one win. A replay takes the losers as far as they had come: they may have noted what is to be undone.
  */
 export class Race {
   readonly #execution: Execution;
   readonly #name: string;
   readonly #branches: ReadonlyMap<string, () => unknown>;
-  /** The hash of the workflow's code. */
-  readonly #code: string;
+  readonly #onError: WorkerContext['onError'];
+  /** Set in a replay. */
+  #losers: Branch | undefined;
   /** Undefined if the code no longer has the winning branch. */
   #outcome: Outcome | undefined;
 
-  constructor(execution: Execution, name: string, branches: unknown, code: string) {
+  constructor(execution: Execution, name: string, branches: unknown, onError: WorkerContext['onError']) {
     this.#execution = execution;
     this.#name = name;
     this.#branches = checkBranches(branches);
-    this.#code = code;
+    this.#onError = onError;
   }
 
   resume(step: Step): void {
-    if (step.record === undefined) this.#begin(step);
-    else this.#replay(step, step.record);
+    if (step.record !== undefined) this.#replay(step, step.record);
+    else if (step.branch?.past === undefined) this.#begin(step);
+    // It was undecided when the branch around it lost.
+    else for (const code of this.#branches.values()) void settled(code);
   }
 
   outcomeOf({ winner: name, value, error }: StepRecord): unknown {
+    if (this.#losers !== undefined) this.#stopLosers(this.#losers);
     const outcome = this.#outcome ?? (error ? { error: new StepError(this.#name, error) } : { value });
     if ('error' in outcome) throw outcome.error;
     return { name, value: outcome.value };
@@ -64,22 +69,44 @@ export class Race {
             return;
           }
           step.record = { state: 'waiting', startedMs, after: step.after };
-          const fields = { state: 'done', winner, lost, code: this.#code, ...storable(outcome) } as const;
+          const fields = { state: 'done', winner, lost, ...storable(outcome) } as const;
           execution.finish(step, fields, undefined, execution.reserveFirst(step));
           for (const loser of losers) execution.stopBranch(loser, step.saving!);
         });
   }
 
-  #replay(step: Step, { winner, lost = [], code }: StepRecord): void {
+  #replay(step: Step, record: StepRecord): void {
     const execution = this.#execution;
-    execution.skipLosers(step, lost, code === this.#code);
-    const branch = this.#branches.get(winner!);
-    if (branch === undefined) execution.handOverStored(step);
-    else
-      void settled(branch).then((outcome) => {
-        this.#outcome = outcome;
-        execution.handOverStored(step);
-      });
+    const { branches } = execution;
+    const outer = branches.current;
+    const past = new Past(record, outer?.past);
+    const losers = (this.#losers = new Branch(branches, outer, past));
+    execution.reserveForLosers(step, record.lost ?? []);
+    for (const [name, code] of this.#branches)
+      if (name !== record.winner) void branches.enter(losers, () => settled(code));
+      else
+        void settled(code).then((outcome) => {
+          this.#outcome = outcome;
+          execution.handOverStored(step);
+        });
+    if (!this.#branches.has(record.winner!)) execution.handOverStored(step);
+  }
+
+  /** A loser cannot get past a step that a deployment has added, because nothing of it may run any more. */
+  #stopLosers(losers: Branch): void {
+    const past = losers.past!;
+    const { id, records } = this.#execution.journal;
+    losers.lose(Promise.resolve());
+    if (past.unknownStep === undefined) return;
+    const missed = past.unasked.find((place) => past.hasGot(records.get(place)));
+    if (missed === undefined) return;
+    const [race, added, done] = [this.#name, past.unknownStep, parsePlace(missed).name].map((name) =>
+      JSON.stringify(name),
+    );
+    const message =
+      `a branch that has lost the race ${race} now stops at the new step ${added}, and no longer gets the result of ` +
+      `${done}. If code after the race depends on how far it has come, as to undo its work, check this run`;
+    this.#onError(badArgument(new TypeError(message)), { id, step: this.#name });
   }
 }
 

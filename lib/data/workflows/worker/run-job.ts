@@ -17,7 +17,8 @@ import { checkArrival } from './arrivals.ts';
 import { retryChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import { isForNewerCode, wakeTime } from './deployments.ts';
-import { type Ending, Execution } from './execution.ts';
+import type { Ending } from './ending.ts';
+import { Execution } from './execution.ts';
 import { Journal, RunLost } from './journal.ts';
 import { Run } from './run.ts';
 
@@ -105,13 +106,9 @@ async function checkInput(
   return null;
 }
 
-function warnOfNames({ onError }: WorkerContext, { changedName, journal }: Execution): void {
-  const [step, before] = changedName ?? [];
-  if (step === undefined) return;
-  const message =
-    `the step ${JSON.stringify(step)} seems to have been ${JSON.stringify(before)} in an earlier replay. ` +
-    'A name with the time or a random number in it makes a step run again in each replay: give it a fixed one';
-  onError(badArgument(new TypeError(message)), { id: journal.id, step });
+function warnOfNames({ onError }: WorkerContext, { changing, journal }: Execution): void {
+  for (const [step, message] of changing.doubts())
+    onError(badArgument(new TypeError(message)), { id: journal.id, step });
 }
 
 /** Whether an operator has retried the failed job. Otherwise its worker has stopped just before it could fail the job. */
@@ -155,7 +152,7 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
 }
 
 async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps = [] }: Head): Promise<void> {
-  // No replay calls the losers of a race, so nothing would wait for a child of theirs that was retried.
+  // The losers of a race begin nothing again, and a replay must give them the failures that they had got.
   const lost = new Set([...journal.records.values()].flatMap((record) => record.lost ?? []));
   const isReset = ([place, record]: [string, StepRecord]): boolean =>
     hasFailed(record) &&

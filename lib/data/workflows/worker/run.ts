@@ -20,6 +20,7 @@ import { checkName } from '../limits.ts';
 import type { ChildOptions, EventOptions, StepOptions } from '../types.ts';
 import { checkArrival } from './arrivals.ts';
 import { Attempts, NestedStep } from './attempts.ts';
+import type { AwaitedEvents } from './changing-names.ts';
 import { awaitChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
@@ -134,7 +135,7 @@ export class Run {
   }
 
   race(name: string, branches: unknown): Promise<unknown> {
-    const race = new Race(this.#execution, name, branches, this.#context.definition.hash);
+    const race = new Race(this.#execution, name, branches, this.#context.onError);
     return this.#begin(
       'race',
       name,
@@ -145,7 +146,8 @@ export class Run {
 
   continueAsNew(input: unknown): Promise<never> {
     const execution = this.#execution;
-    if (execution.branches.current?.defeat === undefined) execution.end({ kind: 'continued', input });
+    const branch = execution.branches.current;
+    if ((branch?.defeat ?? branch?.past) === undefined) execution.end({ kind: 'continued', input });
     return new Promise(() => undefined);
   }
 
@@ -218,7 +220,10 @@ export class Run {
         isSame ? undefined : { state: 'waiting', startedMs, untilMs, events },
       );
     };
-    return this.#begin('event', name, outcomeOf, resume, events);
+    return this.#begin('event', name, outcomeOf, resume, {
+      names: events,
+      hasTimeout: timeoutMs !== undefined,
+    });
   }
 
   /** An event that does not fit its schema fails the wait, in whose record it can still be seen. */
@@ -241,7 +246,7 @@ export class Run {
     name: string,
     outcomeOf: (record: StepRecord) => Result,
     resume: (step: Step) => void,
-    events?: readonly string[],
+    events?: AwaitedEvents,
   ): Promise<Result> {
     if (kind !== 'step') checkName('the name of a step', name);
     // A replay skips the outer step, so the steps after it would be counted differently.

@@ -1,4 +1,5 @@
 import { badArgument } from '../../../../protocol/errors.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
 import { placeOf, type StepKind } from '../layout.ts';
 import type { Step } from './step.ts';
 
@@ -14,7 +15,7 @@ export class StepNames {
   readonly #counts = new Map<string, number>();
   /** By name: the events of the last wait, and that wait unless it is over. */
   readonly #waits = new Map<string, { readonly events: string; open: string | undefined }>();
-  /** The places that the losers of decided races have used, and whether that was in this very code. */
+  /** The places that the losers of decided races have used, and whether a loser of this code has asked for them. */
   readonly #lost = new Map<string, boolean>();
 
   constructor(round: number) {
@@ -40,15 +41,15 @@ export class StepNames {
     if (wait?.open === place) wait.open = undefined;
   }
 
-  noteLost(place: string, isSameCode: boolean): void {
-    this.#lost.set(place, isSameCode);
+  noteLost(place: string, isAsked: boolean): void {
+    this.#lost.set(place, isAsked);
   }
 
   isLost(place: string): boolean {
     return this.#lost.has(place);
   }
 
-  /** Whether this code has the name in a branch that is no longer called. Other code may have moved the step out of it. */
+  /** Whether a loser has the name. Otherwise a deployment has moved the step out of its branch. */
   isUsedByLoser(place: string): boolean {
     return this.#lost.get(place) === true;
   }
@@ -64,4 +65,12 @@ export function ambiguousName(kind: StepKind, name: string): Error {
         `number of the turn into it, as in \`${name} \${item.id}\`. Before you retry this run, make sure that its first ` +
         'such step keeps the old name: under a new one, it would run again';
   return badArgument(new TypeError(message));
+}
+
+export function warnOfUnawaited(step: string): void {
+  warnOnce(
+    'CORDWOOD_WORKFLOW_UNAWAITED',
+    `the code of a workflow has returned without awaiting the step ${JSON.stringify(step)}, which may not ` +
+      'finish: await it, and use Promise.all instead of forEach',
+  );
 }

@@ -5,7 +5,13 @@ export interface Step {
   readonly place: string;
   readonly name: string;
   /** The branch of a race that has begun it. */
-  readonly branch: { readonly defeat: Promise<unknown> | undefined; add(place: string): void } | undefined;
+  readonly branch:
+    | {
+        readonly defeat: Promise<unknown> | undefined;
+        readonly past: object | undefined;
+        add(place: string): void;
+      }
+    | undefined;
   /** For its record. */
   readonly after: number;
   readonly since: number | undefined;
@@ -23,6 +29,26 @@ export interface Turn {
   readonly step: Step;
   /** Undefined until it is stored; null if the step has not ended after all. */
   record: StepRecord | null | undefined;
+}
+
+/** Returns the promise that the code gets for a step, and what settles it. */
+export function pendingResult<Result>(outcomeOf: (record: StepRecord) => Result): {
+  promise: Promise<Result>;
+  handOver: Step['handOver'];
+} {
+  let handOver!: Step['handOver'];
+  const promise = new Promise<Result>((resolve, reject) => {
+    handOver = (ended) => {
+      try {
+        resolve(outcomeOf(ended));
+      } catch (error) {
+        // The code may be awaiting another step first, and an unhandled rejection would end each worker in turn.
+        promise.catch(() => undefined);
+        reject(error instanceof Error ? error : new Error(String(error)));
+      }
+    };
+  });
+  return { promise, handOver };
 }
 
 export function hasLost({ branch }: Step): boolean {
