@@ -18,7 +18,7 @@ function registerDiscard(program: Command): void {
     .command('discard')
     .summary('give up keys and jobs that no node can read')
     .description(
-      'Gives up the pages of keys and the jobs that are damaged on all members, so that they count as absent. Queues ' +
+      'Gives up the pages of keys, jobs and parts of stacks that are damaged on all members, so that they count as absent. Queues ' +
         'that have lost settings are paused. Prints what is given up. Exit status 1 if lost data is left, with what to do about it.',
     )
     .option('--dry-run', 'show what would be given up, and change nothing');

@@ -40,6 +40,14 @@ export interface RepairPiece {
   readonly end: (typeof ENDS)[number];
   /** What is left of the range, after `limit` and `unreadable`. */
   readonly rest: ContentRange | null;
+  /** After `unreadable`: the page at which the content ends, as it is on the sender's disk. */
+  readonly damaged?: DamagedCopy;
+}
+
+export interface DamagedCopy {
+  /** Where `bytes` begin in their value or stack; 0 for a page of keys. */
+  readonly offset: number;
+  readonly bytes: Uint8Array;
 }
 
 export interface RepairAnswer {
@@ -87,7 +95,7 @@ export function decodeRepairQuestion(bytes: Uint8Array, start: number, end: numb
 }
 
 export function encodeRepairAnswer({ pieces, ...others }: RepairAnswer): Uint8Array {
-  const listed = pieces.map(({ content, end, rest }) => ({ content, end, rest: rest && fieldsOf(rest) }));
+  const listed = pieces.map(({ rest, ...piece }) => ({ ...piece, rest: rest && fieldsOf(rest) }));
   return mapFrame(PeerKind.repairAnswer, { ...others, pieces: listed });
 }
 
@@ -98,7 +106,11 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
     const [why, rest] = [oneOf(piece, 'end', ENDS), piece.fields('rest')];
     if ((rest === null) !== (why === 'all' || why === 'absent'))
       throw peerError('repairAnswer: the rest is wrong');
-    return { content: bytesOf(piece, 'content'), end: why, rest: rest && rangeOf(rest) };
+    const damaged = piece.fields('damaged');
+    const copy = damaged && {
+      damaged: { offset: damaged.integer('offset'), bytes: bytesOf(damaged, 'bytes') },
+    };
+    return { content: bytesOf(piece, 'content'), end: why, rest: rest && rangeOf(rest), ...copy };
   });
   return {
     token: fields.integer('token'),

@@ -201,6 +201,9 @@ t.test('keys that a member may still read are not discarded with an inner page',
     );
   }
   await t.rejects(cluster.one(map.get(keyOf(30))), { code: 'DATA_LOST' });
+  // It may have handed over during its repair.
+  await cluster.simulation.run(3000);
+  if (cluster.leader !== leader) await cluster.one(cluster.client.admin.transferLeadershipTo(leader.id));
   t.match(await cluster.one(cluster.client.admin.discardLost()), {
     discarded: { length: 0 },
     left: { length: 1, 0: /transfer the leadership/ },
@@ -214,6 +217,55 @@ t.test('keys that a member may still read are not discarded with an inner page',
   const { length } = await cluster.one(all(map.list()));
   t.ok(length > 40 && length < 60, `${length} keys`);
 });
+
+t.test('pages that are damaged on all nodes, in different places, are put together', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client } = cluster;
+  const map = client.map<string>('v');
+  const textOf = (n: number): string => keyOf(n).padEnd(300, `${n}-`);
+  await cluster.done<unknown>([
+    ...upTo(40).map((n) => client.push('s', textOf(n))),
+    ...upTo(12).map((n) => map.put(keyOf(n), textOf(n))),
+    client.map('long').put('k', valueOf(1)),
+  ]);
+  await cluster.saveAll();
+  for (const node of cluster.nodes) {
+    t.ok(rot(node, ({ owner, span }) => span !== null || owner === 0, 1000 + 650 * node.id, 1) >= 4);
+    node.crash(false);
+  }
+  t.strictSame(await cluster.done(upTo(12).map((n) => map.get(keyOf(n)))), upTo(12).map(textOf));
+  t.ok(valueOf(1).equals((await cluster.one(client.map('long').get('k'))) as Buffer));
+  t.strictSame(await cluster.one(client.popMany('s', 40)), upTo(40).map(textOf).reverse());
+  await cluster.healed();
+});
+
+for (const [nodes, offset] of [
+  [1, 4096],
+  [3, 4096],
+  [1, 8192],
+  [1, 0],
+] as const)
+  t.test(`the part of a stack at ${offset} that all of ${nodes} have lost is cut out`, async (t) => {
+    const cluster = new DamagedCluster(nodes);
+    const { client } = cluster;
+    const values = upTo(40).map((n) => keyOf(n).padEnd(300));
+    await cluster.done(values.map((value) => client.push('s', value)));
+    await cluster.saveAll();
+    for (const node of cluster.nodes) {
+      t.equal(
+        rot(node, ({ span }) => span?.offset === offset),
+        1,
+      );
+      node.crash(false);
+    }
+    await t.rejects(cluster.done([client.popMany('s', 40)]), { code: 'DATA_LOST' });
+    t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
+    // Each takes 305 bytes, and a slab 4096.
+    const left = values.filter((_, n) => 305 * (n + 1) <= offset || 305 * n >= offset + 4096);
+    await cluster.one(client.push('s', 'new'));
+    await cluster.healed();
+    t.strictSame(await cluster.one(client.popMany('s', 50)), [...left, 'new'].reverse());
+  });
 
 t.test('a lost page of a collection is discarded', async (t) => {
   const machine = (): StateMachine =>

@@ -29,6 +29,8 @@ export interface PagedPool {
   isInMemory(slab: Slab): boolean;
   /** Puts a slab into memory that is only on disk, with the content `bytes`. It does not count as used. */
   load(slab: Slab, bytes: Uint8Array): void;
+  /** Gives a slab that cannot be read this content. */
+  refill(slab: Slab, content: Uint8Array): void;
   /** Reclaims some slabs of closed views. Returns whether more are left. */
   settleSome(): boolean;
   /** Frees everything as soon as no view is open. */

@@ -2,7 +2,7 @@ import { crc32 } from '../../../protocol/crc.ts';
 import { attempt, diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readAt, readSmallFile, replaceSmallFile, withFile } from '../disk/disk.ts';
 import { MendedFile } from '../parity/mended-file.ts';
-import { PARITY_SUFFIX, removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
+import { removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
 
 const MAX_BYTES = 8 << 20;
 
@@ -82,9 +82,4 @@ function isOther(damaged: Uint8Array, rebuilt: Uint8Array): boolean {
     (bytes) => /\n([\da-f]{8})\n$/.exec(Buffer.from(bytes).toString('latin1'))?.[1],
   );
   return own !== undefined && own.split('').filter((digit, at) => digit !== other![at]).length > 2;
-}
-
-/** Creates a file that is missing although its parity is there, so that it counts as damaged and not as never written. */
-export function reinstate(disk: Disk, path: string): void {
-  if (!disk.exists(path) && disk.exists(path + PARITY_SUFFIX)) disk.close(disk.open(path, 'create'));
 }

@@ -5,8 +5,8 @@ import { type Disk, readFully, withFile, writeFully } from '../disk/disk.ts';
 import {
   BLOCK_BYTES,
   blockCrcAt,
+  layoutOf,
   PARITY_SUFFIX,
-  protectedBytesOf,
   ROW_BYTES,
   type Stripe,
   stripesOf,
@@ -32,9 +32,10 @@ export class MendedFile {
   /** Reads all of the file, which is open as `fd`. Returns null if it has no parity, or that changes nothing. */
   static of(disk: Disk, path: string, fd: number): MendedFile | null {
     if (!disk.exists(path + PARITY_SUFFIX)) return null;
-    const file = new MendedFile(disk, path, protectedBytesOf(disk, path) ?? disk.size(fd));
+    const layout = layoutOf(disk, path, fd);
+    const file = new MendedFile(disk, path, layout.fileBytes);
     withFile(disk, disk.open(path + PARITY_SUFFIX, 'read'), (parity) => {
-      for (const stripe of stripesOf(file.fileBytes)) file.#mend(fd, parity, stripe);
+      for (const stripe of stripesOf(layout)) file.#mend(fd, parity, stripe);
     });
     return file.#blocks.size > 0 || file.fileBytes !== disk.size(fd) ? file : null;
   }

@@ -10,22 +10,31 @@ import { type Disk, readAt, readFully, sizeOfFile, withFile, writeFully } from '
  * ```
  * header   0       4     8         12        16          24
  *          | magic | crc | version | tail    | fileBytes |
- * stripe   | crc u32 | blockCrc u32 … | parity … |          for each 16 MiB of the file
+ * stripe   | crc u32 | blockCrc u32 … | parity … |          for each stripe of the file
  * ```
- * A stripe is cut into rows of 1 MiB, and its parity is their XOR. So the parity of a small file is a copy of it.
+ * A stripe is cut into rows of 1 MiB, and its parity is their XOR. It has 16 rows in version 1, and one in version 2,
+ * which is therefore a copy. A state without page files has nothing but its snapshot, so files of its size get a copy.
  * `tail` is a hash of the end of the file, where it has its own checksum, and so tells it from others of the same name.
  */
 export const PARITY_SUFFIX = '.parity';
 export const BLOCK_BYTES = 4096;
 export const ROW_BYTES: number = 1 << 20;
 const ROWS = 16;
-const STRIPE_BYTES = ROWS * ROW_BYTES;
+const MAX_COPIED_BYTES = 64 << 20;
+/** The log's next sync would wait for more that has piled up. */
+const SYNC_BYTES = 4 << 20;
 /** Parity is written only if the disk has this many times its size free: the log needs the last space more. */
 const SPARE_FACTOR = 4;
 const HEADER_BYTES = 24;
 const TAIL_BYTES = 256;
 const MAGIC = 0x41505743; // "CWPA"
-const VERSION = 1;
+const Version = { sixteenRows: 1, copy: 2 } as const;
+
+/** What the header of a parity file says. */
+export interface Layout {
+  readonly fileBytes: number;
+  readonly isCopy: boolean;
+}
 
 /** A part of a file, and where its record is in the parity file. */
 export interface Stripe {
@@ -37,9 +46,10 @@ export interface Stripe {
   readonly parityAt: number;
 }
 
-export function* stripesOf(fileBytes: number): Generator<Stripe> {
-  for (let start = 0, recordAt = HEADER_BYTES; start < fileBytes; start += STRIPE_BYTES) {
-    const bytes = Math.min(STRIPE_BYTES, fileBytes - start);
+export function* stripesOf({ fileBytes, isCopy }: Layout): Generator<Stripe> {
+  const stripeBytes = isCopy ? ROW_BYTES : ROWS * ROW_BYTES;
+  for (let start = 0, recordAt = HEADER_BYTES; start < fileBytes; start += stripeBytes) {
+    const bytes = Math.min(stripeBytes, fileBytes - start);
     const parityAt = 4 + 4 * Math.ceil(bytes / BLOCK_BYTES);
     const recordBytes = parityAt + Math.min(bytes, ROW_BYTES);
     yield { start, bytes, recordAt, recordBytes, parityAt };
@@ -68,13 +78,15 @@ export function writeParity(disk: Disk, path: string): void {
   try {
     discard();
     const fileBytes = sizeOfFile(disk, path);
-    if (
-      disk.space(dirname(path)).freeBytes <
-      SPARE_FACTOR * (Math.min(fileBytes, ROW_BYTES) + fileBytes / ROWS)
-    )
-      return;
+    const { freeBytes } = disk.space(dirname(path));
+    const layouts = [
+      { fileBytes, isCopy: fileBytes <= MAX_COPIED_BYTES },
+      { fileBytes, isCopy: false },
+    ];
+    const layout = layouts.find((one) => SPARE_FACTOR * parityBytesOf(one) <= freeBytes);
+    if (layout === undefined) return;
     withFile(disk, disk.openDirect(path, 'read'), (source) =>
-      withFile(disk, disk.open(temporary, 'create'), (target) => encode(disk, source, target)),
+      withFile(disk, disk.openDirect(temporary, 'create'), (target) => encode(disk, source, target, layout)),
     );
     disk.rename(temporary, path + PARITY_SUFFIX);
     disk.syncDirectory(dirname(path));
@@ -91,10 +103,10 @@ export function removeParity(disk: Disk, path: string): void {
 /** Gives a file that is whole a new parity file, unless it has one that verifies. Never throws. */
 export function renewParity(disk: Disk, path: string): void {
   const isCurrent = attempt(() => {
-    const header = withFile(disk, disk.open(path, 'read'), (fd) => encodeHeader(disk, fd));
-    return (
-      Buffer.compare(header, readParity(disk, path, 0, HEADER_BYTES)) === 0 && !hasDamagedParity(disk, path)
-    );
+    const stored = readParity(disk, path, 0, HEADER_BYTES);
+    const isCopy = layoutIn(stored)?.isCopy === true;
+    const header = withFile(disk, disk.open(path, 'read'), (fd) => encodeHeader(disk, fd, isCopy));
+    return Buffer.compare(header, stored) === 0 && !hasDamagedParity(disk, path);
   });
   if (isCurrent !== true) writeParity(disk, path);
 }
@@ -109,9 +121,9 @@ export function hasDamagedParity(disk: Disk, path: string): boolean {
 /** Yields whether the header of the parity of `path` verifies, and then each stripe. No file stays open in between. */
 export function* checkParity(disk: Disk, path: string): Generator<boolean, void> {
   const header = readParity(disk, path, 0, HEADER_BYTES);
-  const fileBytes = fileBytesIn(header);
-  yield fileBytes !== null;
-  for (const { recordAt, recordBytes } of stripesOf(fileBytes ?? 0)) {
+  const layout = layoutIn(header);
+  yield layout !== null;
+  for (const { recordAt, recordBytes } of layout === null ? [] : stripesOf(layout)) {
     const record = readParity(disk, path, recordAt, recordBytes);
     const isWhole = record.length === recordBytes && readU32(record, 0) === crc32(record.subarray(4));
     // The file has been replaced meanwhile.
@@ -120,20 +132,32 @@ export function* checkParity(disk: Disk, path: string): Generator<boolean, void>
   }
 }
 
-/** The size that `path` had when its parity was written; null if the header of that does not verify. */
-export function protectedBytesOf(disk: Disk, path: string): number | null {
-  return attempt(() => fileBytesIn(readParity(disk, path, 0, HEADER_BYTES)));
+/** Returns the layout of the parity of `path`, which is open as `fd`. Without a header that verifies, their sizes tell. */
+export function layoutOf(disk: Disk, path: string, fd: number): Layout {
+  const stored = attempt(() => layoutIn(readParity(disk, path, 0, HEADER_BYTES)));
+  const fileBytes = disk.size(fd);
+  return stored ?? { fileBytes, isCopy: sizeOfFile(disk, path + PARITY_SUFFIX) > fileBytes };
+}
+
+/** Creates a file that is missing although its parity is there, so that it counts as damaged and not as never written. */
+export function reinstate(disk: Disk, path: string): void {
+  if (!disk.exists(path) && disk.exists(path + PARITY_SUFFIX)) disk.close(disk.open(path, 'create'));
+}
+
+function parityBytesOf(layout: Layout): number {
+  return [...stripesOf(layout)].reduce((sum, { recordBytes }) => sum + recordBytes, HEADER_BYTES);
 }
 
 function readParity(disk: Disk, path: string, position: number, length: number): Uint8Array {
   return withFile(disk, disk.open(path + PARITY_SUFFIX, 'read'), (fd) => readAt(disk, fd, position, length));
 }
 
-function encode(disk: Disk, source: number, target: number): void {
-  const fileBytes = disk.size(source);
+function encode(disk: Disk, source: number, target: number, layout: Layout): void {
+  const { fileBytes, isCopy } = layout;
+  let syncedTo = 0;
   const row = new Uint8Array(Math.min(fileBytes, ROW_BYTES));
-  writeFully(disk, target, [encodeHeader(disk, source)], 0);
-  for (const { start, bytes, recordAt, recordBytes, parityAt } of stripesOf(fileBytes)) {
+  writeFully(disk, target, [encodeHeader(disk, source, isCopy)], 0);
+  for (const { start, bytes, recordAt, recordBytes, parityAt } of stripesOf(layout)) {
     const record = new Uint8Array(recordBytes);
     for (let rowAt = 0; rowAt < bytes; rowAt += ROW_BYTES) {
       const length = readFully(disk, source, row, 0, Math.min(ROW_BYTES, bytes - rowAt), start + rowAt);
@@ -144,16 +168,19 @@ function encode(disk: Disk, source: number, target: number): void {
     }
     writeU32(record, 0, crc32(record.subarray(4)));
     writeFully(disk, target, [record], recordAt);
-    // After each stripe, because the log's next sync would wait for all that has piled up.
+    if (recordAt - syncedTo < SYNC_BYTES) continue;
     disk.datasync(target);
+    syncedTo = recordAt;
   }
+  disk.truncate(target, parityBytesOf(layout));
+  disk.datasync(target);
 }
 
-function encodeHeader(disk: Disk, source: number): Uint8Array {
+function encodeHeader(disk: Disk, source: number, isCopy: boolean): Uint8Array {
   const fileBytes = disk.size(source);
   const header = new Uint8Array(HEADER_BYTES);
   writeU32(header, 0, MAGIC);
-  writeU32(header, 8, VERSION);
+  writeU32(header, 8, isCopy ? Version.copy : Version.sixteenRows);
   // Not a CRC: over bytes that include their own CRC, that may be the same for all files.
   const tail = readAt(disk, source, Math.max(0, fileBytes - TAIL_BYTES), TAIL_BYTES);
   header.set(createHash('sha256').update(tail).digest().subarray(0, 4), 12);
@@ -162,8 +189,10 @@ function encodeHeader(disk: Disk, source: number): Uint8Array {
   return header;
 }
 
-function fileBytesIn(header: Uint8Array): number | null {
+function layoutIn(header: Uint8Array): Layout | null {
   if (header.length < HEADER_BYTES || readU32(header, 0) !== MAGIC) return null;
-  const isKnown = readU32(header, 4) === crc32(header.subarray(8)) && readU32(header, 8) === VERSION;
-  return isKnown ? readU64(header, 16) : null;
+  const version = readU32(header, 8);
+  const isKnown = version === Version.sixteenRows || version === Version.copy;
+  if (!isKnown || readU32(header, 4) !== crc32(header.subarray(8))) return null;
+  return { fileBytes: readU64(header, 16), isCopy: version === Version.copy };
 }

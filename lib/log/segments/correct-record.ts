@@ -57,10 +57,13 @@ function hasBlankSector(body: Uint8Array): boolean {
  * Puts a record together from copies that have the same header and are damaged in different places. An entry may hold
  * thousands of values, so that can happen although each value has a good copy. Returns null if no combination verifies.
  */
-export function combineCopies(copies: readonly Uint8Array[]): Uint8Array | null {
+export function combineCopies(
+  copies: readonly Uint8Array[],
+  verifies = (record: Uint8Array): boolean => verifyBody(record, 0),
+): Uint8Array | null {
   if (copies.length < 2) return null;
   const voted = copies[0]!.map((_, at) => likeliestByte(copies, at));
-  if (verifyBody(voted, 0)) return voted;
+  if (verifies(voted)) return voted;
   for (const [i, one] of copies.entries()) {
     for (const other of copies.slice(i + 1)) {
       const pieces = differingPieces(one, other);
@@ -68,7 +71,7 @@ export function combineCopies(copies: readonly Uint8Array[]): Uint8Array | null 
       for (let choice = 1; choice < 2 ** pieces.length - 1; choice++) {
         for (const [n, [start, end]] of pieces.entries())
           record.set(((choice >> n) & 1 ? other : one).subarray(start, end), start);
-        if (verifyBody(record, 0)) return record;
+        if (verifies(record)) return record;
       }
     }
   }

@@ -8,7 +8,7 @@ import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import type { IncomingPages, StoredSnapshot } from '../log-store.ts';
 import { checkPageSizes, PageStreamWriter, syncPageFile, verifyPageFile } from '../pages/named-pages.ts';
 import { pageFilePath } from '../pages/page-directory.ts';
-import { PARITY_SUFFIX, removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
+import { PARITY_SUFFIX, reinstate, removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
 import { dataPathOf, SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.ts';
 import { parseSnapshotName, snapshotName } from './snapshot-format.ts';
 
@@ -42,6 +42,11 @@ export interface SnapshotReport {
  */
 export function recoverSnapshots(disk: Disk, directory: string, owner: number): RecoveredSnapshots {
   removeUnfinished(disk, directory);
+  const newest = disk
+    .readdir(directory)
+    .map((name) => basename(name, PARITY_SUFFIX))
+    .findLast(parseSnapshotName);
+  if (newest !== undefined) reinstate(disk, `${directory}/${newest}`);
   const reports: SnapshotReport[] = [];
   for (const path of snapshotsIn(disk, directory).reverse()) {
     reports.push(readSnapshot(disk, path, owner, false));

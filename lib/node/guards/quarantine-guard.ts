@@ -1,3 +1,5 @@
+import { basename } from 'node:path';
+import { parseSnapshotName } from '../../log/snapshots/snapshot-format.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Config, NodeId } from '../../core/types.ts';
@@ -11,7 +13,8 @@ const LONELY_TIMEOUTS = 10;
 
 /** Returns `<file> at offset <n>: <reason>`, the form of all reports of damage. */
 export function describeDamage(damage: LogDamage): string {
-  return `${damage.file} at offset ${damage.offset}: ${damage.reason}`;
+  const { file, offset, reason } = damage;
+  return reason.startsWith(file) ? reason : `${file} at offset ${offset}: ${reason}`;
 }
 
 /**
@@ -50,6 +53,11 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
   const where = describeDamage(damage);
   if (!recovery.hardStateKnown) {
     const text = `the log is damaged, and so is the second record of its votes; remove this node and add it again`;
+    throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
+  }
+  if (alone && parseSnapshotName(basename(damage.file)) !== undefined) {
+    const text =
+      'the snapshot is damaged beyond what its parity file can repair, and no other node has a copy: restore a backup';
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone) {

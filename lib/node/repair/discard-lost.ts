@@ -75,7 +75,7 @@ export async function discardLost(
   for (const { store, places } of byStore.values()) {
     // Afterwards, a job may have no name any more.
     const names = new Set(places.map((place) => describePlace(store, place) + effectOf(store, place)));
-    const ranges = places.map(rangeOf);
+    const ranges = places.map((place) => store.content.rangeOf?.(place) ?? rangeOf(place));
     const objection =
       objectionOf(store, ranges) ?? (dryRun ? null : await propose(deps, store, ranges, limits));
     for (const name of names)

@@ -1,9 +1,11 @@
+import { crc32 } from '../../../protocol/crc.ts';
 import type { RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageFilePath } from '../../log/pages/page-directory.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { combinePage } from './damaged-copies.ts';
 import { PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
 import { describePlace, type Store, storesOf } from './stores.ts';
@@ -17,7 +19,7 @@ const PASSING = 2;
 const PATIENCE = 10;
 /** The most pages that are read again in one turn. */
 const REREADS = 32;
-/** How much of what was fetched is kept until a snapshot has it. */
+/** How much of what was fetched is kept until a snapshot has it, and how much of the peers' damaged copies. */
 const MAX_REMEMBERED_BYTES = 32 << 20;
 
 export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'state'> {
@@ -30,6 +32,13 @@ export interface LostPage {
   readonly place: Place;
   /** Whether other members may be able to read much of what it holds. */
   readonly mayBePartial: boolean;
+}
+
+/** What takes the place of a bad page: its content as peers copy it, or with `isSlab` its own bytes. */
+interface Replacement {
+  readonly place: Place;
+  readonly content: Uint8Array;
+  readonly isSlab: boolean;
 }
 
 interface Search {
@@ -53,7 +62,7 @@ export class PageFetch {
   /** The stores in which a page has been replaced, so that nothing refers to the slabs that were below it. */
   readonly #unswept = new Map<Store['pool'], Store>();
   /** By record. A rewind brings the damaged records back, and two nodes would take turns in undoing each other's repair. */
-  readonly #remembered = new Map<string, { readonly place: Place; readonly content: Uint8Array }>();
+  readonly #remembered = new Map<string, Replacement>();
   #rememberedBytes = 0;
   #dueMs = Infinity;
   /** `BadPages.changes` at the last look. */
@@ -104,6 +113,11 @@ export class PageFetch {
 
   handle(peer: NodeId, answer: RepairAnswer): void {
     if (this.#questions.handle(peer, answer)) this.#dueMs = 0;
+    if (answer.pieces.every(({ damaged }) => damaged === undefined)) return;
+    let keptBytes = 0;
+    for (const { copies } of this.#jobs.values())
+      for (const [from, { bytes }] of copies)
+        if ((keptBytes += bytes.length) > MAX_REMEMBERED_BYTES) copies.delete(from);
   }
 
   /** Called when the state has been replaced. */
@@ -211,7 +225,7 @@ export class PageFetch {
     if (known === undefined || this.#deps.snapshots.counts.running) return false;
     // More of a stack's slab may have been in use at the time of the snapshot.
     if (known.place.span !== null && holds(store, page, known.place) !== true) return false;
-    return this.#replace(store, page, known.place, known.content);
+    return this.#replace(store, page, known);
   }
 
   #refill(job: PageJob): void {
@@ -222,13 +236,14 @@ export class PageFetch {
     const isThere = holds(store!, page, place!);
     if (isThere === false) job.locate(null, 0);
     if (isThere !== true) return;
-    const { content } = job;
-    if (!this.#replace(store!, page, place!, content)) {
+    const content = job.slab ?? job.content;
+    const replacement = { place: place!, content, isSlab: job.slab !== null };
+    if (!this.#replace(store!, page, replacement)) {
       job.abandon(this.#questions.peers);
       return;
     }
     if (this.#rememberedBytes + content.length <= MAX_REMEMBERED_BYTES) {
-      this.#remembered.set(recordOf(page), { place: place!, content });
+      this.#remembered.set(recordOf(page), replacement);
       this.#rememberedBytes += content.length;
     }
     this.counts.pages++;
@@ -237,8 +252,9 @@ export class PageFetch {
       options.logger.info({ ...this.counts }, 'the damaged pages have been repaired from other nodes');
   }
 
-  #replace(store: Store, page: BadPage, place: Place, content: Uint8Array): boolean {
-    if (!store.content.refill(page.slab, place, content)) return false;
+  #replace(store: Store, page: BadPage, { place, content, isSlab }: Replacement): boolean {
+    if (isSlab) store.pool.refill(page.slab, content);
+    else if (!store.content.refill(page.slab, place, content)) return false;
     if (place.span === null) {
       this.#unswept.set(store.pool, store);
       // The search would take the new slabs for unknown ones, and has missed the old ones.
@@ -308,12 +324,28 @@ export class PageFetch {
         job.locate(null, 0);
         return;
       }
+      if (this.#combine(job, now)) return;
     }
     const silent = peers.filter((peer) => denials.get(peer) === 'silent');
     const mayWait = silent.length > 0 && this.#ageOf(page) < PATIENCE;
     job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
     if (!page.file.isRestored) this.needsRewind = true;
     else if (!mayWait) this.#giveUp(job, silent);
+  }
+
+  /** Tries the peers' damaged copies. Returns whether that has worked, so that the next turn refills the page, or may yet. */
+  #combine(job: PageJob, now: number): boolean {
+    const { options, state } = this.#deps;
+    const copies = [...job.copies].sort(([a], [b]) => a - b).map(([, copy]) => copy);
+    const crc = copies.reduce((sum, { bytes }) => crc32(bytes, sum), 0);
+    job.copies.clear();
+    if (job.slab !== null) return true;
+    if (copies.length === 0 || crc === job.copiesCrc) return false;
+    job.slab = combinePage(state.pager, job.page, job.place!, job.content, copies);
+    if (job.slab === null) job.copiesCrc = crc;
+    // The peers do the same, and may have sent a page above this one that they are about to repair.
+    if (job.slab === null) job.roundMs = now + 2 * options.heartbeatMs;
+    return true;
   }
 
   #giveUp({ page, place, store, denials, isHidden }: PageJob, silent: readonly NodeId[]): void {

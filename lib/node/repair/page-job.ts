@@ -1,4 +1,4 @@
-import type { ContentRange, RepairPiece } from '../../../protocol/peer/peer-repair.ts';
+import type { ContentRange, DamagedCopy, RepairPiece } from '../../../protocol/peer/peer-repair.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
@@ -35,6 +35,12 @@ export class PageJob {
   /** When the next round begins; `Infinity` during one. */
   roundMs: number = Infinity;
   rereadMs = 0;
+  /** What the peers that lack `rest` have there. */
+  readonly copies: Map<NodeId, DamagedCopy> = new Map();
+  /** The checksum of the copies that were last combined in vain. */
+  copiesCrc = 0;
+  /** The whole slab, once it has been put together from those. */
+  slab: Uint8Array | null = null;
   #pieces: Uint8Array[] = [];
   #bytes = 0;
 
@@ -45,7 +51,7 @@ export class PageJob {
   }
 
   get isComplete(): boolean {
-    return this.place !== null && this.rest === null;
+    return this.place !== null && (this.rest === null || this.slab !== null);
   }
 
   /** Whether what peers have answered is as of an entry up to which this node knows the page. */
@@ -64,6 +70,8 @@ export class PageJob {
     this.isHidden = false;
     this.#pieces = [];
     this.#bytes = 0;
+    this.copies.clear();
+    this.slab = null;
     this.denials.clear();
     this.asked.clear();
   }
@@ -81,7 +89,7 @@ export class PageJob {
   }
 
   /** Takes what `peer` has copied after the entry `index`. Returns false if it is too much. */
-  take(peer: NodeId, index: Index, { content, end, rest }: RepairPiece): boolean {
+  take(peer: NodeId, index: Index, { content, end, rest, damaged }: RepairPiece): boolean {
     this.readAt = Math.max(this.readAt, index);
     if (end === 'absent') {
       this.deny(peer, 'unable');
@@ -94,6 +102,7 @@ export class PageJob {
     }
     this.#pieces.push(content);
     this.rest = rest;
+    if (damaged !== undefined) this.copies.set(peer, damaged);
     if (end === 'unreadable') this.deny(peer, 'lacks');
     return (this.#bytes += content.length) <= MAX_CONTENT_BYTES;
   }

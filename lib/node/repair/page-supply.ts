@@ -1,14 +1,19 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane, MAX_PEER_BODY_BYTES } from '../../../protocol/constants.ts';
 import {
+  type ContentRange,
+  type DamagedCopy,
   encodeRepairAnswer,
   type RepairAnswer,
   type RepairPiece,
   type RepairQuestion,
 } from '../../../protocol/peer/peer-repair.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
+import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
+import type { PoolContent } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { damagedRecordOf } from './damaged-copies.ts';
 import type { Rewind } from './rewind.ts';
 import { storesOf } from './stores.ts';
 
@@ -101,7 +106,8 @@ export class PageSupply {
     const pieces: RepairPiece[] = [];
     const out = new ByteWriter(4096);
     const lastRead = pager.reads + ANSWER_READS;
-    const isEnough = (): boolean => out.position >= ANSWER_BYTES || pager.reads >= lastRead;
+    let damagedBytes = 0;
+    const isEnough = (): boolean => out.position + damagedBytes >= ANSWER_BYTES || pager.reads >= lastRead;
     for (const { store, ...range } of ranges) {
       const start = out.position;
       const copied = stores.get(store)?.copy(range, out, isEnough) ?? { end: 'absent' };
@@ -109,9 +115,27 @@ export class PageSupply {
       if (copied.end === 'absent' || content.length > MAX_PIECE_BYTES) pieces.push(ABSENT);
       // The peer would take a passing fault for a loss.
       else if (copied.end === 'unreadable' && !this.#own.isSettled(copied.page)) break;
-      else pieces.push({ content, end: copied.end, rest: copied.end === 'all' ? null : copied.rest });
+      else {
+        const damaged = copied.end === 'unreadable' ? this.#damagedCopy(stores.get(store)!, copied) : null;
+        damagedBytes += damaged?.bytes.length ?? 0;
+        const rest = copied.end === 'all' ? null : copied.rest;
+        pieces.push({ content, end: copied.end, rest, ...(damaged && { damaged }) });
+      }
       if (isEnough()) break;
     }
     return pieces;
+  }
+
+  #damagedCopy(
+    content: PoolContent,
+    { page, rest }: { page: BadPage; rest: ContentRange },
+  ): DamagedCopy | null {
+    const record = damagedRecordOf(this.#deps.state.pager, page);
+    if (record === null) return null;
+    // A value has the same slabs on all nodes. A stack has not, but its search reads nothing.
+    let offset = rest.span?.offset ?? 0;
+    if (content.layout === 'stacks')
+      Array.from(content.search(new Set([page.slab]), (_, { span }) => (offset = span!.offset), false));
+    return { offset, bytes: record.subarray(RECORD_HEADER_BYTES) };
   }
 }

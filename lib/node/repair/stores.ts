@@ -34,8 +34,9 @@ export function storesOf(machine: Askable): Store[] {
 export function describePlace({ part, content, owner }: Store, place: Place | null): string {
   if (place === null) return `a value below another damaged page of ${owner}`;
   const name = place.span === null ? null : nameOfValue(part, place);
-  if (name === null) return `${content.describe(place)} of ${owner}`;
-  return part.namespace === undefined ? name : `${name} in the namespace "${part.namespace}"`;
+  if (name === null && content.layout !== 'stacks') return `${content.describe(place)} of ${owner}`;
+  const own = name ?? content.describe(place);
+  return part.namespace === undefined ? own : `${own} in the namespace "${part.namespace}"`;
 }
 
 function nameOfValue({ machine }: PagedPart, { owner, key }: Place): string | null {

@@ -23,8 +23,10 @@ class Stored {
   readonly parity: string;
   readonly whole: Buffer;
 
-  constructor(bytes: number) {
+  /** Unless `isCopied`, the disk has space only for parity of sixteen rows. */
+  constructor(bytes: number, isCopied = bytes < MIB) {
     this.disk.mkdir(DIR);
+    if (!isCopied) this.disk.capacityBytes = 4.5 * bytes;
     this.content = this.commit(randomBytes(bytes));
     [this.path, this.parity] = this.disk.files().sort() as [string, string];
     this.whole = Buffer.from(this.disk.content(this.path));
@@ -91,6 +93,15 @@ for (const [name, bytes, harm] of HARMS)
     t.equal(recoverSnapshots(disk, DIR, 0).repaired, path);
     t.ok(stored.isWhole);
   });
+
+t.test('a snapshot that has a copy is repaired whatever is left of it', async (t) => {
+  const stored = new Stored(2.5 * MIB, true);
+  for (const harm of [() => stored.cut(100_000), () => stored.disk.unlink(stored.path)]) {
+    harm();
+    t.equal(recoverSnapshots(stored.disk, DIR, 0).repaired, stored.path);
+    t.ok(stored.isWhole);
+  }
+});
 
 t.test('a sector that the disk cannot read is rebuilt', async (t) => {
   const { disk, path, content } = new Stored(2.5 * MIB);

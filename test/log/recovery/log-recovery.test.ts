@@ -210,7 +210,7 @@ t.test('missing entries between snapshot and log count as damage', async (t) => 
   t.equal(open(disk.clone()).recovery.damage, null);
   const snapshot = disk.files().find((path) => path.endsWith('.snap'))!;
   const without = disk.clone();
-  without.unlink(snapshot);
+  for (const file of [snapshot, `${snapshot}.parity`]) without.unlink(file);
   t.match(open(without).recovery.damage?.reason, /neither in a snapshot nor in the log/);
   const rotten = disk.clone();
   rotten.unlink(`${snapshot}.parity`);

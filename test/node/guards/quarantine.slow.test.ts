@@ -55,7 +55,7 @@ t.test('a node is repaired through a snapshot, and again from the start after a 
   await cluster.stop(victim);
   const disk = cluster.disks[victim - 1]!;
   for (const path of disk.files()) if (path.endsWith('.log')) disk.unlink(path);
-  for (const path of disk.files()) if (path.endsWith('.snap')) disk.unlink(path);
+  for (const path of disk.files()) if (path.includes('.snap')) disk.unlink(path);
   disk.syncDirectory('node/log');
   disk.syncDirectory('node/snapshots');
   const half = await cluster.boot(victim);

@@ -8,8 +8,13 @@ import { type Store, storesOf } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
 
-/** Flips a bit in each slab on a node's disk whose place `isHit`. Returns how many there were. */
-export function rot({ raft, storage }: SimNode, isHit: (place: Place, store: Store) => boolean): number {
+/** Flips bits of this `byte` in each slab on a node's disk whose place `isHit`. Returns how many there were. */
+export function rot(
+  { raft, storage }: SimNode,
+  isHit: (place: Place, store: Store) => boolean,
+  byte = 20,
+  mask = 3,
+): number {
   const { machine, pager } = raft!.state;
   const hits: [path: string, offset: number][] = [];
   for (const store of storesOf(machine)) {
@@ -19,11 +24,11 @@ export function rot({ raft, storage }: SimNode, isHit: (place: Place, store: Sto
       if (address === 0 || !isHit(place, store)) return;
       const file = pager.files!.fileOf(address);
       if (positionOf(address) < file.writtenBytes)
-        hits.push([pageFilePath(DATA_PATH, file.number), positionOf(address) + RECORD_HEADER_BYTES + 20]);
+        hits.push([pageFilePath(DATA_PATH, file.number), positionOf(address) + RECORD_HEADER_BYTES + byte]);
     };
     Array.from(content.search(new Set(Array(pool.numbers).keys()), found, false));
   }
-  for (const [path, offset] of hits) storage.disk.corrupt(path, offset, 1);
+  for (const [path, offset] of hits) storage.disk.corrupt(path, offset, mask);
   storage.tainted = true;
   storage.damages++;
   return hits.length;

@@ -1,5 +1,6 @@
-import { type ByteWriter, copyOf } from '../../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf, readU64 } from '../../../../protocol/byte-writer.ts';
 import type { ContentRange } from '../../../../protocol/peer/peer-repair.ts';
+import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
 import { type Copied, type Place, type PoolContent, quoted } from '../../../bytes/paging/pool-content.ts';
 import type { Slab, SlabPool } from '../../../bytes/slab-pool.ts';
@@ -24,6 +25,11 @@ export class StackContent implements PoolContent {
 
   find(): null {
     return null;
+  }
+
+  rangeOf({ owner, span }: Place): LostRange {
+    const position = (at: number): Uint8Array => new ByteWriter(8).u64(at).take();
+    return { owner, key: position(span!.offset), before: position(span!.offset + span!.bytes) };
   }
 
   /** It reads nothing, and takes one step, so that no stack changes meanwhile. */
@@ -77,7 +83,7 @@ export class StackContent implements PoolContent {
   }
 
   describe({ key, span }: Place): string {
-    return `${span!.bytes} bytes of the stack ${quoted(key)}, ${span!.offset} bytes above its bottom`;
+    return `the bytes ${span!.offset} to ${span!.offset + span!.bytes} of the stack ${quoted(key)}, counted from its bottom`;
   }
 
   #spansOf(stack: SlabStack | undefined): { slab: Slab; offset: number; bytes: number }[] {
@@ -88,4 +94,9 @@ export class StackContent implements PoolContent {
       return { slab, offset, bytes: end - offset };
     });
   }
+}
+
+/** Undoes `StackContent.rangeOf`. */
+export function bytesOfRange({ key, before }: LostRange): [start: number, end: number] {
+  return [readU64(key, 0), readU64(before!, 0)];
 }

@@ -26,6 +26,9 @@ import {
   READS,
   ATTACH,
   CLASSIFY,
+  DISCARD,
+  DISCARDS_VALUES,
+  EFFECT_OF_LOSS,
   FOOTPRINT,
   GROWTH,
   OPEN_VIEW,
@@ -46,6 +49,8 @@ import type {
 } from '../../../machine/state-machine.ts';
 import { topicOfName, type Topics } from '../../../machine/topics.ts';
 import { setNewest } from '../../../util/recently-used.ts';
+import type { LostRange } from '../../../bytes/keyed/discard.ts';
+import { cutStacks } from './cut-stack.ts';
 import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
@@ -259,6 +264,20 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     if (stack === undefined || stack.size === 0) return;
     if (isPop) stack.fromTop().next();
     else stack.topLength();
+  }
+
+  /** @internal */
+  readonly [DISCARDS_VALUES] = true;
+
+  /** @internal */
+  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
+    if (revision !== null) cutStacks(this.#table, ranges);
+    return null;
+  }
+
+  /** @internal */
+  [EFFECT_OF_LOSS](): string {
+    return 'the values there go, and those between two lost parts of one stack; all others stay';
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {

@@ -221,7 +221,8 @@ async function readItems(reader: ChunkReader, stack: SlabStack, bytes: number): 
 
 const expected = Buffer.alloc(8);
 
-function itemEnd(buffer: Uint8Array, at: number, end: number): number {
+/** Returns where the item at `at` ends, or `TRUNCATED`. */
+export function itemEnd(buffer: Uint8Array, at: number, end: number): number {
   const after = msgpackEnd(buffer, at, end, Limits.maxValueDepth);
   if (after === TRUNCATED) return TRUNCATED;
   if (after < 0) throw damaged('an item is not a msgpack value');
