@@ -427,7 +427,7 @@ export class AnswerCheck {
   }
 
   #judge(peer: NodeId, dispute: Dispute): void {
-    const { connected, core, id: own, options } = this.#deps;
+    const { connected, core, id: own } = this.#deps;
     const { difference } = dispute;
     if (difference === undefined || this.isWrong || this.#differing.get(peer) !== dispute) return;
     if (difference === null && this.#mayHaveAnswered(peer, dispute)) return;
@@ -455,7 +455,7 @@ export class AnswerCheck {
       ? hasMajority(against)
       : hasMajority(this.#votesAgainst(dispute)) && !(isBacked && this.isOfUser);
     const isFound = difference !== null && difference.index > 0;
-    const allDiffer = !isOutvoted && others.length > alike.length && !options.strictAnswers;
+    const allDiffer = !isOutvoted && others.length > alike.length;
     if (allDiffer && runsSameVersion && dispute.isOfMachine !== true) {
       dispute.isOfMachine = true;
       this.#deps.logger.error({ peer }, advice.allDiffer() + detailOf(difference));
@@ -542,7 +542,10 @@ export class AnswerCheck {
     const { effectsExchange, logger, repair } = this.#deps;
     this.#isCatchingUp = false;
     logger.warn({ peer }, FETCHING + detail);
-    const failure = new CordwoodError('STATE_DIVERGED', advice.noSource(peer, this.#paths[0]) + detail);
+    const failure = new CordwoodError(
+      'STATE_DIVERGED',
+      advice.noSource(peer, this.#deps.id, this.#paths[1]) + detail,
+    );
     // The leader may have done the same as this node, and not know that it is wrong.
     repair.begin(failure, index, (leader) => effectsExchange.testify(leader, divergence));
   }

@@ -93,10 +93,14 @@ export const advice = {
     `or the machine does not do the same on every node. Start this node again with the code of node ${peer}. Then raise ` +
     'version, and let the new code do as the old one did while meta.version is the old one',
 
-  noSource: (peer: NodeId, file: string): string =>
-    `the state of this node differs from what clients were told, and no node with the right one leads. Start node ${peer}, ` +
-    `and then this node again. If node ${peer} is lost for good, start this node with its code. If that ends here too, ` +
-    `remove ${file} and start it with the code that it ran, which gives up the answers that differ`,
+  /** The `peer` is this node itself if it has lost its records, and others remember what it has answered. */
+  noSource: (peer: NodeId, own: NodeId, directory: string): string =>
+    'the state of this node differs from what clients were told, and no node with the right one leads. ' +
+    (peer === own
+      ? 'Start this node with the code that it ran when it led. '
+      : `Start node ${peer}, and then this node again. If node ${peer} is lost or cannot start, start this node with its code. `) +
+    'If that ends here too, as it does if a command uses a clock or random numbers, the answers that differ are lost. To go ' +
+    `on without them, stop all nodes, remove ${directory} and the same directory of each other node, and start all with one code`,
 
   undecidable: (peer: NodeId, file: string, directory: string): string =>
     `this node and node ${peer} have both answered clients, and contradict each other. Nothing was deleted. Choose the ` +

@@ -149,12 +149,6 @@ export interface NodeOptions {
    */
   readonly holdVersion?: boolean | undefined;
   /**
-   * What the node does if no two replicas agree, as when a command stores a clock. With `true`, it serves nothing until it has
-   * the state of the leader that answered, even if that leaves the cluster without a leader. Default false: it goes on with
-   * data of its own. Give all nodes the same.
-   */
-  readonly strictAnswers?: boolean | undefined;
-  /**
    * Time between heartbeats. Default 100. An idle leader sends one every seven tenths of `electionTimeoutMs`, if that
    * is longer.
    */

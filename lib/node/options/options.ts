@@ -59,7 +59,6 @@ export interface ResolvedOptions {
   readonly priority: number;
   readonly leaseReads: boolean;
   readonly holdVersion: boolean;
-  readonly strictAnswers: boolean;
   readonly bootstrap: Config;
   readonly clusterName: string;
   readonly clientAddress: string;
@@ -112,7 +111,6 @@ const RULES: Rules<NodeOptions> = {
   priority: wholeNumber(0, MAX_PRIORITY),
   leaseReads: flag,
   holdVersion: flag,
-  strictAnswers: flag,
   heartbeatMs: timeMs,
   electionTimeoutMs: timeMs,
   restMs: wholeNumber(0, MAX_REST_MS),
@@ -219,7 +217,6 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     priority: options.priority ?? 0,
     leaseReads: options.leaseReads ?? false,
     holdVersion: options.holdVersion ?? false,
-    strictAnswers: options.strictAnswers ?? false,
     bootstrap: joins ? nobody : bootstrapOf(members),
     clusterName: options.clusterName ?? '',
     clientAddress: options.clientAddress === undefined ? '' : address('clientAddress', options.clientAddress),

@@ -191,6 +191,7 @@ function adviceOf(path: string, restoresItself: boolean): string {
     );
   return (
     'Start the node once with the code that it ran before, and stop it with node.close(): then nothing is left to replay. ' +
-    `After a restore, that is the code of the restored time. ${accept} remove ${path}.`
+    `After a restore, that is the code of the restored time. ${accept} remove ${path}. What it answered then is lost. ` +
+    'If other nodes stop with STATE_DIVERGED, stop all nodes first, and remove that directory of each.'
   );
 }

@@ -133,7 +133,7 @@ t.test(
     const ways = {
       'it returns': [-50, -50, -50],
       'its code': [-50, -50],
-      'the note is removed': [100, 100],
+      'the answers are given up': [100, 100],
     };
     for (const [way, balances] of Object.entries(ways)) {
       const [cluster, leader, ...others] = await overdrawn(TOO_EARLY);
@@ -143,12 +143,11 @@ t.test(
       t.strictSame(await cluster.balances(), ['none', 'none']);
       await cluster.simulation.until('a node gives up', () => cluster.errors.size > 0, 20_000);
       t.match([...cluster.errors.values()][0], {
-        message: /no node with the right one leads.*remove \/answers\/diverged/,
+        message: /no node with the right one leads.*remove \/answers and/,
       });
       for (const node of others) if (node.up) await cluster.stop(node);
       if (way === 'it returns') await cluster.start(OLD, leader);
-      if (way === 'the note is removed')
-        for (const { storage } of others) storage.answers.unlink('/answers/diverged');
+      if (way === 'the answers are given up') for (const node of others) cluster.removeAnswers(node);
       await cluster.start(way === 'its code' ? OLD : TOO_EARLY, ...others);
       await cluster.simulation.run(2000);
       t.strictSame(await cluster.balances(), balances, way);
@@ -359,7 +358,6 @@ function withClock(): Code {
       name: 'stamps',
       collections: { all: collection<number>() },
       commands: { stamp: ({ all }) => (all.set('at', ++now), 'done') },
-      queries: { balance: ({ all }) => all.get('at') },
     });
 }
 
@@ -373,20 +371,42 @@ t.test('a machine with a clock keeps serving when its leader dies', async (t) =>
   t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
 });
 
-t.test('with strictAnswers, no node serves another time than the leader has stored', async (t) => {
-  const code = withClock();
-  const cluster = new Cluster(code, 1, { strictAnswers: true });
-  const [leader] = await cluster.roles();
-  for (let i = 0; i < 3; i++) {
+t.test('if a value that only a dead leader had is lost, the advice leads out in one pass', async (t) => {
+  for (const [seed, isTriedAlone] of [
+    [1, false],
+    [2, true],
+    [3, true],
+  ] as const) {
+    const code = withClock();
+    const cluster = new Cluster(code, seed);
+    const [leader] = await cluster.roles();
+    const { nodes } = cluster.simulation;
+    const speakAgain = silence(leader, false);
     await cluster.send(['stamp']);
-    const told = (await cluster.balances())[leader.id - 1];
-    await cluster.simulation.run(1500);
-    t.strictSame([await cluster.balances(), cluster.errors.size], [[told, told, told], 0]);
+    await cluster.simulation.run(250);
+    leader.crash(false);
+    await cluster.simulation.until('a node gives up', () => cluster.errors.size > 0, 20_000);
+    speakAgain();
+    t.match([...cluster.errors.values()][0], { message: /are lost. .* stop all nodes, remove \/answers / });
+    await cluster.start(code, leader);
+    t.match(cluster.errors.get(leader), {
+      code: 'INCOMPATIBLE_VERSION',
+      message: /is lost.* stop all nodes/,
+    });
+    if (isTriedAlone) {
+      cluster.removeAnswers(leader);
+      await cluster.start(code, ...nodes.filter(({ up }) => !up));
+      await cluster.simulation.run(10_000);
+      for (const [{ id }, { message }] of cluster.errors) t.notMatch(message, `Start node ${id}`);
+    }
+    for (const node of nodes) if (node.up) await cluster.stop(node);
+    for (const node of nodes) cluster.removeAnswers(node);
+    await cluster.start(code, ...nodes);
+    for (let i = 0; i < 2; i++) {
+      t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
+      await cluster.simulation.run(1000);
+    }
   }
-  const [told] = await cluster.balances();
-  leader.crash(false);
-  await cluster.simulation.run(1500);
-  t.strictSame(await cluster.balances(), [told, told]);
 });
 
 t.test('if it dies right after the first such command, the same advice ends the pause', async (t) => {

@@ -77,9 +77,12 @@ export class Cluster {
 
   async startWithoutAnswers(code: Code, node: SimNode): Promise<void> {
     await this.stop(node);
-    const { answers } = node.storage;
-    for (const name of answers.readdir('/answers')) answers.unlink(`/answers/${name}`);
+    this.removeAnswers(node);
     await this.start(code, node);
+  }
+
+  removeAnswers({ storage: { answers } }: SimNode): void {
+    for (const name of answers.readdir('/answers')) answers.unlink(`/answers/${name}`);
   }
 
   /** Starts the nodes that stop, as a supervisor does, until all run. */
