@@ -197,7 +197,7 @@ function print(report: HistoryReport, isOneOfSeveral: boolean): void {
     printLine(
       `            deletions before ${isoTime(searchedSinceMs)} are not listed: --since goes further back`,
     );
-  if (report.encrypted && clusterId === undefined)
+  if (report.encrypted && clusterId === undefined && destructive === undefined)
     printLine('            deletions are listed with --backup-key-file');
   for (const problem of report.problems) printLine(`DAMAGED     ${oneLine(problem)}`);
 }

@@ -178,6 +178,9 @@ export async function writeCluster(
   }
   if (written.length < members.length)
     printLine('The other nodes: the same command there, each with its own --id.');
-  if (options.paused === true) printLine('Its queues start paused: cordwood queue resume NAME lets one run.');
+  if (options.paused === true)
+    printLine(
+      'Its queues start paused, in every namespace, also the two of each workflow: cordwood queue list --details shows them, and cordwood queue resume NAME lets one run.',
+    );
   printLine('Clients of the old cluster must be restarted: their sessions mean nothing to this one.');
 }

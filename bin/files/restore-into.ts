@@ -67,7 +67,10 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
       /refuses the login: .* is confined to the namespace ([\w.-]*\w)/.exec(messageOf(error)) ?? [];
     if (own === undefined || !CordwoodError.is(error) || error.outcome === 'unknown') throw error;
     if (named !== undefined) {
-      const advice = kind === undefined ? `--as ${own} restores into that one` : `give --namespace ${own}`;
+      // With `--replace`, another namespace would overwrite the data of whoever the token belongs to.
+      const other =
+        kind === undefined ? `restore into ${own} with --as, if that is meant` : `give --namespace ${own}`;
+      const advice = `use a token that may write to ${kind === undefined ? (options.as ?? named) : named}${options.replace === true ? '' : `, or ${other}`}`;
       throw new CordwoodError(error.code, `${error.message}: ${advice}`, { cause: error });
     }
     await restorePart(given, kind, own, options);
@@ -116,6 +119,8 @@ async function restorePart(
         );
       });
       report(origin.text, to, items, lost, options.json === true);
+      if (kind === undefined && options.replace === true && options.json !== true)
+        printLine('All other data in the namespace is as it was, also maps that were empty at that time.');
       if (isContinuous(given) && options.to === undefined && items.every(({ written }) => written === 0))
         toStderr(
           'nothing was added from the latest state. For the state before a mistake, give --to: inspect shows it',
@@ -324,9 +329,11 @@ function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreI
   const effect = replace === true ? 'begins anew' : 'continues, and adds nothing twice';
   // The running cluster has lost data under that name, so a repeat would stop at the same place.
   const isLost = CordwoodError.is(error) && error.code === 'DATA_LOST';
+  const isRefused =
+    CordwoodError.is(error) && ['DISK_FULL', 'MEMORY_FULL', 'UNAUTHORIZED'].includes(error.code);
   const advice = isLost
     ? 'remove the lost data and repeat the command, or restore under another name (--as)'
-    : `repeat the command${pinned}, which ${effect}`;
+    : `${isRefused ? 'remove that obstacle, and ' : ''}repeat the command${pinned}, which ${effect}`;
   const message = `${messageOf(error)}. A part may have been restored: ${advice}`;
   throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
     outcome: 'unknown',

@@ -40,6 +40,8 @@ export interface AboutBase {
   readonly hasJournal: boolean;
   /** Whether its machine is a user's, so that the entries after it should have their answers. */
   readonly hasAnswers?: boolean;
+  /** For how long its writer keeps backups. */
+  readonly keepMs?: number;
   /** How much of the state had to stay in memory. Absent if its machine does not say. */
   readonly memoryBytes?: number | undefined;
 }

@@ -1,5 +1,6 @@
+import { CordwoodError } from '../../protocol/errors.ts';
 import { ENDED_AFTER_MS, extentOf } from './choose-history.ts';
-import { partsOfBase, partsOfJournal, type PartsId } from './images.ts';
+import { partsOfBase, partsOfJournal, type PartsId, readBase } from './images.ts';
 import {
   type Base,
   Bases,
@@ -25,6 +26,7 @@ const DELETIONS = 8;
  * Deletes what no restore to a time in the last `keepMs` needs, in `history` and in the earlier ones of its line. However
  * wrong the clock is, the two newest bases stay, with all entries after them. Other lines belong to other clusters.
  * A base that has data which all later ones lack stays, too, with all entries after it: it is the only way to get that back.
+ * So does a base whose writer had a longer `keepMs`, or one node without that setting would delete what all others keep.
  *
  * A call deletes the manifests that have expired, and only the next call what they need. So a crash leaves no base that lacks
  * its parts or the entries after it, and a restore that has begun has time to end.
@@ -48,7 +50,14 @@ export async function deleteExpired(
   const needed = bases.findLastIndex(({ takenMs }) => takenMs <= sinceMs);
   const [oldest] = bases;
   if (oldest === undefined) return;
-  const first = Math.max(0, Math.min(needed, bases.length - 2));
+  const isPromised = async (of: History, base: Base, untilMs: number): Promise<boolean> =>
+    untilMs > nowMs - (await keepMsOf(repository, of, base));
+  let first = 0;
+  while (
+    first < Math.min(needed, bases.length - 2) &&
+    !(await isPromised(history, bases[first]!, bases[first + 1]!.takenMs))
+  )
+    first++;
   const [fullest] = fullestOf(bases.slice(0, first + 1));
   const expired = bases.slice(0, first).filter((base) => base !== fullest);
   const thinnedMs = nowMs - THINNED_MS;
@@ -87,8 +96,20 @@ export async function deleteExpired(
     const { seenMs = 0, bases: older = [] } = (await extentOf(repository, earlier)) ?? {};
     if (older.includes(fullestOf([...older, ...bases])[0]!)) continue;
     if (seenMs > Math.min(sinceMs, oldest.takenMs, nowMs - ENDED_AFTER_MS)) continue;
+    if (older.length > 0 && (await isPromised(earlier, older.at(-1)!, seenMs))) continue;
     await remove((await Bases.all(repository, earlier)).map((base) => Bases.nameOf(earlier, base)));
     await remove(repository.names(earlier.folder));
+  }
+}
+
+/** Resolves to 0 if the base does not say, or is of no use without a key that has been retired. */
+async function keepMsOf(repository: Repository, history: History, base: Base): Promise<number> {
+  try {
+    const reader = history.isEncrypted ? repository : repository.with({ keys: [] });
+    return (await readBase(reader, history, base)).about.keepMs ?? 0;
+  } catch (error) {
+    if (CordwoodError.is(error) && (error.code === 'WRONG_KEY' || error.code === 'BACKUP_DAMAGED')) return 0;
+    throw error;
   }
 }
 

@@ -28,6 +28,12 @@ const LAST_ID = JOB_IDS_END - 1;
 const ASKED_AT_ONCE = 256;
 const ALREADY_THERE: CopyStep = { body: new Uint8Array(0), items: 1, adds: true };
 
+export async function isPausedOn(client: Client, name: string): Promise<boolean> {
+  const page = await tryOn(client, Queues.queues, { prefix: name, limit: 1, details: true });
+  const [queue] = (page?.['queues'] ?? []) as Result[];
+  return queue?.['name'] === name && queue['paused'] === true;
+}
+
 /**
  * Jobs get new ids, and those that the queue still has are left out. Those that workers had wait again, and only failed ones keep their count of attempts. Settings,
  * schedules and limits of groups that the running queue has are newer, and stay. `changed` returns the push of a job.
@@ -60,7 +66,8 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     if (isPaused || details!['paused'] === true) {
       yield setup(Queues.pause, { name: as });
       onNote(`it is paused${isPaused ? '' : ', as it was then'}: cordwood queue resume lets it run`);
-    }
+    } else if (live !== undefined && (await isPausedOn(client, as)))
+      onNote('it is paused, as it was before this command: cordwood queue resume lets it run');
     // The limit comes last: a queue may hold more jobs than that, if it was lowered.
     yield setup(Queues.set, {
       name: as,

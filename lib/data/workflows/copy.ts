@@ -7,7 +7,7 @@ import { type CopySource, type CopyStep, type DataCopy, encoded, runOn } from '.
 import { copy as mapCopy } from '../maps/copy.ts';
 import { MapOp, Maps } from '../maps/operations.ts';
 import { readableEntries } from '../maps/readable-entries.ts';
-import { queueCopy } from '../queues/copy.ts';
+import { isPausedOn, queueCopy } from '../queues/copy.ts';
 import { Queues } from '../queues/operations.ts';
 import {
   awaitsChild,
@@ -37,9 +37,11 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
  */
 const runs: DataCopy = {
   ...mapCopy,
-  *steps(source, name, { as, isPaused, onGap }) {
+  async *steps(source, name, { as, client, isPaused, onGap, onNote }) {
     // Workers give jobs to runs that have none, and would not wait for the copy of the queue.
     if (isPaused) yield { body: encoded(Queues.pause, { name: as }), items: 0 };
+    if (isPaused || (await isPausedOn(client, as)))
+      onNote(`the queue ${as} is paused: cordwood queue resume lets it run`);
     const ignore = (): void => undefined;
     let last = { range: '', isWhole: true };
     /** Without its input or a step, a run would do something else than it has done. */

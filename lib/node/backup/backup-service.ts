@@ -1,4 +1,5 @@
-import { Bases, clusterTagOf, listHistories } from '../../backup/object-names.ts';
+import { timeText } from '../../backup/choose-history.ts';
+import { type Base, Bases, clusterTagOf, type History, listHistories } from '../../backup/object-names.ts';
 import { Repository } from '../../backup/repository.ts';
 import type { Index } from '../../core/types.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
@@ -6,8 +7,16 @@ import { pause } from '../../util/runtime.ts';
 import type { BackupStatus, NodeService, ServiceDefinition, ServiceDeps } from '../services/node-service.ts';
 import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { ClaimKeeper } from './claim-keeper.ts';
-import { beginHistory, type Destination, endRest, findHistory, markFollower } from './find-history.ts';
+import {
+  ancestryIn,
+  beginHistory,
+  type Destination,
+  endRest,
+  findHistory,
+  markFollower,
+} from './find-history.ts';
 import { HistoryWriter, SHARED } from './history-writer.ts';
+import { checkKeys, hasKeyOf } from './key-check.ts';
 import { LagMemory } from './lag-memory.ts';
 import { LeaderTerm } from './leader-term.ts';
 import { OwnLog } from './own-log.ts';
@@ -22,6 +31,8 @@ const NOTE_MS = 5_000;
 const PEEK_MS = 10_000;
 /** The same until it has found the history, which a new cluster has in a moment. */
 const FIRST_PEEK_MS = 250;
+/** By then, a leader that ships to the same place has begun a history there. */
+const UNSEEN_MS = 60_000;
 const FINDING = 'finding the place in the backup';
 const BESIDE_DATA =
   'backup: its directory is on the same file system as the data, and would be lost with that. Is its volume mounted?';
@@ -52,12 +63,16 @@ class BackupService implements NodeService {
   #peekPauseMs = FIRST_PEEK_MS;
   /** The history that is known to have this node's `Source`. */
   #marked: string | null = null;
+  /** The `takenMs` of the last base that this node is known to have the key of. */
+  #readableMs = 0;
+  readonly #startedMs: number;
   #earlierBytes = 0;
   #isBesideData = false;
 
   constructor(node: ServiceDeps, settings: ResolvedBackup) {
     this.#node = node;
     this.#settings = settings;
+    this.#startedMs = node.runtime.now();
     this.#troubles = new Troubles(node.logger);
     this.#repository = new Repository({
       ...settings,
@@ -90,7 +105,13 @@ class BackupService implements NodeService {
     else if (nowMs >= this.#nextPeekMs) {
       const isNew = this.#marked === null && core.role === 'follower' && core.commitIndex > 0;
       const wasBehind = this.#memory.lag !== null && this.#shipments.size === 0;
-      if (isNew || wasBehind || (log.snapshots.latest?.meta.index ?? 0) > this.#knownIndex) void this.#peek();
+      if (
+        isNew ||
+        wasBehind ||
+        this.#troubles.first !== null ||
+        (log.snapshots.latest?.meta.index ?? 0) > this.#knownIndex
+      )
+        void this.#peek();
     }
   }
 
@@ -257,6 +278,29 @@ class BackupService implements NodeService {
     this.#behindSinceMs = last.behindSinceMs ?? this.#node.clock.read();
   }
 
+  async #differenceIn(
+    repository: Repository,
+    history: History,
+    base: Base,
+    shipped: Index,
+    log: OwnLog,
+  ): Promise<string | null> {
+    const { clock, core } = this.#node;
+    if (history.isEncrypted && base.takenMs !== this.#readableMs) {
+      if (!(await hasKeyOf(repository, history, base)))
+        return 'this node lacks the key of the newest base. Give all nodes the same key file, and restart this one';
+      this.#readableMs = base.takenMs;
+    }
+    const waiting = shipped < core.commitIndex ? await log.markOf(shipped + 1) : null;
+    if (waiting === null || clock.read() - waiting.timeMs <= STOPPED_MS + this.#settings.intervalMs)
+      return null;
+    return this.#unseen(`nothing since ${timeText(waiting.timeMs)}`);
+  }
+
+  #unseen(what: string): string {
+    return `the leader has shipped ${what} to ${this.#settings.shown}. If it reports no fault itself, give all nodes the same --backup-to`;
+  }
+
   /** A follower may lead next, so it keeps its log until the store has it. Only the store can say how far that is. */
   async #peek(): Promise<void> {
     const { clusterId, runtime, wake } = this.#node;
@@ -268,9 +312,14 @@ class BackupService implements NodeService {
     let pauseMs = PEEK_MS;
     try {
       const before = this.#knownIndex;
-      const histories = (await listHistories(repository)).filter(
-        ({ cluster }) => cluster === clusterTagOf(clusterId),
-      );
+      const all = await listHistories(repository);
+      await checkKeys(repository, ancestryIn(all, this.#node));
+      const histories = all.filter(({ cluster }) => cluster === clusterTagOf(clusterId));
+      /** Why this node and the leader seem to have different settings; null if they do not. */
+      let difference =
+        histories.length === 0 && runtime.now() - this.#startedMs > UNSEEN_MS
+          ? this.#unseen('nothing')
+          : null;
       for (const history of histories.reverse()) {
         const bases = await Bases.all(repository, history);
         if (bases.length === 0) continue;
@@ -284,8 +333,10 @@ class BackupService implements NodeService {
         if (this.#leader === null && shipped >= (this.#memory.lag?.index ?? Infinity)) this.#memory.clear();
         if (this.#marked !== history.name) await markFollower(repository, history, this.#node);
         this.#marked = history.name;
+        difference = await this.#differenceIn(repository, history, bases.at(-1)!, shipped, log);
         break;
       }
+      if (difference !== null) throw new Error(difference);
       if (this.#knownIndex === before)
         pauseMs = this.#peekPauseMs = Math.min(2 * this.#peekPauseMs, (this.#memory.lag ? 1 : 360) * PEEK_MS);
       else this.#peekPauseMs = PEEK_MS;

@@ -12,6 +12,7 @@ import {
 } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 import type { ServiceDeps } from '../services/node-service.ts';
+import { checkKeys } from './key-check.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
 /** Where a leader ships to. */
@@ -31,6 +32,7 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
   const { log, node, repository } = leader;
   const all = await listHistories(repository);
   const { parent } = node.environment;
+  await checkKeys(repository, ancestryIn(all, node));
   const own = sourceOf(leader);
   /** A history of this cluster that cannot be continued. */
   let earlier: History | undefined;
@@ -67,6 +69,12 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
     earlier === undefined ? null : all.findLast(({ line }) => line === earlier.line)!,
     claim,
   );
+}
+
+/** Returns the histories of the cluster from which the node's was restored, and then its own. */
+export function ancestryIn(all: readonly History[], { clusterId, environment }: ServiceDeps): History[] {
+  const ids = [environment.parent, clusterId].filter((id) => id !== undefined);
+  return ids.map(clusterTagOf).flatMap((tag) => all.filter(({ cluster }) => cluster === tag));
 }
 
 /** Begins a history in the line of `after`, or in a new line. */

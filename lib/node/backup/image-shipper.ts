@@ -81,6 +81,7 @@ export class ImageShipper {
         meta,
         keyId,
         hasJournal: journal !== null,
+        keepMs: leader.settings.keepMs,
         hasAnswers: state.effects !== null,
         memoryBytes: memoryBytes < Infinity ? memoryBytes : undefined,
       };

@@ -17,6 +17,8 @@ export interface ShippingOptions {
 /** A simulated cluster that ships to a store in memory. */
 export class ShippingCluster {
   readonly store: MemoryStore;
+  /** A change takes effect on each node at its next start. */
+  readonly settings: { -readonly [Name in keyof BackupSettings]: BackupSettings[Name] };
   readonly simulation: Simulation;
   readonly client: Client;
   /** The hash of the state after some of the entries. */
@@ -28,7 +30,7 @@ export class ShippingCluster {
 
   constructor({ seed = 1, nodes = 3, settings, options, store = new MemoryStore() }: ShippingOptions = {}) {
     this.store = store;
-    const backupTo = { store, intervalMs: 100, ...settings };
+    const backupTo = (this.settings = { store, intervalMs: 100, ...settings });
     const simulation = new Simulation({
       seed,
       nodes,

@@ -316,6 +316,18 @@ await t.test('a restored parent hears of children that have ended since, or are 
   t.equal(await parent.result('gone'), 2);
 });
 
+await t.test('the pause of a workflow without a queue is named, also when it stays', async (t) => {
+  await using idle = Client.local(node, { namespace: 'idle' });
+  await idle.map('workflow:ship').put('settings', 1);
+  const to = node.status().commitIndex;
+  await until('the backup', () => node.metrics().backup!.shippedIndex >= to);
+  for (const flags of [['--paused'], []])
+    t.match(await into('--to', String(to), '--namespace', 'idle', '--replace', ...flags), {
+      code: 0,
+      stdout: /the queue workflow:ship is paused/,
+    });
+});
+
 await t.test('a token that is confined restores into its namespace', async (t) => {
   const [auth, tokenFile, token] = [`${dir}/auth.json`, `${dir}/token`, newToken('app').token];
   const tokens = [digestOf(token)];
@@ -329,7 +341,9 @@ await t.test('a token that is confined restores into its namespace', async (t) =
     code: 0,
     stdout: /into the namespace shop:\nmap old: 1 key/,
   });
-  t.match(await withKey(...args, '--namespace', 'default'), { stderr: /--as shop restores into that one/ });
+  t.match(await withKey(...args, '--namespace', 'default'), {
+    stderr: /use a token that may write to default/,
+  });
   await shop.map('old').clear();
 });
 
