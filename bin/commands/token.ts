@@ -193,6 +193,12 @@ function addToken(
     throw new UsageError(
       `--role would also replace what the present token of ${name} may do: choose another name, or change "only" in ${path}`,
     );
+  const before = old?.namespace ?? DEFAULT_NAMESPACE;
+  const movesToken = tokens.length > 0 && (confined.namespace ?? before) !== before;
+  if (movesToken && (isStrict || file.strict === true))
+    throw new UsageError(
+      `--namespace would also move the present token of ${name} out of ${before}: choose another name, or move both with "cordwood token namespace"`,
+    );
   users[name] = {
     ...old,
     tokens: [...tokens, digest],
@@ -201,8 +207,7 @@ function addToken(
   };
   if (isStrict) file.strict = true;
   write(path, file, isNew);
-  const before = old?.namespace ?? DEFAULT_NAMESPACE;
-  if (tokens.length > 0 && (confined.namespace ?? before) !== before)
+  if (movesToken)
     process.stderr.write(
       `warning: the present token of ${name} also moves to ${confined.namespace}, and no longer reaches its data in ${before}\n`,
     );

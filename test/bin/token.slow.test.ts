@@ -146,6 +146,7 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
     { code: 2, err: /no namespace was given/ },
     'the file is strict',
   );
+  t.match(await token('new', 'mailer', '--namespace', 'blog'), { code: 2, err: /would also move/ });
   t.hasStrict(entry('mailer'), { namespace: 'shop' });
   t.match(await token('new', 'idle', '--role', 'worker:a,b', '--rights', 'read'), {
     err: /the one name "a,b"[^]*--rights lacks write/,

@@ -61,7 +61,6 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
     identity === null || identity.joined === true || identity.origin !== undefined ? null : identity;
   const wasCreatedAs = (clusterName: string): boolean =>
     first !== null && first.clusterId === clusterIdOf({ clusterName, members: first.members });
-  const isOfName = wasCreatedAs(own.clusterName);
   const former = own.formerClusterName;
   if (
     former !== undefined &&
@@ -71,7 +70,7 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   const { clusterName: name, list } = note;
   if (name === undefined) {
     // Notes of earlier versions have no name, and nothing that tells the volume from a copy.
-    if (first === null || isOfName) return null;
+    if (first === null || wasCreatedAs(own.clusterName)) return null;
     if (own.hasNames)
       return { why: 'it was created with other settings or another clusterName', isCertain: false };
     const known = [...first.members.map(({ peerAddress }) => peerAddress), note.peerAddress ?? ''];
@@ -89,9 +88,8 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   const mayBeRenamed = name === '' || (own.clusterName === '' && note.wasUnnamed === true);
   if (mayBeRenamed && !isApart(list))
     return own.hasNames || list === undefined || name !== '' ? { why, isCertain: false } : null;
-  // A copy becomes a cluster of its own. And a stranger that was let in must not lock out the cluster that made the data.
-  const mayBeOwn = !isCurrent && (note.volume !== mark || (isOfName && own.clusterName !== ''));
-  return { why, isCertain: !mayBeOwn };
+  // A copy becomes a cluster of its own. The name that the data was created with proves nothing: it may have been given up.
+  return { why, isCertain: isCurrent || note.volume === mark };
 }
 
 function nameText(name: string): string {

@@ -372,3 +372,16 @@ t.test('a replica never takes the directory of another cluster, and a copy may h
   await replicas.start({ clusterName: 'final', formerClusterName: 'renamed' });
   await refused({}, /"final", and this replica no clusterName.*formerClusterName/);
 });
+
+t.test('the name that a cluster has given up does not open its directory', async (t) => {
+  const replicas = new Replicas(t, { cluster: [`127.0.0.1:${(await freePorts(1))[0]}`] });
+  await replicas.start({ clusterName: 'first' });
+  await replicas.stopAll();
+  await replicas.start({ clusterName: 'production', formerClusterName: 'first' });
+  await replicas.stopAll();
+  await t.rejects(replicas.start({ clusterName: 'first' }), {
+    code: 'WRONG_CLUSTER',
+    message: /"production"/,
+  });
+  await replicas.start({ clusterName: 'first', formerClusterName: 'production' });
+});
