@@ -30,6 +30,8 @@ export interface KeyedRequest {
   readonly content: Uint8Array;
   /** See `AdminOp.activates`. */
   readonly activates: boolean;
+  /** See `AdminOp.awaitsKeys`. */
+  readonly awaitsKeys: boolean;
   /** See `AdminOp.checkpoint`. */
   checkpoint(): unknown;
   /** Resolves to the body of the answer. `checkpoint` is that of an earlier attempt; undefined if there was none. */
@@ -108,7 +110,7 @@ export class AdminReceipts {
   }
 
   async #run(request: KeyedRequest, { digest, checkpoint }: Attempt, before: unknown): Promise<Uint8Array> {
-    const { core, logger, runtime } = this.#deps;
+    const { core, logger, runtime, state } = this.#deps;
     const mayRecord = (): boolean => engineLevelIn(core.config.features) >= RECEIPT_LEVEL;
     const nonce = runtime.random();
     if (!request.activates) await this.#activate();
@@ -118,6 +120,11 @@ export class AdminReceipts {
     // Only now has this node applied all that earlier leaders have recorded.
     const recorded = this.#recordedAnswer(request.key, digest);
     if (recorded !== null) return recorded;
+    if (request.awaitsKeys && mayRecord() && state.appliedIndex < core.state.termStartIndex)
+      throw new CordwoodError(
+        'NO_LEADER',
+        'the leader has committed nothing yet, so it cannot tell whether the key was used',
+      );
     const [firstNonce, first] = begun === null ? [nonce] : (decodeValue(begun) as [number, unknown]);
     const answer = await request.run(firstNonce === nonce ? before : first);
     // The request has run, so its answer is true whatever happens to the receipt.

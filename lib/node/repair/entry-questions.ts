@@ -10,6 +10,7 @@ import {
   type EntryRange,
 } from '../../../protocol/peer/peer-log-repair.ts';
 import type { EntryId, NodeId } from '../../core/types.ts';
+import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PeerMemory } from '../peers/peer-registry.ts';
 
@@ -95,9 +96,18 @@ export class EntryQuestions {
     this.#answering.set(peer, open + 1);
     // A log that has failed reports that by itself.
     const offer = await this.#deps.log.offer(range).catch(() => null);
-    this.#answering.set(peer, this.#answering.get(peer)! - 1);
     if (offer !== null)
-      this.#send(peer, encodeEntriesAnswer({ ...offer, token, term: this.#deps.core.term }));
+      await this.#sendSoon(peer, encodeEntriesAnswer({ ...offer, token, term: this.#deps.core.term }));
+    this.#answering.set(peer, this.#answering.get(peer)! - 1);
+  }
+
+  /** A node that has just started asks before the connection back to it is up. */
+  async #sendSoon(peer: NodeId, frame: Uint8Array): Promise<void> {
+    const { loop, options } = this.#deps;
+    const { electionTimeoutMs, heartbeatMs, runtime } = options;
+    const untilMs = runtime.now() + electionTimeoutMs;
+    while (!this.#send(peer, frame) && !loop.stopped && runtime.now() < untilMs)
+      await pause(runtime, heartbeatMs / 2);
   }
 
   #send(peer: NodeId, frame: Uint8Array): boolean {

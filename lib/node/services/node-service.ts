@@ -155,6 +155,8 @@ export interface AdminOp {
   readonly isRoutine?: boolean;
   /** The operation reports which features it has activated, so its idempotency key must not activate any before. */
   readonly activates?: boolean;
+  /** The operation helps no cluster out of trouble, so with a key it waits until the leader knows all earlier keys. */
+  readonly awaitsKeys?: boolean;
   /** A node that passed the request on answers only when it has what the leader committed. */
   readonly catchesUp?: boolean;
   /**

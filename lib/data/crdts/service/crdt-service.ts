@@ -82,6 +82,7 @@ class CrdtService implements NodeService {
       // A client that drops a name and then changes it at the same node would otherwise lose that change, when the node
       // hears of the drop.
       catchesUp: true,
+      awaitsKeys: true,
       checkpoint: () => this.#deps.core.config.decisions?.at(-1)?.number ?? 0,
       run: (request, { checkpoint }) =>
         this.#drop(droppedName(request), checkpoint as number | undefined).then(() => ({})),
