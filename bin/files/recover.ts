@@ -196,7 +196,8 @@ function show(
   if (best.damagedPageFiles > 0)
     printLine(
       `MAY BE LOST: what the damaged records in the page files of node ${best.identity.nodeId} held. The rest is kept, ` +
-        'and `cordwood explain` will name the keys. Nodes that are started as they are repair each other.',
+        'and `cordwood explain` will name the keys.' +
+        (plan.config.members.length > 1 ? ' Nodes that are started as they are repair each other.' : ''),
     );
   for (const lost of best.lost) printLine(`LOST: the commands in ${describeLost(lost)}.`);
   for (const entry of best.doubtful) printLine(describeDoubt(entry));
@@ -205,8 +206,7 @@ function show(
       'All other entries are kept. Later commands run without the lost ones, so those that depended on them may have ' +
         'other results than their clients were told.',
     );
-  if (plan.healsItself && !plan.quorumLeft)
-    printLine('No recovery is needed: if these nodes are started as they are, they repair their logs.');
+  if (plan.healsItself && !plan.quorumLeft) printLine('No recovery is needed: a start repairs these logs.');
   if (plan.mayLose || isWhole)
     printLine(
       plan.mayLose
@@ -225,7 +225,7 @@ function show(
   printLine(
     'May take effect: requests at the end of this log whose clients were told that the outcome is unknown.',
   );
-  if (cluster === null) return;
+  if (cluster === null || (plan.quorumLeft && options.force !== true)) return;
   const places = cluster.places.map(({ directory }) => oneLine(directory)).join(', ');
   printLine(
     `The new cluster ${cluster.clusterId} begins with all that node ${best.identity.nodeId} has: ${places}`,
