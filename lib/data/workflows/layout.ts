@@ -173,6 +173,10 @@ export interface StepRecord {
   readonly events?: readonly string[] | undefined;
   readonly event?: string | undefined;
   readonly child?: StepInfo['child'] | undefined;
+  /** Of a wait that has taken over from another: the name of that. */
+  readonly formerly?: string | undefined;
+  /** Of a race: `onError` has been told that its losers no longer come as far as they had. */
+  readonly isReported?: true | undefined;
   /** Of a race: the branch that has won, and the places that the others have used. */
   readonly winner?: string | undefined;
   readonly lost?: readonly string[] | undefined;

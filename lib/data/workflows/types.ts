@@ -97,6 +97,8 @@ export interface StepOptions<Result = unknown> {
 export interface EventOptions {
   /** The wait resolves to undefined after this time. Default: it lasts until the event comes. */
   readonly timeoutMs?: number | undefined;
+  /** The name that this wait had before a deployment. It takes over the event or the timeout that a run has got there. */
+  readonly formerly?: string | undefined;
 }
 
 /** Options of `run.child`. If a run with its `id` exists, the step fails. The default id names the parent and the step. */

@@ -11,7 +11,7 @@ type Code = (run: WorkflowRun) => Promise<unknown>;
 let flows = 0;
 
 /** Takes a run with the first code as far as it goes, and resolves to its result under the second, which gets a replay too. */
-async function redeployed(t: Test, before: Code, after: Code): Promise<unknown> {
+async function redeployed(t: Test, before: Code, after: Code, reports = 0): Promise<unknown> {
   const name = `redeployed-${flows++}`;
   const [old, next] = [before, after].map((code, version) =>
     client.workflow(name, { version }, async (run) => {
@@ -29,7 +29,7 @@ async function redeployed(t: Test, before: Code, after: Code): Promise<unknown> 
   await clock.advance(DAY_MS);
   await next!.send(id, 'end');
   const result = await next!.result(id);
-  t.strictSame(errors, []);
+  t.equal(errors.length, reports);
   return result;
 }
 
@@ -61,12 +61,17 @@ t.test('no deployment changes the winner of run.race', async (t) => {
   };
   for (const [what, branches] of Object.entries(changes))
     t.strictSame(await redeployed(t, before, race(branches)), { name: 'a', value: 'a' }, what);
+  t.match(
+    await redeployed(t, before, race({ a: ['a', 'a 1'] }), 1),
+    { name: 'a' },
+    'no loser, reported once',
+  );
   const moved: Code = async (run) => [
     await race({ a: ['a', 'a 1'], b: ['b 2'] })(run),
     await run.step('b', () => 'again'),
   ];
   t.strictSame(
-    await redeployed(t, before, moved),
+    await redeployed(t, before, moved, 1),
     [{ name: 'a', value: 'a' }, 'b'],
     'a step that is moved out',
   );
@@ -182,41 +187,64 @@ t.test('a replay takes the losers as far as they had come, and no further', asyn
 });
 
 t.test('a renamed wait takes over what the old one has got, and no other wait does', async (t) => {
-  const any = async (run: WorkflowRun, name: string, event = 'ok', timeoutMs = 60_000): Promise<unknown> =>
-    (await run.waitForAny(name, [event, 'other'], { timeoutMs }))?.value ?? 'none';
-  const before: Code = async (run) => [
+  const any = async (run: WorkflowRun, name: string, formerly?: string, event = 'ok'): Promise<unknown> =>
+    (await run.waitForAny(name, [event, 'other'], { timeoutMs: 60_000, formerly }))?.value ?? 'none';
+  const plain: Code = async (run) => [
     await run.waitFor('ok'),
     await run.waitFor('ok'),
     await run.waitFor('paid', { timeoutMs: 0 }),
     await run.step('ship', () => 'shipped'),
   ];
-  const changes: [Code, unknown[], number][] = [
-    [
-      async (run) => [await any(run, 'a'), await any(run, 'b'), await any(run, 'c', 'paid', 99 * DAY_MS)],
-      [1, 2, 'none'],
-      0,
-    ],
-    [async (run) => [await any(run, 'a'), await run.waitFor('ok'), await any(run, 'c')], [1, 2, 'none'], 0],
-    [async (run) => [await run.step('ship', () => 'again'), await any(run, 'later')], ['shipped', 'none'], 1],
+  const renamed: Code = async (run) => [
+    await any(run, 'a'),
+    await any(run, 'b'),
+    await any(run, 'c', undefined, 'paid'),
   ];
-  for (const [i, [after, result, reports]] of changes.entries()) {
-    const [old, next] = [before, after].map((code, version) =>
-      client.workflow(
-        `renamed-${i}`,
+  const named: Code = async (run) => [await any(run, 'manager'), await run.sleep('cool-off', 99 * DAY_MS)];
+  const [guessed, further] = [/has taken over/, /needs a further event/];
+  const changes: Record<string, [Code[], unknown[], RegExp[]]> = {
+    'all renamed': [[plain, renamed], [1, 2, 'none'], [guessed]],
+    'and back': [[plain, renamed, plain], [1, 2, null, 'shipped'], [guessed]],
+    'the first renamed': [
+      [plain, async (run) => [await any(run, 'a', 'ok'), await run.waitFor('ok')]],
+      [1, 2],
+      [],
+    ],
+    'at another point': [
+      [plain, async (run) => [await run.step('ship', () => 0), await any(run, 'later')]],
+      ['shipped', 'none'],
+      [further],
+    ],
+    'added before': [
+      [named, async (run) => [await any(run, 'legal'), await any(run, 'manager')]],
+      [2, 1],
+      [],
+    ],
+    'after a removed one': [[named, async (run) => [await any(run, 'director')]], [2], [further]],
+    'with formerly': [[named, async (run) => [await any(run, 'boss', 'manager')]], [1], []],
+  };
+  for (const [what, [codes, result, reports]] of Object.entries(changes)) {
+    const handle = client.workflow(what);
+    const id = await handle.start(null);
+    for (const value of [1, 2]) await handle.send(id, 'ok', value);
+    const errors: unknown[] = [];
+    for (const [version, code] of codes.entries()) {
+      const flow = client.workflow(
+        what,
         { version },
         async (run) => [await code(run), await run.waitFor('end')][0],
-      ),
-    );
-    const id = await old!.start(null);
-    for (const value of [1, 2]) await old!.send(id, 'ok', value);
-    const { stop } = working(t, old!);
-    await parked(old!);
-    await stop();
-    const { errors } = working(t, next!);
-    await next!.retry(id);
-    await clock.advance(DAY_MS);
-    await next!.send(id, 'end');
-    t.strictSame([await next!.result(id), errors.length], [result, reports]);
+      );
+      const { stop } = working(t, flow, { onError: (error) => errors.push(error) });
+      await flow.retry(id);
+      await clock.advance(DAY_MS);
+      if (version === codes.length - 1) {
+        await flow.send(id, 'end');
+        t.strictSame(await flow.result(id), result, what);
+      }
+      await stop();
+    }
+    t.equal(errors.length, reports.length, what);
+    t.match(errors.map(String), reports, what);
   }
 });
 

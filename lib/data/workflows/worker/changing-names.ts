@@ -5,6 +5,7 @@ const VARYING = /[\da-f]{8}-[\da-f-]{27}|\d\d:\d\d:[\d.]+|(?=[a-f]*\d)[\da-f]{8,
 
 export interface AwaitedEvents {
   readonly names: readonly string[];
+  readonly formerly: string | undefined;
   readonly hasTimeout: boolean;
 }
 
@@ -19,8 +20,10 @@ export class ChangingNames {
   readonly #names = new Map<string, string>();
   /** The places of the waits that have ended, and that the code had not asked for when it began a new one. */
   #endedWaits: string[] | undefined;
-  /** A new wait, and one of those that has received its event at another point of the code. */
+  /** A new wait, and one of those that has received its event. */
   #twin: { readonly name: string; readonly place: string } | undefined;
+  /** A wait that has replaced a `waitFor` although the code does not say so. */
+  #guess: { readonly name: string; readonly before: string } | undefined;
 
   constructor(unasked: ReadonlyMap<string, StepRecord>, hasLostRace: (place: string) => boolean) {
     this.#unasked = unasked;
@@ -28,8 +31,9 @@ export class ChangingNames {
   }
 
   /**
-   * For a wait, returns the place of the one that it replaces. That must have been open at this point of the code: if the first
-   * of two approvals is removed, the second must not pass with its event.
+   * For a wait, returns the place of the one that it replaces. A renamed wait looks like one that was added before the old one,
+   * or that followed a removed one, and these must not pass with the approval of another. So unless the code names it, only a
+   * `waitFor` is replaced, which has no name of its own, and only if it was open at this point of the code.
    *
    * @param order that of the last result that the code has got
    */
@@ -44,12 +48,19 @@ export class ChangingNames {
     });
     const isAwaited = (event: string): boolean => events.names.includes(event);
     const fitting = this.#endedWaits
-      .map((place) => ({ ...unasked.get(place)!, place }))
+      .map((place) => ({ ...unasked.get(place)!, place, name: parsePlace(place).name }))
       .filter((old) =>
         old.event === undefined ? events.hasTimeout && old.events!.some(isAwaited) : isAwaited(old.event),
       )
       .sort((a, b) => a.order! - b.order!);
-    const replaced = fitting.find((old) => (old.after ?? 0) <= order && order < old.order!);
+    const named = fitting.find((old) => old.name === events.formerly);
+    if (named !== undefined) return named.place;
+    const open = fitting.filter((old) => (old.after ?? 0) <= order && order < old.order!);
+    // During a rollout, old code takes back what new code has taken over.
+    const own = open.find((old) => old.formerly === name);
+    if (own !== undefined) return own.place;
+    const replaced = open.find((old) => old.events!.length === 1 && old.events![0] === old.name);
+    if (replaced !== undefined && replaced.name !== name) this.#guess ??= { name, before: replaced.name };
     const twin = fitting.find(({ event }) => event !== undefined);
     if (replaced === undefined && twin !== undefined) this.#twin ??= { name, place: twin.place };
     return replaced?.place;
@@ -58,13 +69,19 @@ export class ChangingNames {
   /** At the end of an execution: returns what is to be reported, and about which steps. */
   *doubts(): Generator<[step: string, message: string]> {
     const shown = JSON.stringify;
-    const twin = this.#twin;
+    const [guess, twin] = [this.#guess, this.#twin];
+    if (guess !== undefined)
+      yield [
+        guess.name,
+        `the new wait ${shown(guess.name)} has taken over what waitFor(${shown(guess.before)}) had got at this point of the ` +
+          `code. If it replaces that, give it the option formerly: ${shown(guess.before)}. If not, check this run`,
+      ];
     if (twin !== undefined && this.#unasked.has(twin.place))
       yield [
         twin.name,
         `the new wait ${shown(twin.name)} needs a further event ${shown(this.#unasked.get(twin.place)!.event)}, because the ` +
-          `wait ${shown(parsePlace(twin.place).name)} has received one at another point of the code. If it is meant to ` +
-          'replace that wait, send the event again',
+          `wait ${shown(parsePlace(twin.place).name)} has received the last one. If it is meant to replace ` +
+          'that wait, give it the option formerly',
       ];
     if (this.#names.size === 0) return;
     for (const place of this.#unasked.keys()) {

@@ -3,7 +3,7 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { MovableTimer } from '../../../util/movable-timer.ts';
 import { MAX_LEASE_MS } from '../../queues/limits.ts';
 import type { Entry } from '../client/run-store.ts';
-import { hasFailed, type Message, type StepKind, type StepRecord } from '../layout.ts';
+import { hasFailed, type Message, parsePlace, type StepKind, type StepRecord } from '../layout.ts';
 import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
 import { AddedSteps } from './added-steps.ts';
 import { type Branch, Branches } from './branch.ts';
@@ -149,9 +149,13 @@ export class Execution {
     if ((isAmbiguous && record === undefined) || this.#names.isUsedByLoser(place))
       this.fail(ambiguousName(kind, name));
     let oldPlace: string | undefined;
-    if (record === undefined && journal.records.size > 0) {
+    const mayReplace = record === undefined || (events?.formerly !== undefined && record.order === undefined);
+    if (mayReplace && journal.records.size > 0) {
       oldPlace = this.changing.noteNew(name, this.#lastOrder, events);
-      if (oldPlace !== undefined) record = { ...journal.records.get(oldPlace)!, events: events!.names };
+      if (oldPlace !== undefined) {
+        const formerly = parsePlace(oldPlace).name;
+        record = { ...journal.records.get(oldPlace)!, events: events!.names, formerly };
+      }
     }
     if (record === undefined) this.#checkLimits();
     const { promise, handOver: settle } = pendingResult(outcomeOf);
@@ -449,7 +453,8 @@ export class Execution {
     const held = this.#added.release();
     if (held !== undefined) for (const { step, record } of held) this.#results.add(step, record!);
     let turn = this.#results.next();
-    while (turn !== undefined && turn.step.branch?.past === undefined && this.#added.hold(turn))
+    // A race counts on its branches having got all results up to the one that decides it.
+    while (turn !== undefined && turn.step.branch === undefined && this.#added.hold(turn))
       turn = this.#results.next();
     return turn;
   }

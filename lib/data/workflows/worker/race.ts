@@ -22,7 +22,7 @@ export class Race {
   readonly #branches: ReadonlyMap<string, () => unknown>;
   readonly #onError: WorkerContext['onError'];
   /** Set in a replay. */
-  #losers: Branch | undefined;
+  #onHandOver: (() => void) | undefined;
   /** Undefined if the code no longer has the winning branch. */
   #outcome: Outcome | undefined;
 
@@ -41,7 +41,7 @@ export class Race {
   }
 
   outcomeOf({ winner: name, value, error }: StepRecord): unknown {
-    if (this.#losers !== undefined) this.#stopLosers(this.#losers);
+    this.#onHandOver?.();
     const outcome = this.#outcome ?? (error ? { error: new StepError(this.#name, error) } : { value });
     if ('error' in outcome) throw outcome.error;
     return { name, value: outcome.value };
@@ -80,7 +80,8 @@ export class Race {
     const { branches } = execution;
     const outer = branches.current;
     const past = new Past(record, outer?.past);
-    const losers = (this.#losers = new Branch(branches, outer, past));
+    const losers = new Branch(branches, outer, past);
+    this.#onHandOver = () => this.#stopLosers(step, losers);
     execution.reserveForLosers(step, record.lost ?? []);
     for (const [name, code] of this.#branches)
       if (name !== record.winner) void branches.enter(losers, () => settled(code));
@@ -92,21 +93,23 @@ export class Race {
     if (!this.#branches.has(record.winner!)) execution.handOverStored(step);
   }
 
-  /** A loser cannot get past a step that a deployment has added, because nothing of it may run any more. */
-  #stopLosers(losers: Branch): void {
+  /** After a deployment, a loser may throw, return earlier, or stop at a new step, since nothing of it may run any more. */
+  #stopLosers(step: Step, losers: Branch): void {
+    const execution = this.#execution;
     const past = losers.past!;
-    const { id, records } = this.#execution.journal;
+    const { id, records } = execution.journal;
     losers.lose(Promise.resolve());
-    if (past.unknownStep === undefined) return;
+    if (step.record!.isReported === true) return;
     const missed = past.unasked.find((place) => past.hasGot(records.get(place)));
     if (missed === undefined) return;
-    const [race, added, done] = [this.#name, past.unknownStep, parsePlace(missed).name].map((name) =>
-      JSON.stringify(name),
-    );
+    const shown = JSON.stringify;
+    const stops =
+      past.unknownStep === undefined ? '' : `stops at the new step ${shown(past.unknownStep)}, and `;
     const message =
-      `a branch that has lost the race ${race} now stops at the new step ${added}, and no longer gets the result of ` +
-      `${done}. If code after the race depends on how far it has come, as to undo its work, check this run`;
+      `a branch that has lost the race ${shown(this.#name)} ${stops}no longer gets the result of ` +
+      `${shown(parsePlace(missed).name)}. If code after the race depends on how far it has come, as to undo its work, check this run`;
     this.#onError(badArgument(new TypeError(message)), { id, step: this.#name });
+    execution.save(step, { ...step.record!, isReported: true });
   }
 }
 

@@ -3,6 +3,7 @@ import { isDate } from '../../../../protocol/msgpack/encodable.ts';
 import {
   callback,
   checkOptions,
+  filledText,
   required,
   type Rule,
   type Rules,
@@ -193,8 +194,8 @@ export class Run {
     const execution = this.#execution;
     const { definition } = this.#context;
     for (const event of events) definition.eventSchema(event);
-    checkOptions(options, { timeoutMs: delay });
-    const { timeoutMs } = options;
+    checkOptions(options, { timeoutMs: delay, formerly: filledText });
+    const { timeoutMs, formerly } = options;
     const outcomeOf = (record: StepRecord): unknown => {
       const { event } = record;
       return event === undefined
@@ -222,6 +223,7 @@ export class Run {
     };
     return this.#begin('event', name, outcomeOf, resume, {
       names: events,
+      formerly,
       hasTimeout: timeoutMs !== undefined,
     });
   }
