@@ -12,8 +12,8 @@ export interface ConfigAt {
 export class ConfigStack {
   #stack: ConfigAt[];
 
-  constructor(base: ConfigAt, newer: readonly ConfigAt[] = []) {
-    this.#stack = [base, ...newer];
+  constructor(base: ConfigAt) {
+    this.#stack = [base];
   }
 
   get current(): Config {

@@ -216,10 +216,7 @@ export class CoreState {
     const base: ConfigAt = snapshot
       ? { index: snapshot.configIndex, config: snapshot.config }
       : { index: 0, config: init.bootstrap };
-    this.configs = new ConfigStack(
-      base,
-      init.configs.filter(({ index }) => index > base.index),
-    );
+    this.configs = new ConfigStack(base);
     this.commitIndex = Math.max(snapshot?.index ?? init.prevIndex, init.applied ?? 0);
     // A snapshot does not go through the log's queue, so it can be durable before the term in which it came. Nothing
     // was said in a term that is not durable, so entering that term without a vote is safe.

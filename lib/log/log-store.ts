@@ -207,13 +207,20 @@ export interface LogHelp {
   readonly lastResortFrom?: Index;
 }
 
+export interface GuessedEntry {
+  readonly index: Index;
+  readonly size: number;
+  /** A bit was corrected that no other copy confirms, or no block proves that it is an entry. */
+  readonly doubt: 'bit' | 'unproven';
+}
+
 export interface MendingProgress {
   /** The entries that are needed next; null if none are, or the end of the log is needed first. */
   readonly wanted: EntryRange | null;
   /** The log once it is whole; null until then. */
   readonly recovery: Recovery | null;
-  /** Its entries in which a bit was corrected that no other copy confirms. */
-  readonly guessed: readonly { readonly index: Index; readonly size: number }[];
+  /** Its entries that are only likely to be right. */
+  readonly guessed: readonly GuessedEntry[];
   /** How many of its other entries were lost or damaged, and their size. */
   readonly entries: number;
   readonly bytes: number;
@@ -227,7 +234,8 @@ export interface LogEnding extends EntryId {
   readonly isExact: boolean;
   /** Whether the last block is whole and nothing suggests a later one. A start without damage knows no more than that. */
   readonly isSeen: boolean;
-  /** Former members, according to all that is left of the log. */
+  /** All members and former members that what is left of the log names. */
+  readonly members: readonly NodeId[];
   readonly retired: readonly NodeId[];
 }
 

@@ -57,11 +57,10 @@ t.test('at() returns the newest configuration at or below an index, after any ch
 });
 
 t.test('sinceCommitted() begins with the last configuration that is certainly committed', async (t) => {
-  const stack = new ConfigStack({ index: 0, config: config(1) }, [
-    { index: 2, config: { ...config(2), outgoing: [1] } },
-    { index: 4, config: config(2) },
-    { index: 6, config: { ...config(3), outgoing: [2] } },
-  ]);
+  const stack = new ConfigStack({ index: 0, config: config(1) });
+  stack.push(2, { ...config(2), outgoing: [1] });
+  stack.push(4, config(2));
+  stack.push(6, { ...config(3), outgoing: [2] });
   const since = (committed: number): number[] => stack.sinceCommitted(committed).map(({ index }) => index);
   t.strictSame(since(0), [2, 4, 6], 'the end of a joint configuration shows that it is committed');
   t.strictSame(since(3), [2, 4, 6]);

@@ -114,10 +114,10 @@ export class LogMender {
       throw new CordwoodError('LOG_FAILED', `the repaired log does not verify: ${recovered.damage.reason}`);
     engine.adopt(recovered);
     this.release();
-    const guessed = entries
-      .filter(({ doubt }) => doubt === 'bit')
-      .map(({ index, size }) => ({ index, size }));
-    const restored = entries.filter(({ witness, doubt }) => witness !== 0 && doubt !== 'bit');
+    const guessed = entries.flatMap(({ index, size, doubt }) =>
+      doubt === undefined ? [] : [{ index, size, doubt }],
+    );
+    const restored = entries.filter(({ witness, doubt }) => witness !== 0 && doubt === undefined);
     const bytes = restored.reduce((sum, { size }) => sum + size, 0);
     return { ...progress, recovery: describe(recovered), guessed, entries: restored.length, bytes };
   }

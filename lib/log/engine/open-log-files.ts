@@ -128,7 +128,8 @@ export function openLogFiles(
   if (damage === null || remains === null || remains.ending === null)
     return { engine, mender, recovery: found, latest };
   // Nothing may be missing but records that are not needed any more.
-  const { recovery, refusal } = mender.mend(remains.ending.isSeen ? { end: remains.ending } : {});
+  const needsNoPeer = remains.ending.isSeen && remains.doubtfulEnd === null;
+  const { recovery, refusal } = mender.mend(needsNoPeer ? { end: remains.ending } : {});
   // After an earlier loss, this log is not all that the node has acknowledged.
   const ending = refusal === null && engine.quarantine === null ? { ending: remains.ending } : {};
   return { engine, mender, recovery: recovery ?? { ...found, ...ending }, latest };

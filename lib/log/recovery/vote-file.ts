@@ -126,7 +126,16 @@ export class VoteFile {
     if (best === null) return NO_COPY;
     const { block, note } = readReach(disk, path, owner);
     const lastBlock = Math.max(best.state.lastBlock, block);
-    const file = new VoteFile(disk, path, owner, best.generation, { ...best.state, lastBlock }, note);
+    // A later block means that the log was opened again, and that these copies are older ones.
+    const later = block > best.state.lastBlock && best.state.isClosed === true ? { isClosed: false } : {};
+    const file = new VoteFile(
+      disk,
+      path,
+      owner,
+      best.generation,
+      { ...best.state, lastBlock, ...later },
+      note,
+    );
     return Object.assign(file, { isCorrected });
   }
 

@@ -43,7 +43,7 @@ const SECTOR_BYTES = 512;
 export class DamagedSegment {
   /** Positions of the bytes that were corrected. */
   readonly corrected: number[] = [];
-  /** Where the last block begins, if it may be a torn write as well as a durable one with a flipped bit; else -1. */
+  /** Where a torn write begins that may as well be a durable block with a flipped bit; -1 if there is none. */
   doubtfulAt = -1;
   readonly #bytes: Uint8Array;
   readonly #checksum = new BlockChecksum();
@@ -76,11 +76,8 @@ export class DamagedSegment {
         if (!isWhole) {
           const fixed = correctBody(bytes, at, CorrectionLimit.atOnce);
           if (fixed === null && mayBeTorn()) {
-            if (!this.#mayHaveFlipped(at, end)) {
-              this.doubtfulAt = -1;
-              return;
-            }
-            this.doubtfulAt = offset;
+            if (this.#mayHaveFlipped(at, end)) this.doubtfulAt = offset;
+            return;
           }
           changed.push(...(fixed ?? []));
           isWhole = fixed !== null;

@@ -130,8 +130,7 @@ export class EntryCopies {
       ({ headerCrc, size }) => headerCrc === model.headerCrc && size === model.size,
     );
     const found = copies.find(({ isWhole }) => isWhole) ?? this.#makeWhole(copies);
-    const isBacked = model.isProven || copies.some((other) => confirms(other, model));
-    return found === null || isBacked ? found : { doubt: 'unproven', ...found };
+    return found === null || model.isProven ? found : { doubt: 'unproven', ...found };
   }
 
   #makeWhole(copies: readonly EntryCopy[]): EntryCopy | null {

@@ -60,7 +60,9 @@ export class LogRemains {
   /** Whether nothing suggests that there was more after the last block, or less. */
   #isEndSure = true;
   #doubtfulEnd: LogDamage | null = null;
+  readonly #members = new Set<NodeId>();
   readonly #retired = new Set<NodeId>();
+  #hasGuessedKey = false;
   #isUnderstood = true;
 
   constructor(disk: Disk, options: RemainsOptions) {
@@ -88,14 +90,20 @@ export class LogRemains {
       note !== null && note.lastBlock > block ? { index: note.index, term: note.term } : { index, term };
     // A snapshot that was installed may have been the end.
     const lacksSnapshot = (snapshots.unreadable[0]?.index ?? 0) > this.lastSeen.index;
-    const retired = [...this.#retired];
-    if (!this.#isUnderstood || votes === null || lacksSnapshot) this.ending = null;
+    const nodes = { members: [...this.#members], retired: [...this.#retired] };
+    if (!this.#isUnderstood || votes === null || lacksSnapshot || this.#hasGuessedKey) this.ending = null;
     else if (note !== null && note.lastBlock >= this.lastBlock && !isSeen) {
-      const isExact = votes.state.isClosed === true && votes.state.lastBlock === note.lastBlock;
-      this.ending = { index: note.index, term: note.term, isExact, isSeen, retired };
+      const isExact = votes.state.isClosed === true;
+      this.ending = { index: note.index, term: note.term, isExact, isSeen, ...nodes };
     } else if (block >= this.#durable && (term !== 0 || index === 0)) {
       // An older note means a power cut. More than a torn write may be missing then.
-      this.ending = { index, term, isExact: isSeen && votes.state.lastBlock >= block - 1, isSeen, retired };
+      this.ending = {
+        index,
+        term,
+        isExact: isSeen && this.#doubtfulEnd === null && votes.state.lastBlock >= block - 1,
+        isSeen,
+        ...nodes,
+      };
     } else this.ending = null;
   }
 
@@ -116,7 +124,6 @@ export class LogRemains {
     const { bytes, unreadableAt } = this.files.load(path);
     const segment = new DamagedSegment(bytes);
     let key: SegmentKey | null = header;
-    let isGuessed = false;
     if (header !== null) {
       const { prevIndex: index, prevTerm: term } = header;
       if (index > 0) this.copies.addName({ index, term }, this.#witness);
@@ -128,8 +135,10 @@ export class LogRemains {
       const nonce = lastBlock > this.#last.block ? segment.nonceOf(lastBlock) : null;
       // If earlier segments are gone, the blocks of this one may begin anywhere before that block.
       const firstBlock = Math.max(this.#last.block + 1, lastBlock - Math.floor(bytes.length / 32));
-      isGuessed = nonce === null && until === Infinity;
-      key = isGuessed ? segment.guessKey(this.#last.block) : nonce && { nonce, firstBlock };
+      const guessed = nonce === null && until === Infinity ? segment.guessKey(this.#last.block) : null;
+      // Nothing ties such blocks to this log: they may be inside a value. But they may be its end, too.
+      this.#hasGuessedKey = guessed !== null;
+      key = nonce !== null ? { nonce, firstBlock } : this.copies.isForOperator ? guessed : null;
     }
     // A segment gets its name only when its first block is durable.
     this.#durable = Math.max(this.#durable, this.#last.block + 1);
@@ -144,8 +153,8 @@ export class LogRemains {
         readUpTo = part.offset + part.header.bytes;
       }
     }
-    this.#isEndSure = unreadableAt < readUpTo && !isGuessed && segment.doubtfulAt < 0;
-    const reason = 'the last block may have a flipped bit';
+    this.#isEndSure = unreadableAt < readUpTo;
+    const reason = 'the last block is a torn write, or has a flipped bit';
     this.#doubtfulEnd = segment.doubtfulAt < 0 ? null : { file: path, offset: segment.doubtfulAt, reason };
     this.files.keepCorrections(path, segment.corrected);
   }
@@ -178,6 +187,7 @@ export class LogRemains {
     const body = at + RECORD_HEADER_BYTES;
     const config = attempt(() => decodeConfig(bytes, body, body + recordBodyBytes(bytes, at)));
     if (config === null) this.#isUnderstood = false;
+    for (const { id } of config?.members ?? []) this.#members.add(id);
     for (const id of config?.retired ?? []) this.#retired.add(id);
   }
 

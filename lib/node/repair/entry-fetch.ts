@@ -3,10 +3,10 @@ import type { LogSlice } from '../../log/log-store.ts';
 import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../log/repair/entry-copies.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { EntryQuestions } from './entry-questions.ts';
-import type { LogRepair } from './log-repair.ts';
+import { logGuesses, type LogRepair } from './log-repair.ts';
 
 export interface EntryFetchDeps extends Pick<CommonDeps, 'log' | 'options'> {
-  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers'>;
+  readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
   readonly logRepair: Pick<LogRepair, 'counts'>;
 }
 
@@ -30,13 +30,19 @@ export class EntryFetch {
     const copies = new EntryCopies();
     copies.add(copyOfOffer(own, 0));
     let whole = copies.wholeCopy(own);
+    const silent = new Set(entryQuestions.members);
     for (const peer of entryQuestions.peers) {
       if (whole !== null) break;
-      for (const copy of (await entryQuestions.ask(peer, range))?.copies ?? [])
-        copies.add(copyOfOffer(copy, peer));
+      const answer = await entryQuestions.ask(peer, range);
+      if (answer !== null) silent.delete(peer);
+      for (const copy of answer?.copies ?? []) copies.add(copyOfOffer(copy, peer));
       whole = copies.wholeCopy(own);
     }
+    if (silent.size === 0) copies.lastResortFrom = index;
+    whole ??= copies.wholeCopy(own);
     if (whole === null) return null;
+    if (whole.doubt !== undefined)
+      logGuesses(options.logger, [{ index, size: whole.size, doubt: whole.doubt }]);
     // A read that has failed may succeed the next time.
     if (whole.witness !== 0) {
       logRepair.counts.repairedEntries++;

@@ -48,7 +48,9 @@ export class EntryQuestions {
     const { members, retired = [] } = registry.config;
     const gone = [options.id, ...retired, ...(log.recovery.ending?.retired ?? [])];
     const met = environment.memory.known.map(([peer]) => peer);
-    return [...new Set([...members.map(({ id }) => id), ...met])].filter((peer) => !gone.includes(peer));
+    return [
+      ...new Set([...members.map(({ id }) => id), ...(log.recovery.ending?.members ?? []), ...met]),
+    ].filter((peer) => !gone.includes(peer));
   }
 
   /** The peers that can be asked now. */

@@ -1,6 +1,6 @@
 import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
 import type { EntryId, NodeId } from '../../core/types.ts';
-import type { LogEnding, LogHelp, MendingProgress } from '../../log/log-store.ts';
+import type { GuessedEntry, LogEnding, LogHelp, MendingProgress } from '../../log/log-store.ts';
 import { laterOf } from '../../log/repair/log-assembly.ts';
 import { describeChance } from '../../log/segments/correct-record.ts';
 import type { Logger } from '../../util/logger.ts';
@@ -24,12 +24,15 @@ export interface LogRepairDeps extends Pick<
 export const ENDS_IN_DOUBT =
   'several nodes cannot tell exactly where their logs ended: writes after this entry that only they had may be lost';
 
-export function logGuesses(logger: Logger, guessed: MendingProgress['guessed']): void {
-  for (const { index, size } of guessed)
-    logger.error(
-      { index, size },
-      `corrected a bit in an entry that has no other copy; ${describeChance(size)}`,
-    );
+export function logGuesses(logger: Logger, guessed: readonly GuessedEntry[]): void {
+  for (const { index, size, doubt } of guessed) {
+    if (doubt === 'unproven') logger.error({ index }, 'took an entry on which two damaged blocks agree');
+    else
+      logger.error(
+        { index, size },
+        `corrected a bit in an entry that has no other copy; ${describeChance(size)}`,
+      );
+  }
 }
 
 /** A leader may replace the log once there has been no progress for so many election timeouts. */

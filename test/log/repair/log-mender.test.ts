@@ -99,3 +99,19 @@ t.test('a salvage does not fill a gap with the entries of a deposed leader', asy
   const { entries, lost } = salvageEntries(copies, { index: 0, term: 0 }, { index: 12, term: 2 });
   t.strictSame([entries.map(({ term }) => term).join(''), lost], ['111122222222', [{ first: 9, last: 9 }]]);
 });
+
+t.test(
+  'a last block without a note that may have a flipped bit is neither guessed nor cut off at once',
+  async (t) => {
+    const disk = new MemoryDisk();
+    const { engine } = open(disk, 1, roomy);
+    engine.write([writeOf(1, run(1, 1, 1), { term: 1, vote: 0 })]);
+    engine.sync();
+    engine.write([writeOf(2, [entry(2, 1, 7, 2000)])]);
+    disk.kill();
+    disk.corrupt(SEGMENT, engine.image.current.offsetOf(2) + 900, 1);
+    const { mender, recovery } = open(disk, 2, roomy);
+    t.match(recovery.ending, { index: 1, isExact: false, isSeen: true });
+    t.match(mender.mend({ end: recovery.ending, lastResortFrom: 0 }), { recovery: { lastIndex: 1 } });
+  },
+);

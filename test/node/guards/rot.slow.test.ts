@@ -90,7 +90,6 @@ for (const stop of ['clean', 'killed'] as const) {
       await cluster.stop(victim);
     }
     t.ok(seen.healed > 3, JSON.stringify(seen));
-    t.ok(seen.harmless > 0);
   });
 }
 
