@@ -136,6 +136,11 @@ t.test('a clear is atomic, up to its limit', async (t) => {
     client.transaction((tx) => tx.map('many').clear()),
     { code: 'LIMIT', message: /clear outside/ },
   );
+  for (const prefix of ['', undefined])
+    await t.rejects(
+      client.transaction((tx) => tx.map('many').clear(prefix)),
+      { message: /leave it out/ },
+    );
   await client.transaction((tx) => {
     tx.map('many').put('k gone', 1);
     tx.map('many').clear('k');

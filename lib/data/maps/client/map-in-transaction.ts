@@ -138,7 +138,8 @@ export class MapInTransaction<Value = unknown, Input = Value> {
    */
   clear(prefix?: string, options?: Pick<ChangeConditions, 'ifLock'>): void {
     checkChangeOptions(this.#attempt, options, ['ifLock']);
-    if (prefix !== undefined && (typeof prefix !== 'string' || prefix === ''))
+    // `clear(user.prefix)` with a misspelled property must not delete the whole map.
+    if (prefix === undefined ? arguments.length === 1 : typeof prefix !== 'string' || prefix === '')
       throw badArgument(
         new TypeError('the prefix must be a string that is not empty; leave it out to delete all keys'),
       );
