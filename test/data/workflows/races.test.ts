@@ -371,6 +371,29 @@ t.test('the child of a loser is cancelled although the worker has died after the
   await t.rejects(child.result('b'), { code: 'RUN_CANCELLED' });
 });
 
+t.test('code that awaits what can never settle fails, and frees its slot', async (t) => {
+  const define = (isMended: boolean) =>
+    client.workflow('stalled', { version: Number(isMended) }, async (run, isRace: boolean) => {
+      if (!isRace) return gate().opened;
+      let nap: Promise<void> | undefined;
+      const shared = (): Promise<void> => (nap ??= run.sleep('nap', 60_000));
+      if (isMended) void shared();
+      await run.race('race', { ready: shared, late: () => run.sleep('late', 1000) });
+      return shared();
+    });
+  const flow = define(false);
+  const { stop } = working(t, flow, { concurrency: 1 });
+  const ids = [await flow.start(true), await flow.start(false)];
+  await clock.advance(60_000, { handlerMs: 200 });
+  for (const id of ids)
+    await t.rejects(flow.result(id), { code: 'RUN_FAILED', message: /no step was running or waiting/ });
+  await stop();
+  working(t, define(true));
+  await flow.retry(ids[0]!);
+  await clock.advance(120_000);
+  t.match(await flow.get(ids[0]!), { state: 'done' });
+});
+
 t.test('mistakes with races fail the run', async (t) => {
   const mistakes: [Code, RegExp][] = [
     [(run) => run.race('race', { a: run.sleep('a', 1) } as never), /an object with 1 to 100 functions/],

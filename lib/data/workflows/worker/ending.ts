@@ -1,3 +1,4 @@
+import { badArgument } from '../../../../protocol/errors.ts';
 import type { Message } from '../layout.ts';
 import type { Step } from './step.ts';
 
@@ -16,3 +17,15 @@ export type Ending =
   | { readonly kind: 'parked'; readonly runAt: number; readonly unsaved: readonly Step[] }
   /** The worker cannot go on, for a reason that is not the run's. */
   | { readonly kind: 'broken'; readonly error: unknown };
+
+/** So long may code hold its slot while no step runs or waits. What it awaits then may never settle. */
+export const MAX_STALL_MS = 10_000;
+
+export function stalled(): Error {
+  return badArgument(
+    new TypeError(
+      `the code has awaited something for ${MAX_STALL_MS / 1000} s while no step was running or waiting. If that is a step ` +
+        'which a loser of a race has begun, begin it before the race. Move anything else into a step. Then retry the run',
+    ),
+  );
+}

@@ -8,7 +8,7 @@ import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
 import { AddedSteps } from './added-steps.ts';
 import { type Branch, Branches } from './branch.ts';
 import { type AwaitedEvents, ChangingNames } from './changing-names.ts';
-import type { Ending } from './ending.ts';
+import { type Ending, MAX_STALL_MS, stalled } from './ending.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
 import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from './step.ts';
@@ -75,6 +75,8 @@ export class Execution {
   /** Since when the run does nothing but hold its job, and for how long it has done so before. */
   #heldSince: number | undefined;
   #heldMs = 0;
+  /** Runs while the code awaits something that is no step. */
+  #stall: MovableTimer | undefined;
   #cancelGrace: (() => void) | undefined;
   #isGraceOver = false;
   readonly #leaseMs: number;
@@ -419,6 +421,8 @@ export class Execution {
   }
 
   #planTurn(): void {
+    this.#stall?.cancel();
+    this.#stall = undefined;
     if (this.#isTurnDue) return;
     this.#isTurnDue = true;
     this.journal.store.calls.runtime.defer(this.#onTurn);
@@ -477,8 +481,10 @@ export class Execution {
     }
     this.#takeOffer();
     const isBusy = this.#requests + this.#running.size > 0;
-    // The code may be awaiting something that is no step.
-    if (!isBusy && waits.isEmpty && !this.#isLeaving) return;
+    if (!isBusy && waits.isEmpty && !this.#isLeaving) {
+      this.#stall ??= this.timer(MAX_STALL_MS, () => this.fail(stalled()));
+      return;
+    }
     const holdMs = isBusy ? Infinity : this.#holdMs();
     if (holdMs === null && waits.unsaved.size <= MAX_PARKED_RECORDS) {
       const runAt = this.#isLeaving ? 0 : waits.dueMs;
@@ -564,6 +570,7 @@ export class Execution {
   /** Steps of a cancelled run keep its slot until they have stopped, so that those of one group never overlap. */
   #windDown(ending: Ending): void {
     this.#timer?.at.cancel();
+    this.#stall?.cancel();
     this.#inbox.stop();
     if (this.#requests > 0) return;
     if (this.#running.size > 0 && ending.kind === 'broken') return;
