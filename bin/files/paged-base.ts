@@ -16,7 +16,7 @@ const MIN_BYTES = 64 << 20;
 /** A base is in order, so hardly any page is needed twice. */
 const CACHE_BYTES = 32 << 20;
 /** With more that cannot be paged, as with a million stacks, the command would need as much memory as a node. */
-const MAX_UNPAGED_BYTES = 96 << 20;
+const MAX_UNPAGED_BYTES = 128 << 20;
 
 /** Whether the base is large, takes little memory, and is of exactly the machine that this command has. */
 export function isWorthPaging({ base, gaps }: RestorePoint, minBytes: number = MIN_BYTES): boolean {

@@ -67,8 +67,10 @@ export function withStandIns(names: readonly string[]): StateMachine {
  * so that can mostly be computed without it. But its timers take revisions, which may decide a later compare-and-set.
  */
 export class AnswerComparison implements ChangeObserver {
+  /** Entries with commands whose answers the backup lacks. */
+  unchecked = 0;
   readonly #hasStandIns: boolean;
-  /** For each command of this entry: whether it is left to a stand-in. */
+  /** For each command of this entry: whether it is the user's. Such data is not restored, so it may differ, as with a clock. */
   #skipped: boolean[] = [];
 
   constructor(hasStandIns: boolean) {
@@ -76,7 +78,7 @@ export class AnswerComparison implements ChangeObserver {
   }
 
   onCommand(command: Uint8Array, status: number): void {
-    this.#skipped.push(this.#hasStandIns && status === Status.badCommand && isOwn(command));
+    this.#skipped.push((!this.#hasStandIns || status === Status.badCommand) && isOwn(command));
   }
 
   onTick(): void {}
@@ -87,13 +89,19 @@ export class AnswerComparison implements ChangeObserver {
   agrees(digests: Uint8Array, record: AnswerRecord | undefined): boolean {
     const skipped = this.#skipped;
     this.#skipped = [];
-    if (!this.#hasStandIns) return record === undefined || Buffer.compare(digests, record.digests) === 0;
-    if (record === undefined) return skipped.length === 0;
+    if (record === undefined) {
+      if (skipped.length > 0) this.unchecked++;
+      return skipped.length === 0 || !this.#hasStandIns;
+    }
     // A timer that has written comes first.
-    const ofTimer = record.digests.length - digests.length;
+    const [own, old] = [digests, record.digests].map(({ length }) => length - 4 * skipped.length) as [
+      number,
+      number,
+    ];
     return (
-      (ofTimer === 0 || ofTimer === 4) &&
-      skipped.every((is, i) => is || readU32(digests, 4 * i) === readU32(record.digests, ofTimer + 4 * i))
+      (old === 0 || old === 4) &&
+      own >= 0 &&
+      skipped.every((is, i) => is || readU32(digests, own + 4 * i) === readU32(record.digests, old + 4 * i))
     );
   }
 }

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { recordsIn } from '../../lib/backup/log-pieces.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
+import { toStderr } from '../../lib/command-line/numbers.ts';
 import type { AnsweredSlice } from '../../lib/log/directory/new-directory.ts';
 import { PageThread } from '../../lib/log/thread/page-thread.ts';
 import { WORK } from '../../lib/machine/abilities.ts';
@@ -84,6 +85,10 @@ export class PastState {
     } finally {
       progress.end();
     }
+    if (comparison.unchecked > 0)
+      toStderr(
+        `the backup lacks the answers to ${comparison.unchecked} of its entries, so their replay was not checked`,
+      );
     const known = knownFeatures(state.machine);
     const leftOut = hasStandIns ? ownPartsIn(state.features) : [];
     const unknown = state.features.find(

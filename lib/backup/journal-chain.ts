@@ -8,6 +8,8 @@ import { hourOf, THINNED_MS } from './retention.ts';
  * each piece of the log the latest that was complete.
  */
 
+const SLACK_MS = 3_600_000;
+
 /** Returns the times that are `named`, and at which none of `copies` was taken, in order. Those that retention has thinned out do not count. */
 export async function missingCopies(
   repository: Repository,
@@ -24,7 +26,9 @@ export async function missingCopies(
     const later = copies[next];
     // Only a large copy of the same hour replaces another. Thinning runs some time after the last sign of life.
     const mayBeThinned =
-      later !== undefined && hourOf(later) === hourOf({ takenMs }) && takenMs < seenMs - THINNED_MS / 2;
+      later !== undefined &&
+      hourOf(later) === hourOf({ takenMs }) &&
+      takenMs < seenMs - THINNED_MS + SLACK_MS;
     const heir = mayBeThinned ? later : undefined;
     if (heir !== undefined && !isLarge.has(heir)) {
       const { value: part } = await Parts.list(repository, history, heir.takenMs).next();

@@ -89,6 +89,11 @@ export function beginningAt(
         yield steps.isUnchecked === true ? { ...slice, answers: [] } : slice;
       }
       check?.(config);
+      if (steps.isUnchecked === true && base.about.hasAnswers === true && end.index > base.about.meta.index)
+        warn?.(
+          `acceptOtherReplay is set, so ${end.index - base.about.meta.index} entries are replayed without a check: ` +
+            'remove it unless the machine needs it',
+        );
       if (base.about.hasAnswers === true && unchecked > 0)
         warn?.(
           `the backup lacks the answers to ${unchecked} of its entries, so their replay cannot be checked: ` +
