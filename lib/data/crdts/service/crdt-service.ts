@@ -93,6 +93,8 @@ class CrdtService implements NodeService {
   readonly #deps: CrdtServiceDeps;
   readonly #files: JournalFiles | undefined;
   #open: OpenCrdts | null = null;
+  /** The continuous backup ships after `close`, and a base without this would say that there are no CRDTs. */
+  #lastOpen: OpenCrdts | null = null;
   /** Null as long as this node has never heard of CRDT data. */
   #opening: Promise<OpenCrdts> | null = null;
   #inheritance: Inheritance | null = null;
@@ -216,11 +218,12 @@ class CrdtService implements NodeService {
   /** Returns a view of the current data, for a backup; null if there is none. */
   backup(): CrdtView | null {
     this.#checkRoom();
-    return this.#open && saveCrdts(this.#open);
+    const open = this.#open ?? this.#lastOpen;
+    return open && saveCrdts(open);
   }
 
   backupVersion(): number | null {
-    return this.#open?.journal.lastIndex ?? null;
+    return (this.#open ?? this.#lastOpen)?.journal.lastIndex ?? null;
   }
 
   /** Called in each turn: carries out the cluster's decisions. */
@@ -254,6 +257,7 @@ class CrdtService implements NodeService {
     const open = this.#open;
     if (open === null) return;
     this.#open = null;
+    this.#lastOpen = open;
     open.sync.close();
     const synced = new AbortController();
     void open.journal.synced().then(() => synced.abort());
