@@ -95,8 +95,8 @@ export interface StorageAbilities {
    */
   readonly [DISCARDS_VALUES]?: boolean;
 
-  /** @internal Tells the operator what else a discard of these keys does; null if nothing. It must not change anything. */
-  [EFFECT_OF_LOSS]?(range: LostRange): string | null;
+  /** @internal Tells the operator what else a discard of `all` does about `range`; null if nothing. It must not change anything. */
+  [EFFECT_OF_LOSS]?(range: LostRange, all: readonly LostRange[]): string | null;
 
   /**
    * @internal Names the value with this key in this map of its store as users know it; null if it has no such name. It must

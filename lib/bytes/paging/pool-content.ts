@@ -43,6 +43,8 @@ export interface PoolContent {
   copy(range: ContentRange, out: ByteWriter, isEnough: () => boolean): Copied;
   /** Gives a slab new memory with this content. Returns false, and changes nothing, if that does not fit the place. */
   refill(slab: Slab, place: Place, content: Uint8Array): boolean;
+  /** Returns a copy of the page of keys at which a range begins; null if that cannot be read. */
+  leafAt?(range: ContentRange): Uint8Array | null;
   /** For an owner without keys: how a discard names a place. */
   rangeOf?(place: Place): Pick<ContentRange, 'owner' | 'key' | 'before'>;
   /** Returns words for people. */

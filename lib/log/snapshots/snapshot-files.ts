@@ -42,11 +42,8 @@ export interface SnapshotReport {
  */
 export function recoverSnapshots(disk: Disk, directory: string, owner: number): RecoveredSnapshots {
   removeUnfinished(disk, directory);
-  const newest = disk
-    .readdir(directory)
-    .map((name) => basename(name, PARITY_SUFFIX))
-    .findLast(parseSnapshotName);
-  if (newest !== undefined) reinstate(disk, `${directory}/${newest}`);
+  const missing = missingSnapshot(disk, directory);
+  if (missing !== null) reinstate(disk, missing);
   const reports: SnapshotReport[] = [];
   for (const path of snapshotsIn(disk, directory).reverse()) {
     reports.push(readSnapshot(disk, path, owner, false));
@@ -66,7 +63,20 @@ export function removeUnfinished(disk: Disk, directory: string): void {
 /** Reads every snapshot of a directory to its end, newest first, and checks its digest and page files. Changes nothing. */
 export function inspectSnapshots(disk: Disk, directory: string, owner: number): SnapshotReport[] {
   const paths = disk.exists(directory) ? snapshotsIn(disk, directory).reverse() : [];
-  return paths.map((path) => readSnapshot(disk, path, owner, true));
+  const reports = paths.map((path) => readSnapshot(disk, path, owner, true));
+  const file = disk.exists(directory) ? missingSnapshot(disk, directory) : null;
+  if (file === null) return reports;
+  const problem = 'it is missing, but its parity is there: start the node once, which rebuilds it if it can';
+  return [{ file, fileBytes: 0, snapshot: null, problem, damagedPages: [] }, ...reports];
+}
+
+/** Returns the path of the newest snapshot if only its parity is left. */
+function missingSnapshot(disk: Disk, directory: string): string | null {
+  const newest = disk
+    .readdir(directory)
+    .map((name) => basename(name, PARITY_SUFFIX))
+    .findLast(parseSnapshotName);
+  return newest === undefined || disk.exists(`${directory}/${newest}`) ? null : `${directory}/${newest}`;
 }
 
 /** Returns the snapshot that a start would use, and the unreadable ones. `reports` begin with the newest. */

@@ -56,8 +56,13 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone && parseSnapshotName(basename(damage.file)) !== undefined) {
-    const text =
-      'the snapshot is damaged beyond what its parity file can repair, and no other node has a copy: restore a backup';
+    // Otherwise its page files are missing, it is another node's, or the disk has failed to read it.
+    const isRotten = [`${damage.file}: `, `${damage.file} is cut short`].some((start) =>
+      damage.reason.startsWith(start),
+    );
+    const text = isRotten
+      ? 'the snapshot is damaged beyond what its parity file can repair, and no other node has a copy: restore a backup'
+      : 'the snapshot cannot be used. Check that the whole directory is mounted and readable, and start the node again';
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone) {

@@ -6,10 +6,12 @@ import {
   cellAt,
   cellBytesAt,
   countOf,
+  keyBytesAt,
   MARK,
   PAGE_BYTES,
   ROOM_BYTES,
   SLOT_BYTES,
+  usedBytes,
 } from '../../bytes/keyed/page.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { isIntact, RECORD_HEADER_BYTES, seedAt } from '../../bytes/paging/page-record.ts';
@@ -23,8 +25,6 @@ import { findFlippedBit, flip } from '../../log/segments/flipped-bit.ts';
  * damaged copies are put together, and the checksum of the node's own record decides.
  */
 
-/** So many bytes around a corrected bit must be in another node's copy. */
-const CONFIRMED_BYTES = 32;
 const SLAB_NUMBER_BYTES = 4;
 
 /** Returns the record of a bad page as it is on the disk; null if the disk does not have all of it. */
@@ -50,12 +50,23 @@ export function combinePage(
   const seed = seedAt(page.file, page.position);
   const record =
     span === null
-      ? correctPage(own, seed, height, [supplied, ...copies.map(({ bytes }) => bytes)])
+      ? correctPage(own, seed, height, supplied, copies)
       : combineSpan(own, span, supplied, copies, (candidate) => isIntact(candidate, 0, page.bytes, seed));
   return record?.subarray(RECORD_HEADER_BYTES) ?? null;
 }
 
-/** The bytes of a value or a stack are the same on all nodes, though their slabs may begin elsewhere. */
+/** Whether a peer has sent the same page, and not one above it that is in its way. A wrong answer only costs time or a try. */
+export function isSamePage(pager: Pager, page: BadPage, { span }: Place, { bytes }: DamagedCopy): boolean {
+  const own = damagedRecordOf(pager, page)?.subarray(RECORD_HEADER_BYTES);
+  if (own === undefined) return true;
+  if (own.length !== bytes.length) return false;
+  if (span === null) return usedBytes(viewOf(own), 0) === usedBytes(viewOf(bytes), 0);
+  let equal = 0;
+  for (let at = 0; at < span.bytes; at++) if (own[at] === bytes[at]) equal++;
+  return 2 * equal > span.bytes;
+}
+
+/** The bytes of a value or a stack are the same on all nodes. */
 function combineSpan(
   own: Uint8Array,
   span: NonNullable<Place['span']>,
@@ -78,43 +89,50 @@ function combineSpan(
 
 /**
  * Pages of keys are laid out differently on each node. The checksum points to a flipped bit, but other damage may look like
- * one. So the correction counts only if peers have the corrected bytes, or all entries of the page.
+ * one. So the correction counts only if the page is well formed, and peers have every one of its cells.
  */
 function correctPage(
   own: Uint8Array,
   seed: number,
   height: number,
-  others: readonly Uint8Array[],
+  supplied: Uint8Array,
+  copies: readonly DamagedCopy[],
 ): Uint8Array | null {
   const bit = findFlippedBit(crcOf(own, 4, own.length, seed) ^ readU32(own, 0), own.length - 4);
   if (bit < 0) return null;
-  const at = flip(own, 4, bit);
-  const copies = others.map((other) => Buffer.from(other));
-  const isKnown = (bytes: Uint8Array): boolean => copies.some((copy) => copy.includes(Buffer.from(bytes)));
-  const isConfirmed = [at + 1 - CONFIRMED_BYTES, at - CONFIRMED_BYTES / 2, at]
-    .filter((start) => start >= RECORD_HEADER_BYTES && start + CONFIRMED_BYTES <= own.length)
-    .some((start) => isKnown(own.subarray(start, start + CONFIRMED_BYTES)));
-  return isConfirmed || hasOnlyKnownCells(own.subarray(RECORD_HEADER_BYTES), height, isKnown) ? own : null;
+  flip(own, 4, bit);
+  const [entries, pages] = [Buffer.from(supplied), copies.map(({ bytes }) => Buffer.from(bytes))];
+  const isKnown = (cell: Buffer): boolean => {
+    // Entries that were supplied begin with the lengths of key and value, four bytes each.
+    const at = entries.indexOf(cell.subarray(CELL_HEADER_BYTES), 8);
+    return (
+      (at >= 0 && readU32(entries, at - 8) === cell.readUInt16LE(0)) ||
+      pages.some((page) => page.includes(cell))
+    );
+  };
+  return cellsOf(Buffer.from(own.subarray(RECORD_HEADER_BYTES)), height)?.every(isKnown) === true
+    ? own
+    : null;
 }
 
-/** For a bit outside of the cells, where pages have nothing in common. */
-function hasOnlyKnownCells(
-  bytes: Uint8Array,
-  height: number,
-  isKnown: (bytes: Uint8Array) => boolean,
-): boolean {
+/** Returns the cells without the numbers of slabs, which are this node's own. Null unless they are in order and fill the page as it says. */
+function cellsOf(bytes: Buffer, height: number): Buffer[] | null {
   const page = viewOf(bytes);
   const count = countOf(page, 0);
-  if (count === 0 || count * (SLOT_BYTES + CELL_HEADER_BYTES) > ROOM_BYTES) return false;
+  if (count === 0 || count * (SLOT_BYTES + CELL_HEADER_BYTES) > ROOM_BYTES) return null;
+  const cells: Buffer[] = [];
+  let lastKey: Buffer = Buffer.alloc(0);
+  let used = 0;
   for (let index = 0; index < count; index++) {
-    const cell = cellAt(page, 0, index);
-    if (cell + CELL_HEADER_BYTES > PAGE_BYTES) return false;
-    // A long value or a child ends its cell with the number of a slab, which is this node's own.
-    const end =
-      cell +
-      cellBytesAt(page, cell) -
-      (height > 0 || page.getUint16(cell + 2, true) >= MARK ? SLAB_NUMBER_BYTES : 0);
-    if (end > PAGE_BYTES || !isKnown(bytes.subarray(cell + CELL_HEADER_BYTES, end))) return false;
+    const start = cellAt(page, 0, index);
+    if (start + CELL_HEADER_BYTES > PAGE_BYTES || start + cellBytesAt(page, start) > PAGE_BYTES) return null;
+    const cell = bytes.subarray(start, start + cellBytesAt(page, start));
+    const key = cell.subarray(CELL_HEADER_BYTES, CELL_HEADER_BYTES + keyBytesAt(page, start));
+    // This also refuses a cell of zeros, whose key is empty.
+    if (key.compare(lastKey) <= 0) return null;
+    lastKey = key;
+    used += cell.length + SLOT_BYTES;
+    cells.push(height > 0 || cell.readUInt16LE(2) >= MARK ? cell.subarray(0, -SLAB_NUMBER_BYTES) : cell);
   }
-  return true;
+  return used === usedBytes(page, 0) ? cells : null;
 }

@@ -66,16 +66,18 @@ export async function discardLost(
     const isValue = place.span !== null;
     if (isValue && store.part.machine[DISCARDS_VALUES] !== true)
       left.push(`${describePlace(store, place)}: overwrite or remove it`);
-    else if (mayBePartial && !isValue) left.push(`${describePlace(store, place)}: ${PARTLY_READABLE}`);
+    else if (mayBePartial) left.push(`${describePlace(store, place)}: ${PARTLY_READABLE}`);
     else if (byStore.has(store.name)) byStore.get(store.name)!.places.push(place);
     else byStore.set(store.name, { store, places: [place] });
   }
   if (byStore.size > 0 && state.engineLevel < DISCARD_LEVEL)
     throw new CordwoodError('UNSUPPORTED', 'finalize the upgrade first: cordwood activate');
   for (const { store, places } of byStore.values()) {
-    // Afterwards, a job may have no name any more.
-    const names = new Set(places.map((place) => describePlace(store, place) + effectOf(store, place)));
     const ranges = places.map((place) => store.content.rangeOf?.(place) ?? rangeOf(place));
+    // Afterwards, a job may have no name any more.
+    const names = new Set(
+      places.map((place, i) => describePlace(store, place) + effectOf(store, ranges[i]!, ranges)),
+    );
     const objection =
       objectionOf(store, ranges) ?? (dryRun ? null : await propose(deps, store, ranges, limits));
     for (const name of names)
@@ -106,9 +108,9 @@ async function readKeys(
   await waitUntil(loop, isOver, { deadlineMs: Infinity }, '').finally(() => steps.return(false));
 }
 
-function effectOf({ part: { machine } }: Store, place: Place): string {
+function effectOf({ part: { machine } }: Store, range: LostRange, all: readonly LostRange[]): string {
   try {
-    const effect = machine[EFFECT_OF_LOSS]?.(rangeOf(place)) ?? null;
+    const effect = machine[EFFECT_OF_LOSS]?.(range, all) ?? null;
     return effect === null ? '' : ` (${effect})`;
   } catch (error) {
     if (error instanceof UnreadablePage) return ' (check all settings afterwards)';

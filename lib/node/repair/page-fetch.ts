@@ -5,7 +5,7 @@ import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageFilePath } from '../../log/pages/page-directory.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import { combinePage } from './damaged-copies.ts';
+import { combinePage, isSamePage } from './damaged-copies.ts';
 import { PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
 import { describePlace, type Store, storesOf } from './stores.ts';
@@ -21,6 +21,8 @@ const PATIENCE = 10;
 const REREADS = 32;
 /** How much of what was fetched is kept until a snapshot has it, and how much of the peers' damaged copies. */
 const MAX_REMEMBERED_BYTES = 32 << 20;
+
+const COMBINED = 'a page is damaged on all nodes, and has been put together from their copies';
 
 export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'state'> {
   readonly applier: { readonly applied: Index };
@@ -104,7 +106,9 @@ export class PageFetch {
     return [...this.#jobs.values()].flatMap(({ page, place, rest, store }) => {
       if (place === null || !store || !this.#deps.state.pager.bad.has(page) || !this.isLackedBy(page))
         return [];
-      const isSupplied = rest !== null && Buffer.compare(rest.key, place.key) !== 0;
+      const isSupplied =
+        rest !== null &&
+        (Buffer.compare(rest.key, place.key) !== 0 || rest.span?.offset !== place.span?.offset);
       // Peers are asked no further than the first key that they lack. The gap of a backup is the same on all of them.
       const isUnasked = place.height > 0 && this.#questions.peers.length > 0 && page.file.number !== 0;
       return { store, place, mayBePartial: isSupplied || isUnasked };
@@ -340,12 +344,20 @@ export class PageFetch {
     const crc = copies.reduce((sum, { bytes }) => crc32(bytes, sum), 0);
     job.copies.clear();
     if (job.slab !== null) return true;
-    if (copies.length === 0 || crc === job.copiesCrc) return false;
-    job.slab = combinePage(state.pager, job.page, job.place!, job.content, copies);
-    if (job.slab === null) job.copiesCrc = crc;
+    if (copies.length === 0) return false;
+    const { page, place } = job;
+    if (crc !== job.copiesCrc) job.slab = combinePage(state.pager, page, place!, job.content, copies);
+    if (job.slab !== null) {
+      options.logger.warn({ file: page.file.number, position: page.position }, COMBINED);
+      return true;
+    }
+    job.copiesCrc = crc;
     // The peers do the same, and may have sent a page above this one that they are about to repair.
-    if (job.slab === null) job.roundMs = now + 2 * options.heartbeatMs;
-    return true;
+    const mayWait =
+      this.#ageOf(page) < PATIENCE / 2 &&
+      !copies.every((copy) => isSamePage(state.pager, page, place!, copy));
+    if (mayWait) job.roundMs = now + 2 * options.heartbeatMs;
+    return mayWait;
   }
 
   #giveUp({ page, place, store, denials, isHidden }: PageJob, silent: readonly NodeId[]): void {

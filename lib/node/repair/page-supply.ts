@@ -130,9 +130,12 @@ export class PageSupply {
     content: PoolContent,
     { page, rest }: { page: BadPage; rest: ContentRange },
   ): DamagedCopy | null {
+    // If a value is in the way, the peer needs the page of keys. Both might otherwise wait for each other.
+    const leaf = rest.span === null ? (content.leafAt?.(rest) ?? null) : null;
+    if (leaf !== null) return { offset: 0, bytes: leaf };
     const record = damagedRecordOf(this.#deps.state.pager, page);
     if (record === null) return null;
-    // A value has the same slabs on all nodes. A stack has not, but its search reads nothing.
+    // A range of a value is one slab. For a stack the search tells, which reads nothing.
     let offset = rest.span?.offset ?? 0;
     if (content.layout === 'stacks')
       Array.from(content.search(new Set([page.slab]), (_, { span }) => (offset = span!.offset), false));

@@ -1,6 +1,7 @@
 import { copyOf } from '../../../../protocol/byte-writer.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { TRUNCATED } from '../../../bytes/msgpack-in-place.ts';
+import { quoted } from '../../../bytes/paging/pool-content.ts';
 import type { Slab, SlabPool } from '../../../bytes/slab-pool.ts';
 import { SlabStack } from './slab-stack.ts';
 import { bytesOfRange } from './stack-content.ts';
@@ -9,30 +10,64 @@ import type { StackTable } from './stack-table.ts';
 
 const PIECE_BYTES = 256 << 10;
 
-/**
- * Removes the values that have a byte in one of the ranges. Values can be told apart only from the bottom or from the top, so
- * those between two ranges go too. The stack is copied and gets a new id: the same discard cannot cut it a second time.
- */
-export function cutStacks(table: StackTable, ranges: readonly LostRange[]): void {
-  for (const id of new Set(ranges.map(({ owner }) => owner))) {
-    const stack = table.byId(id);
+/** The values above a cut are moved within one command, which no lack of space can stop. It affects results. */
+const MAX_MOVED_BYTES = 32 << 20;
+
+interface Cut {
+  readonly stack: SlabStack;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Values can be told apart only from the bottom or from the top, so a cut reaches from a stack's lowest range to its highest. */
+function cutsOf(table: StackTable, ranges: readonly LostRange[]): Cut[] {
+  const cuts = new Map<number, Cut>();
+  for (const range of ranges) {
+    const [stack, [start, end]] = [table.byId(range.owner), bytesOfRange(range)];
     if (stack === undefined) continue;
-    const spans = ranges.filter(({ owner }) => owner === id).map(bytesOfRange);
+    const { from = stack.bytes, to = 0 } = cuts.get(stack.id) ?? {};
+    cuts.set(stack.id, { stack, from: Math.min(from, start), to: Math.min(stack.bytes, Math.max(to, end)) });
+  }
+  return [...cuts.values()];
+}
+
+/** Returns why the ranges cannot be cut out; null if they can. */
+export function objectionToCuts(table: StackTable, ranges: readonly LostRange[]): string | null {
+  const { stack } = cutsOf(table, ranges).find((cut) => cut.stack.bytes - cut.to > MAX_MOVED_BYTES) ?? {};
+  if (stack === undefined) return null;
+  return `first pop the stack ${quoted(table.nameOf(stack))} until at most ${MAX_MOVED_BYTES >> 20} MiB are left above its lost part`;
+}
+
+export function describeCut(
+  table: StackTable,
+  { owner }: LostRange,
+  all: readonly LostRange[],
+): string | null {
+  const cut = cutsOf(table, all).find(({ stack }) => stack.id === owner);
+  if (cut === undefined) return null;
+  return `all values from byte ${cut.from} to ${cut.to} go: ${cut.to - cut.from} of the stack's ${cut.stack.bytes} bytes`;
+}
+
+/** Removes the values that have a byte in a cut. The stack gets a new id, so the same discard cannot cut it a second time. */
+export function cutStacks(table: StackTable, ranges: readonly LostRange[]): void {
+  const loose = (): SlabStack => new SlabStack(0, 0, 0, 0, 0, table.pool);
+  for (const { stack, from, to } of cutsOf(table, ranges)) {
     const stream = new Stream(table.pool, stack.slabs());
-    const from = Math.min(
-      stack.bytes,
-      spans.reduce((least, [start]) => Math.min(least, start), Infinity),
-    );
-    const to = spans.reduce((most, [, end]) => Math.max(most, end), 0);
-    const kept = new SlabStack(0, 0, 0, 0, 0, table.pool);
-    copyItems(stream, 0, from, kept);
-    copyItems(stream, firstItemAbove(stream, stack.bytes, to), stack.bytes, kept);
+    const [kept, above] = [loose(), loose()];
+    const below = readItems(stream, 0, from, null);
+    readItems(stream, firstItemAbove(stream, stack.bytes, to), stack.bytes, above);
     const name = copyOf(table.nameOf(stack));
+    table.touch(stack);
+    table.bytes -= stack.bytes;
+    stack.truncate(below.size, below.bytes);
+    stack.handOver(kept);
     table.drop(stack);
+    readItems(new Stream(table.pool, above.slabs()), 0, above.bytes, kept);
+    above.free();
     const successor = table.create(name, 0, name.length);
-    successor.adopt({ size: kept.size, bytes: kept.bytes, slabs: kept.slabs() });
+    kept.handOver(successor);
     successor.taken = stack.taken;
-    table.bytes += kept.bytes;
+    table.bytes += successor.bytes;
   }
 }
 
@@ -50,8 +85,14 @@ function firstItemAbove(stream: Stream, top: number, lowest: number): number {
   }
 }
 
-/** Appends the whole items from `start` on that end by `end`. */
-function copyItems(stream: Stream, start: number, end: number, target: SlabStack): void {
+/** Counts the whole items from `start` on that end by `end`, and appends them to `target`. */
+function readItems(
+  stream: Stream,
+  start: number,
+  end: number,
+  target: SlabStack | null,
+): { size: number; bytes: number } {
+  const read = { size: 0, bytes: 0 };
   let buffer: Uint8Array = new Uint8Array(0);
   for (let position = start; position < end;) {
     const piece = stream.from(position).subarray(0, Math.min(PIECE_BYTES, end - position));
@@ -64,10 +105,13 @@ function copyItems(stream: Stream, start: number, end: number, target: SlabStack
       at = after
     )
       items++;
-    target.appendStream(buffer, 0, at, items);
+    target?.appendStream(buffer, 0, at, items);
+    read.size += items;
+    read.bytes += at;
     buffer = buffer.subarray(at);
     stream.pool.pager?.maintain();
   }
+  return read;
 }
 
 /** Reads a stack's stream past the cache, a slab at a time. */

@@ -41,7 +41,7 @@ export interface StackCapture {
  * ```
  *
  * All slabs but the top one are full, and an item may be spread over several. Values are always copied to contiguous
- * memory before they are parsed.
+ * memory before they are parsed. A slab's size follows from where it begins, so slabs begin at the same bytes on all nodes.
  */
 export class SlabStack implements Named, Tracked, SlabHolder {
   // The fields that a push needs come first, in the order in which they are laid out in memory: with many stacks, each
@@ -175,6 +175,23 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     this.#setTop(slabs.at(-1)!);
     this.#used = beneath.reduce((rest, slab) => rest - this.#pool.bytes(slab), bytes);
     return this.#used > 0 && this.#used <= this.#room;
+  }
+
+  /** Keeps only the first `size` items, which take `bytes`. It reads nothing. */
+  truncate(size: number, bytes: number): void {
+    const count = this.bytes - bytes;
+    this.size = size;
+    this.bytes = bytes;
+    this.#dropSlabs(count);
+  }
+
+  /** Gives all its slabs to an empty stack. */
+  handOver(successor: SlabStack): void {
+    successor.adopt({ size: this.size, bytes: this.bytes, slabs: this.slabs() });
+    successor.#sharedTo = this.#sharedTo;
+    this.size = this.bytes = this.#room = this.#used = 0;
+    this.#top = NO_MEMORY;
+    this.#beneath = null;
   }
 
   /** Returns the current content, together with the stack's name. Later changes do not affect it. */

@@ -50,7 +50,7 @@ import type {
 import { topicOfName, type Topics } from '../../../machine/topics.ts';
 import { setNewest } from '../../../util/recently-used.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
-import { cutStacks } from './cut-stack.ts';
+import { cutStacks, describeCut, objectionToCuts } from './cut-stack.ts';
 import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
@@ -270,14 +270,15 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   readonly [DISCARDS_VALUES] = true;
 
   /** @internal */
-  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
-    if (revision !== null) cutStacks(this.#table, ranges);
-    return null;
+  [DISCARD](ranges: readonly LostRange[], revision: number | null): string | null {
+    const objection = objectionToCuts(this.#table, ranges);
+    if (objection === null && revision !== null) cutStacks(this.#table, ranges);
+    return objection;
   }
 
   /** @internal */
-  [EFFECT_OF_LOSS](): string {
-    return 'the values there go, and those between two lost parts of one stack; all others stay';
+  [EFFECT_OF_LOSS](range: LostRange, all: readonly LostRange[]): string | null {
+    return describeCut(this.#table, range, all);
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
