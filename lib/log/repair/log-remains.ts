@@ -62,7 +62,8 @@ export class LogRemains {
   #doubtfulEnd: LogDamage | null = null;
   readonly #members = new Set<NodeId>();
   readonly #retired = new Set<NodeId>();
-  #hasGuessedKey = false;
+  /** Whether the last segment has blocks after the noted one that only a computed nonce verifies. */
+  #goesBeyondNote = false;
   #isUnderstood = true;
 
   constructor(disk: Disk, options: RemainsOptions) {
@@ -91,7 +92,7 @@ export class LogRemains {
     // A snapshot that was installed may have been the end.
     const lacksSnapshot = (snapshots.unreadable[0]?.index ?? 0) > this.lastSeen.index;
     const nodes = { members: [...this.#members], retired: [...this.#retired] };
-    if (!this.#isUnderstood || votes === null || lacksSnapshot || this.#hasGuessedKey) this.ending = null;
+    if (!this.#isUnderstood || votes === null || lacksSnapshot || this.#goesBeyondNote) this.ending = null;
     else if (note !== null && note.lastBlock >= this.lastBlock && !isSeen) {
       const isExact = votes.state.isClosed === true;
       this.ending = { index: note.index, term: note.term, isExact, isSeen, ...nodes };
@@ -137,7 +138,8 @@ export class LogRemains {
       const firstBlock = Math.max(this.#last.block + 1, lastBlock - Math.floor(bytes.length / 32));
       const guessed = nonce === null && until === Infinity ? segment.guessKey(this.#last.block) : null;
       // Nothing ties such blocks to this log: they may be inside a value. But they may be its end, too.
-      this.#hasGuessedKey = guessed !== null;
+      this.#goesBeyondNote =
+        guessed !== null && segment.guessKey(Math.max(this.#last.block, this.#durable)) !== null;
       key = nonce !== null ? { nonce, firstBlock } : this.copies.isForOperator ? guessed : null;
     }
     // A segment gets its name only when its first block is durable.
