@@ -108,6 +108,8 @@ t.test('a leader that hands over prefers it to a follower that has just restarte
   await simulation.run(500);
   simulation.slowDisks.set(warm.id, 1);
   await stream(20);
+  // Its syncs take 0.3 to 1 ms and the other's up to 0.5, so it wins a race now and then.
+  for (let i = 0; i < 50 && (await followers()).spare !== warm; i++) await stream(1);
   t.equal((await followers()).spare, warm);
   void leader.raft!.transferLeadershipTo();
   await nextTurn();

@@ -60,7 +60,7 @@ t.test('only what cannot be a change of the same cluster is refused', async (t) 
     ['voters on their own volume of an earlier version', 'starts', {}, true, 'first', null],
     ['a copy', 'warns', { ...named, volume: 'there' }, false, 'staging', NEW],
     ['a copy from an earlier version', 'warns', {}, false, 'staging', NEW],
-    ['the cluster that made the data', 'warns', named, false, 'first', NEW],
+    ['the name that the data was created with and has given up', 'WRONG_CLUSTER', named, false, 'first', NEW],
     ['another name and list', 'WRONG_CLUSTER', named, false, 'staging', NEW],
     ['another name with voters', 'WRONG_CLUSTER', { ...named, list: undefined }, false, 'staging', null],
     ['a volume in use on another host', 'WRONG_CLUSTER', { ...named, volume: 'there' }, true, 'staging', NEW],
