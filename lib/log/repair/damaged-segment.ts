@@ -1,6 +1,6 @@
 import { copyOf, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
-import { readRecordHeader } from '../../../protocol/record.ts';
+import { readRecordHeader, recordIndex } from '../../../protocol/record.ts';
 import { LaterBlockFinder } from '../segments/find-later-block.ts';
 import { measureRecord, recordHeaderIsWhole, verifyBody } from '../segments/log-record.ts';
 import {
@@ -146,6 +146,8 @@ export class DamagedSegment {
         !this.#sumRecords(at, null)
       )
         return false;
+      // The nonce will make any header verify, also a damaged one.
+      if (!this.#endsAsItSays(at)) return false;
       const syndrome = this.#checksum.digest(key.nonce.fill(0), bytes, at) ^ blockCrc(bytes, at);
       writeU32(key.nonce, 4, changeOf(syndrome, BLOCK_HEADER_BYTES + RECORD_HEADER_BYTES * count));
       // The search for blocks begins after the one that is expected first.
@@ -153,6 +155,17 @@ export class DamagedSegment {
       return isConfirmed(key, at);
     });
     return offset < 0 ? null : key;
+  }
+
+  /** Whether the last entry of a block, if it has any, is the one that its header names. */
+  #endsAsItSays(offset: number): boolean {
+    const bytes = this.#bytes;
+    const header = readBlockHeader(bytes, offset);
+    const end = offset + BLOCK_HEADER_BYTES + header.bytes;
+    let last = header.lastIndex;
+    for (let at = offset + BLOCK_HEADER_BYTES; at < end; at += measureRecord(bytes, at, end))
+      last = recordIndex(bytes, at) || last;
+    return last === header.lastIndex;
   }
 
   /**
