@@ -11,6 +11,7 @@ const node = await RaftNode.start({
   autopilot: true,
   ...where,
   clusterName: process.env.CLUSTER_NAME ?? 'replicas', // another one for each stage
+  strictClusterName: true,
   dataDir: DATA_DIR,
   peerListen: PEER_LISTEN,
   logger,

@@ -18,6 +18,7 @@ async function connect(options) {
     autopilot: true,
     voters: 3,
     clusterName,
+    strictClusterName: true,
     dataDir: 'data',
     logger: app.log,
   });

@@ -8,7 +8,10 @@ import { hasData } from './slot-choice.ts';
 import type { Note, SlotState } from './volume.ts';
 import type { VolumeFiles } from './volume-files.ts';
 
-type Own = Pick<Placement, 'clusterName' | 'formerClusterName' | 'wasUnnamed' | 'hasNames' | 'list'>;
+type Own = Pick<
+  Placement,
+  'clusterName' | 'formerClusterName' | 'wasUnnamed' | 'isStrict' | 'hasNames' | 'list'
+>;
 type Files = Pick<VolumeFiles, 'directoryOf' | 'mark'>;
 
 /** Why a directory may be that of another cluster. */
@@ -18,8 +21,11 @@ interface Sign {
 }
 
 /** Returns the fields of a note by which later replicas recognize its cluster. */
-export function noteOfCluster({ clusterName, wasUnnamed, hasNames, list }: Own, { mark }: Files): Note {
-  return { clusterName, wasUnnamed, list: hasNames ? undefined : list, volume: mark };
+export function noteOfCluster(
+  { clusterName, wasUnnamed, isStrict, hasNames, list }: Own,
+  { mark }: Files,
+): Note {
+  return { clusterName, wasUnnamed, isStrict, list: hasNames ? undefined : list, volume: mark };
 }
 
 /** Returns true if the replica's name is the first that the data on this volume has got. Such a change can be rolled back. */
@@ -48,7 +54,7 @@ export function refuseOtherCluster(slots: readonly SlotState[], own: Own, files:
         `${directory} belongs to another cluster: ${sign.why}. Give each cluster a dataDir of its own. If it is ` +
           'the same cluster, give this replica the name of the data, as clusterName or, to change it, as formerClusterName',
       );
-    warning ??= `this replica uses the data in ${directory}, although ${sign.why}. If that is another cluster, stop this replica, and give each cluster a dataDir and a clusterName of its own`;
+    warning ??= `this replica uses the data in ${directory}, although ${sign.why}. If that is another cluster, stop this replica, and give each cluster a dataDir and a clusterName of its own, with strictClusterName`;
   }
   return warning;
 }
@@ -84,6 +90,7 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
     return isDoubtful ? { why: `its replica runs with the list ${list!.join(',')}`, isCertain: false } : null;
   }
   const why = `it has ${nameText(name)}, and this replica ${nameText(own.clusterName)}`;
+  if (name !== '' && (note.isStrict === true || own.isStrict === true)) return { why, isCertain: true };
   // Without two lists to compare, a cluster that gets its first name, or takes that back, looks the same as a stranger.
   const mayBeRenamed = name === '' || (own.clusterName === '' && note.wasUnnamed === true);
   if (mayBeRenamed && !isApart(list))

@@ -1,6 +1,14 @@
 import { MAX_MEMBERS } from '../../../protocol/constants.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import { badOption, checkOptions, type Rules, text, timeMs, wholeNumber } from '../../util/check-options.ts';
+import {
+  badOption,
+  checkOptions,
+  flag,
+  type Rules,
+  text,
+  timeMs,
+  wholeNumber,
+} from '../../util/check-options.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { resolveOptions } from '../options/options.ts';
 
@@ -20,6 +28,11 @@ export interface ReplicaOptions extends Omit<
   readonly dataDir: string;
   /** To rename a cluster: the `clusterName` that it had before. A replica refuses data that has any other name. */
   readonly formerClusterName?: string | undefined;
+  /**
+   * Refuse the data to replicas with another `clusterName` also if it may be a copy: a volume that was mounted again looks like
+   * one. It counts if either the replica or the last one on the volume has it. A copy then needs `formerClusterName`.
+   */
+  readonly strictClusterName?: boolean | undefined;
   /**
    * How many replicas vote, if they share `dataDir` and have no `cluster`. They find each other through that directory,
    * so their addresses may change. A new cluster begins when so many have met.
@@ -68,7 +81,10 @@ export function isReplica(options: NodeOptions | ReplicaOptions | undefined): op
 }
 
 const RULES: Rules<
-  Pick<ReplicaOptions, 'autopilot' | 'id' | 'voters' | 'instance' | 'replaceAfterMs' | 'formerClusterName'>
+  Pick<
+    ReplicaOptions,
+    'autopilot' | 'id' | 'voters' | 'instance' | 'replaceAfterMs' | 'formerClusterName' | 'strictClusterName'
+  >
 > = {
   autopilot: { form: 'true, or left out', fits: (value) => value === true },
   id: { form: "'auto' or left out, because the autopilot chooses it", fits: (value) => value === 'auto' },
@@ -76,6 +92,7 @@ const RULES: Rules<
   instance: wholeNumber(0, MAX_MEMBERS - 1),
   replaceAfterMs: timeMs,
   formerClusterName: text,
+  strictClusterName: flag,
 };
 
 /**
@@ -93,9 +110,15 @@ export function checkReplicaOptions(options: ReplicaOptions): CommonOptions {
     replaceAfterMs,
     peerAddress,
     formerClusterName,
+    strictClusterName,
     ...rest
   } = options;
-  checkOptions({ autopilot, id, voters, instance, replaceAfterMs, formerClusterName }, RULES);
+  checkOptions(
+    { autopilot, id, voters, instance, replaceAfterMs, formerClusterName, strictClusterName },
+    RULES,
+  );
+  if (strictClusterName === true && (options.clusterName ?? '') === '')
+    throw badOption('strictClusterName', 'needs a clusterName');
   for (const name of ['join', 'joinTimeoutMs', 'waitForAddress'])
     if (Reflect.get(options, name) !== undefined) throw badOption(name, 'has no meaning for replicas');
   if ((cluster === undefined) === (voters === undefined))

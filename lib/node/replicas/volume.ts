@@ -20,6 +20,8 @@ export interface Note {
   readonly clusterName?: string;
   /** Set if the cluster had no name before that one. */
   readonly wasUnnamed?: true | undefined;
+  /** See `ReplicaOptions.strictClusterName`. */
+  readonly isStrict?: boolean | undefined;
   readonly list?: readonly string[] | undefined;
   /** See `VolumeFiles.mark`. */
   readonly volume?: string | undefined;

@@ -186,9 +186,11 @@ t.test('a batch is settled together, except for jobs that its handler has settle
 
 t.test('an ack shares its entry with the next take, and free slots share one command', async (t) => {
   // On a busy machine, these handlers would seem to compute, and be spread over several turns. The node needs its clock.
+  // In the bundled tests, a frame has no file name of its own.
   const now = performance.now.bind(performance);
   const callerOf = ({ stack }: Error): string => stack!.split('\n')[2]!;
-  performance.now = () => (callerOf(new Error('now')).includes('start-queue') ? 0 : now());
+  performance.now = () =>
+    /start-queue|StartQueue|#startUpTo|#endRound/.test(callerOf(new Error('now'))) ? 0 : now();
   t.teardown(() => void Reflect.deleteProperty(performance, 'now'));
   for (const concurrency of [1, 20]) {
     const queue = client.queue(`busy ${concurrency}`);
