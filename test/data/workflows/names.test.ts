@@ -123,6 +123,33 @@ t.test('a worker warns of an event that may have gone to the loser of a race', a
   t.match(warnings[2], /^CORDWOOD_WORKFLOW_EVENT: the wait "stop"/);
 });
 
+t.test('a retry does not ship after a refund that an error of the code has caused', async (t) => {
+  const effects: string[] = [];
+  let isBroken = true;
+  const flow = client.workflow('refunded', async (run, undoes: boolean) => {
+    const step = (name: string): Promise<unknown> => run.step(name, () => effects.push(`${name} ${run.id}`));
+    await step('charge');
+    try {
+      if (isBroken) throw new TypeError('a bug');
+      await step('ship');
+    } catch (error) {
+      if (undoes) await step('refund').then(() => step('mail'));
+      throw error;
+    }
+  });
+  working(t, flow);
+  for (const id of ['a', 'b']) await t.rejects(flow.result(await flow.start(id === 'a', { id })), /a bug/);
+  isBroken = false;
+  effects.length = 0;
+  for (const id of ['a', 'b']) await flow.retry(id);
+  await t.rejects(flow.result('a'), { message: /"ship" without having come to the finished step "refund"/ });
+  await flow.result('b');
+  t.strictSame(effects, ['ship b']);
+  await flow.retry('a', { steps: [] });
+  await flow.result('a');
+  t.strictSame(effects, ['ship b', 'ship a']);
+});
+
 t.test('run can be taken apart', async (t) => {
   const flow = client.workflow('apart', async ({ id, step, sleep, race, transaction }) => {
     await sleep('nap', 0);

@@ -213,9 +213,10 @@ export class RunEdit {
   }
 
   /** Lets a failed run go on. It needs a job: the caller has one, or calls `wake`. */
-  reopen(head: Head, retrySteps?: readonly string[]): void {
+  reopen(head: Head, retrySteps?: readonly string[], isForced = false): void {
+    const checksCourse = (!isForced && head.error?.step === undefined) || undefined;
     const cleared = { endedMs: undefined, error: undefined, failedJob: undefined, deadEnd: undefined };
-    this.replaceHead(head, { ...head, ...cleared, state: 'running', retrySteps });
+    this.replaceHead(head, { ...head, ...cleared, state: 'running', retrySteps, checksCourse });
     this.upkeep.cancel(upkeepKey(this.#id));
   }
 
@@ -224,7 +225,11 @@ export class RunEdit {
    *
    * @param paused the places of steps that wait for their next attempt, which they then make now
    */
-  async retry(steps?: readonly string[], paused: readonly string[] = []): Promise<boolean> {
+  async retry(
+    steps?: readonly string[],
+    paused: readonly string[] = [],
+    isForced: boolean = steps !== undefined,
+  ): Promise<boolean> {
     const head = await this.readHead();
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     if (head.state === 'running') {
@@ -246,7 +251,7 @@ export class RunEdit {
           'If you have changed a function that the workflow calls, retry with steps: []',
       );
     this.cancelJobs(head);
-    this.reopen(head, steps);
+    this.reopen(head, steps, isForced);
     this.wake(head);
     return true;
   }

@@ -66,6 +66,16 @@ export class ChangingNames {
     return replaced?.place;
   }
 
+  /** Returns a finished step or child that had begun by the result with this order, and that the code has not asked for. */
+  skipped(order: number): string | undefined {
+    for (const [place, { state, after = Infinity }] of this.#unasked) {
+      if (state !== 'done' || after > order || this.#hasLostRace(place)) continue;
+      const { kind, name } = parsePlace(place);
+      if (kind === 'step' || kind === 'child') return name;
+    }
+    return undefined;
+  }
+
   /** At the end of an execution: returns what is to be reported, and about which steps. */
   *doubts(): Generator<[step: string, message: string]> {
     const shown = JSON.stringify;

@@ -144,6 +144,6 @@ export function retryChild(
     }
     edit.map.put(key, { state: 'waiting', startedMs, tries, child } satisfies StepRecord);
     if (head.state === 'done') await own.tellParent(head);
-    else await own.retry([]);
+    else await own.retry([], [], false);
   });
 }

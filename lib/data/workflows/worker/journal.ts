@@ -53,6 +53,8 @@ export class Journal {
   reachedMs = 0;
   /** The children that it has not heard from. */
   openChildren = 0;
+  /** See `Head`, where it is cleared before the code runs. */
+  checksCourse = false;
   #offsetMs = 0;
   #condition: Uint8Array | undefined;
 

@@ -49,6 +49,7 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
     await journal.load();
     const { head } = journal;
     isRetry ||= head?.retryFrom !== undefined;
+    journal.checksCourse ||= head?.checksCourse === true;
     if (head !== undefined && head.format !== FORMAT) return job.giveBack(NEWER_FORMAT_MS);
     if (head?.state === 'failed' && head.failedJob === undefined) {
       // It has been restored from a backup, and no alert would know of it.
@@ -146,7 +147,13 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
   if (isRetry) await resetFailed(journal, head);
   const version = Math.max(head.version ?? 0, definition.version) || undefined;
   await changeHead(journal, (edit) =>
-    edit.replaceHead(head, { ...head, version, retryFrom: undefined, retrySteps: undefined }),
+    edit.replaceHead(head, {
+      ...head,
+      version,
+      retryFrom: undefined,
+      retrySteps: undefined,
+      checksCourse: undefined,
+    }),
   );
   return true;
 }

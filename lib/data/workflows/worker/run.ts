@@ -1,4 +1,4 @@
-import { badArgument } from '../../../../protocol/errors.ts';
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { isDate } from '../../../../protocol/msgpack/encodable.ts';
 import {
   callback,
@@ -15,7 +15,7 @@ import { warnOnce } from '../../../util/warn-once.ts';
 import { MAX_DELAY_MS, MAX_LEASE_MS } from '../../queues/limits.ts';
 import { checkStart, Definition, START_RULES } from '../client/definition.ts';
 import type { Entry } from '../client/run-store.ts';
-import { failureOf, StepError } from '../errors.ts';
+import { describeRun, failureOf, StepError } from '../errors.ts';
 import type { Message, StepKind, StepRecord } from '../layout.ts';
 import { checkName } from '../limits.ts';
 import type { ChildOptions, EventOptions, StepOptions } from '../types.ts';
@@ -26,7 +26,7 @@ import { awaitChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
 import { Race } from './race.ts';
-import type { Step, Turn } from './step.ts';
+import { hasLost, type Step, type Turn } from './step.ts';
 
 const MAX_EVENTS_OF_WAIT = 100;
 const NO_OPTIONS = {};
@@ -257,7 +257,32 @@ export class Run {
         new NestedStep(`the step ${JSON.stringify(name)} is inside another step: call it from the code`),
       );
     if (!this.#execution.isInTurn) this.#complain(name);
-    return this.#execution.begin(kind, name, outcomeOf, resume, events);
+    const isChecked = this.#execution.journal.checksCourse && (kind === 'step' || kind === 'child');
+    const start = isChecked ? (step: Step): void => this.#checkCourse(step, resume) : resume;
+    return this.#execution.begin(kind, name, outcomeOf, start, events);
+  }
+
+  /**
+   * An error of the code is not stored. If a `catch` has answered it with a refund, mended code would skip that, and ship.
+   * The check waits for the end of the turn, in which the code may still ask for the steps beside this one.
+   */
+  #checkCourse(step: Step, resume: (step: Step) => void): void {
+    const execution = this.#execution;
+    const turnEnd = new Promise<void>((resolve) => execution.journal.store.calls.runtime.defer(resolve));
+    execution.request(turnEnd, () => {
+      const skipped = execution.changing.skipped(step.after);
+      if (skipped === undefined) {
+        if (execution.isUndisturbed && !hasLost(step)) resume(step);
+        return;
+      }
+      const error = new CordwoodError(
+        'CONFLICT',
+        `the retry would begin the step ${JSON.stringify(step.name)} without having come to the finished step ` +
+          `${JSON.stringify(skipped)}, which may have undone earlier work. If that is safe, retry ` +
+          `${describeRun(this.#context.definition.name, this.id)} with the option steps: []`,
+      );
+      execution.end({ kind: 'failed', error, retryFrom: Number.MAX_SAFE_INTEGER });
+    });
   }
 
   #complain(step: string): void {
