@@ -1,3 +1,4 @@
+import { baselessText, listBaseless } from '../../lib/backup/baseless-histories.ts';
 import { type Extent, listExtents } from '../../lib/backup/choose-history.ts';
 import { readBase } from '../../lib/backup/images.ts';
 import { downloadsLike, hasCommands, PieceReader } from '../../lib/backup/log-pieces.ts';
@@ -59,12 +60,26 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
   if (verified) checkEncryption(repository, extents.at(-1)!.history);
   const histories: HistoryReport[] = [];
   for (const extent of extents) histories.push(await reportOf(repository, extent, verified, sinceMs));
-  const whole = histories.every(({ problems }) => problems.length === 0);
+  const latestMs = Math.max(...extents.map(({ toMs }) => toMs));
+  const baseless =
+    options.history === undefined
+      ? (await listBaseless(repository, extents, latestMs)).map(baselessText)
+      : [];
+  const whole = baseless.length === 0 && histories.every(({ problems }) => problems.length === 0);
   if (options.json === true)
-    printLine(JSON.stringify({ backup: repository.shown, whole, verified, histories }));
+    printLine(
+      JSON.stringify({
+        backup: repository.shown,
+        whole,
+        verified,
+        histories,
+        ...(baseless.length > 0 && { problems: baseless }),
+      }),
+    );
   else {
     printLine(`backup      ${oneLine(repository.shown)}`);
     for (const report of histories) print(report, histories.length > 1 || options.history !== undefined);
+    for (const text of baseless) printLine(`DAMAGED     ${text}`);
     if (!whole) printLine('NOT WHOLE   see above');
     else if (verified) printLine('whole       every object was read, and is as it was written');
     else printLine('listed      no entry is missing; --verify reads every object');

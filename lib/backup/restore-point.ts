@@ -1,6 +1,7 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { AnsweredSlice } from '../log/directory/new-directory.ts';
 import { withRefusals } from '../machine/sessions/state-snapshot.ts';
+import { baselessText, listBaseless } from './baseless-histories.ts';
 import { chooseHistory, type Extent, listExtents, type Target, timeText } from './choose-history.ts';
 import { type AboutBase, type Image, readBase, readJournal } from './images.ts';
 import { missingCopies } from './journal-chain.ts';
@@ -49,7 +50,9 @@ interface Route {
  * @throws CordwoodError `NOT_FOUND`, `CONFLICT`, `BACKUP_DAMAGED`, `WRONG_KEY`, `BACKUP_UNAVAILABLE`
  */
 export async function findRestorePoint(repository: Repository, target: Target): Promise<RestorePoint> {
-  const { chosen, passedOver } = chooseHistory(await listExtents(repository), target, repository.shown);
+  const extents = await listExtents(repository);
+  const { chosen, passedOver } = chooseHistory(extents, target, repository.shown);
+  await checkNoneNewer(repository, extents, chosen, target);
   const { history } = chosen;
   checkEncryption(repository, history);
   const reader = new PieceReader(repository, history);
@@ -102,6 +105,27 @@ export async function findRestorePoint(repository: Repository, target: Target): 
     journal: journal && { ...journal, content: () => unlessExpired(journal.content()) },
     entries: () => unlessExpired(reader.entries(used, base.index + 1, end.index)),
   };
+}
+
+/** @throws CordwoodError `BACKUP_DAMAGED` if the time that is asked for may lie in a history without a base */
+async function checkNoneNewer(
+  repository: Repository,
+  extents: readonly Extent[],
+  chosen: Extent,
+  target: Target,
+): Promise<void> {
+  const { timeMs = Infinity, index, history, cluster } = target;
+  if (index !== undefined || history !== undefined || timeMs <= chosen.toMs) return;
+  const newer = (await listBaseless(repository, extents, chosen.toMs)).find(
+    (other) =>
+      (timeMs >= other.fromMs || timeMs > chosen.seenMs) &&
+      (chosen.history.cluster !== cluster || other.history.cluster === cluster),
+  );
+  if (newer === undefined) return;
+  throw new CordwoodError(
+    'BACKUP_DAMAGED',
+    `${baselessText(newer)}. --history ${chosen.history.name} restores the older state of ${timeText(chosen.toMs)}`,
+  );
 }
 
 /** @throws CordwoodError `WRONG_KEY` */

@@ -36,6 +36,10 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
     'A node has no such option: move the folders of the other histories out of the backup',
   ],
   [/The last state before|^the object (?!claims)/, `${STOP_PREDECESSOR}. Otherwise ${BY_HAND}`],
+  [
+    /its base is missing/,
+    `${STOP_PREDECESSOR}. A node has no --history: to begin with the older state, move the newer history's folder out of the backup`,
+  ],
   [/^two copies|is not encrypted/, `To go on, ${BY_HAND}`],
 ];
 
