@@ -6,7 +6,7 @@ import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
-import { CommandHost, type CommandResult } from '../support/run-command.ts';
+import { CommandHost, type CommandResult, run } from '../support/run-command.ts';
 import machine from './own-parts-machine.ts';
 
 const host = new CommandHost();
@@ -63,10 +63,11 @@ await t.test('their code is asked for if a timer has shifted the revisions', asy
   const args = ['--to', await shipped(), '--as', 'later'];
   t.match(await restore(backupTo.url, ...args), { stderr: /INCOMPATIBLE_VERSION.*Give --machine FILE/ });
   writeFileSync(`${dir}/wrong.mjs`, 'export default 1');
-  t.match(await restore(backupTo.url, ...args, '--machine', `${dir}/wrong.mjs`), {
-    stderr: /not a function/,
-  });
+  // In the bundle of the tests, which `host` runs, `import()` has become `require`.
+  const restoreWith = (module: string): Promise<CommandResult> =>
+    run(['restore', backupTo.url, '--addr', server.address, '--map', 'orders', ...args, '--machine', module]);
+  t.match(await restoreWith(`${dir}/wrong.mjs`), { stderr: /not a function/ });
   const module = fileURLToPath(new URL('own-parts-machine.js', import.meta.url));
-  t.match(await restore(backupTo.url, ...args, '--machine', module), { code: 0 });
+  t.match(await restoreWith(module), { code: 0 });
   t.equal(await client.map('later').get('c'), 3);
 });
