@@ -45,6 +45,8 @@ export class DamagedSegment {
   readonly corrected: number[] = [];
   /** Where a torn write begins that may as well be a durable block with a flipped bit; -1 if there is none. */
   doubtfulAt = -1;
+  /** The last block that is gone although a later one was begun, which proves that it was durable; 0 if there is none. */
+  lostBlock = 0;
   readonly #bytes: Uint8Array;
   readonly #checksum = new BlockChecksum();
 
@@ -64,6 +66,7 @@ export class DamagedSegment {
         if (later < 0) return;
         offset = later;
         sequence = readBlockHeader(bytes, later).sequence;
+        this.lostBlock = sequence - 1;
         continue;
       }
       const header = readBlockHeader(bytes, offset);

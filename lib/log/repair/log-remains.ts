@@ -155,6 +155,8 @@ export class LogRemains {
         readUpTo = part.offset + part.header.bytes;
       }
     }
+    // The later block may be a torn write, and the note may be old. The log did not end before the gap for all that.
+    this.#durable = Math.max(this.#durable, segment.lostBlock);
     this.#isEndSure = unreadableAt < readUpTo;
     const reason = 'the last block is a torn write, or has a flipped bit';
     this.#doubtfulEnd = segment.doubtfulAt < 0 ? null : { file: path, offset: segment.doubtfulAt, reason };
