@@ -110,8 +110,8 @@ t.test('every metric, label and value exists', async (t) => {
       for (const [, label = '', operator = '', value = ''] of selector.matchAll(
         /(\w+)(=~|!~|!=|=)"([^"]*)"/g,
       )) {
-        // Prometheus adds the label itself.
-        if (label === 'job') continue;
+        // Prometheus adds these labels itself.
+        if (label === 'job' || (label === 'namespace' && value === '$kubernetes')) continue;
         const values = [...(labels?.get(label) ?? [])];
         const wanted = operator.endsWith('~') ? value.split('|') : [value];
         t.ok(values.length > 0, `${where}: ${name} has the label ${label}`);
