@@ -48,6 +48,7 @@ export class ImageShipper {
     const { answers, clusterId, core, services, state } = leader.node;
     if (answers.holdsSnapshots)
       throw new CordwoodError('BUSY', "this node's state may differ from the cluster's");
+    if (services.isBackupPartial()) throw new CordwoodError('BUSY', 'this node is still fetching the CRDTs');
     const repository = leader.repository.with({ signal });
     const index = state.appliedIndex;
     // They would also hit other commands, in a cluster that is restored to a time before them.
@@ -104,8 +105,10 @@ export class ImageShipper {
       const isLast = ended.aborted;
       const version = services.backupVersion();
       const isChanged = version !== null && version !== this.#shippedVersion;
-      if (isChanged) {
-        this.journalDueMs = clock.read();
+      if (isChanged) this.journalDueMs ??= clock.read();
+      // The partial copy of a new member would take the place of its predecessor's whole one.
+      const ships = isChanged && !services.isBackupPartial();
+      if (ships) {
         bytes = await leader.persist('shipping the CRDTs', 5_000, signal, () =>
           this.#shipJournal(repository, signal),
         );
@@ -113,7 +116,7 @@ export class ImageShipper {
         this.journalDueMs = null;
       }
       if (isLast) return;
-      const restMs = isChanged ? Math.min(bytes / JOURNAL_BYTES_PER_MS, LONGEST_JOURNAL_MS) : 0;
+      const restMs = ships ? Math.min(bytes / JOURNAL_BYTES_PER_MS, LONGEST_JOURNAL_MS) : 0;
       await pause(runtime, Math.max(leader.settings.intervalMs, restMs), ended);
     }
   }

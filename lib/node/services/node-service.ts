@@ -79,7 +79,7 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
     readonly lagFile?: LagFile;
   };
   /** Not yet there while the services are created. */
-  readonly services: { backup(): SnapshotView | null; backupVersion(): number | null };
+  readonly services: Required<Pick<NodeService, 'backup' | 'backupVersion' | 'isBackupPartial'>>;
 }
 
 /**
@@ -120,6 +120,8 @@ export interface NodeService {
   backup?(): SnapshotView | null;
   /** A number that changes whenever that section does; null if there is none. */
   backupVersion?(): number | null;
+  /** Whether that section would lack data that this node is still fetching from the others. */
+  isBackupPartial?(): boolean;
   /** The service still needs the entries after this one. They are kept as far as there is room. Must be cheap. */
   keepsLogAfter?(): Index;
   /** Resolves when no file of the service has data that was deleted before this call. */
@@ -184,7 +186,7 @@ export interface BackupStatus {
   readonly isShipping: boolean;
   /**
    * The age of the oldest committed change that a restore would lack; 0 if there is none. A follower knows only of those that
-   * it could not ship while it led.
+   * it could not ship while it led. Changes of large CRDTs count from when their next copy is due.
    */
   readonly lagMs: number;
   /** The name of the history that it writes to. */

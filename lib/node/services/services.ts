@@ -135,6 +135,10 @@ export class Services {
     return this.#journalOwner.backupVersion?.() ?? null;
   }
 
+  isBackupPartial(): boolean {
+    return this.#journalOwner.isBackupPartial?.() ?? false;
+  }
+
   /** `Infinity` if no service needs any. */
   keepsLogAfter(): Index {
     let index = Infinity;

@@ -1,6 +1,7 @@
 // A copy of the journal that is missing leaves no hole in the log.
 import t from 'tap';
-import { listExtents } from '../../../lib/backup/choose-history.ts';
+import { type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
+import { readJournal } from '../../../lib/backup/images.ts';
 import { missingCopies } from '../../../lib/backup/journal-chain.ts';
 import { Journals, Parts } from '../../../lib/backup/object-names.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
@@ -67,4 +68,41 @@ await t.test('old copies that a large one of the same hour has replaced are not 
   other.objects.set(Parts.nameOf(history, { ...heir, kind: 2, number: 0 }), new Uint8Array(0));
   t.strictSame(await missing(20 * hourMs), [9 * hourMs]);
   t.strictSame(await missing(11 * hourMs), [9 * hourMs, 10 * hourMs]);
+});
+
+await t.test('a leader that is still fetching the CRDTs ships no copy of them', async (t) => {
+  const large = new ShippingCluster();
+  const { simulation: world, store: bucket } = large;
+  await large.shipped();
+  const late = world.nodes.find((node) => node !== world.leader)!;
+  late.crash(false);
+  const map = large.client.merged.map('documents');
+  for (let i = 0; i < 40; i++) await large.finish(map.put(`key ${i}`, 'x'.repeat(100_000)));
+  const sizes = async (): Promise<number[]> => {
+    const repository = bucket.repository();
+    const [{ history: own }] = (await listExtents(repository)) as [Extent];
+    const all: number[] = [];
+    for (const copy of await Journals.all(repository, own)) {
+      let bytes = 0;
+      for await (const chunk of (await readJournal(repository, own, copy)).content()) bytes += chunk.length;
+      all.push(bytes);
+    }
+    return all;
+  };
+  await world.run(70_000);
+  const before = await sizes();
+  t.ok(before.at(-1)! > 4_000_000);
+
+  // Each round trip brings it 256 KiB.
+  Object.assign(world.conditions, { minDelayMs: 40, maxDelayMs: 50 });
+  late.start();
+  await world.until('its first CRDTs', () => (late.raft?.metrics().merged?.names ?? 0) > 0, 10_000);
+  const leader = world.leader!;
+  await world.until('its report', () => leader.raft!.members().members.every(({ live }) => live), 10_000);
+  leader.run(() => void leader.raft!.transferLeadershipTo(late.id));
+  await world.until('its leadership', () => world.leader === late, 10_000);
+  t.ok(late.raft!.metrics().merged!.memoryBytes < 4_000_000, 'it leads before it has all');
+  await world.run(10_000);
+  const added = (await sizes()).slice(before.length);
+  t.ok(added.length > 0 && added.every((bytes) => bytes > 4_000_000), added.join());
 });

@@ -41,6 +41,8 @@ interface Standing {
   equal: number;
   /** When it was last sent the keys of third nodes. */
   relayedMs?: number;
+  /** Its first question since they connected, until this node has all that it describes; then null. */
+  wanted?: Uint8Array | null;
 }
 
 type DataKind = Parameters<typeof encodeMerged>[1];
@@ -86,6 +88,8 @@ export class AntiEntropy {
   readonly #probes = new Map<string, { cancel: (() => void) | null; missed: number }>();
   /** Whether this node may have run a repeat that it has not undone yet. */
   #mayHaveRepeats = true;
+  /** Set from the first question that shows a lack until this node has caught up with any other; undefined before. */
+  #isBehindAll: boolean | undefined;
   #isClosed = false;
 
   constructor(deps: AntiEntropyDeps, stored: StoredCrdts, heard: Heard) {
@@ -97,6 +101,27 @@ export class AntiEntropy {
   /** Whether `peer` had the same data as this node when they last compared it, and nothing has changed since. */
   isEqual(peer: NodeId): boolean {
     return this.#standings.get(peer)?.equal === this.#version;
+  }
+
+  /**
+   * Whether this node lacks, or may lack, what others had when they connected, as a new member does. Later changes do not
+   * count, because under load some are always on their way.
+   */
+  isCatchingUp(): boolean {
+    // One that is frozen, or of version 0.1.0 and without CRDTs, never says what it has.
+    const mayHear = this.#deps.runtime.now() - this.#lastReachedMs < COMPARE_EVERY_MS;
+    let isBehind = false;
+    for (const peer of crdtPeers(this.#deps)) {
+      const standing = this.#standingOf(peer);
+      if (standing.wanted && !this.#stored.data.compare(standing.wanted).leads) this.#caughtUp(standing);
+      isBehind ||= standing.wanted === undefined ? mayHear : standing.wanted !== null;
+    }
+    return isBehind || this.#isBehindAll === true;
+  }
+
+  #caughtUp(standing: Standing): void {
+    standing.wanted = null;
+    this.#isBehindAll = false;
   }
 
   /** Called when the data has changed here, whichever node changed it. */
@@ -275,6 +300,11 @@ export class AntiEntropy {
     }
     const { leads, differs } = data.compare(question);
     if (missing === null && !leads) standing.equal = this.#version;
+    if (!leads) this.#caughtUp(standing);
+    else if (standing.wanted === undefined) {
+      standing.wanted = question;
+      this.#isBehindAll ??= true;
+    }
     if (differs && !this.differing.has(peer)) {
       this.differing.add(peer);
       logger.error({ peer }, `CRDT data differs from that of node ${peer}`);

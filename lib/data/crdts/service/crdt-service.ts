@@ -226,6 +226,10 @@ class CrdtService implements NodeService {
     return (this.#open ?? this.#lastOpen)?.journal.lastIndex ?? null;
   }
 
+  isBackupPartial(): boolean {
+    return (this.#open ?? this.#lastOpen)?.sync.isCatchingUp() ?? this.#opening !== null;
+  }
+
   /** Called in each turn: carries out the cluster's decisions. */
   turn(): void {
     const open = this.#open;
