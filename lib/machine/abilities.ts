@@ -48,12 +48,25 @@ export interface WaitingAbilities {
   [SUPPLIES]?(bytes: Uint8Array, start: number, end: number): number;
 }
 
+/** @internal Where a part keeps lost values out of the way of others. Nothing is removed, so a copy can still bring them back. */
+export interface Siding {
+  /** Whether the value with this key in this map of the store is in the way. It may throw for a bad page. */
+  isInTheWay(map: number, key: Uint8Array): boolean;
+  /** Returns up to `most` keys that have been set aside. */
+  keys(most: number): Uint8Array[];
+  /** Reads all that belongs to one of these keys, and so throws for a bad page. */
+  read(key: Uint8Array): void;
+  /** Sets these keys aside, or brings them back. It reads no long value, and skips keys that are elsewhere by now. */
+  move(keys: readonly Uint8Array[], isBack: boolean, nowMs: number): void;
+}
+
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
 export const READS: unique symbol = Symbol.for('cordwood.reads');
 export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
 export const DISCARDS_VALUES: unique symbol = Symbol.for('cordwood.discardsValues');
 export const EFFECT_OF_LOSS: unique symbol = Symbol.for('cordwood.effectOfLoss');
 export const NAME_VALUE: unique symbol = Symbol.for('cordwood.nameValue');
+export const SET_ASIDE: unique symbol = Symbol.for('cordwood.setAside');
 export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
 export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRoom');
@@ -103,6 +116,9 @@ export interface StorageAbilities {
    * not change anything.
    */
   [NAME_VALUE]?(map: number, key: Uint8Array): string | null;
+
+  /** @internal Offered by a part in which a lost value would hold up others. */
+  readonly [SET_ASIDE]?: Siding;
 
   /** @internal Says more than `makesRoom`, and is asked instead. It must not change anything. The bytes may be anything. */
   [CLASSIFY]?(bytes: Uint8Array, start: number, end: number): SpaceUse;

@@ -317,7 +317,6 @@ t.test(
     await t.rejects(cluster.one(client.queue('q').job(1)), { code: 'DATA_LOST' });
     const rewinds = cluster.count('rewinds');
     await t.rejects(cluster.one(client.pop('s')), { code: 'DATA_LOST', outcome: 'not_applied' });
-    await t.rejects(cluster.one(client.queue('q').take()), { code: 'DATA_LOST' });
     await t.rejects(cluster.one(client.admin.discardLost()), { code: 'UNREACHABLE' });
     t.equal(await cluster.one(client.push('other', 1)), 1);
     t.equal(cluster.count('rewinds'), rewinds);

@@ -1,4 +1,4 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { copyWords, LastView } from '../short-copy.ts';
 import { KeyedCursor, type KeyRange } from './keyed-cursor.ts';
 import { KeyedEntry, LONG_VALUE_BYTES } from './keyed-entry.ts';
@@ -163,6 +163,41 @@ export class KeyedMap {
     entry.freeValue();
     tree.removeFromLeaf(index);
     return true;
+  }
+
+  /**
+   * Moves the entry with the key `bytes[start, end)` to another map of the store, which must not have that key. Its head is all
+   * zeros there. A value that is long in both maps is not read, so it may be lost. No journal may be open.
+   */
+  moveTo(target: KeyedMap, bytes: Uint8Array, start: number, end: number): void {
+    const { entry, tree } = this;
+    const key = keys.of(bytes);
+    const index = tree.open(key, start, end);
+    entry.moveTo(tree.page, cellAt(tree.page, tree.base, index));
+    const { valueBytes, valueSlab } = entry;
+    if (valueSlab < 0 || !isLongValue(end - start, target.headBytes, valueBytes)) {
+      const value = new ByteWriter(valueBytes + 8);
+      entry.copyValue(value);
+      this.delete(bytes, start, end);
+      target.set(bytes, start, end, value.buffer, 0, valueBytes);
+      return;
+    }
+    this.count--;
+    this.bytes -= end - start + this.headBytes + valueBytes;
+    tree.removeFromLeaf(index);
+    target.count++;
+    target.bytes += end - start + target.headBytes + valueBytes;
+    const place = ~target.tree.open(key, start, end);
+    const cell = target.#insert(place, key, start, end, target.headBytes + LONG_VALUE_BYTES, noHead);
+    const { page } = target.tree;
+    const at = cell + CELL_HEADER_BYTES + end - start + target.headBytes;
+    page.setUint32(at, valueBytes, true);
+    page.setUint32(at + 4, valueSlab, true);
+    markCell(page, cell);
+    target.entry.moveTo(page, cell);
+    const { longValues, pool } = this.memory;
+    for (const slab of longValues.slabsOf(valueSlab, valueBytes))
+      pool.pager?.bad.noteMove(pool.addressOf(slab));
   }
 
   /** Copies the value of a key to `out`. Returns false and writes nothing if there is no such key. */

@@ -24,6 +24,8 @@ export interface BadPage {
   isCorrupt: boolean;
   /** The key whose value it is, if a lookup has told. */
   key: Uint8Array | null;
+  /** Set when its value has gone to another map, until its repair has begun again. */
+  hasMoved?: boolean;
   /** Set when no other node could supply it: says for people what it holds. Only then may a snapshot keep it as it is. */
   missing: { readonly text: string; readonly isLost: boolean } | null;
 }
@@ -98,7 +100,7 @@ export class BadPages {
     this.lastMissed = page;
     page.isCorrupt ||= files.wasReadWhole;
     if (!pool.isRetired && !this.isFull) this.#pages.set(address, page);
-    if (page.isCorrupt) files.markDamaged(file);
+    if (page.isCorrupt) files.markDamaged(file, page.position);
     return page;
   }
 
@@ -106,6 +108,14 @@ export class BadPages {
   forget(address: Address, pool: PagedPool): void {
     if (this.#pages.size === 0 || this.#pages.get(address)?.pool !== pool) return;
     this.#pages.delete(address);
+    this.changes++;
+  }
+
+  /** Called when the value with this record has gone to another map. Peers must be asked for it there. */
+  noteMove(address: Address): void {
+    const page = this.#pages.get(address);
+    if (page === undefined) return;
+    page.hasMoved = true;
     this.changes++;
   }
 

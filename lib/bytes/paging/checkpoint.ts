@@ -89,11 +89,12 @@ export class Checkpoint {
 
   /** Makes all records durable that the tables have named, and resolves to their files. */
   async finish(): Promise<NamedPageFile[]> {
+    // It adds the parity of the last block, which the snapshot must include.
+    this.#pager.flush();
     const ends = Array.from(this.#named.keys(), (file) => ({
       file,
       bytes: this.#kept.has(file) ? file.syncedBytes : file.bytes,
     }));
-    this.#pager.flush();
     await this.#pager.until(() => ends.every(({ file, bytes }) => file.writtenBytes >= bytes));
     for (const { file, bytes } of ends) if (file.syncedBytes < bytes) await this.#syncTo(file, bytes);
     for (const { file } of ends) if (file.isDamaged && !this.#kept.has(file)) throw damagedFile(file);
@@ -110,7 +111,7 @@ export class Checkpoint {
       if (!file.isDamaged) await this.#sync(named(file, bytes), file.syncedBytes);
     } catch (cause) {
       // A second sync may report success for data that the kernel has dropped. So the records must move to another file.
-      this.files.markDamaged(file);
+      this.files.markDamaged(file, file.syncedBytes);
       throw cause;
     }
     if (file.isDamaged) throw damagedFile(file);

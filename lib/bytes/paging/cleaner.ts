@@ -51,7 +51,7 @@ export class Cleaner {
     if (scan === null) return 0;
     const bytes = scan.step(this.#visitor);
     // A damaged header has hidden a record that is in use.
-    if (scan.isOver && scan.file.liveBytes > 0) this.#files.markDamaged(scan.file);
+    if (scan.isOver && scan.file.liveBytes > 0) this.#files.markDamaged(scan.file, 0);
     return bytes;
   }
 
@@ -74,7 +74,7 @@ export class Cleaner {
       // A transfer keeps it, so its copy would only take more space.
       if (!isAmple && files.pinsOf(file.number) > 1) continue;
       if (file.number < files.firstKept) return file;
-      const fill = file.liveBytes / (hasGarbage ? file.bytes : maxFileBytes);
+      const fill = file.liveBytes / (hasGarbage ? file.bytes - file.parityBytes : maxFileBytes);
       if (fill < lowest) [best, lowest] = [file, fill];
     }
     return best;

@@ -67,7 +67,7 @@ export class FileScan {
   }
 
   #damaged(): number {
-    this.#files.markDamaged(this.file);
+    this.#files.markDamaged(this.file, this.#position);
     return RECORD_HEADER_BYTES;
   }
 }

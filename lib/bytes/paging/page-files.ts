@@ -1,5 +1,6 @@
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { addParity, Corrector, parityBytes } from './block-parity.ts';
 import { allocate } from './chunk.ts';
 import { MAX_TRANSFER_BYTES, type PageDevice } from './page-device.ts';
 import {
@@ -24,6 +25,8 @@ import type { Slab } from './slab-sizes.ts';
 const RESERVED_SLOTS = 64;
 /** A file has at most this share of the data, so that the cleaner needs little space on a small disk. */
 const FILE_SHARE = 1 / 16;
+/** The most that parity takes of a file with full blocks. A snapshot does not say how much it is. */
+const PARITY_SHARE = 1 / 36;
 
 export interface PageFileSizes {
   /** Records are written in blocks of this size, or alone if they are larger. */
@@ -31,9 +34,15 @@ export interface PageFileSizes {
   readonly minFileBytes: number;
   /** For tests. Default: `MAX_FILE_BYTES`. */
   readonly maxFileBytes?: number;
+  /** Whether blocks end with a parity record. It would take a large part of the tiny blocks of most tests. */
+  readonly hasParity?: boolean;
 }
 
-export const DEFAULT_SIZES: PageFileSizes = { blockBytes: MAX_TRANSFER_BYTES, minFileBytes: 2 << 20 };
+export const DEFAULT_SIZES: PageFileSizes = {
+  blockBytes: MAX_TRANSFER_BYTES,
+  minFileBytes: 2 << 20,
+  hasParity: true,
+};
 
 export interface PageFile extends NamedPageFile {
   /** How much has been appended, how much of that the device has, how much is durable, and how much is in use. */
@@ -41,6 +50,8 @@ export interface PageFile extends NamedPageFile {
   writtenBytes: number;
   syncedBytes: number;
   liveBytes: number;
+  /** Size of its parity records. They are no garbage, because a copy of the other records would need them again. */
+  parityBytes: number;
   /** Whether the device has been asked to write to it. */
   exists: boolean;
   /** `loading`: a snapshot's tables are still claiming its records. `retained`: only snapshots need it. */
@@ -53,8 +64,8 @@ export interface PageFile extends NamedPageFile {
 
 export interface PageFileEvents {
   readonly onJobEnd: () => void;
-  /** Called once for each file that turns out to be damaged. */
-  readonly onDamage: (file: PageFile) => void;
+  /** Called once for each file that turns out to be damaged, with the position of the record that has shown it. */
+  readonly onDamage: (file: PageFile, position: number) => void;
 }
 
 /** Records that are not on disk yet. */
@@ -88,11 +99,21 @@ export class PageFiles {
   readonly sizes: PageFileSizes;
   readonly device: PageDevice;
   readonly readAhead: ReadAhead;
+  readonly corrector: Corrector;
   /** Oldest first. */
   readonly byNumber: Map<number, PageFile> = new Map();
   /** No file, but the slot 0. It has the slabs that a backup lacked, so that they stay lost, and fail as they did before. */
   readonly void: PageFile = {
-    ...{ number: 0, slot: 0, seed: 0, bytes: 0, writtenBytes: 0, syncedBytes: 0, liveBytes: 0 },
+    ...{
+      number: 0,
+      slot: 0,
+      seed: 0,
+      bytes: 0,
+      writtenBytes: 0,
+      syncedBytes: 0,
+      liveBytes: 0,
+      parityBytes: 0,
+    },
     ...{ exists: false, use: 'loading', isDamaged: true, isRestored: true },
   };
   /** How many of them this restore has made. Each restore of a snapshot gives them the same addresses. */
@@ -103,6 +124,8 @@ export class PageFiles {
   /** By number. The files need not be known otherwise: a snapshot may have been received and never installed. */
   readonly #pins = new Map<number, number>();
   #lastNumber: number;
+  /** That of all files that are not retained. */
+  #parityBytes = 0;
   /** The file and the block that records are appended to. */
   #current: PageFile | null = null;
   #open: Block | null = null;
@@ -117,6 +140,7 @@ export class PageFiles {
     this.#events = events;
     this.#lastNumber = device.lastFile;
     this.readAhead = new ReadAhead(device);
+    this.corrector = new Corrector(device);
   }
 
   /** Whether there are nearly as many files as a snapshot can name. Half of the slots are for a state that replaces this one. */
@@ -141,7 +165,10 @@ export class PageFiles {
 
   /** Size of the records that are not in use, in files that still are. */
   get garbageBytes(): number {
-    return this.bytes - this.retainedBytes - this.liveBytes + this.void.liveBytes;
+    return Math.max(
+      0,
+      this.bytes - this.retainedBytes - this.#parityBytes - this.liveBytes + this.void.liveBytes,
+    );
   }
 
   /** The size at which a new file is begun. */
@@ -192,7 +219,7 @@ export class PageFiles {
     return this.voids;
   }
 
-  /** Returns the slab of `bytes` at `address`, valid until the next call; null if it is damaged. Throws if the disk fails. */
+  /** Returns the slab of `bytes` at `address`, valid until the next call; null if it is damaged beyond correction. Throws if the disk fails. */
   read(address: Address, bytes: number, insists = false): Uint8Array | null {
     const file = this.fileOf(address);
     const position = positionOf(address);
@@ -213,7 +240,11 @@ export class PageFiles {
     // The bad sector may have been elsewhere in a larger read, and what was read ahead may be from a passing fault.
     record = this.device.read(file.number, position, length, insists);
     this.wasReadWhole = record.length === length;
-    return isIntact(record, 0, bytes, seed) ? record.subarray(RECORD_HEADER_BYTES) : null;
+    if (isIntact(record, 0, bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
+    if (this.sizes.hasParity !== true) return null;
+    const slab = this.corrector.slabAt(file, position, bytes, this.wasReadWhole);
+    if (slab !== null) this.markDamaged(file, position);
+    return slab;
   }
 
   /** Counts `count` records with slabs of `bytes` as in use. */
@@ -260,7 +291,7 @@ export class PageFiles {
     // The node's own snapshot shares its files with the state that it replaces.
     const file = this.byNumber.get(number) ?? this.#add(number, seed, bytes, 'loading');
     if (file.seed !== seed || file.syncedBytes < bytes) throw new Error(`page file ${number} is another one`);
-    if (file.use === 'retained') this.retainedBytes -= file.bytes;
+    if (file.use === 'retained') this.#countRetained(file, -1);
     file.use = 'loading';
     file.isRestored = true;
     return file;
@@ -271,11 +302,11 @@ export class PageFiles {
     this.#dropIfUnused(file);
   }
 
-  markDamaged(file: PageFile): void {
+  markDamaged(file: PageFile, position: number): void {
     if (file.isDamaged) return;
     file.isDamaged = true;
     if (this.#current === file) this.endFile();
-    this.#events.onDamage(file);
+    this.#events.onDamage(file, position);
   }
 
   /** Lets the next record begin a new file. */
@@ -289,6 +320,7 @@ export class PageFiles {
     const open = this.#open;
     if (open === null) return;
     this.#open = null;
+    if (this.sizes.hasParity === true) this.#addParity(open);
     this.#queue.push(open);
     this.queuedBytes += open.memory.length;
     this.advance(false);
@@ -313,11 +345,24 @@ export class PageFiles {
     if (this.isFull) this.#startNext(true);
   }
 
-  #blockFor(length: number): Block {
-    const { blockBytes } = this.sizes;
+  #addParity(block: Block): void {
+    const { file, memory, position, bytes } = block;
+    const more = parityBytes(bytes);
+    addParity(memory, bytes, file, position);
+    block.bytes += more;
+    file.bytes += more;
+    file.parityBytes += more;
+    this.bytes += more;
+    this.#parityBytes += more;
+  }
+
+  #blockFor(record: number): Block {
+    const { blockBytes, hasParity = false } = this.sizes;
     const open = this.#open;
-    if (open !== null && open.bytes + length <= open.memory.length) return open;
+    const bytes = (open?.bytes ?? 0) + record;
+    if (open !== null && bytes + (hasParity ? parityBytes(bytes) : 0) <= open.memory.length) return open;
     this.flush();
+    const length = record + (hasParity ? parityBytes(record) : 0);
     const memory = (length <= blockBytes ? this.#spare : null) ?? allocate(Math.max(length, blockBytes));
     if (memory === this.#spare) this.#spare = null;
     if (this.#current === null || this.#current.bytes + memory.length > this.maxFileBytes)
@@ -330,17 +375,20 @@ export class PageFiles {
     if (slot >= SLOTS)
       throw new CordwoodError('DISK_FULL', 'The page files have reached their limit of 16 TiB.');
     const sizes = { bytes, writtenBytes: bytes, syncedBytes: bytes, liveBytes: 0 };
+    const parity = this.sizes.hasParity === true ? Math.floor(PARITY_SHARE * bytes) : 0;
     const file = {
       number,
       slot,
       seed,
       ...sizes,
+      parityBytes: parity,
       exists: bytes > 0,
       use,
       isDamaged: false,
       isRestored: false,
     };
     this.bytes += bytes;
+    this.#parityBytes += parity;
     this.byNumber.set(number, file);
     return (this.#bySlot[slot] = file);
   }
@@ -352,8 +400,13 @@ export class PageFiles {
       // Its blocks stay in the queue: a snapshot that is being written may have named a record in them.
       if (this.#current === file) this.endFile();
       file.use = 'retained';
-      this.retainedBytes += file.bytes;
+      this.#countRetained(file, 1);
     }
+  }
+
+  #countRetained(file: PageFile, change: 1 | -1): void {
+    this.retainedBytes += change * file.bytes;
+    this.#parityBytes -= change * file.parityBytes;
   }
 
   #remove(file: PageFile): void {
@@ -361,7 +414,8 @@ export class PageFiles {
     this.#freeSlots.push(file.slot);
     this.byNumber.delete(file.number);
     this.bytes -= file.bytes;
-    if (file.use === 'retained') this.retainedBytes -= file.bytes;
+    if (file.use === 'retained') this.#countRetained(file, -1);
+    this.#parityBytes -= file.parityBytes;
     if (this.#current === file) {
       if (this.#open?.memory.length === this.sizes.blockBytes) this.#spare = this.#open.memory;
       this.#current = this.#open = null;

@@ -70,7 +70,7 @@ export class Pager {
   isChanging = true;
   readonly room: DiskRoom = new DiskRoom(this);
   /** Called with the number of a damaged file. The next snapshot by reference moves its good slabs to another. */
-  onDamage: (file: number) => void = () => undefined;
+  onDamage: (file: number, position: number) => void = () => undefined;
   /** Called when `work` may have something to do, and after a failure. */
   onWork: () => void = () => undefined;
   /** For tests: overwrites evicted memory, so that a pointer that was kept reads nonsense. */
@@ -120,9 +120,9 @@ export class Pager {
   connect(device: PageDevice, sizes: PageFileSizes = DEFAULT_SIZES): void {
     this.#files = new PageFiles(device, sizes, {
       onJobEnd: () => this.#wake(),
-      onDamage: (file) => {
+      onDamage: (file, position) => {
         this.bad.check(file);
-        this.onDamage(file.number);
+        this.onDamage(file.number, position);
       },
     });
     this.#cleaner = new Cleaner(this.#files, this.pools.ownersOf);
@@ -389,10 +389,10 @@ export class Pager {
   }
 
   /** Called when someone else has found a file damaged. Returns false if the state does not use that file. */
-  markDamaged(number: number): boolean {
+  markDamaged(number: number, position: number): boolean {
     const file = this.#files?.byNumber.get(number);
     try {
-      if (file !== undefined) this.#files!.markDamaged(file);
+      if (file !== undefined) this.#files!.markDamaged(file, position);
     } catch (error) {
       this.#fail(error);
     }

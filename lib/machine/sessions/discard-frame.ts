@@ -6,7 +6,7 @@ import type { LostRange } from '../../bytes/keyed/discard.ts';
 /*
  * A discard gives up lost keys of one part. Only a leader writes it, for an operator; clients cannot send it.
  *
- * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …], onlyPauses?] |
+ * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …], onlyPauses?, siding?] |
  */
 export const DISCARD_KIND = 0x1e;
 
@@ -16,11 +16,19 @@ export interface Discard {
   readonly ranges: readonly LostRange[];
   /** The keys stay, and only their timers pause. See `TimerPauses.narrow`. */
   readonly onlyPauses?: boolean;
+  /** The keys stay, and the first of each range is set aside or brought back. See `Siding`. */
+  readonly siding?: 'aside' | 'back' | undefined;
 }
 
-type Stored = [string | null, string, [number, Uint8Array, Uint8Array | null][], boolean?];
+type Stored = [
+  string | null,
+  string,
+  [number, Uint8Array, Uint8Array | null][],
+  boolean?,
+  Discard['siding']?,
+];
 
-export function encodeDiscard({ namespace, part, ranges, onlyPauses }: Discard): Uint8Array {
+export function encodeDiscard({ namespace, part, ranges, onlyPauses, siding }: Discard): Uint8Array {
   const out = new ByteWriter(256).u32(0).u8(DISCARD_KIND);
   out.bytes(new Uint8Array(WRITE_HEADER_BYTES - out.position));
   const stored: Stored = [
@@ -28,7 +36,8 @@ export function encodeDiscard({ namespace, part, ranges, onlyPauses }: Discard):
     part,
     ranges.map(({ owner, key, before }) => [owner, key, before]),
   ];
-  if (onlyPauses === true) stored.push(true);
+  if (siding !== undefined) stored.push(true, siding);
+  else if (onlyPauses === true) stored.push(true);
   writeValue(out, stored);
   out.patchU32(0, out.position - 4);
   return out.take();
@@ -36,7 +45,7 @@ export function encodeDiscard({ namespace, part, ranges, onlyPauses }: Discard):
 
 /** `bytes[start, end)` is the body of the frame. */
 export function decodeDiscard(bytes: Uint8Array, start: number, end: number): Discard {
-  const [namespace, part, ranges, onlyPauses = false] = decodeValue(bytes, start, end) as Stored;
+  const [namespace, part, ranges, onlyPauses = false, siding] = decodeValue(bytes, start, end) as Stored;
   return {
     namespace: namespace ?? undefined,
     part,
@@ -46,6 +55,7 @@ export function decodeDiscard(bytes: Uint8Array, start: number, end: number): Di
       before: before && Buffer.from(before),
     })),
     onlyPauses,
+    siding,
   };
 }
 

@@ -5,7 +5,7 @@ import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import { UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
 import { attach } from '../questions.ts';
-import { DISCARD, PAUSE_COMMANDS } from '../abilities.ts';
+import { DISCARD, PAUSE_COMMANDS, SET_ASIDE } from '../abilities.ts';
 import { Effects } from '../effects.ts';
 import {
   covers,
@@ -54,6 +54,8 @@ export class MachineChanges implements MachineContext {
   /** Whether the present command is one of `ReplicatedState.refused`. */
   refuses = false;
   onRefused: (command: Uint8Array) => void = () => undefined;
+  /** How often lost values have been set aside or brought back since the start. */
+  setAside = 0;
   readonly pauses: TimerPauses;
   idFloor = 0;
   restoredRevision = 0;
@@ -157,7 +159,8 @@ export class MachineChanges implements MachineContext {
   }
 
   /** Gives up lost keys. The answer is nil, and `conflict` if the part is gone or objects. */
-  discard({ namespace, part: name, ranges, onlyPauses }: Discard, out: ByteWriter, timeMs: number): number {
+  discard(discard: Discard, out: ByteWriter, timeMs: number): number {
+    const { namespace, part: name, ranges, onlyPauses, siding } = discard;
     const revision = this.#countsChanges ? ++this.revision : 0;
     if (this.refuses) return refuseLost(out);
     writeNil(out);
@@ -165,16 +168,23 @@ export class MachineChanges implements MachineContext {
       (each) => each.namespace === namespace && each.machine.name === name,
     );
     if (part?.machine[DISCARD] === undefined) return Status.conflict;
-    if (onlyPauses === true) {
+    if (onlyPauses === true && siding === undefined) {
       this.pauses.narrow(part, ranges, timeMs);
       return Status.ok;
     }
     try {
-      if (part.machine[DISCARD](ranges, revision) !== null) return Status.conflict;
+      if (siding !== undefined)
+        part.machine[SET_ASIDE]?.move(
+          ranges.map(({ key }) => key),
+          siding === 'back',
+          timeMs,
+        );
+      else if (part.machine[DISCARD](ranges, revision) !== null) return Status.conflict;
     } catch (error) {
       throw this.#threw('discard', error);
     }
-    this.pauses.end(part);
+    if (siding === undefined) this.pauses.end(part);
+    else this.setAside++;
     this.topics.touchAll();
     return Status.ok;
   }

@@ -115,6 +115,11 @@ export class ReplicatedState {
     return this.#changes.pauses;
   }
 
+  /** @internal See `MachineChanges.setAside`. */
+  get setAside(): number {
+    return this.#changes.setAside;
+  }
+
   /** Index of the last entry applied. */
   get appliedIndex(): number {
     return this.#appliedIndex;

@@ -58,6 +58,7 @@ import { EntryQuestions } from '../repair/entry-questions.ts';
 import { LogAdoption } from '../repair/log-adoption.ts';
 import { LogRepair } from '../repair/log-repair.ts';
 import { LostCommands } from '../repair/lost-commands.ts';
+import { LostJobs } from '../repair/lost-jobs.ts';
 import { LostTimers } from '../repair/lost-timers.ts';
 import { PageRepair } from '../repair/page-repair.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
@@ -187,6 +188,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
   readonly pageRepair: PageRepair = new PageRepair(this);
   readonly lostCommands: LostCommands = new LostCommands(this);
+  readonly lostJobs: LostJobs = new LostJobs(this);
   readonly lostTimers: LostTimers = new LostTimers(this);
   readonly reclaimer: SpaceReclaimer = new SpaceReclaimer(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
@@ -243,8 +245,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   constructor(options: ResolvedOptions, opened: OpenedNode, services: readonly ServiceDefinition[]) {
     super(options, opened, services);
     this.state.pager.onWork = this.wake;
-    this.state.pager.onDamage = (file) =>
-      this.snapshots.renew({ file: pageFilePath('.', file), offset: 0, reason: 'a record does not verify' });
+    this.state.pager.onDamage = (file, offset) =>
+      this.snapshots.renew({ file: pageFilePath('.', file), offset, reason: 'a record does not verify' });
     this.replies.whyNoLeader = () => this.view.whyNoLeader();
     this.joiningNodes.listen(({ succeeds }) => {
       if (succeeds === this.incarnation) this.leadership.makeWay().catch(this.failed);
@@ -270,7 +272,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
 
   onDamage(damage: LogDamage): void {
     const page = pageFileNumber(damage.file);
-    if (page === null || !this.state.pager.markDamaged(page)) this.snapshots.renew(damage);
+    if (page === null || !this.state.pager.markDamaged(page, damage.offset)) this.snapshots.renew(damage);
   }
 
   /** Called when the log has checked how much space the disk has. */

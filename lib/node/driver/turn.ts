@@ -140,6 +140,7 @@ export class Turn implements TurnSteps {
     const { isBehind } = pager;
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
     pageRepair.turn(loop.now);
+    this.#driver.lostJobs.turn(loop.now);
     this.#driver.lostTimers.turn(loop.now);
     if (this.#driver.space.review()) this.#driver.onLowChanged();
     this.#driver.reclaimer.turn(loop.now);

@@ -26,7 +26,7 @@ export interface DiscardDeps extends Pick<
   CommonDeps,
   'connected' | 'core' | 'id' | 'logger' | 'loop' | 'state'
 > {
-  readonly pageRepair: Pick<PageRepair, 'hasOutcomes' | 'lost'>;
+  readonly pageRepair: Pick<PageRepair, 'hasOutcomes' | 'lost' | 'missing'>;
   readonly pipeline: {
     readonly batcher: { add(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
   };

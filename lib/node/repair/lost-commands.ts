@@ -42,6 +42,8 @@ export class LostCommands {
   readonly #kinds = new Map<string, number>();
   /** How many pages were bad at the last refusal. If one has gone since, the commands may run now. */
   #badPages = 0;
+  /** The same for `ReplicatedState.setAside`. */
+  #setAside = 0;
 
   constructor(deps: LostCommandsDeps) {
     this.#deps = deps;
@@ -52,12 +54,14 @@ export class LostCommands {
       if (this.#kinds.size < MAX_KINDS)
         this.#kinds.set(kind, options.runtime.now() + KEPT_OUT * options.electionTimeoutMs);
       this.#badPages = state.pager.bad.count;
+      this.#setAside = state.setAside;
     });
   }
 
   get isEmpty(): boolean {
     const { options, state } = this.#deps;
     if (this.#kinds.size === 0) return state.pager.bad.count === 0;
+    if (state.setAside !== this.#setAside) this.#kinds.clear();
     for (const [kind, untilMs] of this.#kinds) {
       if (options.runtime.now() < untilMs && state.pager.bad.count >= this.#badPages) break;
       this.#kinds.delete(kind);

@@ -115,6 +115,13 @@ export class PageFetch {
     });
   }
 
+  /** Returns the pages whose place is known, and that no member has supplied. One that is down may still have them. */
+  missing(): Omit<LostPage, 'mayBePartial'>[] {
+    return [...this.#jobs.values()].flatMap(({ page, place, store }) =>
+      this.isLackedBy(page, []) && place !== null && store ? { store, place } : [],
+    );
+  }
+
   handle(peer: NodeId, answer: RepairAnswer): void {
     if (this.#questions.handle(peer, answer)) this.#dueMs = 0;
     if (answer.pieces.every(({ damaged }) => damaged === undefined)) return;
@@ -159,7 +166,7 @@ export class PageFetch {
     if (this.#search === null && (!bad.isSearching || bad.isFull)) this.#beginSearch();
 
     const jobs = this.#current();
-    this.isPending = jobs.some(({ page }) => page.missing === null);
+    this.isPending = jobs.some(({ page, isMoving }) => page.missing === null || isMoving);
     this.needsTransfer = jobs.some(
       ({ page, denials }) => page.missing !== null && [...denials.values()].includes('unable'),
     );
@@ -202,8 +209,14 @@ export class PageFetch {
   #prepare(job: PageJob, now: number, last: Index | null): void {
     const { applier, state } = this.#deps;
     const { page } = job;
+    if (page.hasMoved === true) {
+      page.hasMoved = false;
+      job.locate(null, 0);
+      job.roundMs = Infinity;
+      job.isMoving = true;
+    }
     if (job.store === undefined) {
-      state.pager.markDamaged(page.file.number);
+      state.pager.markDamaged(page.file.number, page.position);
       job.store = this.#storeOf(page);
     }
     if (job.store === null || this.#recall(job, job.store)) return;
@@ -360,7 +373,9 @@ export class PageFetch {
     return mayWait;
   }
 
-  #giveUp({ page, place, store, denials, isHidden }: PageJob, silent: readonly NodeId[]): void {
+  #giveUp(job: PageJob, silent: readonly NodeId[]): void {
+    const { page, place, store, denials, isHidden } = job;
+    job.isMoving = false;
     const { id, logger } = this.#deps.options;
     const said = [...denials.values()];
     const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));

@@ -21,6 +21,8 @@ export class PageJob {
   place: Place | null = null;
   /** Whether a search has not found it, because it lies below another bad page. */
   isHidden = false;
+  /** Whether peers have yet to be asked for it at a new place. */
+  isMoving = false;
   /**
    * The page has been in its place since `placedAt` at least, and peers have answered as of `readAt` at the latest. If it
    * is still there after that entry, no command in between has changed what it holds: that would have had to read it.

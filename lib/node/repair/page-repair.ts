@@ -120,8 +120,9 @@ export class PageRepair {
   }
 
   get counts(): Record<'damagedPages' | 'lostPages' | 'repairedPages' | 'repairedBytes' | 'rewinds', number> {
-    const { bad } = this.#deps.state.pager;
-    const { pages: repairedPages, bytes: repairedBytes } = this.#fetch.counts;
+    const { bad, files } = this.#deps.state.pager;
+    const { pages, bytes: repairedBytes } = this.#fetch.counts;
+    const repairedPages = pages + (files?.corrector.count ?? 0);
     const lostPages = [...bad.all()].filter(({ missing }) => missing?.isLost === true).length;
     return { damagedPages: bad.count, lostPages, repairedPages, repairedBytes, rewinds: this.#rewinds };
   }
@@ -141,6 +142,10 @@ export class PageRepair {
 
   lost(): ReturnType<PageFetch['lost']> {
     return this.#fetch.lost();
+  }
+
+  missing(): ReturnType<PageFetch['missing']> {
+    return this.#fetch.missing();
   }
 
   isSettled(page: BadPage): boolean {

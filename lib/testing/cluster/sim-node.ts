@@ -72,6 +72,8 @@ export class SimNode {
   readonly id: NodeId;
   /** @internal */
   readonly storage: SimStorage;
+  /** @internal From the next start on. It would take half of these small blocks, and hide the repairs between nodes. */
+  hasPageParity = false;
   /** @internal */
   readonly memory: SimMemory = new SimMemory();
   readonly #simulation: SimWorld;
@@ -204,7 +206,10 @@ export class SimNode {
       });
       // Without a limit there are no page files, and no calls that would shift the faults of older seeds.
       if (this.memory.imposedCacheBytes !== Infinity)
-        startPaging(this.#pageDevice(runtime, disk), this.memory, PAGE_SIZES);
+        startPaging(this.#pageDevice(runtime, disk), this.memory, {
+          ...PAGE_SIZES,
+          hasParity: this.hasPageParity,
+        });
       return Promise.resolve(this.#environment(runtime, disk, features, events));
     };
     RaftNode.start(options, open).then(

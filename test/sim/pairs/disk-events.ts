@@ -111,8 +111,9 @@ export const diskEvents: readonly ClusterEvent[] = [
           );
         await deployment.administer(async (client) => {
           await assert.rejects(jobs(client).job(id, { timeoutMs: 20_000 }), { code: 'DATA_LOST' });
-          assert.deepEqual((await client.admin.discardLost()).left, []);
+          await deployment.sleep(2000);
           assert.equal((await jobs(client).take())?.value, 'next');
+          assert.deepEqual((await client.admin.discardLost()).left, []);
           await jobs(client).drop();
         });
       });

@@ -386,6 +386,16 @@ export class JobStore {
       this.#enter(job, to, timeMs, body.buffer, job.state === State.failed ? job.valueAt : 0, body.position);
   }
 
+  /** Like `move`, between waiting and delayed. It does not read the body, which may be lost. */
+  moveUnread(job: JobCursor, to: typeof State.waiting | typeof State.delayed, timeMs: number): void {
+    const map = this.#mapOfJob(job, to);
+    this.touchJob(job.key);
+    this.#mapOfJob(job, job.state!).moveTo(map, job.key.bytes, JOB_AT, KEY_END);
+    this.#leave(job);
+    map.touch(job.key.bytes, JOB_AT, KEY_END);
+    this.#arrive(job, map, to, timeMs);
+  }
+
   /** Gives a job that was read another key, which must be free, or none. It stays taken, or was not and begins to wait. */
   setKey(job: JobCursor, key: Text | null, timeMs: number = job.timeMs): void {
     const to = job.state === State.taken ? State.taken : State.waiting;
@@ -483,9 +493,14 @@ export class JobStore {
   }
 
   #enter(job: JobCursor, state: State, timeMs: number, source: Uint8Array, start: number, end: number): void {
-    const { key, queue } = job;
     const map = this.#mapOfJob(job, state);
-    map.set(key.bytes, JOB_AT, KEY_END, source, start, end);
+    map.set(job.key.bytes, JOB_AT, KEY_END, source, start, end);
+    this.#arrive(job, map, state, timeMs);
+  }
+
+  /** Completes the job to which the entry of `map` points. */
+  #arrive(job: JobCursor, map: KeyedMap, state: State, timeMs: number): void {
+    const { key, queue } = job;
     const { page, headAt } = map.entry;
     const tries = job.isKeyed ? job.tries | KEYED : job.tries;
     page.setUint16(headAt, tries, true);

@@ -16,6 +16,8 @@ import {
   EFFECT_OF_LOSS,
   NAME_VALUE,
   READS,
+  SET_ASIDE,
+  type Siding,
   ATTACH,
   CLASSIFY,
   type CountedIds,
@@ -64,6 +66,7 @@ import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { nameOfJob } from './failed/lost-jobs.ts';
+import { JobSiding } from './mending/job-siding.ts';
 import { effectOfLoss } from './mending/loss-effects.ts';
 import { discardAndMend } from './mending/mend-queues.ts';
 
@@ -156,6 +159,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   /** @internal */
   [EFFECT_OF_LOSS](range: LostRange): string | null {
     return effectOfLoss(this.#jobs, range);
+  }
+
+  /** @internal */
+  get [SET_ASIDE](): Siding {
+    return new JobSiding(this.#jobs);
   }
 
   /** @internal */

@@ -4,6 +4,8 @@ import { ID_AT, JOB_AT, JobKey, KEY_END } from './job-key.ts';
 
 /** The end of the delay of a successor that waits only for its predecessor. No clock reaches it. */
 export const HELD_MS: number = 2 ** 48 - 1;
+/** The same for a job that cannot be read. See `JobSiding`. */
+export const ASIDE_MS: number = HELD_MS - 1;
 
 /**
  * Pairs of jobs that must not overlap. A debounced push cannot replace a job that a worker has, so it adds a successor,

@@ -9,7 +9,7 @@ import type { JobStore } from '../job-store.ts';
 import type { PushTimes } from '../push-times.ts';
 import { writeTextOrNil, writeUintOrNil } from '../queue-answers.ts';
 import { State, STATES } from '../queue-head.ts';
-import { HELD_MS } from '../successors.ts';
+import { ASIDE_MS } from '../successors.ts';
 
 /** Writes single jobs as queries answer them. */
 export class JobAnswers {
@@ -45,7 +45,7 @@ export class JobAnswers {
     writeUint(out, job.tries);
     writeUint(out, versionOf(job));
     writeUintOrNil(out, this.#pushTimes.timeOf(key.id));
-    writeUintOrNil(out, state === State.waiting || isFailed || job.timeMs === HELD_MS ? null : job.timeMs);
+    writeUintOrNil(out, state === State.waiting || isFailed || job.timeMs >= ASIDE_MS ? null : job.timeMs);
     writeUintOrNil(out, isFailed ? job.timeMs : null);
     writeTextOrNil(out, job.isKeyed ? prefix : formerKey);
     writeTextOrNil(out, state === null ? (history?.group ?? NOTHING) : jobs.groups.nameOfJob(job));

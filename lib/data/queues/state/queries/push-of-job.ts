@@ -2,7 +2,7 @@ import type { Fields } from '../../../../../protocol/operations/operation.ts';
 import { Note } from '../attempts/job-record.ts';
 import type { JobStore } from '../job-store.ts';
 import { State } from '../queue-head.ts';
-import { HELD_MS } from '../successors.ts';
+import { ASIDE_MS } from '../successors.ts';
 
 /** Returns the fields of a `push` that adds a job like this one; null if it is gone, or would be after its attempt. */
 export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | null {
@@ -29,7 +29,7 @@ export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | nu
     backoffMs: extras.backoffMs < 0 ? undefined : extras.backoffMs,
     timeLimitMs: extras.timeLimitMs || undefined,
     keepResultMs: extras.keepResultMs || undefined,
-    runAtMs: state === State.delayed && timeMs !== HELD_MS ? timeMs : undefined,
+    runAtMs: state === State.delayed && timeMs < ASIDE_MS ? timeMs : undefined,
     traceparent: textOf(extras.notes().trace),
     maxBackoffMs: record.get(Note.maxBackoffMs) ?? undefined,
     jitterPercent: record.get(Note.jitterPercent) ?? undefined,

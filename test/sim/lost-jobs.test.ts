@@ -1,0 +1,104 @@
+// A job that no node can read holds up no other, and a little damage loses nothing.
+import t from 'tap';
+import { describePlace } from '../../lib/node/repair/stores.ts';
+import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
+import { DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
+import { pageFilesOf, valueOf } from './support/paged-cluster.ts';
+import { rot } from './support/rot.ts';
+
+const rotJob = (node: SimNode, id: number): number =>
+  rot(node, (place, store) => describePlace(store, place) === `job ${id} in the queue "q"`);
+
+/** Acknowledges all jobs that can be taken, and resolves to their ids. The take that finds the damage may fail. */
+async function drain(cluster: DamagedCluster): Promise<number[]> {
+  const ids: number[] = [];
+  for (let failures = 0; ;) {
+    const job = await cluster.one(cluster.client.queue('q').take()).catch((error: unknown) => {
+      if ((error as { code: string }).code !== 'DATA_LOST' || ++failures > 1) throw error;
+      return cluster.simulation.run(1500).then(() => 'again' as const);
+    });
+    if (job === 'again') continue;
+    if (job === undefined) return ids;
+    ids.push(job.id);
+    await cluster.one(job.ack());
+  }
+}
+
+for (const [nodes, options] of [
+  [1, {}],
+  [3, { key: 'k' }],
+  [1, { group: 'g', priority: 1 }],
+] as const)
+  t.test(`a job that all of ${nodes} have lost is set aside: ${JSON.stringify(options)}`, async (t) => {
+    const cluster = new DamagedCluster(nodes);
+    const queue = cluster.client.queue('q');
+    const ids = await cluster.done(upTo(4).map((n) => queue.push(valueOf(n), n === 1 ? options : {})));
+    await cluster.saveAll();
+    for (const node of cluster.nodes) {
+      t.equal(rotJob(node, ids[1]!), 1);
+      node.crash(false);
+    }
+    await cluster.done([cluster.client.push('s', 1)]);
+    t.strictSame(await drain(cluster), ids.toSpliced(1, 1));
+    t.match(await cluster.one(queue.stats()), { waiting: 0, delayed: 1, taken: 0 });
+
+    await cluster.saveAll();
+    for (const node of cluster.nodes) node.crash(true);
+    await cluster.done([cluster.client.push('s', 1)]);
+    await cluster.simulation.run(2000);
+    t.match(
+      cluster.leader.raft!.explain().findings.find(({ code }) => code === 'DATA_LOST'),
+      {
+        message: `job ${ids[1]} in the queue "q"`,
+      },
+    );
+    t.match(await cluster.one(cluster.client.admin.discardLost()), { discarded: { length: 1 } });
+    t.match(await cluster.one(queue.stats()), { waiting: 0, delayed: 0 });
+    await cluster.healed();
+  });
+
+t.test('a job that was set aside returns with the member that has it', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const queue = cluster.client.queue('q');
+  const ids = await cluster.done(upTo(3).map((n) => queue.push(valueOf(n), { key: `k${n}` })));
+  await cluster.saveAll();
+  const away = cluster.nodes.find((node) => node !== cluster.leader)!;
+  away.crash(true);
+  for (const node of cluster.nodes) if (node !== away) rotJob(node, ids[0]!);
+  await t.rejects(cluster.one(queue.job(ids[0]!)), { code: 'DATA_LOST' });
+  t.strictSame(await drain(cluster), ids.slice(1));
+  t.equal(await cluster.one(queue.push('again', { key: 'k0' })), ids[0], 'it keeps its key');
+  away.start();
+  await cluster.healed();
+  await cluster.simulation.run(1500);
+  const job = await cluster.one(queue.take());
+  t.ok(valueOf(0).equals(job!.value as Buffer));
+  await cluster.verify();
+});
+
+for (const nodes of [1, 3])
+  t.test(`a sector in each page file of ${nodes} nodes costs nothing`, async (t) => {
+    const cluster = new DamagedCluster(nodes);
+    const { client } = cluster;
+    await cluster.done([client.push('other', 1)]);
+    for (const node of cluster.nodes) {
+      node.hasPageParity = true;
+      node.crash(false);
+    }
+    const values = upTo(40).map((n) => keyOf(n).padEnd(300));
+    await cluster.done<unknown>(
+      values.flatMap((value) => [client.push('s', value), client.queue('q').push(value)]),
+    );
+    await cluster.saveAll();
+    for (const node of cluster.nodes) {
+      node.crash(false);
+      for (const path of pageFilesOf(node))
+        for (const at of upTo(4096)) node.storage.disk.corrupt(path, at, 1 + (at % 200));
+      node.storage.tainted = true;
+    }
+    t.strictSame(await cluster.done([client.popMany('s', 40)]), [values.toReversed()]);
+    t.equal((await drain(cluster)).length, 40);
+    t.ok(cluster.leader.raft!.state.pager.files!.corrector.count > 0);
+    t.equal(cluster.count('rewinds'), 0);
+    await cluster.healed();
+  });
