@@ -258,5 +258,6 @@ function printFacts(
   printLine(`            sessions ${sessions}, idempotency keys ${keys}`);
   if (mergedBytes > 0) printLine(`merged data ${mergedBytes} bytes, as node ${nodeId} had it`);
   printLine(`digest      ${digest}, of the state`);
-  printLine('whole       every checksum is correct');
+  if (lost.length === 0) printLine('whole       every checksum is correct');
+  else printLine('WITH GAPS   every checksum is correct, but it lacks data that no node can read');
 }

@@ -2,6 +2,7 @@ import { statSync } from 'node:fs';
 import path from 'node:path';
 import Table from 'cli-table3';
 import type { Config } from '../../lib/core/types.ts';
+import { describeDamage } from '../../lib/node/guards/quarantine-guard.ts';
 import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import {
   type DirectoryReport,
@@ -114,7 +115,7 @@ function printReport(report: DirectoryReport): void {
     );
   }
   for (const { file, offset, reason } of problems) {
-    printLine(`DAMAGED     ${oneLine(file)} at offset ${offset}: ${oneLine(reason)}`);
+    printLine(`DAMAGED     ${oneLine(describeDamage({ file, offset, reason }))}`);
   }
   if (log.repair !== undefined) printLine(`repair      ${adviceOn(log.repair)}`);
   printLine(problems.length === 0 ? 'whole       every checksum is correct' : 'NOT WHOLE   see above');

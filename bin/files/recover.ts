@@ -1,4 +1,5 @@
 import path from 'node:path';
+import { describeDamage } from '../../lib/node/guards/quarantine-guard.ts';
 import { realpathSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
 import { type DirectoryLock, lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
@@ -72,9 +73,9 @@ export async function recover(given: readonly string[], options: RecoverOptions)
     if (cluster !== null) checkPausable(cluster, plan.config);
     if (options.json !== true || options.dryRun === true) show(plan, withJournals, cluster, options);
     if (plan.quorumLeft && options.force !== true) {
-      printError(
-        'these directories are an intact majority: start their nodes as they are; --force recovers anyway',
-      );
+      const isIntact = plan.ranked.every(({ damagedPageFiles }) => damagedPageFiles === 0);
+      const what = isIntact ? 'an intact majority' : 'a majority, and damaged pages need no recovery';
+      printError(`these directories are ${what}: start their nodes as they are; --force recovers anyway`);
       return ExitCode.negative;
     }
     if (options.dryRun === true || cluster === null) return ExitCode.ok;
@@ -188,15 +189,15 @@ function show(
     if (one.committedIndex > 0)
       printLine(`     certainly committed, by its snapshot: up to entry ${one.committedIndex}`);
     for (const { file, offset, reason } of one.report.problems)
-      printLine(`     DAMAGED: ${oneLine(file)} at offset ${offset}: ${oneLine(reason)}`);
+      printLine(`     DAMAGED: ${oneLine(describeDamage({ file, offset, reason }))}`);
     if (plan.replaced.includes(one.identity.nodeId))
       printLine('     ANOTHER DIRECTORY than the one the others know this node by: that one is lost');
   }
   if (plan.lost.length > 0) printLine(`not here: ${plan.lost.map((id) => `node ${id}`).join(', ')}`);
   if (best.damagedPageFiles > 0)
     printLine(
-      `MAY BE LOST: what the damaged records in the page files of node ${best.identity.nodeId} held. The rest is kept, ` +
-        'and `cordwood explain` will name the keys.' +
+      `MAY BE LOST: what the damaged records in the page files of node ${best.identity.nodeId} held, unless their parity corrects it. ` +
+        'The rest is kept, and `cordwood explain` will name the keys.' +
         (plan.config.members.length > 1 ? ' Nodes that are started as they are repair each other.' : ''),
     );
   for (const lost of best.lost) printLine(`LOST: the commands in ${describeLost(lost)}.`);
@@ -222,10 +223,11 @@ function show(
       `CRDT data comes from ${nodes}. It needs no majority: changes that are on no intact disk here are lost.`,
     );
   }
+  if (plan.quorumLeft && options.force !== true) return;
   printLine(
     'May take effect: requests at the end of this log whose clients were told that the outcome is unknown.',
   );
-  if (cluster === null || (plan.quorumLeft && options.force !== true)) return;
+  if (cluster === null) return;
   const places = cluster.places.map(({ directory }) => oneLine(directory)).join(', ');
   printLine(
     `The new cluster ${cluster.clusterId} begins with all that node ${best.identity.nodeId} has: ${places}`,

@@ -65,7 +65,7 @@ export const READS: unique symbol = Symbol.for('cordwood.reads');
 export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
 export const DISCARDS_VALUES: unique symbol = Symbol.for('cordwood.discardsValues');
 export const EFFECT_OF_LOSS: unique symbol = Symbol.for('cordwood.effectOfLoss');
-export const NAME_VALUE: unique symbol = Symbol.for('cordwood.nameValue');
+export const NAME_KEYS: unique symbol = Symbol.for('cordwood.nameKeys');
 export const SET_ASIDE: unique symbol = Symbol.for('cordwood.setAside');
 export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
@@ -112,10 +112,10 @@ export interface StorageAbilities {
   [EFFECT_OF_LOSS]?(range: LostRange, all: readonly LostRange[]): string | null;
 
   /**
-   * @internal Names the value with this key in this map of its store as users know it; null if it has no such name. It must
-   * not change anything.
+   * @internal Names a range of keys of its store, or the value with its first key, as users know them; null if they have no
+   * such name. It must not change anything.
    */
-  [NAME_VALUE]?(map: number, key: Uint8Array): string | null;
+  [NAME_KEYS]?(range: LostRange, isValue: boolean): string | null;
 
   /** @internal Offered by a part in which a lost value would hold up others. */
   readonly [SET_ASIDE]?: Siding;

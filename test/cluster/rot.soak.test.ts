@@ -19,7 +19,7 @@ const valueOf = (n: number): Buffer => Buffer.alloc(BYTES, `<${n}>`);
 const run = (...args: string[]): Promise<{ stdout: string; stderr: string }> =>
   promisify(execFile)(process.execPath, [COMMAND, ...args]);
 
-/** Changes a byte of each of these values, wherever the node's page files have it. */
+/** Changes more than parity can correct in each of these values, wherever the node's page files have it. */
 function rot({ dataDir }: TestNode, numbers: readonly number[]): void {
   const left = new Set(numbers);
   for (const name of readdirSync(`${dataDir}/pages`).sort((a, b) => parseInt(a) - parseInt(b))) {
@@ -27,7 +27,7 @@ function rot({ dataDir }: TestNode, numbers: readonly number[]): void {
     const fd = openSync(`${dataDir}/pages/${name}`, 'r+');
     for (const n of left) {
       const at = bytes.indexOf(valueOf(n).subarray(0, BYTES / 2));
-      if (at >= 0 && left.delete(n)) writeSync(fd, '!', at + 100);
+      if (at >= 0 && left.delete(n)) writeSync(fd, '!'.repeat(10_000), at + 100);
     }
     closeSync(fd);
     if (left.size === 0) return;
@@ -114,7 +114,10 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
 
   const file = `${cluster.dir}/all.backup`;
   const { stderr } = await run('backup', file, '--addr', cluster.addresses.join());
-  t.match(stderr, new RegExp(`everything but data that no node can read:\\n.*the value of ".*${lost}"`));
+  t.match(
+    stderr,
+    new RegExp(`everything but data that no node can read:\\n.*the value of the key ".*${lost}"`),
+  );
   const restored = await TestCluster.open({ nodes: 1, args: ARGS });
   t.teardown(() => restored.close());
   const node = restored.node(1);

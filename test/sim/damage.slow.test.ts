@@ -97,7 +97,7 @@ for (const nodes of [1, 3]) {
       code: 'DATA_LOST',
       outcome: 'not_applied',
       message:
-        /the value of ".*key 0007".* of "map": pages\/\d+\.pages of node \d is damaged.*No other node has a copy/,
+        /the value of the key "key 0007" in the map "v": pages\/\d+\.pages of node \d is damaged.*No other node has a copy/,
     });
     await cluster.put(3);
     await cluster.simulation.run(5000);

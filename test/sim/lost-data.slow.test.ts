@@ -91,7 +91,10 @@ t.test('lost pages of keys are discarded, and counts and timers follow', async (
   await t.rejects(cluster.one(client.counter(keyOf(5).padEnd(100)).get()), { code: 'DATA_LOST' });
   await simulation.run(1000);
   const rewinds = cluster.count('rewinds');
-  await t.rejects(cluster.one(map.put(keyOf(50), 'new')), { code: 'DATA_LOST', message: /the keys from/ });
+  await t.rejects(cluster.one(map.put(keyOf(50), 'new')), {
+    code: 'DATA_LOST',
+    message: /the keys from the key "key 00\d*" in the map "v" up to/,
+  });
   t.equal(cluster.count('rewinds'), rewinds, 'the leader has kept that out of the log');
 
   const plan = await cluster.one(client.admin.discardLost({ dryRun: true }));
@@ -148,6 +151,11 @@ t.test('a lost page of jobs is discarded, and their queue goes on', async (t) =>
     1,
   );
   await t.rejects(cluster.one(client.queue('bad').take()), { code: 'DATA_LOST' });
+  t.match(
+    findingOf(cluster, /Cannot read/),
+    /the waiting jobs from the first .* up to job \d+ in the queue "bad"/,
+  );
+  t.equal(cluster.leader.raft!.explain().healthy, false);
   t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
   const { waiting } = (await cluster.one(client.queue('bad').stats()))!;
   t.ok(waiting > 20 && waiting < 40, `${waiting} jobs`);

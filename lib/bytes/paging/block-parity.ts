@@ -31,8 +31,8 @@ const CELL_WORDS = CELL_BYTES / 4;
 /** Any 4 KiB touch up to nine cells, which must be in different columns. */
 const COLUMNS = 9;
 const ROW_BYTES = COLUMNS * CELL_BYTES;
-/** More changed words in a column are no flipped bits, and trying each would take long. */
-const MAX_SCATTERED_WORDS = 32;
+/** More are no scattered bits, and each takes a millisecond to try. */
+const MAX_BAD_CELLS = 64;
 const SECTOR_BYTES = 4096;
 const PIECE_BYTES = 64 << 10;
 
@@ -193,7 +193,11 @@ function foldCell(words: Int32Array, count: number, cell: number): number {
     parity[i + 1]! ^= b;
     parity[i + 2]! ^= c;
     parity[i + 3]! ^= d;
-    const mixed = a ^ ((b << 7) | (b >>> 25)) ^ ((c << 14) | (c >>> 18)) ^ ((d << 21) | (d >>> 11));
+    // Each of the four is spread in its own way, so that the checksum says which bit has flipped.
+    const x = Math.imul(b, 0x85ebca6b);
+    const y = Math.imul(c, 0xc2b2ae35);
+    const z = Math.imul(d, 0x27d4eb2f);
+    const mixed = a ^ x ^ (x >>> 11) ^ y ^ (y >>> 15) ^ z ^ (z >>> 19);
     sum = (Math.imul((sum << 5) | (sum >>> 27), 0x9e3779b1) + mixed) | 0;
   }
   return sum;
@@ -222,19 +226,17 @@ function correctBlock(memory: Uint8Array, bytes: number): void {
     some.forEach(fits ? ({ word, mask }) => (changes[columnOf(cell) + word]! ^= mask) : flip);
     return fits;
   };
-  // Bits that have flipped in several cells of a column are told apart by the checksums. One cell may have lost more.
-  const isSmall = (cell: number): boolean => {
-    const own = changesOf(cell);
-    const bits = (change: Change): Change[] =>
-      Array.from({ length: 32 }, (_, bit) => ({ ...change, mask: change.mask & (1 << bit) })).filter(
-        ({ mask }) => mask !== 0,
-      );
-    return (
-      own.length <= MAX_SCATTERED_WORDS &&
-      [...own, ...own.flatMap(bits)].some((change) => undo(cell, [change]))
-    );
+  const isWhole = (cell: number): boolean => undo(cell, changesOf(cell));
+  const isOneWord = (cell: number): boolean => changesOf(cell).some((change) => undo(cell, [change]));
+  // The same bit in two cells of a column cancels out in the row, and a lost sector hides it.
+  const isOneBit = (cell: number): boolean => {
+    for (let bit = 0; bit < 32 * CELL_WORDS; bit++)
+      if (undo(cell, [{ word: bit >> 5, mask: 1 << (bit & 31) }])) return true;
+    return false;
   };
-  for (const cell of bad.filter((each) => !isSmall(each))) undo(cell, changesOf(cell));
+  if (bad.length > MAX_BAD_CELLS) return;
+  let left = bad;
+  for (const mend of [isWhole, isOneWord, isOneBit, isWhole]) left = left.filter((cell) => !mend(cell));
 }
 
 interface Change {

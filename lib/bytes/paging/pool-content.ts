@@ -61,3 +61,10 @@ export function quoted(key: Uint8Array): string {
   });
   return `"${shown.join('')}${key.length > MAX_SHOWN_BYTES ? '…' : ''}"`;
 }
+
+/** The same for a key that is text, in any script. */
+export function quotedText(key: Uint8Array): string {
+  const text = Buffer.from(key).toString();
+  if (text.includes('\ufffd')) return quoted(key);
+  return JSON.stringify(text.length > MAX_SHOWN_BYTES ? `${text.slice(0, MAX_SHOWN_BYTES)}…` : text);
+}

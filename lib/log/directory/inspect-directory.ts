@@ -20,6 +20,7 @@ import { attempt } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
+import { offsetOfDamage } from '../pages/named-pages.ts';
 import { hasDamagedParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import type { LogDamage, LogEnding } from '../log-store.ts';
 import { LogRemains } from '../repair/log-remains.ts';
@@ -174,7 +175,7 @@ function inspectFiles(
   for (const { file, snapshot, isMended = false } of snapshots)
     if (snapshot !== null) problems.push(...harmlessDamageOf(disk, file, isMended));
   for (const { path: file, reason } of snapshots.flatMap(({ damagedPages }) => damagedPages))
-    problems.push({ file, offset: 0, reason });
+    problems.push({ file, offset: offsetOfDamage(reason), reason });
   const doubt = votes === '' ? null : (doubtIn(votes, `${path}/${VOTE_FILE}`) ?? rottenCopy(disk, votes));
   if (doubt !== null) problems.push(doubt);
   return {

@@ -8,7 +8,7 @@ import type { LogEngine } from './log-engine.ts';
 import type { LogDamage } from '../log-store.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
 import type { Segment } from '../segments/log-image.ts';
-import { PageFileReader } from '../pages/named-pages.ts';
+import { offsetOfDamage, PageFileReader } from '../pages/named-pages.ts';
 import { checkParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import { dataPathOf, SnapshotFileReader } from '../snapshots/snapshot-file.ts';
 import { snapshotsIn } from '../snapshots/snapshot-files.ts';
@@ -97,7 +97,7 @@ export class Scrubber {
       if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') reason = error.message;
       else if (diskErrorCode(error) === 'EIO') reason = UNREADABLE;
     }
-    if (reason !== null) this.#report({ file, offset: this.#offset, reason });
+    if (reason !== null) this.#report({ file, offset: this.#offset || offsetOfDamage(reason), reason });
     // On an idle node, the snapshot that replaces a damaged one has the same name, and may rot in its turn.
     else for (const key of this.#reported) if (key.startsWith(`${file} `)) this.#reported.delete(key);
   }

@@ -110,6 +110,11 @@ export class PageFileReader {
   }
 }
 
+/** Returns the offset that an error of a `PageFileReader` names. Only its message passes from thread to thread. */
+export function offsetOfDamage(reason: string): number {
+  return Number(/\.pages: the record at (\d+) /.exec(reason)?.[1] ?? 0);
+}
+
 let scratch: Uint8Array | null = null;
 
 /** Reads a file from the record at `from` to its end. Throws `SNAPSHOT_DAMAGED`. */

@@ -11,6 +11,7 @@ import type {
   StoredSnapshot,
 } from '../log-store.ts';
 import { placeOf } from '../pages/named-pages.ts';
+import { offsetOfDamage } from '../pages/named-pages.ts';
 import { pageFilePath } from '../pages/page-directory.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 import { encodeSnapshotHeader, fileBytesOf } from './snapshot-format.ts';
@@ -30,7 +31,7 @@ export type OnSnapshotDamage = (reason: string, pageFile?: number) => void;
 export function snapshotDamage(dataPath: string, reason: string, pageFile: number | undefined): LogDamage {
   const file =
     pageFile === undefined ? `${dataPath}/${SNAPSHOT_DIRECTORY}` : pageFilePath(dataPath, pageFile);
-  return { file, offset: 0, reason };
+  return { file, offset: offsetOfDamage(reason), reason };
 }
 
 /** A `SnapshotStore` whose files are handled elsewhere: by another thread, or later in virtual time. */

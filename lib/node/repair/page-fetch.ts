@@ -22,6 +22,9 @@ const REREADS = 32;
 /** How much of what was fetched is kept until a snapshot has it, and how much of the peers' damaged copies. */
 const MAX_REMEMBERED_BYTES = 32 << 20;
 
+const TOLD_ONE_BY_ONE = 10;
+const NAMES_IN_A_LINE = 100;
+
 const COMBINED = 'a page is damaged on all nodes, and has been put together from their copies';
 
 export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'state'> {
@@ -66,6 +69,8 @@ export class PageFetch {
   /** By record. A rewind brings the damaged records back, and two nodes would take turns in undoing each other's repair. */
   readonly #remembered = new Map<string, Replacement>();
   #rememberedBytes = 0;
+  /** Pages that have been given up, and are not in the log yet. */
+  readonly #untold: { readonly page: BadPage; readonly what: string; readonly text: string }[] = [];
   #dueMs = Infinity;
   /** `BadPages.changes` at the last look. */
   #seen = -1;
@@ -135,6 +140,7 @@ export class PageFetch {
   reset(): void {
     this.#search?.steps.return(false);
     this.#search = null;
+    this.#tell();
     this.#questions.cancel();
     this.#jobs.clear();
     this.#unswept.clear();
@@ -172,6 +178,7 @@ export class PageFetch {
     );
     // Pages that were found in this very turn have no job yet.
     this.#seen = jobs.length === bad.count ? bad.changes : -1;
+    if (this.isDone || bad.isFull) this.#tell();
     this.needsRewind &&= jobs.length > 0;
     this.#dueMs = this.isIdle ? Infinity : now + options.heartbeatMs * (this.isPending ? 1 / 4 : 5);
   }
@@ -373,10 +380,28 @@ export class PageFetch {
     return mayWait;
   }
 
+  /** A file that is cut short loses thousands of pages at once. That is one error, with a list. */
+  #tell(): void {
+    const { logger } = this.#deps.options;
+    const all = this.#untold.splice(0);
+    for (const { page, text } of all.slice(0, all.length > TOLD_ONE_BY_ONE ? 1 : TOLD_ONE_BY_ONE)) {
+      const more = all.length > TOLD_ONE_BY_ONE ? ` ${all.length - 1} more pages cannot be read.` : '';
+      logger.error({ file: page.file.number, position: page.position }, text + more);
+    }
+    for (let at = 1; all.length > TOLD_ONE_BY_ONE && at < all.length; at += NAMES_IN_A_LINE)
+      logger.warn(
+        {},
+        `Also unreadable: ${all
+          .slice(at, at + NAMES_IN_A_LINE)
+          .map(({ what }) => what)
+          .join('; ')}`,
+      );
+  }
+
   #giveUp(job: PageJob, silent: readonly NodeId[]): void {
     const { page, place, store, denials, isHidden } = job;
     job.isMoving = false;
-    const { id, logger } = this.#deps.options;
+    const { id } = this.#deps.options;
     const said = [...denials.values()];
     const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));
     const what = store ? describePlace(store, place) : 'a page of the machine';
@@ -391,7 +416,7 @@ export class PageFetch {
           ? 'No other node has a copy'
           : "It is waiting for the leader's snapshot";
     const text = `Cannot read ${what}: ${where}. ${others}.`;
-    if (text !== page.missing?.text) logger.error({ file: page.file.number, position: page.position }, text);
+    if (text !== page.missing?.text) this.#untold.push({ page, what, text });
     page.missing = { text, isLost };
   }
 }

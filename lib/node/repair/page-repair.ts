@@ -169,7 +169,9 @@ export class PageRepair {
     const missing = pages.flatMap((page) => page.missing ?? []);
     const findings = missing
       .slice(0, MAX_FINDINGS)
-      .map(({ text, isLost }) => warning('disk', isLost ? 'DATA_LOST' : 'PAGES_DAMAGED', text));
+      .map(({ text, isLost }) =>
+        isLost ? problem('disk', 'DATA_LOST', text) : warning('disk', 'PAGES_DAMAGED', text),
+      );
     if (missing.length > MAX_FINDINGS)
       findings.push(
         warning(

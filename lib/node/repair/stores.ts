@@ -2,7 +2,7 @@ import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { PagedPool } from '../../bytes/paging/paged-pool.ts';
 import type { Place, PoolContent } from '../../bytes/paging/pool-content.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
-import { NAME_VALUE } from '../../machine/abilities.ts';
+import { NAME_KEYS } from '../../machine/abilities.ts';
 import { type PagedPart, pagedPartsOf, wordsFor } from '../../machine/paged-parts.ts';
 import type { Askable } from '../../machine/router.ts';
 
@@ -33,15 +33,15 @@ export function storesOf(machine: Askable): Store[] {
 /** Says for people what is at a place. */
 export function describePlace({ part, content, owner }: Store, place: Place | null): string {
   if (place === null) return `a value below another damaged page of ${owner}`;
-  const name = place.span === null ? null : nameOfValue(part, place);
+  const name = nameOf(part, place);
   if (name === null && content.layout !== 'stacks') return `${content.describe(place)} of ${owner}`;
   const own = name ?? content.describe(place);
   return part.namespace === undefined ? own : `${own} in the namespace "${part.namespace}"`;
 }
 
-function nameOfValue({ machine }: PagedPart, { owner, key }: Place): string | null {
+function nameOf({ machine }: PagedPart, place: Place): string | null {
   try {
-    return machine[NAME_VALUE]?.(owner, key) ?? null;
+    return machine[NAME_KEYS]?.(place, place.span !== null) ?? null;
   } catch (error) {
     // The name may be on a bad page, too.
     if (error instanceof UnreadablePage) return null;

@@ -28,7 +28,9 @@ export function explain(node: DescribedNode, added: () => readonly Finding[]): E
   // Once a node has stopped, everything else is out of date.
   const findings =
     node.failure !== null || node.loop.stopped ? aboutNode(node) : [...aboutAll(node), ...added()];
-  const worst = findings.find(({ severity }) => severity === 'problem');
+  const problems = findings.filter(({ severity }) => severity === 'problem');
+  // Lost data fails alone, and must not hide what stops all calls.
+  const worst = problems.find(({ code }) => code !== 'DATA_LOST') ?? problems[0];
   return {
     id: node.options.id,
     healthy: worst === undefined,
@@ -92,10 +94,10 @@ function aboutMembers({ core, membership }: DescribedNode): Finding[] {
 
 function inShort(node: DescribedNode, findings: readonly Finding[]): string {
   const warnings = findings.filter(({ severity }) => severity === 'warning');
-  // One queue stands for all, which may be many.
-  const shown = warnings.filter(
-    (one) => one.topic !== 'work' || one === warnings.find(({ topic }) => topic === 'work'),
-  );
+  // One queue stands for all, which may be many. So does one page.
+  const kindOf = (one: Finding): unknown =>
+    one.topic === 'work' ? one.topic : one.code === 'PAGES_DAMAGED' ? one.code : one;
+  const shown = warnings.filter((one) => one === warnings.find((other) => kindOf(other) === kindOf(one)));
   const rest = shown.length === 0 ? 'nothing is wrong' : shown.map(({ message }) => message).join('; ');
   const { core, options } = node;
   const { voters } = core.config;

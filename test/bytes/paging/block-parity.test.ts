@@ -71,6 +71,18 @@ t.test('scattered bits cost nothing, also beside a lost sector', async (t) => {
   t.strictSame([written.lost(), written.files.corrector.count, written.damagedAt], [[], count, [0]]);
 });
 
+t.test(
+  'the same bit in the same column, and a bit beside a lost sector of its block, cost nothing',
+  async (t) => {
+    for (const mask of [1, 4, 0x80])
+      for (const at of [20_000, 20_005, 20_010, 20_015]) {
+        const written = new Written().garble(4096, 8192);
+        for (const rows of [0, 3]) written.disk.corrupt(PATH, at + 4608 * rows, mask);
+        t.strictSame(written.lost(), [], `${mask} at ${at}`);
+      }
+  },
+);
+
 t.test('a sector that cannot be read costs nothing, and a passing fault damages nothing', async (t) => {
   for (const [sector, times, damaged] of [
     [40_960, Infinity, 1],

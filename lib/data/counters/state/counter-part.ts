@@ -5,10 +5,12 @@ import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
+import { quotedText } from '../../../bytes/paging/pool-content.ts';
 import { opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
 import {
   DISCARD,
+  NAME_KEYS,
   CLASSIFY,
   FOOTPRINT,
   OPEN_VIEW,
@@ -195,6 +197,15 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     const op = opOf(bytes, start, end);
     const read = op === CounterOp.get || op === CounterOp.expect ? 'query' : 'command';
     if (this.#reader[read](bytes, start, end) >= 0) this.#prefetchName(this.#key, this.#name.end);
+  }
+
+  /** @internal */
+  [NAME_KEYS]({ owner, key, before }: LostRange): string {
+    const names = `from ${quotedText(key)} ${before === null ? 'on' : `up to ${quotedText(before)}`}`;
+    return (
+      [`the counters ${names}`, `the expiry of the counters ${names}`][owner] ??
+      'a part of the times at which counters expire'
+    );
   }
 
   /** @internal */

@@ -21,6 +21,7 @@ import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
 import type { Slot } from '../../../bytes/command-reader.ts';
 import {
   DISCARD,
+  NAME_KEYS,
   ATTACH,
   CLASSIFY,
   FOOTPRINT,
@@ -56,6 +57,7 @@ import {
   TIME_BYTES,
   ZERO_IN_NAME,
 } from './map-entries.ts';
+import { nameOfKeys } from './lost-entries.ts';
 import { MapCommand, namesLock, readLock } from './map-command.ts';
 import { growthOfChange, growthOfCommand, makesRoom } from './map-growth.ts';
 import { getEntry, listEntries } from './map-reads.ts';
@@ -322,6 +324,9 @@ export class MapPart extends LeveledMachine implements MachinePart {
       for (const steps of [this.#command.conditions, this.#command.steps])
         this.#command.eachStep(bytes, steps, prefetchKey);
   }
+
+  /** @internal */
+  readonly [NAME_KEYS]: typeof nameOfKeys = nameOfKeys;
 
   /** @internal */
   [DISCARD](ranges: readonly LostRange[], revision: number | null): null {

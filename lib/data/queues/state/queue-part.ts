@@ -14,7 +14,7 @@ import {
   DISCARD,
   DISCARDS_VALUES,
   EFFECT_OF_LOSS,
-  NAME_VALUE,
+  NAME_KEYS,
   READS,
   SET_ASIDE,
   type Siding,
@@ -65,7 +65,7 @@ import { reportQueues } from './queries/queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
-import { nameOfJob } from './failed/lost-jobs.ts';
+import { nameOfJob, nameOfJobs } from './failed/lost-jobs.ts';
 import { JobSiding } from './mending/job-siding.ts';
 import { effectOfLoss } from './mending/loss-effects.ts';
 import { discardAndMend } from './mending/mend-queues.ts';
@@ -152,8 +152,9 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  [NAME_VALUE](map: number, key: Uint8Array): string | null {
-    return nameOfJob(this.#jobs, this.#jobs.store.maps[map]!, key);
+  [NAME_KEYS](range: LostRange, isValue: boolean): string | null {
+    const jobs = this.#jobs;
+    return isValue ? nameOfJob(jobs, jobs.store.maps[range.owner]!, range.key) : nameOfJobs(jobs, range);
   }
 
   /** @internal */

@@ -1,7 +1,7 @@
 import { copyOf } from '../../../../protocol/byte-writer.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { TRUNCATED } from '../../../bytes/msgpack-in-place.ts';
-import { quoted } from '../../../bytes/paging/pool-content.ts';
+import { quotedText } from '../../../bytes/paging/pool-content.ts';
 import type { Slab, SlabPool } from '../../../bytes/slab-pool.ts';
 import { SlabStack } from './slab-stack.ts';
 import { bytesOfRange } from './stack-content.ts';
@@ -35,7 +35,7 @@ function cutsOf(table: StackTable, ranges: readonly LostRange[]): Cut[] {
 export function objectionToCuts(table: StackTable, ranges: readonly LostRange[]): string | null {
   const { stack } = cutsOf(table, ranges).find((cut) => cut.stack.bytes - cut.to > MAX_MOVED_BYTES) ?? {};
   if (stack === undefined) return null;
-  return `first pop the stack ${quoted(table.nameOf(stack))} until at most ${MAX_MOVED_BYTES >> 20} MiB are left above its lost part`;
+  return `first pop the stack ${quotedText(table.nameOf(stack))} until at most ${MAX_MOVED_BYTES >> 20} MiB are left above its lost part`;
 }
 
 export function describeCut(

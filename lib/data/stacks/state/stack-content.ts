@@ -2,7 +2,7 @@ import { ByteWriter, copyOf, readU64 } from '../../../../protocol/byte-writer.ts
 import type { ContentRange } from '../../../../protocol/peer/peer-repair.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
-import { type Copied, type Place, type PoolContent, quoted } from '../../../bytes/paging/pool-content.ts';
+import { type Copied, type Place, type PoolContent, quotedText } from '../../../bytes/paging/pool-content.ts';
 import type { Slab, SlabPool } from '../../../bytes/slab-pool.ts';
 import type { SlabStack } from './slab-stack.ts';
 
@@ -83,7 +83,7 @@ export class StackContent implements PoolContent {
   }
 
   describe({ key, span }: Place): string {
-    return `the bytes ${span!.offset} to ${span!.offset + span!.bytes} of the stack ${quoted(key)}, counted from its bottom`;
+    return `the bytes ${span!.offset} to ${span!.offset + span!.bytes} of the stack ${quotedText(key)}, counted from its bottom`;
   }
 
   #spansOf(stack: SlabStack | undefined): { slab: Slab; offset: number; bytes: number }[] {
