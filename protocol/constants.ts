@@ -42,6 +42,9 @@ export const FRAME_HEADER_BYTES = 12;
  */
 export const WRITE_HEADER_BYTES = 32;
 
+/** The only flag of a `command`: the leader may hold it back for a moment, so that it shares another write's entry. */
+export const DEFERRABLE = 0x80;
+
 /** Kinds of frame between a client and a node. 0x10 … 0x1f are writes, which are replicated verbatim. */
 export const Kind = {
   /** A command for the state machine. */

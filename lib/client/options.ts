@@ -89,6 +89,8 @@ export interface CallOptions {
   readonly isRenewal?: boolean | undefined;
   /** @internal Once the command may have run, its timeout does not end the call: the answer exists nowhere else. */
   readonly awaitsAnswer?: boolean | undefined;
+  /** @internal The leader may hold the command back for a moment. It needs `DEFERRABLE_LEVEL`. */
+  readonly isDeferrable?: boolean | undefined;
 }
 
 /** Options of every call that changes data. */

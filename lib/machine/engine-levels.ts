@@ -45,5 +45,8 @@ export const MANY_FILES_LEVEL = 4;
 /** Snapshots list the commands that were refused for lost data. Earlier releases could not read them. */
 export const REFUSALS_LEVEL = 4;
 
+/** Nodes accept commands with the flag `DEFERRABLE`. */
+export const DEFERRABLE_LEVEL = 4;
+
 /** The log may have the frame that gives up lost keys. */
 export const DISCARD_LEVEL = 4;

@@ -1,5 +1,13 @@
 import { type ByteWriter, readU16, readU32, readU64, setU64 } from '../byte-writer.ts';
-import { FRAME_HEADER_BYTES, Kind, Limits, ReadLevel, Status, WRITE_HEADER_BYTES } from '../constants.ts';
+import {
+  DEFERRABLE,
+  FRAME_HEADER_BYTES,
+  Kind,
+  Limits,
+  ReadLevel,
+  Status,
+  WRITE_HEADER_BYTES,
+} from '../constants.ts';
 
 /*
  * Reads and writes the fixed fields of frames between clients and nodes directly at their offsets, without creating an
@@ -79,7 +87,8 @@ export function writeMistake(bytes: Uint8Array, start: number, end: number): Hea
     return malformed(`the header of a write has ${WRITE_HEADER_BYTES} bytes; this frame has ${end - start}`);
   // Flags and reserved bytes are for later versions. If a node ignored them, it would carry out such a request
   // incorrectly.
-  if (bytes[start + 5] !== 0) return malformed('flags is not 0');
+  if (bytes[start + 5] !== 0 && (bytes[start + 5] !== DEFERRABLE || bytes[start + 4] !== Kind.command))
+    return malformed('flags is not 0');
   if (bytes[start + 6] !== 0 || bytes[start + 7] !== 0) return malformed('the reserved bytes are not 0');
   const window = readU32(bytes, start + 12);
   const session = readU64(bytes, start + 16);
@@ -191,6 +200,11 @@ export function beginWrite(
   const start = beginFrame(out, kind, 0, requestId);
   out.u32(window).u64(session).u64(seq);
   return start;
+}
+
+/** Sets the flags of the frame at `at`. */
+export function setFlags(bytes: Uint8Array, at: number, flags: number): void {
+  bytes[at + 5] = flags;
 }
 
 /** Sets the request id of the frame at `at`, once it is known on which connection it will be sent. */

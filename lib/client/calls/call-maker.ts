@@ -1,6 +1,12 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { beginFrame, beginWrite, endFrame, isWriteKind } from '../../../protocol/client/client-codec.ts';
-import { Kind, Limits } from '../../../protocol/constants.ts';
+import {
+  beginFrame,
+  beginWrite,
+  endFrame,
+  isWriteKind,
+  setFlags,
+} from '../../../protocol/client/client-codec.ts';
+import { DEFERRABLE, Kind, Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { soon } from '../../util/runtime.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
@@ -152,6 +158,7 @@ export class CallMaker {
     const out = chunk.writer;
     this.#chunk = chunk;
     this.#start = isWriteKind(kind) ? beginWrite(out, kind, 0) : beginFrame(out, kind, flags, 0);
+    if (flags === DEFERRABLE) setFlags(out.buffer, this.#start, flags);
     return out;
   }
 

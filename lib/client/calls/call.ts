@@ -30,7 +30,7 @@ export interface CallRoute {
   /** The queue in which the call waits until it is sent. */
   readonly queue: CallQueue<Call>;
   readonly kind: Kind;
-  /** Flags of the frames; commands have none. */
+  /** Flags of the frames. */
   readonly flags: number;
   readonly retry: Retry;
   /** Whether the call changes anything. A read that failed always has the outcome `not_applied`. */

@@ -18,6 +18,7 @@ const CALL_OPTIONS: ReadonlySet<string> = new Set([
   'pageSize',
   'isRenewal',
   'awaitsAnswer',
+  'isDeferrable',
 ]);
 
 /**

@@ -1,5 +1,5 @@
 import { isWriteKind } from '../../../protocol/client/client-codec.ts';
-import { Kind, ReadLevel } from '../../../protocol/constants.ts';
+import { DEFERRABLE, Kind, ReadLevel } from '../../../protocol/constants.ts';
 import { CallQueue } from './call-queue.ts';
 import { type Call, Retry, type CallRoute } from './call.ts';
 
@@ -42,6 +42,7 @@ export class Routes {
   readonly command: CallRoute;
   readonly keyedCommand: CallRoute;
   readonly renewal: CallRoute;
+  readonly deferrable: CallRoute;
   /** Its answer holds only for the connection on which it was asked. It has a queue of its own, which nothing holds up. */
   readonly allowance: CallRoute = route(new CallQueue({ urgent: true }), Kind.admin, {
     retry: Retry.byCaller,
@@ -71,6 +72,7 @@ export class Routes {
     const retry = numbered ? Retry.always : Retry.never;
     this.command = route(this.writes, Kind.command, { retry, numbered });
     this.renewal = route(this.renewals, Kind.command, { retry, numbered });
+    this.deferrable = route(this.writes, Kind.command, { retry, numbered, flags: DEFERRABLE });
     this.keyedCommand = route(this.writes, Kind.keyedCommand, { numbered });
   }
 

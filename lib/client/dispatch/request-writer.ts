@@ -33,6 +33,8 @@ export class RequestWriter {
     if (options?.waitMs !== undefined) return this.#writeWhenAvailable(options, decode, writeBody);
     const key = options?.idempotencyKey;
     if (key === undefined) {
+      if (options?.isDeferrable === true)
+        return maker.make(routes.deferrable, bodyBytes, writeBody, decode, options);
       const overtakes = options?.isRenewal === true && this.#dispatcher.sender.pace.isLimited;
       return maker.make(overtakes ? routes.renewal : routes.command, bodyBytes, writeBody, decode, options);
     }

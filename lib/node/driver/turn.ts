@@ -101,7 +101,8 @@ export class Turn implements TurnSteps {
   }
 
   #askAndPropose(now: number): void {
-    const { activation, core, earlyCalls, machineTimer, pipeline, reads } = this.#driver;
+    const { activation, admission, core, earlyCalls, machineTimer, pipeline, reads } = this.#driver;
+    admission.deferred.review(now);
     if (core.role === 'leader') {
       activation.turn();
       earlyCalls.turn(now);

@@ -38,6 +38,9 @@ export class Pipeline {
   readonly #deps: PipelineDeps;
   readonly #load: LoopLoad;
   readonly #returning: ReturningClients;
+  /** How many of the waiting commands need no batch of their own, and until when. */
+  #deferred = 0;
+  #deferredUntilMs = 0;
 
   constructor(deps: PipelineDeps) {
     this.#deps = deps;
@@ -63,11 +66,17 @@ export class Pipeline {
     return this.batcher.queuedBytes > 0 && this.#hasRoom(now);
   }
 
+  /** Lets the command that was added last wait for one that cannot, but no longer than until `untilMs`. */
+  defer(untilMs: number): void {
+    if (this.#deferred++ === 0) this.#deferredUntilMs = untilMs;
+  }
+
   /** Proposes the waiting batches, as far as there is capacity. */
   propose(now: number): void {
     const { core, records } = this.#deps;
     while (this.isReady(now)) {
       const batch = this.batcher.seal();
+      this.#deferred = 0;
       if (batch === null) return;
       records.layCreated(core.takeCreated());
       const index = core.propose(recordBytes(batch.bodyBytes));
@@ -95,6 +104,7 @@ export class Pipeline {
   nextTurnMs(now: number): number {
     if (this.batcher.queuedBytes === 0 || this.#deps.core.transferring) return Infinity;
     if (this.#deps.reclaimer?.isHolding === true) return Infinity;
+    if (this.#areAllDeferred(now)) return this.#deferredUntilMs;
     return now < this.holdUntilMs ? this.holdUntilMs : this.#returning.untilMs;
   }
 
@@ -123,6 +133,7 @@ export class Pipeline {
    * leader, or be refused.
    */
   reroute(submit: Submit): void {
+    this.#deferred = 0;
     for (let batch = this.batcher.seal(); batch !== null; batch = this.batcher.seal()) {
       eachRun(batch.slab.bytes, batch.offset, batch.runs, submit);
       this.batcher.done(batch);
@@ -142,11 +153,15 @@ export class Pipeline {
     if (this.#deps.core.transferring || inFlight >= MAX_PIPELINE) return false;
     // The log would take the space that is being reclaimed.
     if (this.#deps.reclaimer?.isHolding === true) return false;
-    if (now < this.holdUntilMs && !this.batcher.hasFull) return false;
+    if ((now < this.holdUntilMs || this.#areAllDeferred(now)) && !this.batcher.hasFull) return false;
     if (inFlight === 0) return !this.#returning.areAwaited(now);
     if (this.batcher.hasFull) return true;
     const waitedMs = now - this.proposals.oldestMs;
     return waitedMs >= LATE_MS && (waitedMs >= LATE_ON_FULL_MS || !this.#load.isFull(now));
+  }
+
+  #areAllDeferred(now: number): boolean {
+    return this.#deferred === this.batcher.queuedCommands && now < this.#deferredUntilMs;
   }
 
   /** Gives all runs of the record at `offset` the same answer. */

@@ -14,9 +14,11 @@ import type { Activation } from '../members/activation.ts';
 import type { LostCommands } from '../repair/lost-commands.ts';
 import { judge } from '../shortage/policy.ts';
 import type { NodeShortage } from '../shortage/shortages.ts';
+import { DeferredWrites } from './deferred-writes.ts';
 import type { Forwarder } from './forwarder.ts';
 import { HeldRivals } from './held-rivals.ts';
 import type { PendingReads } from './pending-reads.ts';
+import type { Waiters } from './waiters.ts';
 
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
 export const IN_QUARANTINE = 'this node is in quarantine and does not serve';
@@ -42,6 +44,7 @@ export interface AdmissionDeps extends Pick<
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
   readonly lostCommands?: LostCommands;
+  readonly waiters: Pick<Waiters, 'has'>;
 }
 
 /**
@@ -50,6 +53,7 @@ export interface AdmissionDeps extends Pick<
  * there is room again.
  */
 export class Admission {
+  readonly deferred: DeferredWrites;
   readonly #deps: AdmissionDeps;
   readonly #roomWaiters = new Set<() => void>();
   readonly #held = new HeldWrites();
@@ -60,13 +64,17 @@ export class Admission {
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
     this.#rivals = new HeldRivals(deps, (...run) => this.#route(...run), commandStart);
+    this.deferred = new DeferredWrites(deps, (bytes, start, end, sink) =>
+      this.#admit(bytes, start, end, sink),
+    );
   }
 
   nextTurnMs(nowMs: number): number {
-    return this.#rivals.nextTurnMs(nowMs);
+    return Math.min(this.#rivals.nextTurnMs(nowMs), this.deferred.dueMs);
   }
 
   close(): void {
+    this.deferred.review(Infinity);
     this.#rivals.review();
   }
 
@@ -104,6 +112,11 @@ export class Admission {
 
   /** Takes a run of write frames if this node leads, or passes it on. */
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
+    this.deferred.submit(bytes, start, end, sink);
+    this.#deps.loop.wake();
+  }
+
+  #admit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { core, loop, pipeline } = this.#deps;
     // Hundreds of connections may bring a write each between two turns, and one decision serves them all. If a disk has
     // filled up in the meantime, they fare as if they had come a moment earlier.
@@ -111,7 +124,6 @@ export class Admission {
     else if (this.#openAfterTurn === loop.turns && core.role === 'leader')
       pipeline.batcher.add(bytes, start, end, sink);
     else this.#route(bytes, start, end, sink);
-    loop.wake();
   }
 
   #route(bytes: Uint8Array, start: number, end: number, sink: Sink): void {

@@ -4,6 +4,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { Batch } from '../loop/batcher.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import { commandStart } from './admission.ts';
+import type { DeferredWrites } from './deferred-writes.ts';
 import type { Waiters } from './waiters.ts';
 
 /** A larger batch means a busy cluster, whose commands should neither be read twice nor wait for a worker. */
@@ -16,15 +17,17 @@ const MAX_SKIPPED = 255;
 
 export interface EarlyCallsDeps extends Pick<CommonDeps, 'state'> {
   readonly pipeline: Pick<Pipeline, 'batcher' | 'holdUntilMs' | 'lastCommitMs'>;
-  readonly waiters: Pick<Waiters, 'count' | 'callEarly' | 'has'>;
+  readonly waiters: Pick<Waiters, 'count' | 'callEarly' | 'has' | 'serveInAdvance'>;
+  readonly admission: { readonly deferred: Pick<DeferredWrites, 'hasTakes' | 'releaseTake'> };
 }
 
 /**
  * Lets a waiting worker get its job from the entry that adds it. The leader calls the worker as soon as the push arrives,
  * and holds the batch back for a moment, so that the take joins it. That saves one of two commits.
  *
- * The worker sends the take itself, like any other. If the leader held takes in advance, as a broker holds the credit of its
- * consumers, a frozen worker would get a job, keep it for a whole lease, and use up one of its attempts.
+ * The worker sends the take itself, like any other. Only in a stream of jobs may it have done so a moment before, see
+ * `DeferredWrites`. If the leader held takes for good, as a broker holds the credit of its consumers, a frozen worker would
+ * get a job, and keep it for a whole lease.
  */
 export class EarlyCalls {
   readonly #deps: EarlyCallsDeps;
@@ -83,6 +86,8 @@ export class EarlyCalls {
       else if (!this.#arrives(topic)) supplied.delete(topic);
     }
     this.#readBytes = bodyBytes;
+    for (const [topic, count] of supplied)
+      supplied.set(topic, count - this.#releaseTakes(topic, count, nowMs));
     const wasWaiting = this.#awaited.length > 0 || this.#hasCome;
     for (const [topic, count] of supplied)
       for (let called = waiters.callEarly(topic, Math.min(count, MAX_COMMANDS), nowMs); called > 0; called--)
@@ -90,6 +95,19 @@ export class EarlyCalls {
     if (wasWaiting || this.#awaited.length === 0) return;
     if (this.#skipped > 0) this.#skipped--;
     else pipeline.holdUntilMs = nowMs + Math.min(Math.max(pipeline.lastCommitMs, MIN_WAIT_MS), MAX_WAIT_MS);
+  }
+
+  /** Puts takes that were sent in advance behind `count` new things. Returns how many. */
+  #releaseTakes(topic: number, count: number, nowMs: number): number {
+    const { admission, pipeline, waiters } = this.#deps;
+    if (!admission.deferred.hasTakes(topic)) return 0;
+    const released = waiters.serveInAdvance(topic, count, nowMs, (session) =>
+      admission.deferred.releaseTake(topic, session),
+    );
+    // They must not count as the takes of workers that were called.
+    const { open } = pipeline.batcher;
+    if (open?.runs === this.#batch) this.#readBytes = open.bodyBytes;
+    return released;
   }
 
   /** Returns whether a take was awaited. */

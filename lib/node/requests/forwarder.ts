@@ -1,6 +1,11 @@
 import { ByteWriter, copyOf, readU32 } from '../../../protocol/byte-writer.ts';
-import { encodeErrorResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
-import { Lane, MAX_PEER_BODY_BYTES, Status } from '../../../protocol/constants.ts';
+import {
+  encodeErrorResponse,
+  frameFlags,
+  frameRequestId,
+  setFlags,
+} from '../../../protocol/client/client-codec.ts';
+import { DEFERRABLE, Lane, MAX_PEER_BODY_BYTES, Status } from '../../../protocol/constants.ts';
 import {
   encodeForward,
   encodeForwardReply,
@@ -56,7 +61,8 @@ export class Forwarder {
     const { deadConnections, replies, transport } = this.#deps;
     const token = this.#tokens.next();
     const out = new ByteWriter(FORWARD_HEADER_BYTES + end - start);
-    encodeForward(out, token, bytes, start, end);
+    const run = withoutFlags(bytes.subarray(start, end));
+    encodeForward(out, token, run, 0, run.length);
     const frame = out.buffer.subarray(0, out.position);
     if (!transport.send(leader, Lane.data, [frame])) {
       // The run was never sent, so it is certainly not applied.
@@ -169,6 +175,17 @@ export class RemoteSink implements Sink {
     for (const answer of answers.sort((a, b) => placeOf(a) - placeOf(b))) this.out.bytes(answer);
     return true;
   }
+}
+
+/** A leader defers no forwarded command, and one of an earlier release would take the flag for a broken connection. */
+function withoutFlags(run: Uint8Array): Uint8Array {
+  let plain = run;
+  for (let at = 0; at < run.length; at += 4 + readU32(run, at)) {
+    if (frameFlags(run, at) !== DEFERRABLE) continue;
+    if (plain === run) plain = copyOf(run, 0, run.length);
+    setFlags(plain, at, 0);
+  }
+  return plain;
 }
 
 function framesOf(bytes: Uint8Array, start: number, end: number): Uint8Array[] {

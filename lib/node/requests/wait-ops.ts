@@ -1,10 +1,11 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
-import { MAX_TICKET_LENGTH } from '../../../protocol/client/wait-ticket.ts';
+import { MAX_TICKET_LENGTH, sessionIdIn } from '../../../protocol/client/wait-ticket.ts';
 import { Limits, MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { badValue } from '../members/membership-plan.ts';
+import type { Admission } from './admission.ts';
 import type { TakeRequest } from './waiter-line.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -18,6 +19,7 @@ const MAX_COMMAND_BYTES = 4096;
 
 export interface WaitOpsDeps extends Pick<CommonDeps, 'core' | 'loop' | 'replies'> {
   readonly waiters: Waiters;
+  readonly admission: Pick<Admission, 'deferred'>;
 }
 
 /** Resolves when there is something for the request's command to take, or its time is over. */
@@ -65,7 +67,9 @@ export function endOfWait(request: DecodedMap): { op: string; ticket: string } {
   return { op: 'stopWaiting', ticket: request.string('ticket') };
 }
 
-export function stopWaiting(request: DecodedMap, { waiters }: WaitOpsDeps): object {
-  waiters.leave(request.string('ticket', MAX_TICKET_LENGTH));
+export function stopWaiting(request: DecodedMap, { admission, waiters }: WaitOpsDeps): object {
+  const ticket = request.string('ticket', MAX_TICKET_LENGTH);
+  waiters.leave(ticket);
+  admission.deferred.releaseSession(sessionIdIn(ticket));
   return {};
 }

@@ -4,7 +4,7 @@ import { FairShares } from '../../util/fair-shares.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { covers, neededFor } from '../../machine/features.ts';
 import type { CommandWaiters } from '../../machine/work-context.ts';
-import { type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
+import { type ServeSession, type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
 import { type Watch, Watchlist } from './watchlist.ts';
 
 /** Most memory for clients that wait. Further clients are told to try again. */
@@ -119,6 +119,14 @@ export class Waiters {
       this.#lines.get(line.name)!.onChange();
     }
     return called;
+  }
+
+  /** See `WaiterLine.serveInAdvance`. */
+  serveInAdvance(topic: number, count: number, nowMs: number, serve: ServeSession): number {
+    let served = 0;
+    for (const line of this.#byTopic.get(topic) ?? [])
+      served += line.serveInAdvance(count - served, nowMs, serve);
+    return served;
   }
 
   /** Calls the clients that can take something now. Called in each turn, after entries were applied. */

@@ -3,6 +3,7 @@ import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { arrayLength, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import type { CommandOptions } from '../../../client/options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { decodeAnswerValue } from '../../../machine/shared/answer-value.ts';
 import { soon } from '../../../util/runtime.ts';
@@ -13,6 +14,7 @@ import { QueueOp } from '../operations.ts';
 const MAX_SHARED_ACKS = 1000;
 /** A single ack may still succeed after these, since it is short, or has a refusal that concerns its job. */
 const TRY_ALONE = new Set(['DISK_FULL', 'MEMORY_FULL', 'NOT_FOUND', 'UNAUTHORIZED']);
+const MAY_WAIT: CommandOptions = { isDeferrable: true };
 
 interface Acked {
   readonly id: number;
@@ -81,7 +83,14 @@ export class SharedAcks {
   }
 
   /** Sends the acks so far. */
-  readonly flush = (): void => {
+  readonly flush = (): void => this.#flush(undefined);
+
+  /** Like `flush`. If nobody waits for them, the leader may hold them back until it has another write. */
+  flushDeferrable(): void {
+    this.#flush(this.#isDue || this.#isAwaited ? undefined : MAY_WAIT);
+  }
+
+  #flush(options: CommandOptions | undefined): void {
     const jobs = this.#jobs;
     if (jobs.length === 0) return;
     const notes = this.#notes;
@@ -96,12 +105,15 @@ export class SharedAcks {
       for (let i = 0; i < jobs.length; i++) listeners[i]!(jobs[i]!, notes[i], left?.has(i) === false, error);
     };
     if (goesAlone || this.#calls.level('queue') < QueueLevel.debounce) tell(null);
-    else this.send(jobs).then(tell, (error: unknown) => tell(null, isAboutAll(error) ? error : undefined));
-  };
+    else
+      this.send(jobs, options).then(tell, (error: unknown) =>
+        tell(null, isAboutAll(error) ? error : undefined),
+      );
+  }
 
   /** Resolves to the places of the jobs that the command has not settled. */
-  send(jobs: readonly Acked[]): Promise<ReadonlySet<number>> {
-    return this.#calls.write(undefined, decodePlaces, (out) => this.#write(out, jobs));
+  send(jobs: readonly Acked[], options?: CommandOptions): Promise<ReadonlySet<number>> {
+    return this.#calls.write(options, decodePlaces, (out) => this.#write(out, jobs));
   }
 
   #write(out: ByteWriter, jobs: readonly Acked[]): void {

@@ -50,8 +50,9 @@ t.test('a job of a stream costs one entry, and the last ack follows by itself', 
   t.ok(entries < 1.1, `${entries} entries`);
   t.equal(waitsMs.length, 70);
   t.ok(Math.max(...waitsMs.slice(20)) < 2, 'each has had one commit before its handler');
-  t.equal(taken(), 1);
-  await simulation.run(ACK_DELAY_MS);
+  t.ok([1, 2].includes(taken()));
+  // As long again at the leader.
+  await simulation.run(2 * ACK_DELAY_MS);
   t.equal(taken(), 0);
 });
 

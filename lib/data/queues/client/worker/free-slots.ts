@@ -1,12 +1,14 @@
 import { setTimeout } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRetryable } from '../../../../client/retry.ts';
+import { DEFERRABLE_LEVEL } from '../../../../machine/engine-levels.ts';
 import { soon } from '../../../../util/runtime.ts';
 import { PAUSE_MS } from '../insist.ts';
 import type { JobSource, Taker } from '../job-source.ts';
 import type { TakeJobOptions } from '../job-types.ts';
 import type { Job } from '../job.ts';
 import { ACK_DELAY_MS, AckDelay } from './ack-delay.ts';
+import { Prefetch } from './prefetch.ts';
 import { LOOK_MS } from './suspects.ts';
 
 /** How long a worker that has stopped waits for the answers to its takes. */
@@ -14,8 +16,8 @@ const LAST_ANSWER_MS = 5000;
 /** How often a new worker pauses for the levels to become known. Then its takes find out what is wrong. */
 const MAX_LOOKS = 25;
 
-/** Why a take is sent: slots have become free, they have waited for company in vain, or anything else. */
-type Occasion = 'freed' | 'overdue' | 'other';
+/** Why a take is sent: slots have become free, they have waited for company in vain, for a job to come, or anything else. */
+type Occasion = 'freed' | 'overdue' | 'prefetch' | 'other';
 
 /** Is told what has become of free slots. Each slot is in one call of `onJobs`, `onStopped` or `onError`. */
 export interface SlotListener<Value> {
@@ -51,6 +53,7 @@ export class FreeSlots<Value> {
   readonly #deps: FreeSlotsDeps<Value>;
   /** A take that was given up could still run, and its jobs would be held by nobody until their leases end. */
   readonly #takeOptions: TakeJobOptions;
+  readonly #prefetchOptions: TakeJobOptions;
   /** Slots whose take has no answer yet; null once the worker has stopped waiting for those. */
   #asking: number | null = 0;
   /** Slots that have just become free. */
@@ -59,6 +62,7 @@ export class FreeSlots<Value> {
   #delayed = 0;
   #cancelDelay: (() => void) | null = null;
   readonly #ackDelay = new AckDelay();
+  readonly #prefetch = new Prefetch();
   /** Slots that have found no job. As long as there are any, the worker waits at the leader. */
   #idle = 0;
   #isWaiting = false;
@@ -71,6 +75,7 @@ export class FreeSlots<Value> {
     const { options, stopped } = deps;
     this.#deps = deps;
     this.#takeOptions = { ...options, awaitsAnswer: true };
+    this.#prefetchOptions = { ...this.#takeOptions, isDeferrable: true };
     const giveUp = (): void => {
       const slots = this.#asking!;
       this.#asking = null;
@@ -109,8 +114,29 @@ export class FreeSlots<Value> {
     if (!this.#ackDelay.allows(source.nowMs)) return false;
     this.#delayed++;
     this.#cancelDelay ??= source.calls.runtime.timer(ACK_DELAY_MS, this.#fillOverdue);
+    if (!this.#mayPrefetch() || !this.#prefetch.allows()) return true;
+    if (this.#prefetch.takes === 0) soon(this.#takeInAdvance);
+    else source.calls.beforeNextCall(this.#takeInAdvance, true);
     return true;
   }
+
+  /** The leader uses such takes only while their worker waits. Under a rate, they would use up what other calls need. */
+  #mayPrefetch(): boolean {
+    const { source, batchSize, stopped, isPaused } = this.#deps;
+    if (!this.#isWaiting || batchSize !== undefined || stopped.aborted || isPaused()) return false;
+    return source.calls.level('engine') >= DEFERRABLE_LEVEL && source.calls.hasRate?.() !== true;
+  }
+
+  readonly #takeInAdvance = (): void => {
+    if (this.#delayed === 0 || !this.#prefetch.hasRoom || !this.#mayPrefetch()) return;
+    this.#idle += this.#endDelay();
+    this.#deps.source.acks.flushDeferrable();
+    // One idle slot stays, as in `#refill`.
+    for (; this.#idle > 1 && this.#prefetch.hasRoom; this.#idle--) {
+      this.#prefetch.takes++;
+      void this.#take(1, 'prefetch');
+    }
+  };
 
   /** Returns how many slots have waited. */
   #endDelay(): number {
@@ -156,16 +182,19 @@ export class FreeSlots<Value> {
     const { source, batchSize, taker, onJobs, onLateJobs, onAnswer } = this.#deps;
     const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
     const endedWaits = this.#endedWaits;
+    const isPrefetch = occasion === 'prefetch';
     let jobs: Job<Value>[];
     this.takes++;
     this.#asking! += slots;
     try {
-      jobs = await source.take(count, this.#takeOptions, true, taker);
+      jobs = await source.take(count, isPrefetch ? this.#prefetchOptions : this.#takeOptions, true, taker);
     } catch (error) {
+      if (isPrefetch) this.#prefetch.answered(false);
       this.takes--;
       onAnswer();
       return this.#stopAsking(slots) ? this.#recover(slots, error) : undefined;
     }
+    if (isPrefetch) this.#prefetch.answered(jobs.length > 0);
     if (!this.#stopAsking(slots)) {
       onLateJobs(jobs);
       this.takes--;

@@ -1,0 +1,157 @@
+// In a stream of jobs, a worker's takes wait at the leader, and nothing else changes for it.
+import t, { type Test } from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import type { Client } from '../../../lib/client/index.ts';
+import { QueueOp } from '../../../lib/data/queues/operations.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { encodeAdminRequest, encodeCommand, setFlags } from '../../../protocol/client/client-codec.ts';
+import { DEFERRABLE, Status } from '../../../protocol/constants.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { Caller } from '../support/caller.ts';
+
+const GAP_MS = 5;
+/** A message takes 0.5 ms and a sync 0.1, so a commit takes 1.1 ms, and so does a call that is answered. */
+const CONDITIONS = { minDelayMs: 0.5, maxDelayMs: 0.5, minDiskMs: 0.1, maxDiskMs: 0.1 };
+
+async function start(t: Test) {
+  const options = { snapshotLogBytes: 1 << 30 };
+  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine(), options });
+  Object.assign(simulation.conditions, CONDITIONS);
+  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  const leader = simulation.leader!;
+  const producer = simulation.client();
+  void producer.queue('q').set({});
+  await simulation.run(200);
+  const stop = new AbortController();
+  t.teardown(() => stop.abort());
+  const handled: { worker: string; id: number; waitedMs: number }[] = [];
+  const work = async (worker: string, client: Client = simulation.client()): Promise<void> => {
+    const handle = ({ id, value }: { id: number; value: number }): void =>
+      void handled.push({ worker, id, waitedMs: simulation.nowMs - value });
+    void client.queue<number>('q').work(handle, { concurrency: 10, signal: stop.signal });
+    await simulation.run(100);
+  };
+  /** Returns the number of entries for each job, and the median time until its handler. */
+  const stream = async (count: number): Promise<{ entries: number; medianMs: number }> => {
+    const before = simulation.leader!.core.lastIndex;
+    for (let i = 0; i < count; i++) {
+      void producer.queue('q').push(simulation.nowMs);
+      await Promise.resolve();
+      await simulation.run(GAP_MS);
+    }
+    const waits = handled.slice(-count).map(({ waitedMs }) => waitedMs);
+    const entries = (simulation.leader!.core.lastIndex - before) / count;
+    return { entries, medianMs: waits.sort((a, b) => a - b)[count >> 1]! };
+  };
+  /** Returns a connection without a client's logic. `send` returns a function that tells the status of the answer. */
+  const bare = (node = leader) => {
+    const caller = new Caller(node.raft!);
+    const send = (command: unknown[], flags = 0): (() => number | undefined) => {
+      let status: number | undefined;
+      node.run(() => {
+        const answer = caller.send((out, id) => {
+          const at = out.position;
+          encodeCommand(out, id, 0, 0, 0, encodeValue(command));
+          setFlags(out.buffer, at, flags);
+        });
+        void answer.then((given) => (status = given.status));
+      });
+      return () => status;
+    };
+    const wait = { op: 'waitToTake', command: encodeValue([QueueOp.take, 'q']), waitMs: 60_000, ticket: 't' };
+    return {
+      send,
+      wait: () => node.run(() => void caller.send((out, id) => encodeAdminRequest(out, id, wait))),
+      leave: () => node.run(() => node.raft!.detach(caller)),
+    };
+  };
+  return { simulation, leader, producer, handled, work, stream, bare };
+}
+
+for (const isShared of [false, true])
+  t.test(
+    `a job costs one entry and no call, ${isShared ? "in the producer's client" : 'elsewhere'}`,
+    async (t) => {
+      const { producer, work, stream } = await start(t);
+      await work('a', isShared ? producer : undefined);
+      const called = await stream(7);
+      await stream(20);
+      const { entries, medianMs } = await stream(60);
+      t.ok(entries < 1.1, `${entries} entries`);
+      t.ok(medianMs < called.medianMs - 0.9, `${medianMs} ms instead of ${called.medianMs}`);
+    },
+  );
+
+t.test('a new worker gets its share beside one whose takes wait', async (t) => {
+  const { handled, work, stream } = await start(t);
+  await work('a');
+  await stream(40);
+  void work('b');
+  await stream(100);
+  const share = handled.slice(-60).filter(({ worker }) => worker === 'b').length;
+  t.ok(share >= 27 && share <= 33, `${share} of 60`);
+});
+
+t.test('each job of a stream runs once when the leader is killed', async (t) => {
+  const { simulation, leader, handled, work, stream } = await start(t);
+  await work('a');
+  await stream(40);
+  leader.crash(false);
+  await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+  await stream(40);
+  await simulation.run(1000);
+  t.equal(new Set(handled.map(({ id }) => id)).size, 80);
+  t.equal(handled.length, 80);
+});
+
+t.test('a take waits only for a moment, so a worker that has frozen gets no job after it', async (t) => {
+  const { simulation, bare } = await start(t);
+  const frozen = bare();
+  frozen.wait();
+  const take = frozen.send([QueueOp.take, 'q'], DEFERRABLE);
+  await simulation.run(40);
+  t.equal(take(), undefined);
+  await simulation.run(20);
+  t.equal(take(), Status.empty);
+});
+
+t.test('the take of a client that has gone gets nothing', async (t) => {
+  const { simulation, bare, producer, handled, work } = await start(t);
+  const gone = bare();
+  gone.wait();
+  gone.send([QueueOp.take, 'q'], DEFERRABLE);
+  await simulation.run(5);
+  gone.leave();
+  void producer.queue('q').push(simulation.nowMs);
+  await work('a');
+  t.equal(handled.length, 1);
+});
+
+t.test('another command waits for the next write, and stays before it', async (t) => {
+  const { simulation, leader, bare } = await start(t);
+  const { send } = bare();
+  const before = leader.core.lastIndex;
+  const push = send([QueueOp.push, 'q', 1], DEFERRABLE);
+  await simulation.run(5);
+  t.strictSame([push(), leader.core.lastIndex], [undefined, before]);
+  const take = send([QueueOp.take, 'q']);
+  await simulation.run(5);
+  t.strictSame([push(), take(), leader.core.lastIndex], [Status.ok, Status.ok, before + 1]);
+  const alone = send([QueueOp.push, 'q', 2], DEFERRABLE);
+  await simulation.run(15);
+  t.equal(alone(), Status.ok);
+});
+
+t.test('nothing waits behind a follower, or at a node that no longer leads', async (t) => {
+  const { simulation, leader, bare } = await start(t);
+  const direct = bare();
+  direct.wait();
+  const follower = simulation.nodes.find((node) => node !== leader)!;
+  const forwarded = bare(follower).send([QueueOp.take, 'q'], DEFERRABLE);
+  const held = direct.send([QueueOp.take, 'q'], DEFERRABLE);
+  await simulation.run(5);
+  t.strictSame([forwarded(), held()], [Status.empty, undefined]);
+  leader.run(() => void leader.raft!.transferLeadership(follower.id));
+  await simulation.run(20);
+  t.not(held(), undefined);
+});
