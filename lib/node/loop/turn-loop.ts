@@ -118,8 +118,6 @@ export class TurnLoop {
   };
 }
 
-const SOON_MS = 8;
-
 /** The timer that starts a node's turns when nothing else does. */
 export class TurnTimer {
   readonly #runtime: Runtime;
@@ -146,15 +144,13 @@ export class TurnTimer {
   /**
    * Sets when the next turn is due. A timer that fires earlier is left alone, because setting a new one in every turn
    * would cost more. When it fires, it is set to the current due time, without a turn: otherwise, an idle follower
-   * would spend half of its turns on that. But one that is about to fire long before it is due is set anew: waking for
-   * it costs a hundred times more, and each commit of a stream has such a deadline.
+   * would spend half of its turns on that.
    */
   arm(dueMs: number): void {
     this.#dueMs = dueMs;
-    if (this.#firesAtMs <= dueMs && this.#firesAtMs + SOON_MS >= dueMs) return;
-    const nowMs = this.#runtime.now();
-    if (this.#firesAtMs <= dueMs && !(this.#firesAtMs > nowMs && this.#firesAtMs < nowMs + SOON_MS)) return;
+    if (this.#firesAtMs <= dueMs) return;
     this.#cancelTimer?.();
+    const nowMs = this.#runtime.now();
     // The due time may be two of the longest election timeouts away. Timers cannot count that far: they would fire at
     // once, forever.
     const delayMs = Math.min(Math.max(Math.ceil(dueMs - nowMs), 0), MAX_TIMER_MS);
