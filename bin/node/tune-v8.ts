@@ -1,4 +1,5 @@
 import { setFlagsFromString } from 'node:v8';
+import { lowerV8Threads } from './v8-threads.ts';
 
 /**
  * How much larger than after the last full collection the heap may grow before V8 runs the next one, in percent of its
@@ -34,6 +35,9 @@ export function tuneV8(): void {
   setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
   setTimeout(() => setFlagsFromString(OPTIMIZE_SOON), STARTED_MS).unref();
   keepYoungSmall();
+  lowerV8Threads();
+  // The node would wait for those threads in each collection of the young generation.
+  setFlagsFromString('--no-parallel-scavenge');
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));
 }

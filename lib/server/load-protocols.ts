@@ -1,5 +1,4 @@
-import { setTimeout } from 'node:timers';
-import { setImmediate } from 'node:timers/promises';
+import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import type { DataType } from '../operations/data-type.ts';
 import type { HttpExtension } from './http/data-routes.ts';
 import { loadOnce } from './load-once.ts';
@@ -21,22 +20,24 @@ type Resp = typeof import('./shared-clients.ts') &
   typeof import('./resp/data-commands.ts') &
   typeof import('./resp/resp-connection.ts');
 
-/** One after the other, because together they would block the node for 40 ms, and twice as long on a busy host. */
-const loadGateway = loadOnce(async () => {
-  await import('./http/data-routes.ts');
-  await setImmediate();
-  const { loadPageFiles } = await import('./ui/page-files.ts');
-  await setImmediate();
-  const gateway = await import('./http/gateway/http-gateway.ts');
-  await setImmediate();
-  return { gateway, loadPageFiles };
-});
+const loadDataRoutes = loadOnce(() => import('./http/data-routes.ts'));
+const loadPage = loadOnce(() => import('./ui/page-files.ts'));
+const loadGateway = loadOnce(() => import('./http/gateway/http-gateway.ts'));
+const loadSharedClients = loadOnce(() => import('./shared-clients.ts'));
+const loadDataCommands = loadOnce(() => import('./resp/data-commands.ts'));
+const loadRespConnection = loadOnce(() => import('./resp/resp-connection.ts'));
 
 export async function loadHttp(
   types: readonly DataType[],
   imports: ProtocolImports,
 ): Promise<Gateway & { extensions: Extensions<HttpExtension>; page: ReadonlyMap<string, PageFile> }> {
-  const { gateway, loadPageFiles } = await loadGateway();
+  // One after the other, because together they would block the node for 40 ms, and twice as long on a busy host.
+  await loadDataRoutes();
+  await setImmediate();
+  const { loadPageFiles } = await loadPage();
+  await setImmediate();
+  const gateway = await loadGateway();
+  await setImmediate();
   return {
     ...gateway,
     extensions: await loadEach(types, (type) => imports.get(type)?.http),
@@ -44,18 +45,14 @@ export async function loadHttp(
   };
 }
 
-const loadRespModules = loadOnce(async () => ({
-  ...(await import('./shared-clients.ts')),
-  ...(await import('./resp/data-commands.ts')),
-  ...(await import('./resp/resp-connection.ts')),
-}));
-
 export async function loadResp(
   types: readonly DataType[],
   imports: ProtocolImports,
 ): Promise<Resp & { extensions: Extensions<RespExtension> }> {
   return {
-    ...(await loadRespModules()),
+    ...(await loadSharedClients()),
+    ...(await loadDataCommands()),
+    ...(await loadRespConnection()),
     extensions: await loadEach(types, (type) => imports.get(type)?.resp),
   };
 }
@@ -78,17 +75,29 @@ async function loadEach<Extension extends object>(
 }
 
 const LOAD_REST_MS = 2_000;
+/** Each step blocks the node for up to 20 ms. Without a pause to catch up in, a busy node would add them all up. */
+const STEP_PAUSE_MS = 60;
 
 /**
  * Loads the modules that the start left out, even if no client needs them yet. An upgrade replaces the package's files
  * under a running node, and a module loaded after that is missing or belongs to another version.
  */
 export function loadRestLater(types: readonly DataType[], imports: ProtocolImports): void {
-  setTimeout(() => {
-    loadHttp(types, imports)
-      .then((gateway) => gateway.loadRest())
-      .then(() => loadResp(types, imports))
-      // The next connection that needs the module gets the same error and reports it.
-      .catch(() => undefined);
-  }, LOAD_REST_MS).unref();
+  const steps = [
+    loadDataRoutes,
+    loadPage,
+    loadGateway,
+    () => loadHttp(types, imports),
+    loadSharedClients,
+    loadDataCommands,
+    () => loadResp(types, imports),
+  ];
+  const pause = (): Promise<void> => delay(STEP_PAUSE_MS, undefined, { ref: false });
+  const run = async (): Promise<void> => {
+    await delay(LOAD_REST_MS, undefined, { ref: false });
+    for (const step of steps) await step().then(pause);
+    await (await loadGateway()).loadRest(pause);
+  };
+  // The next connection that needs the module gets the same error and reports it.
+  run().catch(() => undefined);
 }

@@ -1,6 +1,5 @@
 import type { IncomingMessage, Server } from 'node:http';
 import type { Socket } from 'node:net';
-import { setImmediate } from 'node:timers/promises';
 import type { ServerState } from '../../connections/server-state.ts';
 import { dataRoutes, type HttpExtension, isServed } from '../data-routes.ts';
 import { OverviewFeed, overviewRoutes } from '../../overview/overview-feed.ts';
@@ -17,15 +16,12 @@ import { holdingsOf } from '../../../node/api/requests.ts';
 import type { DataType } from '../../../operations/data-type.ts';
 import { SharedClients } from '../../shared-clients.ts';
 
-/**
- * Loads the modules that only some requests need. Each of them blocks the node for some 40 ms, so other work gets its
- * turn in between.
- */
-export async function loadRest(): Promise<void> {
+/** Loads the modules that only some requests need. Each of them blocks the node for a while, so a `pause` follows it. */
+export async function loadRest(pause?: () => Promise<void>): Promise<void> {
   for (const load of [loadPrometheus, loadWebSockets]) {
     // The request that needs the module gets the same error and reports it.
     await load().catch(() => undefined);
-    await setImmediate();
+    await pause?.();
   }
 }
 

@@ -128,11 +128,11 @@ export class FreeSlots<Value> {
   }
 
   readonly #takeInAdvance = (): void => {
-    if (this.#delayed === 0 || !this.#prefetch.hasRoom || !this.#mayPrefetch()) return;
+    if (this.#delayed === 0 || this.#prefetch.room === 0 || !this.#mayPrefetch()) return;
     this.#idle += this.#endDelay();
     this.#deps.source.acks.flushDeferrable();
     // One idle slot stays, as in `#refill`.
-    for (; this.#idle > 1 && this.#prefetch.hasRoom; this.#idle--) {
+    for (; this.#idle > 1 && this.#prefetch.room > 0; this.#idle--) {
       this.#prefetch.takes++;
       void this.#take(1, 'prefetch');
     }

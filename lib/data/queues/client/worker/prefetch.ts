@@ -14,8 +14,9 @@ export class Prefetch {
   #skipped = 0;
   #backoff = 0;
 
-  get hasRoom(): boolean {
-    return this.takes < MAX_TAKES;
+  /** How many more may be sent. */
+  get room(): number {
+    return MAX_TAKES - this.takes;
   }
 
   /** Called when a job of a stream has succeeded. */
