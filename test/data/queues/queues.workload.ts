@@ -116,6 +116,38 @@ const bursts: Workload = {
   },
 };
 
+/** Jobs in close succession, so that the takes of the workers wait at the leader. */
+const streams: Workload = {
+  name: 'queues: streams for idle workers',
+  since: '0.2.0',
+  create() {
+    const ledger = new Ledger();
+    const begin = (program: Program, job: Job<string>): void => {
+      ledger.receive(program, job.value, program.costs.endsLeases);
+      if (job.tries > 1 && program.costs.endsLeases !== true)
+        program.fail(new Error(`${job.value} has lost an attempt`));
+    };
+    return {
+      async main(program) {
+        const queue = (await program.connect()).queue<string>('q');
+        const { stopping: signal, rng } = program;
+        const onError = (error: unknown): void => program.trace(`worker: ${String(error)}`);
+        const stream = async (): Promise<void> => {
+          const sent: Promise<unknown>[] = [];
+          for (let i = 0; i < 25; i++, await sleep(rng.between(4, 14)))
+            sent.push(ledger.send(program, (value) => queue.push(value)));
+          await Promise.all(sent);
+        };
+        await Promise.all([
+          queue.work((job) => begin(program, job), { concurrency: rng.between(3, 10) | 0, signal, onError }),
+          program.repeat(stream),
+        ]);
+      },
+      verify: (program) => drain(program, ledger, (job) => begin(program, job)),
+    };
+  },
+};
+
 /** Each replica keeps saving a document of its own. Its runs never overlap, and the last version is always processed. */
 const debounced: Workload = {
   name: 'queues: debouncing, batches and pauses',
@@ -302,6 +334,7 @@ const intervals = scheduled('queues: schedules', 500, async (program, client, wo
 export const workloads: readonly Workload[] = [
   workers,
   bursts,
+  streams,
   debounced,
   ...rawApiNames.map(raw),
   cron,
