@@ -119,6 +119,7 @@ const bursts: Workload = {
 /** Jobs in close succession, so that the takes of the workers wait at the leader. */
 const streams: Workload = {
   name: 'queues: streams for idle workers',
+  conditions: { minDelayMs: 0.1, maxDelayMs: 0.5, minDiskMs: 0.2, maxDiskMs: 1 },
   since: '0.2.0',
   create() {
     const ledger = new Ledger();

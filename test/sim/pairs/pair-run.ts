@@ -179,6 +179,7 @@ export async function runPair(
     backupStore: event.hasBackup === true ? new MemoryStore() : undefined,
   });
   const { simulation } = deployment;
+  Object.assign(simulation.conditions, workload.conditions);
   try {
     await deployment.run(() => new PairRun(deployment, workload, event).script());
     return simulation.nowMs;

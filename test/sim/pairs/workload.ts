@@ -1,6 +1,7 @@
 import type { ClusterEvent } from './pair-run.ts';
 import type { Program } from './program.ts';
 import type { Version } from './releases.ts';
+import type { Conditions } from '../../../lib/testing/faults.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 
 /** What users do with a cluster, and what they may rely on. Any file `test/…/x.workload.ts` exports `workloads`. */
@@ -14,6 +15,8 @@ export interface Workload {
   readonly canEmbed?: boolean;
   /** The machine that the nodes run at first. Default: the built-in one. */
   readonly machine?: () => StateMachine;
+  /** For what happens only on a network or disk that is faster or slower than usual. */
+  readonly conditions?: Partial<Conditions>;
   /** Events that only this workload meets, besides those that all do. */
   readonly ownEvents?: readonly ClusterEvent[];
   /** The events that it does not meet, by name, each with the reason. */
