@@ -24,6 +24,7 @@ const OPTIMIZE_SOON =
  * code that never runs again, such as Node's loader of modules.
  */
 const STARTED_MS = 4_000;
+const PARALLEL_STEPS = ['scavenge', 'marking', 'compaction', 'pointer-update'];
 
 /**
  * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node.
@@ -35,11 +36,10 @@ export function tuneV8(): void {
   setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
   setTimeout(() => setFlagsFromString(OPTIMIZE_SOON), STARTED_MS).unref();
   keepYoungSmall();
-  lowerV8Threads();
-  // The node would wait for those threads in each collection of the young generation.
-  setFlagsFromString('--no-parallel-scavenge');
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));
+  // The node would wait for those threads in each pause of the garbage collector.
+  if (lowerV8Threads()) for (const step of PARALLEL_STEPS) setFlagsFromString(`--no-parallel-${step}`);
 }
 
 /**

@@ -11,15 +11,18 @@ const TASKS = '/proc/self/task';
 /**
  * Lowers the priority of the threads in which V8 optimizes code. In a node's first second under load, they want as much
  * CPU as the node itself, and where cores are scarce, calls would wait three times as long. Only Linux has priorities for
- * single threads.
+ * single threads. Returns whether any was lowered.
  */
-export function lowerV8Threads(): void {
-  if (process.platform !== 'linux') return;
+export function lowerV8Threads(): boolean {
+  if (process.platform !== 'linux') return false;
   try {
     const priority = Math.min(getPriority() + NICER_BY, NICEST);
-    for (const thread of v8Threads()) setPriority(thread, priority);
+    const threads = v8Threads();
+    for (const thread of threads) setPriority(thread, priority);
+    return threads.length > 0;
   } catch {
     // A sandbox may hide the threads or refuse the call, and the node works without it.
+    return false;
   }
 }
 

@@ -30,6 +30,9 @@ import {
 } from './options.ts';
 import type { PinningCalls } from './part-calls.ts';
 
+/** Commands that wait at the leader must leave room on the wire for the push that ends their wait. */
+const SPARE_CALLS = 4;
+
 const connectChannel = eventChannel('cordwood:client:connect');
 const disconnectChannel = eventChannel('cordwood:client:disconnect');
 
@@ -151,7 +154,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     return this.whenWritable(signal);
   }
 
-  /** Resolves when all calls made so far have ended, whatever their outcome. */
+  /** Resolves when all calls made so far have ended, whatever their outcome. It does not wait for idle workers. */
   drain(): Promise<void> {
     this.#dispatcher.maker.makePostponed();
     this.#dispatcher.maker.makeDeferred();
@@ -272,6 +275,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
         refusal() ?? this.#requests.write(options, 64, decode, writeBody),
       timeoutMs: this.#dispatcher.settings.timeoutMs,
       hasRate: () => this.#dispatcher.sender.pace.isLimited,
+      mayDefer: () => this.#mayDefer(),
       isHeldBack: () => this.#dispatcher.calls.clock.isPaused,
       pin: () => this.#dispatcher.pin(),
       readAtLeader: (decode, writeBody) => refusal() ?? this.#dispatcher.readAtLeader(decode, writeBody),
@@ -281,6 +285,12 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),
       read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),
     };
+  }
+
+  #mayDefer(): boolean {
+    const { calls, sender, sessionId, settings } = this.#dispatcher;
+    if (sessionId === undefined || sender.pace.isLimited) return false;
+    return 2 * (calls.outstanding + SPARE_CALLS) <= settings.maxOutstanding;
   }
 
   /** @internal For a node in the same process, whose machine is known before its welcome arrives. */

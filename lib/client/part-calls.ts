@@ -60,6 +60,8 @@ export interface PartCalls {
   readonly beforeNextCall: (makeCall: () => void, mayWait?: boolean) => void;
   /** Whether the client's token has a rate, so that a call may wait for long before it is sent. */
   readonly hasRate?: (() => boolean) | undefined;
+  /** Whether commands may wait at the leader: the client has a session and no rate, and they would hold up no other call. */
+  readonly mayDefer?: (() => boolean) | undefined;
   /** Whether the rate of the client's token holds calls back. */
   readonly isHeldBack?: (() => boolean) | undefined;
   /** See `Sender.expectMany`. */

@@ -62,6 +62,8 @@ export class CallRegistry {
   readonly #signals: AbortSignals<Call>;
   #cancelTick: (() => void) | null = null;
   #ticking = false;
+  /** How many of the outstanding calls are in the background. */
+  #background = 0;
   closed = false;
   /** Why new calls are refused; null while the client is open. */
   refusing: CordwoodError | null = null;
@@ -103,6 +105,7 @@ export class CallRegistry {
     if (timeoutMs !== this.#settings.timeoutMs) this.clock.allowFor(timeoutMs);
     this.#hold(call, this.clock.at(realMs) + timeoutMs, options?.signal);
     call.awaitsAnswer = options?.awaitsAnswer === true;
+    if (call.route.isBackground === true) this.#background++;
     queue.append(call);
     if (!this.#ticking) this.#tick();
     this.count(queue, count, bytes);
@@ -234,7 +237,8 @@ export class CallRegistry {
 
   /** Resolves when every call made so far has ended, and its caller has handled the result. */
   async drained(): Promise<void> {
-    if (this.outstanding > 0) await this.#drains.forEnd(this.nextOrder, this.outstanding);
+    const count = this.outstanding - this.#background;
+    if (count > 0) await this.#drains.forEnd(this.nextOrder, count);
     // Callers handle their results before the next turn, however many promises lie between.
     await new Promise<void>((resolve) => {
       this.#runtime.defer(resolve);
@@ -261,8 +265,9 @@ export class CallRegistry {
     if (--call.chunk.frames === 0 && this.#host.idle) call.queue.frames.recycle(call.chunk);
     this.outstanding -= call.queue.weight * call.count;
     this.queuedBytes -= call.bytes;
+    if (call.route.isBackground === true) this.#background--;
     // No caller waits for the end of a keep-alive.
-    if (this.#drains.size > 0 && call.queue.weight > 0) this.#drains.ended(call.order, call.count);
+    else if (this.#drains.size > 0 && call.queue.weight > 0) this.#drains.ended(call.order, call.count);
     if (this.#backpressure.size > 0) this.#backpressure.look();
     call.settled = true;
   }

@@ -37,6 +37,8 @@ export interface CallRoute {
   readonly isWrite: boolean;
   /** The call gets a number in the client's session, so that it runs only once however often it is sent. */
   readonly numbered: boolean;
+  /** The call ends only when somebody else acts, so `drain` does not wait for it. */
+  readonly isBackground?: boolean | undefined;
   /** The connection to use in place of the active one, as long as it works. */
   readonly pinned?: Carrier | undefined;
 }

@@ -60,6 +60,11 @@ export class Routes {
   readonly adminOnce: CallRoute = route(this.#changes, Kind.admin, { isWrite: true, retry: Retry.never });
   /** Questions that wait at the leader until there is an answer. */
   readonly adminWait: CallRoute = route(this.#changes, Kind.admin, { retry: Retry.byCaller });
+  /** The same for a worker, which no caller has asked for. */
+  readonly adminWorkerWait: CallRoute = route(this.#changes, Kind.admin, {
+    retry: Retry.byCaller,
+    isBackground: true,
+  });
   readonly queries: Readonly<Record<ReadLevel, CallRoute>> = {
     [ReadLevel.linearizable]: route(this.#reads, Kind.query, { flags: ReadLevel.linearizable }),
     [ReadLevel.lease]: route(this.#reads, Kind.query, { flags: ReadLevel.lease }),
@@ -91,7 +96,13 @@ export class Routes {
 function route(
   queue: CallQueue<Call>,
   kind: Kind,
-  { flags = 0, retry = Retry.always, isWrite = isWriteKind(kind), numbered = false }: Partial<CallRoute> = {},
+  {
+    flags = 0,
+    retry = Retry.always,
+    isWrite = isWriteKind(kind),
+    numbered = false,
+    isBackground = false,
+  }: Partial<CallRoute> = {},
 ): CallRoute {
-  return { queue, kind, flags, retry, isWrite, numbered, pinned: undefined };
+  return { queue, kind, flags, retry, isWrite, numbered, isBackground, pinned: undefined };
 }

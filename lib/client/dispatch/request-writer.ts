@@ -93,10 +93,17 @@ export class RequestWriter {
       untilMs: runtime.now() + options.waitMs,
       sessionId,
     };
-    return waitForCall({ runtime, timeoutMs: settings.timeoutMs, ask: this.#askLeader }, place, '', options);
+    return waitForCall(
+      { runtime, timeoutMs: settings.timeoutMs, ask: this.#askForWorker },
+      place,
+      '',
+      options,
+    );
   }
 
   readonly #askLeader: TakeCalls['ask'] = (request, options) => this.admin(request, 'adminWait', options);
+  readonly #askForWorker: TakeCalls['ask'] = (request, options) =>
+    this.admin(request, 'adminWorkerWait', options);
 
   /** Makes a query, as `write` makes a command. */
   read<T>(

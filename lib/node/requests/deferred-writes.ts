@@ -1,9 +1,11 @@
 import { copyOf, readU32 } from '../../../protocol/byte-writer.ts';
 import { frameFlags, frameSession } from '../../../protocol/client/client-codec.ts';
+import { sessionIdIn } from '../../../protocol/client/wait-ticket.ts';
 import { DEFERRABLE, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import type { TakeRequest } from './waiter-line.ts';
 import type { Waiters } from './waiters.ts';
 
 /** How long a command waits for another write. */
@@ -76,11 +78,13 @@ export class DeferredWrites {
     return place >= 0;
   }
 
-  /** Called when a worker of this session has stopped. It ends only when its takes are answered. */
-  releaseSession(session: number | undefined): void {
-    const takes = this.#takes.filter((take) => take.session === session);
+  /** Called when a wait is over. Either there is something for the takes of its worker, or that has stopped. */
+  waitEnded({ command, ticket }: Pick<TakeRequest, 'command' | 'ticket'>): void {
+    if (this.#takes.length === 0) return;
+    const [topic, session] = [this.#deps.state.topicOf(command, 0, command.length), sessionIdIn(ticket)];
+    const takes = this.#takes.filter((take) => take.session === session && take.topic === topic);
     if (takes.length === 0) return;
-    this.#takes = this.#takes.filter((take) => take.session !== session);
+    this.#takes = this.#takes.filter((take) => !takes.includes(take));
     for (const take of takes) this.#release(take);
     this.#deps.loop.wake();
   }
@@ -101,7 +105,13 @@ export class DeferredWrites {
     const body = at + WRITE_HEADER_BYTES;
     const stock = state.stock(bytes.subarray(body, next));
     const topic = stock?.ready === 0 ? state.topicOf(bytes, body, next) : null;
-    if (topic !== null && waiters.has(topic) && this.#takes.length < MAX_TAKES) {
+    // A take that is sent again may have got a job the first time.
+    if (
+      topic !== null &&
+      waiters.has(topic) &&
+      this.#takes.length < MAX_TAKES &&
+      !state.isRepeat(bytes, at)
+    ) {
       const [frame, session] = [copyOf(bytes, at, next), frameSession(bytes, at)];
       this.#takes.push({ frame, recipient: recipientOf(sink), topic, session, dueMs: loop.now + TAKE_MS });
       return;

@@ -61,8 +61,9 @@ export class Forwarder {
     const { deadConnections, replies, transport } = this.#deps;
     const token = this.#tokens.next();
     const out = new ByteWriter(FORWARD_HEADER_BYTES + end - start);
-    const run = withoutFlags(bytes.subarray(start, end));
-    encodeForward(out, token, run, 0, run.length);
+    const plain = withoutFlags(bytes, start, end);
+    if (plain === null) encodeForward(out, token, bytes, start, end);
+    else encodeForward(out, token, plain, 0, plain.length);
     const frame = out.buffer.subarray(0, out.position);
     if (!transport.send(leader, Lane.data, [frame])) {
       // The run was never sent, so it is certainly not applied.
@@ -177,14 +178,14 @@ export class RemoteSink implements Sink {
   }
 }
 
-/** A leader defers no forwarded command, and one of an earlier release would take the flag for a broken connection. */
-function withoutFlags(run: Uint8Array): Uint8Array {
-  let plain = run;
-  for (let at = 0; at < run.length; at += 4 + readU32(run, at)) {
-    if (frameFlags(run, at) !== DEFERRABLE) continue;
-    if (plain === run) plain = copyOf(run, 0, run.length);
-    setFlags(plain, at, 0);
-  }
+/**
+ * Returns a copy of a run without flags; null if it has none. A leader defers no forwarded command, and one of an earlier
+ * release would take the flag for a broken connection.
+ */
+function withoutFlags(bytes: Uint8Array, start: number, end: number): Uint8Array | null {
+  let plain: Uint8Array | null = null;
+  for (let at = start; at < end; at += 4 + readU32(bytes, at))
+    if (frameFlags(bytes, at) === DEFERRABLE) setFlags((plain ??= copyOf(bytes, start, end)), at - start, 0);
   return plain;
 }
 

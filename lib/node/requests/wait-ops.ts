@@ -1,5 +1,5 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
-import { MAX_TICKET_LENGTH, sessionIdIn } from '../../../protocol/client/wait-ticket.ts';
+import { MAX_TICKET_LENGTH } from '../../../protocol/client/wait-ticket.ts';
 import { Limits, MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
@@ -40,7 +40,7 @@ export function waitToTake(
  */
 export function beginWait(
   request: DecodedMap,
-  { core, loop, replies, waiters }: WaitOpsDeps,
+  { admission, core, loop, replies, waiters }: WaitOpsDeps,
   { isGone, settle, fail }: Pick<TakeRequest, 'isGone' | 'settle' | 'fail'>,
 ): void {
   const ticket = request.string('ticket', MAX_TICKET_LENGTH);
@@ -54,7 +54,10 @@ export function beginWait(
     ticket,
     key: request.has('key') ? request.string('key', Limits.maxIdempotencyKeyBytes) : '',
     isGone,
-    settle,
+    settle: (isReady: boolean): void => {
+      admission.deferred.waitEnded(wait);
+      settle(isReady);
+    },
     fail,
   };
   const why = core.leader === 0 ? replies.reason() : null;
@@ -67,9 +70,7 @@ export function endOfWait(request: DecodedMap): { op: string; ticket: string } {
   return { op: 'stopWaiting', ticket: request.string('ticket') };
 }
 
-export function stopWaiting(request: DecodedMap, { admission, waiters }: WaitOpsDeps): object {
-  const ticket = request.string('ticket', MAX_TICKET_LENGTH);
-  waiters.leave(ticket);
-  admission.deferred.releaseSession(sessionIdIn(ticket));
+export function stopWaiting(request: DecodedMap, { waiters }: WaitOpsDeps): object {
+  waiters.leave(request.string('ticket', MAX_TICKET_LENGTH));
   return {};
 }

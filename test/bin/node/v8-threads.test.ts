@@ -1,7 +1,9 @@
 import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { getPriority } from 'node:os';
 import t from 'tap';
 
-/** Prints, for each thread, its priority relative to the main thread, and whether it has compiled anything. */
+/** Prints how many threads have a lower priority than the main thread, and for each that compiles code, whether it has. */
 const PROGRAM = `
 import { readdirSync, readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -12,16 +14,18 @@ lowerV8Threads();
 const threads = readdirSync('/proc/self/task').map(Number);
 const ranNs = (id) => Number(readFileSync('/proc/self/task/' + id + '/schedstat', 'utf8').split(' ')[0]);
 const before = threads.map(ranNs);
-for (let i = 0; i < 30; i++) {
+let helpers = [];
+for (let i = 0; helpers.length === 0; i++) {
   const hot = new Function('n', 'let sum = ' + i + '; for (let k = 0; k < n; k++) sum += k % 7; return sum;');
   for (let k = 0; k < 3000; k++) hot(100);
+  helpers = threads.filter((id, at) => id !== process.pid && ranNs(id) > before[at] + 2e6);
 }
-const helpers = threads.filter((id, at) => id !== process.pid && ranNs(id) > before[at] + 1e6);
 const isLower = (id) => getPriority(id) > getPriority();
 console.log(JSON.stringify({ lowered: threads.filter(isLower).length, helpers: helpers.map(isLower) }));
 `;
 
-const skip = process.platform !== 'linux' && 'only Linux has priorities for threads';
+const skip =
+  (!existsSync('/proc/self/schedstat') || getPriority() === 19) && 'threads have no priorities to lower';
 
 t.test("V8's compiler gets a lower priority, and no other thread does", { skip }, (t) => {
   const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', PROGRAM], {

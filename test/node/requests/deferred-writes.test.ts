@@ -65,7 +65,7 @@ async function start(t: Test) {
       leave: () => node.run(() => node.raft!.detach(caller)),
     };
   };
-  return { simulation, leader, producer, handled, work, stream, bare };
+  return { simulation, leader, producer, stop, handled, work, stream, bare };
 }
 
 for (const isShared of [false, true])
@@ -103,6 +103,35 @@ t.test('each job of a stream runs once when the leader is killed', async (t) => 
   t.equal(new Set(handled.map(({ id }) => id)).size, 80);
   t.equal(handled.length, 80);
 });
+
+t.test('a drain waits neither for a worker in a stream nor for an idle one', async (t) => {
+  const { simulation, producer, work, stream } = await start(t);
+  await work('a', producer);
+  for (const jobs of [0, 40, 41]) {
+    await stream(jobs);
+    let isDrained = false;
+    void producer.drain().then(() => (isDrained = true));
+    await simulation.run(100);
+    t.ok(isDrained);
+  }
+});
+
+for (const jobs of [40, 41])
+  t.test(`a job that is pushed after a stop is left for another worker, after ${jobs}`, async (t) => {
+    const { simulation, producer, stop, handled, work, stream } = await start(t);
+    await work('a', producer);
+    await stream(jobs);
+    stop.abort();
+    void producer.queue('q').push(simulation.nowMs);
+    await simulation.run(20);
+    let left: unknown;
+    void producer
+      .queue('q')
+      .take()
+      .then((job) => (left = job?.tries));
+    await simulation.run(20);
+    t.strictSame([handled.length, left], [jobs, 1]);
+  });
 
 t.test('a take waits only for a moment, so a worker that has frozen gets no job after it', async (t) => {
   const { simulation, bare } = await start(t);

@@ -88,6 +88,8 @@ t.test('invalid fields are reported before anything is replicated', async (t) =>
   t.equal(check(command(1, 1e9, Limits.maxSessionWindow + 1)), Status.malformed);
   t.equal(check(change(command(1, 1, 0), 22, 0x20)), Status.malformed, 'a session above 2^53 − 1');
   t.equal(check(change(command(1, 1, 0), 5, 1)), Status.malformed, 'flags');
+  t.equal(check(change(command(1, 1, 0), 5, 0x80)), Status.ok, 'deferrable');
+  t.equal(check(change(change(command(1, 0, 0), 4, Kind.keepAlive), 5, 0x80)), Status.malformed);
   t.equal(check(change(command(1, 1, 0), 7, 1)), Status.malformed, 'reserved');
   t.equal(check(change(command(1, 1, 0), 4, 0x1f)), Status.unsupported);
   t.equal(check(command(1, 1, 0).subarray(0, 31)), Status.malformed);

@@ -16,7 +16,7 @@ const LAST_ANSWER_MS = 5000;
 /** How often a new worker pauses for the levels to become known. Then its takes find out what is wrong. */
 const MAX_LOOKS = 25;
 
-/** Why a take is sent: slots have become free, they have waited for company in vain, for a job to come, or anything else. */
+/** Why a take is sent: slots have become free, they have waited for company in vain, a job is expected, or anything else. */
 type Occasion = 'freed' | 'overdue' | 'prefetch' | 'other';
 
 /** Is told what has become of free slots. Each slot is in one call of `onJobs`, `onStopped` or `onError`. */
@@ -120,11 +120,11 @@ export class FreeSlots<Value> {
     return true;
   }
 
-  /** The leader uses such takes only while their worker waits. Under a rate, they would use up what other calls need. */
+  /** The leader uses such takes only while their worker waits. */
   #mayPrefetch(): boolean {
     const { source, batchSize, stopped, isPaused } = this.#deps;
     if (!this.#isWaiting || batchSize !== undefined || stopped.aborted || isPaused()) return false;
-    return source.calls.level('engine') >= DEFERRABLE_LEVEL && source.calls.hasRate?.() !== true;
+    return source.calls.level('engine') >= DEFERRABLE_LEVEL && source.calls.mayDefer?.() === true;
   }
 
   readonly #takeInAdvance = (): void => {
@@ -179,7 +179,7 @@ export class FreeSlots<Value> {
   }
 
   async #take(slots: number, occasion: Occasion): Promise<void> {
-    const { source, batchSize, taker, onJobs, onLateJobs, onAnswer } = this.#deps;
+    const { source, batchSize, taker, onJobs, onLateJobs, onAnswer, onStopped, stopped } = this.#deps;
     const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
     const endedWaits = this.#endedWaits;
     const isPrefetch = occasion === 'prefetch';
@@ -195,8 +195,11 @@ export class FreeSlots<Value> {
       return this.#stopAsking(slots) ? this.#recover(slots, error) : undefined;
     }
     if (isPrefetch) this.#prefetch.answered(jobs.length > 0);
-    if (!this.#stopAsking(slots)) {
+    const wasAsking = this.#stopAsking(slots);
+    // What a take in advance brings may have been pushed after the stop.
+    if (!wasAsking || (isPrefetch && stopped.aborted)) {
       onLateJobs(jobs);
+      if (wasAsking) onStopped(slots);
       this.takes--;
       onAnswer();
       return;
