@@ -319,8 +319,18 @@ export interface IncomingPages {
   readonly damagedSlots?: readonly number[] | undefined;
 }
 
+/** The parity file of the newest snapshot. */
+export interface SnapshotParity {
+  /** Why it could not be written; null if it is there. */
+  readonly parityFault: string | null;
+  /** Called after each attempt to write it. */
+  onParity: () => void;
+  /** Makes another attempt. Never rejects. */
+  addParity(): Promise<void>;
+}
+
 /** What a node with page files needs of its snapshots besides. */
-export interface PagedSnapshotStore extends SnapshotStore {
+export interface PagedSnapshotStore extends SnapshotStore, SnapshotParity {
   /** Whether a snapshot that has been replaced is still on the disk, because it is being read. */
   readonly keepsOlder: boolean;
   /** From now on, pins the page files of every snapshot that is being read or written, or that a start might choose. */
@@ -339,6 +349,8 @@ export interface StoredSnapshot {
   readonly digest: string;
   /** The files to which the content refers. Absent if it holds all data itself. */
   readonly pages?: readonly NamedPageFile[];
+  /** Why its parity could not be written when it was committed or recovered. */
+  readonly parityFault?: string;
 }
 
 export interface SnapshotWriter {

@@ -34,6 +34,8 @@ export const FindingCodes = [
   'DISK_FULL',
   'DISK_STALLED',
   'DISK_TOO_SMALL',
+  'DISK_ERRORS',
+  'PARITY_MISSING',
   'PAGES_DAMAGED',
   'DATA_LOST',
   // writes

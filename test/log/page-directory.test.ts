@@ -52,23 +52,18 @@ t.test('a write that fails is repeated, but not forever', async (t) => {
   );
 });
 
-t.test(
-  'a process without descriptors reads with the spare one, and then with that of another file',
-  async (t) => {
-    const { disk, directory } = withFiles();
-    let free = 0;
-    let spares = 1;
-    directory.giveUpSpare = () => spares-- > 0 && ++free > 0;
-    const [open, close] = [disk.open.bind(disk), disk.close.bind(disk)];
-    disk.open = (path, mode) => {
-      if (free === 0) throw systemError('EMFILE', 'EMFILE');
-      free--;
-      return open(path, mode);
-    };
-    disk.close = (fd) => {
-      free++;
-      close(fd);
-    };
-    for (const file of [1, 2, 1]) t.equal(directory.read(file, 0, new Uint8Array(6), 6), 6);
-  },
-);
+t.test('a process without descriptors reads with that of another file', async (t) => {
+  const { disk, directory } = withFiles();
+  let free = 1;
+  const [open, close] = [disk.open.bind(disk), disk.close.bind(disk)];
+  disk.open = (path, mode) => {
+    if (free === 0) throw systemError('EMFILE', 'EMFILE');
+    free--;
+    return open(path, mode);
+  };
+  disk.close = (fd) => {
+    free++;
+    close(fd);
+  };
+  for (const file of [1, 2, 1]) t.equal(directory.read(file, 0, new Uint8Array(6), 6), 6);
+});

@@ -198,6 +198,33 @@ t.test('errors of the disk that pass cost a query only time', async (t) => {
   t.strictSame([cluster.count('starts'), cluster.count('rewinds')], [1, 0]);
 });
 
+t.test('a disk that fails for six election timeouts is named, and nothing is called lost', async (t) => {
+  const cluster = await new DamagedCluster(1).withValues(20);
+  const { simulation, leader } = cluster;
+  const map = cluster.client.map('v');
+  const timeoutMs = 600;
+  const failure = (n: number): Promise<unknown> =>
+    cluster.one(map.get(keyOf(n), { timeoutMs }).catch((error: unknown) => error));
+  leader.storage.disk.onCall = ({ operation, path }) => {
+    if (operation === 'read' && path.endsWith('.pages')) throw systemError('EIO', 'EIO');
+    return undefined;
+  };
+  const refusal = { code: 'BUSY', outcome: 'not_applied', message: /node 1 says: .*disk/ };
+  t.match(await failure(1), refusal);
+  // A command that needs the disk takes the node out of service.
+  const put = map.put(keyOf(2), valueOf(2));
+  await simulation.run(50);
+  t.match(await failure(3), refusal);
+  leader.storage.disk.onCall = () => undefined;
+  await cluster.one(put);
+  t.strictSame(await cluster.unread(20), []);
+  const hasFinding = (): boolean =>
+    leader.raft!.explain().findings.some(({ code }) => code === 'DISK_ERRORS');
+  t.ok(hasFinding());
+  await simulation.run(601_000);
+  t.notOk(hasFinding());
+});
+
 t.test('a backup waits for the repair of what it meets, and makes the node wait for no read', async (t) => {
   const cluster = await new DamagedCluster(3).withValues(30);
   const { pager } = cluster.leader.raft!.state;

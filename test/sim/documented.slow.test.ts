@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { faultNames } from '../../lib/testing/cluster/nemesis.ts';
-import { clusterBugs } from './known-bugs/cluster-bugs.ts';
+import { clusterBugs, voterBugs } from './known-bugs/cluster-bugs.ts';
 import { lockBugs } from './known-bugs/lock-bugs.ts';
 import { pairBugs } from './known-bugs/pair-bugs.ts';
 import { queueBugs } from './known-bugs/queue-bugs.ts';
@@ -20,7 +20,7 @@ const manual = readFileSync(path.join(root, 'docs', 'internals', 'testing.md'), 
 t.test('the README lists every known bug', async (t) => {
   const lists = [
     { heading: '### In the simulator of cores', bugs: coreBugs },
-    { heading: '### In the simulator of clusters', bugs: clusterBugs },
+    { heading: '### In the simulator of clusters', bugs: [...clusterBugs, ...voterBugs] },
     { heading: '### In the simulator of clusters, with queues', bugs: queueBugs },
     { heading: '### In the simulator of clusters, with locks', bugs: lockBugs },
     { heading: '### In the simulator of clusters, with repeated waits', bugs: waitingBugs },

@@ -1,6 +1,7 @@
 // Rot in the files that have no pages: the snapshot of a small state, and that of a machine of one's own.
 import t from 'tap';
 import { defineMachine, type StateMachine } from '../../lib/index.ts';
+import { systemError } from '../../lib/log/disk/disk-error.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { DamagedCluster, upTo } from './support/damaged-cluster.ts';
@@ -40,3 +41,25 @@ for (const nodes of [1, 3])
       t.strictSame(cluster.nodes.map(repairedFilesOf), Array(nodes).fill(1));
     },
   );
+
+t.test('parity that cannot be written is reported, and written later', async (t) => {
+  const cluster = new DamagedCluster(1, { machine });
+  await cluster.done([cluster.client.command(encodeValue('x'))]);
+  const node = cluster.leader;
+  const { disk } = node.storage;
+  const reported = (): string[] =>
+    node.raft!.explain().findings.flatMap(({ code, message }) => (code === 'PARITY_MISSING' ? message : []));
+  const hasParity = (): boolean => disk.files().some((path) => path.endsWith('.snap.parity'));
+  disk.onCall = ({ path }) => {
+    if (path.endsWith('.parity.tmp')) throw systemError('EIO', 'a bad sector');
+    return undefined;
+  };
+  await cluster.save(node);
+  await cluster.simulation.run(31_000);
+  t.match(reported(), [/a bad sector/]);
+  t.notOk(hasParity());
+  disk.onCall = () => undefined;
+  await cluster.simulation.run(31_000);
+  t.strictSame(reported(), []);
+  t.ok(hasParity());
+});

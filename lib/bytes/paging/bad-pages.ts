@@ -51,6 +51,8 @@ export class BadPages {
   lastMissed: BadPage | null = null;
   /** Changes whenever a page is added or removed, or more is known about one. */
   changes = 0;
+  /** How often the disk has not delivered a page at all. */
+  failedReads = 0;
   readonly #pools: ReadonlySet<PagedPool>;
   readonly #pages = new Map<Address, BadPage>();
   #unchecked = new Set<PageFile>();
@@ -98,6 +100,7 @@ export class BadPages {
     const page = known?.pool === pool ? known : { ...place, isCorrupt: false, key: null, missing: null };
     if (page !== known || page.missing === null) this.changes++;
     this.lastMissed = page;
+    if (!files.wasReadWhole) this.failedReads++;
     page.isCorrupt ||= files.wasReadWhole;
     if (!pool.isRetired && !this.isFull) this.#pages.set(address, page);
     if (page.isCorrupt) files.markDamaged(file, page.position);

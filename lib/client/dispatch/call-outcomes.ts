@@ -125,6 +125,7 @@ export class CallOutcomes {
     const isTold =
       status === Status.refused ||
       status === Status.unauthorized ||
+      (status === Status.shuttingDown && body.code === 'BUSY') ||
       (status === Status.diskFull && body.code === 'MEMORY_FULL') ||
       (effect === Effect.unknown && (call.kind === Kind.admin || body.code === 'TOO_LARGE'));
     const code = (isTold ? knownCode(body.code) : errorCodeOfStatus(status)) ?? 'OUTCOME_UNKNOWN';
@@ -132,6 +133,7 @@ export class CallOutcomes {
       case Effect.refused:
         call.refusal = code;
         if (code === 'NO_LEADER') link.whyNoLeader = `node ${connection.welcome?.nodeId} says: ${told}`;
+        else if (code === 'BUSY') link.whyBusy = `node ${connection.welcome?.nodeId} says: ${told}`;
         if (call.retry !== Retry.byCaller) this.#tryAgain(call, status);
         else {
           // The caller's next attempt waits in the queue, like that of any other call.
@@ -240,6 +242,7 @@ function whyExpired(call: Call, refusal: ErrorCode | null, link: ClusterLink): s
   if (link.active === null) return `no answer in time; ${end}; not connected to ${link.book.describe()}`;
   if (refusal === 'NO_LEADER')
     return `no leader was found in time; ${end}${link.whyNoLeader === '' ? '' : `; ${link.whyNoLeader}`}`;
+  if (refusal === 'BUSY') return `refused until the time limit (BUSY); ${end}; ${link.whyBusy}`;
   if (refusal !== null) return `refused until the time limit (${refusal}); ${end}`;
   if (call.connection !== null) return `no answer in time; ${end}`;
   // The first command waits for a session, for which a majority must answer.

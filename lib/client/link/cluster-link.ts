@@ -67,6 +67,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
   isBound = false;
   /** The message of the last node that refused a call because it has no leader; empty if there was none. */
   whyNoLeader = '';
+  /** The same for the last node that refused one as busy. */
+  whyBusy = '';
 
   readonly #settings: ClientSettings;
   readonly #runtime: Runtime;

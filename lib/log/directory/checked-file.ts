@@ -35,13 +35,15 @@ export function readCheckedFile(disk: Disk, path: string): Uint8Array {
   return bytes ?? readSmallFile(disk, path, MAX_BYTES);
 }
 
-/** Rewrites whichever is damaged: the file, or its parity. Returns whether it was the file. */
-export function repairCheckedFile(disk: Disk, path: string): boolean {
-  if (!disk.exists(path)) return false;
+/** Rewrites whichever is damaged: the file, or its parity. Returns whether it was the file, and the result of `renewParity`. */
+export function repairCheckedFile(
+  disk: Disk,
+  path: string,
+): { isRepaired: boolean; parityFault: string | null } {
+  if (!disk.exists(path)) return { isRepaired: false, parityFault: null };
   const isWhole = readIfWhole(disk, path) !== null;
   const isRepaired = !isWhole && mend(disk, path)?.file.save() === true;
-  if (isWhole || isRepaired) renewParity(disk, path);
-  return isRepaired;
+  return { isRepaired, parityFault: isWhole || isRepaired ? renewParity(disk, path) : null };
 }
 
 /** Whether the file can be read only with the help of its parity. */

@@ -6,6 +6,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
 import { type DirectoryLock, lockDirectory, type LockRemark } from '../directory-lock/directory-lock.ts';
+import { refillReserve } from '../disk/descriptor-reserve.ts';
 import { attempt, diskError, diskErrorCode, PATH_FAULTS } from '../disk/disk-error.ts';
 import { type Disk, untilRoom } from '../disk/disk.ts';
 import { LogEngine } from '../engine/log-engine.ts';
@@ -67,6 +68,10 @@ export class DataDirectory {
   readonly isNew: boolean;
   /** A remark for the node's log if the directory could not be locked in the usual way; otherwise null. */
   readonly lockRemark: LockRemark | null;
+  /** The small files whose parity `repairSmallFiles` could not write, each with the reason. */
+  readonly parityFaults: Map<string, string> = new Map();
+  /** Called when a file is added to those. */
+  onParityFault: (file: string, fault: string) => void = () => undefined;
   readonly #lock: DirectoryLock;
   #nextCheck: NodeJS.Timeout | undefined;
   #checks = 0;
@@ -140,6 +145,7 @@ export class DataDirectory {
    */
   watch(onLost: (error: CordwoodError) => void, onRepaired?: (file: string) => void): void {
     const check = async (): Promise<void> => {
+      refillReserve();
       const isScrubDue = ++this.#checks % CHECKS_PER_SCRUB === 0;
       // This brings the files into the kernel's cache, so that the node does not wait for the disk below.
       for (const name of isScrubDue ? SMALL_FILES : [])
@@ -158,7 +164,17 @@ export class DataDirectory {
   repairSmallFiles(): string[] {
     const disk = new NodeDisk();
     const files = SMALL_FILES.map((name) => `${this.path}/${name}`);
-    return files.filter((file) => attempt(() => repairCheckedFile(disk, file)));
+    return files.filter((file) => {
+      const outcome = attempt(() => repairCheckedFile(disk, file));
+      if (outcome === null) return false;
+      const { isRepaired, parityFault } = outcome;
+      if (parityFault === null) this.parityFaults.delete(file);
+      else {
+        if (!this.parityFaults.has(file)) this.onParityFault(file, parityFault);
+        this.parityFaults.set(file, parityFault);
+      }
+      return isRepaired;
+    });
   }
 
   /** Releases the directory; the log must be closed first. Idempotent. */

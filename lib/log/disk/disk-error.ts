@@ -45,6 +45,11 @@ export function isOutOfFiles(error: unknown): boolean {
   return code === 'EMFILE' || code === 'ENFILE';
 }
 
+/** The same for an error of a thread or of its start, which has the system's code only in its message. */
+export function lackedDescriptors(error: unknown): boolean {
+  return /\bE[MN]FILE\b/.test(messageOf(error));
+}
+
 /** The reason reported for data that the disk cannot read. It counts as damaged although its bytes were never seen. */
 export const UNREADABLE = 'the disk cannot read it (EIO)';
 

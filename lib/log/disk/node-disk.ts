@@ -1,5 +1,6 @@
 import fs from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { refillReserve, withReserve } from './descriptor-reserve.ts';
 import { DirectFile, DirectStage } from './direct-file.ts';
 import { diskErrorCode, isOutOfFiles, systemError, withPath } from './disk-error.ts';
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
@@ -55,6 +56,7 @@ export class NodeDisk implements Disk {
     this.#files.delete(fd);
     if (fallback !== null) this.close(fallback);
     fs.closeSync(fd);
+    refillReserve();
   }
 
   /** Closes what a failed operation has left open in a directory: Windows, SMB and NFS cannot remove it until then. */
@@ -127,7 +129,9 @@ export class NodeDisk implements Disk {
   }
 
   readdir(path: string): string[] {
-    return this.#whenThereAreFiles(() => fs.readdirSync(path)).sort();
+    const names = this.#whenThereAreFiles(() => fs.readdirSync(path));
+    refillReserve();
+    return names.sort();
   }
 
   mkdir(path: string): void {
@@ -184,13 +188,13 @@ export class NodeDisk implements Disk {
   }
 
   /**
-   * Retries when no file descriptor is free. Sockets use descriptors too, and other code in the process opens some, so
-   * the shortage is not the disk's fault.
+   * Retries when no file descriptor is free, not even in the reserve. Sockets use descriptors too, and other code in the
+   * process opens some, so the shortage is not the disk's fault.
    */
   #whenThereAreFiles<T>(open: () => T): T {
     for (let waitedMs = 0; ; waitedMs += FILES_INTERVAL_MS) {
       try {
-        return open();
+        return withReserve(open);
       } catch (error) {
         if (!this.patient || !isOutOfFiles(error) || waitedMs >= FILES_TIMEOUT_MS) throw error;
       }
@@ -253,7 +257,7 @@ function syncParent(directory: string): void {
   if (process.platform === 'win32') return;
   let fd: number;
   try {
-    fd = fs.openSync(directory, 'r');
+    fd = withReserve(() => fs.openSync(directory, 'r'));
   } catch {
     // A process may be allowed to write to a directory but not to read it.
     return;
@@ -262,5 +266,6 @@ function syncParent(directory: string): void {
     syncNames(fd, directory);
   } finally {
     fs.closeSync(fd);
+    refillReserve();
   }
 }

@@ -66,8 +66,6 @@ export class PageDirectory {
   /** Files that could not be removed. They hold only garbage, so nothing waits for that. */
   readonly #leftovers = new Set<number>();
   #retries = 0;
-  /** Closes a descriptor that was kept for a process that has none left. Returns false if there is no such. */
-  giveUpSpare: () => boolean = () => false;
 
   constructor(disk: Disk, dataPath: string, moreFiles = 0) {
     this.#maxOpen = FEW_FILES + moreFiles;
@@ -94,7 +92,8 @@ export class PageDirectory {
       return 'done';
     } catch (error) {
       if (isDiskFull(error)) return 'full';
-      if (!mayPass(error) || ++this.#retries > MAX_RETRIES) throw error;
+      // A lack of descriptors says nothing about the disk, and a restart would not end it.
+      if (!isOutOfFiles(error) && (!mayPass(error) || ++this.#retries > MAX_RETRIES)) throw error;
       return 'running';
     }
   }
@@ -167,9 +166,8 @@ export class PageDirectory {
       try {
         return this.#disk.open(this.#pathOf(file), isNew ? 'create' : 'write');
       } catch (error) {
-        if (!isOutOfFiles(error)) throw error;
-        if (this.#open.size > 0) this.#close(this.#open.keys().next().value!);
-        else if (!this.giveUpSpare()) throw error;
+        if (!isOutOfFiles(error) || this.#open.size === 0) throw error;
+        this.#close(this.#open.keys().next().value!);
       }
   }
 

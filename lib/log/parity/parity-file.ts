@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
 import { crc32 } from '../../../protocol/crc.ts';
+import { messageOf } from '../../../protocol/errors.ts';
 import { attempt } from '../disk/disk-error.ts';
 import { type Disk, readAt, readFully, sizeOfFile, withFile, writeFully } from '../disk/disk.ts';
 
@@ -71,8 +72,11 @@ export function xorInto(target: Uint8Array, bytes: Uint8Array): void {
   for (let at = 4 * words; at < bytes.length; at++) target[at]! ^= bytes[at]!;
 }
 
-/** Writes the parity of a file that is whole. Never throws: the file counts without it, and the next start tries again. */
-export function writeParity(disk: Disk, path: string): void {
+/**
+ * Writes the parity of a file that is whole. Returns why it could not, or null. Never throws: the file counts without it.
+ * `verify` is called once there is space, and throws if the file is no longer whole.
+ */
+export function writeParity(disk: Disk, path: string, verify?: () => unknown): string | null {
   const temporary = `${path}${PARITY_SUFFIX}.tmp`;
   const discard = (): unknown => disk.exists(temporary) && disk.unlink(temporary);
   try {
@@ -84,14 +88,18 @@ export function writeParity(disk: Disk, path: string): void {
       { fileBytes, isCopy: false },
     ];
     const layout = layouts.find((one) => SPARE_FACTOR * parityBytesOf(one) <= freeBytes);
-    if (layout === undefined) return;
+    if (layout === undefined)
+      return `it is written only while ${SPARE_FACTOR * parityBytesOf(layouts[1]!)} bytes of the disk are free`;
+    verify?.();
     withFile(disk, disk.openDirect(path, 'read'), (source) =>
       withFile(disk, disk.openDirect(temporary, 'create'), (target) => encode(disk, source, target, layout)),
     );
     disk.rename(temporary, path + PARITY_SUFFIX);
     disk.syncDirectory(dirname(path));
-  } catch {
+    return null;
+  } catch (error) {
     attempt(discard);
+    return messageOf(error);
   }
 }
 
@@ -100,15 +108,15 @@ export function removeParity(disk: Disk, path: string): void {
   if (disk.exists(path + PARITY_SUFFIX)) disk.unlink(path + PARITY_SUFFIX);
 }
 
-/** Gives a file that is whole a new parity file, unless it has one that verifies. Never throws. */
-export function renewParity(disk: Disk, path: string): void {
+/** Gives a file that is whole a new parity file, unless it has one that verifies. Returns the same as `writeParity`. */
+export function renewParity(disk: Disk, path: string): string | null {
   const isCurrent = attempt(() => {
     const stored = readParity(disk, path, 0, HEADER_BYTES);
     const isCopy = layoutIn(stored)?.isCopy === true;
     const header = withFile(disk, disk.open(path, 'read'), (fd) => encodeHeader(disk, fd, isCopy));
     return Buffer.compare(header, stored) === 0 && !hasDamagedParity(disk, path);
   });
-  if (isCurrent !== true) writeParity(disk, path);
+  return isCurrent === true ? null : writeParity(disk, path);
 }
 
 /** False if `path` has no parity at all, as after an earlier version has written it. */

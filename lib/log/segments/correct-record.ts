@@ -57,13 +57,15 @@ function hasBlankSector(body: Uint8Array): boolean {
  * Puts a record together from copies that have the same header and are damaged in different places. An entry may hold
  * thousands of values, so that can happen although each value has a good copy. Returns null if no combination verifies.
  */
-export function combineCopies(
-  copies: readonly Uint8Array[],
-  verifies = (record: Uint8Array): boolean => verifyBody(record, 0),
-): Uint8Array | null {
-  if (copies.length < 2) return null;
-  const voted = copies[0]!.map((_, at) => likeliestByte(copies, at));
-  if (verifies(voted)) return voted;
+export function combineCopies(copies: readonly Uint8Array[]): Uint8Array | null {
+  for (const record of combinationsOf(copies)) if (verifyBody(record, 0)) return record;
+  return null;
+}
+
+/** Yields the candidates of `combineCopies`, the likeliest first: up to 254 for each pair. Each is valid until the next. */
+export function* combinationsOf(copies: readonly Uint8Array[]): Generator<Uint8Array, void> {
+  if (copies.length < 2) return;
+  yield copies[0]!.map((_, at) => likeliestByte(copies, at));
   for (const [i, one] of copies.entries()) {
     for (const other of copies.slice(i + 1)) {
       const pieces = differingPieces(one, other);
@@ -71,11 +73,10 @@ export function combineCopies(
       for (let choice = 1; choice < 2 ** pieces.length - 1; choice++) {
         for (const [n, [start, end]] of pieces.entries())
           record.set(((choice >> n) & 1 ? other : one).subarray(start, end), start);
-        if (verifies(record)) return record;
+        yield record;
       }
     }
   }
-  return null;
 }
 
 /** The byte of a majority. Without one, a zero is more likely to come from a lost sector than from the data. */

@@ -1,4 +1,4 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
@@ -16,7 +16,16 @@ import { pageFilePath } from '../pages/page-directory.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 import { encodeSnapshotHeader, fileBytesOf } from './snapshot-format.ts';
 
-type Method = 'create' | 'write' | 'syncPages' | 'commit' | 'abort' | 'open' | 'read' | 'release';
+type Method =
+  | 'create'
+  | 'write'
+  | 'syncPages'
+  | 'commit'
+  | 'addParity'
+  | 'abort'
+  | 'open'
+  | 'read'
+  | 'release';
 
 /** A method of `SnapshotFiles` with its arguments, as it is sent to the thread or simulated disk that has the files. */
 export type SnapshotCall = { [Name in Method]: readonly [Name, ...Parameters<SnapshotFiles[Name]>] }[Method];
@@ -39,6 +48,8 @@ export class RemoteSnapshots implements PagedSnapshotStore {
   latest: StoredSnapshot | null = null;
   /** Size of the newest snapshot's file. */
   bytes = 0;
+  parityFault: string | null = null;
+  onParity: () => void = () => undefined;
   readonly #send: (call: SnapshotCall) => Promise<unknown>;
   readonly #onDamage: OnSnapshotDamage;
   #pinNumbers: ((numbers: readonly number[]) => () => void) | null = null;
@@ -65,6 +76,13 @@ export class RemoteSnapshots implements PagedSnapshotStore {
     this.#unpinLatest = this.#pin(snapshot.pages);
     unpinOld();
     this.bytes = fileBytesOf(encodeSnapshotHeader(snapshot.meta, 0).length, snapshot.sizeBytes);
+    this.#noteParity(snapshot.parityFault ?? null);
+  }
+
+  async addParity(): Promise<void> {
+    const { latest } = this;
+    const fault = await this.#call('addParity').catch(messageOf);
+    if (this.latest === latest) this.#noteParity(fault);
   }
 
   pinWith(pin: (numbers: readonly number[]) => () => void): void {
@@ -130,6 +148,11 @@ export class RemoteSnapshots implements PagedSnapshotStore {
           unpin();
         }),
     };
+  }
+
+  #noteParity(fault: string | null): void {
+    this.parityFault = fault;
+    this.onParity();
   }
 
   #pin(pages: readonly NamedPageFile[] = []): () => void {

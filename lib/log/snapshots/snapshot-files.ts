@@ -118,9 +118,17 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
     const damagedPages = deep ? pages.flatMap((page) => damageOf(disk, dataPathOf(file), page)) : [];
     // While the file stays damaged, its parity is all that the next start has.
     const isSound = deep || (mended?.save() ?? true);
-    if (!deep && isSound) renewParity(disk, file);
+    const parityFault = !deep && isSound ? renewParity(disk, file) : null;
     const problem = damagedPages[0]?.reason ?? null;
-    return { file, snapshot, fileBytes, problem, damagedPages, ...(mended && isSound && { isMended: true }) };
+    const stored = parityFault === null ? snapshot : { ...snapshot, parityFault };
+    return {
+      file,
+      snapshot: stored,
+      fileBytes,
+      problem,
+      damagedPages,
+      ...(mended && isSound && { isMended: true }),
+    };
   } catch (error) {
     if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;
     return {
@@ -262,8 +270,16 @@ export class SnapshotFiles {
     if (this.latest === null || this.latest.meta.index <= meta.index) this.latest = stored;
     this.#removeOld();
     // Last, because the old snapshot may have taken the space.
-    if (this.latest === stored) writeParity(this.#disk, this.#path(meta));
-    return stored;
+    const parityFault = this.latest === stored ? writeParity(this.#disk, this.#path(meta)) : null;
+    return parityFault === null ? stored : { ...stored, parityFault };
+  }
+
+  /** Writes the parity that the newest snapshot lacks. Returns why it could not, or null. */
+  addParity(): string | null {
+    if (this.latest === null) return null;
+    const path = this.#path(this.latest.meta);
+    // Parity of a file that has rotted since would preserve the damage.
+    return writeParity(this.#disk, path, () => this.#readBack(path));
   }
 
   /** Discards a snapshot, also after its commit has failed. Returns false if a start may find it nevertheless. */

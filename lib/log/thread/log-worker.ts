@@ -1,6 +1,7 @@
 // Imported because the global is a getter that is called on each access.
 import { performance } from 'node:perf_hooks';
 import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
+import { keepDescriptors } from '../disk/descriptor-reserve.ts';
 import { diskError } from '../disk/disk-error.ts';
 import { LogScheduler, type LogSchedulerEvents } from '../engine/log-scheduler.ts';
 import type { LogSizes, LogSlice } from '../log-store.ts';
@@ -50,9 +51,10 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
   }
   const { engine, recovery } = opened;
   send({ kind: 'opened', recovery, stats: engine.stats });
-  return new Promise((resolve) => {
+  const releaseReserve = keepDescriptors('log');
+  return new Promise<void>((resolve) => {
     thread = new LogThread(task, disk, opened, resolve);
-  });
+  }).finally(releaseReserve);
 }
 
 /** Additional time between two checks of the free space while the log is idle. */

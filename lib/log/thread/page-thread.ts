@@ -1,11 +1,11 @@
 import { randomInt } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
-import { setImmediate } from 'node:timers';
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { receiveMessageOnPort } from 'node:worker_threads';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
-import { diskError, logClosed } from '../disk/disk-error.ts';
+import { diskError, lackedDescriptors, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
 import { readLater } from '../pages/read-later.ts';
@@ -19,6 +19,9 @@ const SLICES = 20;
 const SLOW_READ_MS = 25;
 /** For so long, a command waits for a disk whose reads fail. Giving up costs the node its cache, and a replay of its log. */
 const INSIST_MS = 2000;
+
+/** The pause before another start of a thread for which there were no descriptors. */
+const RESTART_MS = 1000;
 
 /** The thread says when it has started, when a job has ended (null), and why a request has failed. */
 type Message = 'up' | null | PlainError;
@@ -36,6 +39,8 @@ export class PageThread implements PageDevice {
   #isHung = false;
   /** Resolves when the thread serves requests, or never will. */
   #started = Promise.resolve();
+  #onStarted: () => void = () => undefined;
+  #restart: NodeJS.Timeout | undefined;
 
   /** `path` is the data directory. `timeoutMs` bounds each wait for the disk. */
   constructor(path: string, timeoutMs: number) {
@@ -108,6 +113,8 @@ export class PageThread implements PageDevice {
   async close(keeps: (file: number) => boolean = () => true): Promise<void> {
     const hasFailed = this.#failure !== null;
     this.#failure ??= logClosed();
+    clearTimeout(this.#restart);
+    if (this.#restart !== undefined) this.#onStarted();
     if (this.#running === null) return;
     const { thread, channel } = this.#running;
     Atomics.store(channel.words, Word.isClosed, 1);
@@ -127,22 +134,42 @@ export class PageThread implements PageDevice {
     if (this.#failure !== null) throw this.#failure;
     if (this.#running !== null) return this.#running.channel;
     const channel = new PageChannel();
+    this.#startThread(channel);
+    this.#started = new Promise((resolve) => (this.#onStarted = resolve));
+    return channel;
+  }
+
+  #startThread(channel: PageChannel): void {
     const thread = new WorkerThread('page-worker', { path: this.#path, memory: channel.memory });
-    this.#started = new Promise((resolve) => {
-      thread.port.once('message', () => resolve());
-      thread.ended.catch(() => setImmediate(resolve));
-    });
+    thread.port.once('message', () => this.#onStarted());
     thread.port.on('message', (error: Message) => {
       if (error === 'up') return;
       if (error !== null) this.#failure ??= diskError(fromPlainError(error));
       this.#onEnd();
     });
-    thread.ended.catch((error: unknown) => {
+    const fail = (error: unknown): void => {
       this.#failure ??= error as Error;
+      setImmediate(this.#onStarted);
       this.#onEnd();
+    };
+    const restart = (): void => {
+      try {
+        this.#startThread(channel);
+      } catch (error) {
+        fail(error);
+      }
+    };
+    thread.ended.catch((error: unknown) => {
+      const hasServed = Atomics.load(channel.words, Word.isUp) === 1;
+      if (hasServed || this.#failure !== null || !lackedDescriptors(error)) {
+        fail(error);
+        return;
+      }
+      // The request stays in the channel, and the data in memory.
+      thread.join().catch(() => undefined);
+      this.#restart = setTimeout(restart, RESTART_MS);
     });
     this.#running = { thread, channel };
-    return channel;
   }
 
   #stageOf(channel: PageChannel, word: number, wait: boolean): number {

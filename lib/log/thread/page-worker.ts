@@ -1,15 +1,13 @@
-import fs from 'node:fs';
-import { devNull } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { maxOpenFiles, morePageFiles } from '../../util/open-files.ts';
-import { attempt } from '../disk/disk-error.ts';
+import { keepDescriptors } from '../disk/descriptor-reserve.ts';
 import { GradualRemoval } from '../disk/gradual-removal.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { PageDirectory, RETRY_MS } from '../pages/page-directory.ts';
 import { JOB_RANGE, PageChannel, type PageThreadTask, Stage, Word } from './page-channel.ts';
 import { PageReads } from './page-reads.ts';
-import { toPlainError } from './thread-messages.ts';
+import { signalStart, toPlainError } from './thread-messages.ts';
 
 /** How often the thread looks for the end of its hints. Their files stay open until then, and keep their space. */
 const HINTS_MS = 100;
@@ -19,7 +17,10 @@ const LEFTOVERS_MS = 1000;
 const STAGES = { done: Stage.done, full: Stage.full, running: Stage.asked } as const;
 
 /** The page thread. It is separate so that the node can give up on a disk that does not answer. */
-export default async function servePages({ port, path, memory }: PageThreadTask): Promise<void> {
+export default async function servePages(task: PageThreadTask): Promise<void> {
+  const { port, path, memory } = task;
+  const releaseReserve = keepDescriptors('pages');
+  signalStart(task);
   const channel = new PageChannel(memory);
   const { words } = channel;
   const disk = new NodeDisk();
@@ -28,8 +29,6 @@ export default async function servePages({ port, path, memory }: PageThreadTask)
   const removal = (disk.removal = new GradualRemoval());
   const directory = new PageDirectory(disk, path, morePageFiles(maxOpenFiles()));
   const reads = new PageReads(directory);
-  const spare = new SpareDescriptor();
-  directory.giveUpSpare = () => spare.giveUp();
   let retryMs = 0;
   let leftoversMs = 0;
 
@@ -44,8 +43,6 @@ export default async function servePages({ port, path, memory }: PageThreadTask)
     const bytes = length < 0 ? null : channel.toWrite.subarray(0, length);
     const state = directory.perform({ file, position, bytes });
     retryMs = state === 'running' ? performance.now() + RETRY_MS : 0;
-    // The job may have closed the last descriptor.
-    if (bytes === null) spare.take();
     return STAGES[state];
   };
   /** Returns whether there was a request. */
@@ -89,27 +86,7 @@ export default async function servePages({ port, path, memory }: PageThreadTask)
     }
   }
   removal.finish();
-  spare.giveUp();
+  releaseReserve();
   directory.close();
   port.close();
-}
-
-/** Keeps a place among the process's open files, for a time when there is none left. */
-class SpareDescriptor {
-  #fd: number | null = null;
-
-  constructor() {
-    this.take();
-  }
-
-  take(): void {
-    this.#fd ??= attempt(() => fs.openSync(devNull, 'r'));
-  }
-
-  giveUp(): boolean {
-    if (this.#fd === null) return false;
-    fs.closeSync(this.#fd);
-    this.#fd = null;
-    return true;
-  }
 }

@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { keepDescriptors } from '../disk/descriptor-reserve.ts';
 import { GradualRemoval } from '../disk/gradual-removal.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { performSnapshotCall, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
@@ -8,6 +9,7 @@ import {
   type CallOutcome,
   fromPortBytes,
   type FromSnapshotThread,
+  signalStart,
   type SnapshotThreadTask,
   toPlainError,
   type ToSnapshotThread,
@@ -17,6 +19,8 @@ import { viewOf } from '../../../protocol/byte-writer.ts';
 /** The snapshot thread. It is separate because snapshots are large, and an append must never wait for one. */
 export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> {
   const { port } = task;
+  const releaseReserve = keepDescriptors('snapshots');
+  signalStart(task);
   const disk = new NodeDisk();
   disk.patient = true;
   if (task.firstHandle > 1) removeUnfinished(disk, task.path);
@@ -45,6 +49,7 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
     const finish = (): void => {
       // Deno's ports have no such method.
       if ('removeAllListeners' in port) port.removeAllListeners();
+      releaseReserve();
       files.close();
       clearTimeout(nextStep);
       removal.finish();

@@ -34,6 +34,15 @@ export interface LogThreadTask {
   readonly create: boolean;
 }
 
+/** Tells the thread that has started this one that it has taken its descriptors. See `WorkerThread`. */
+export function signalStart(task: object): void {
+  const { started } = task as { readonly started?: SharedArrayBuffer };
+  if (started === undefined) return;
+  const word = new Int32Array(started);
+  Atomics.store(word, 0, 1);
+  Atomics.notify(word, 0);
+}
+
 export interface SnapshotThreadTask {
   readonly port: MessagePort;
   readonly path: string;

@@ -5,6 +5,7 @@ import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
 import path from 'node:path';
 import { Piscina } from 'piscina';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { makeRoomForThread, refillReserve } from '../disk/descriptor-reserve.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
 import { pageProgram } from './page-program.ts';
 import { snapshotProgram } from './snapshot-program.ts';
@@ -15,6 +16,10 @@ type WorkerName = 'log-worker' | 'snapshot-worker' | 'page-worker';
 
 /** The programs of threads that may start long after the process. */
 const PROGRAMS = { 'log-worker': null, 'snapshot-worker': snapshotProgram, 'page-worker': pageProgram };
+
+const RESERVES = { 'snapshot-worker': 'snapshots', 'page-worker': 'pages' } as const;
+/** A start takes a tenth of this. */
+const START_MS = 400;
 
 /**
  * Threads that were started before their task was known. The next `WorkerThread` of that name uses one; until then it
@@ -43,6 +48,9 @@ export class WorkerThread {
 
   /** Throws if no thread can be started: see `checkWorkingDirectory` and `threadFile`. */
   constructor(name: WorkerName, task: object) {
+    // A thread whose program is in files needs this thread's event loop to start, so nothing can be handed over to it.
+    const mayHandOver = name !== 'log-worker' && PROGRAMS[name] !== null && !ahead.has(name);
+    const started = mayHandOver && makeRoomForThread(RESERVES[name]) ? new SharedArrayBuffer(4) : undefined;
     this.#thread = ahead.get(name) ?? newThread(name);
     ahead.delete(name);
     const { port1, port2 } = new MessageChannel();
@@ -50,7 +58,12 @@ export class WorkerThread {
     this.#portClosed = new Promise((resolve) => {
       port1.once('close', resolve);
     });
-    const running = this.#thread.run(task, port2);
+    const running = this.#thread.run({ ...task, started }, port2);
+    if (started !== undefined) {
+      // The program that has used up all descriptors would take these too.
+      Atomics.wait(new Int32Array(started), 0, 0, START_MS);
+      refillReserve();
+    }
     this.ended = Promise.race([running, this.#thread.died]).catch((error: unknown) => {
       throw deathOf(name, error);
     });

@@ -60,7 +60,7 @@ export function refuseUnread(out: ByteWriter, requestId: number, { missing }: Ba
     const text = "a page on this node's disk cannot be read, and is being repaired";
     encodeErrorResponse(out, requestId, Status.busy, 'BUSY', text);
   } else if (missing.isLost) encodeErrorResponse(out, requestId, Status.refused, 'DATA_LOST', missing.text);
-  else encodeErrorResponse(out, requestId, Status.shuttingDown, 'SHUTTING_DOWN', missing.text);
+  else encodeErrorResponse(out, requestId, Status.shuttingDown, 'BUSY', missing.text);
 }
 
 /** Writes the answer to a command whose data no node can read. Sessions keep it, so its bytes must never change. */

@@ -84,7 +84,7 @@ export class ClientRequests {
         } else if (core.quarantined) {
           replies.refuseRun(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
         } else if (this.#deps.pageRepair.isOutOfService) {
-          replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, REPAIRING);
+          replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, REPAIRING, 'BUSY');
         } else if (!core.installing && this.#deps.waiting.park(bytes, start, end, sink, loop)) {
           // The query is answered when there is something new.
         } else if (this.#deps.levels.tryServe(bytes, start, end, sink)) {

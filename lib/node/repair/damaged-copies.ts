@@ -17,7 +17,7 @@ import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { isIntact, RECORD_HEADER_BYTES, seedAt } from '../../bytes/paging/page-record.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
-import { combineCopies } from '../../log/segments/correct-record.ts';
+import { combinationsOf } from '../../log/segments/correct-record.ts';
 import { findFlippedBit, flip } from '../../log/segments/flipped-bit.ts';
 
 /*
@@ -37,22 +37,27 @@ export function damagedRecordOf(
   return record.length === RECORD_HEADER_BYTES + bytes ? copyOf(record) : null;
 }
 
-/** Returns what a bad page held, or null. `supplied` is the beginning of its content, which peers could still read. */
-export function combinePage(
+/**
+ * Returns what a bad page held, or null, and yields after each candidate that does not verify. `supplied` is the beginning of
+ * its content, which peers could still read.
+ */
+export function* combinePage(
   pager: Pager,
   page: BadPage,
   { span, height }: Place,
   supplied: Uint8Array,
   copies: readonly DamagedCopy[],
-): Uint8Array | null {
+): Generator<void, Uint8Array | null> {
   const own = damagedRecordOf(pager, page);
   if (own === null) return null;
   const seed = seedAt(page.file, page.position);
-  const record =
-    span === null
-      ? correctPage(own, seed, height, supplied, copies)
-      : combineSpan(own, span, supplied, copies, (candidate) => isIntact(candidate, 0, page.bytes, seed));
-  return record?.subarray(RECORD_HEADER_BYTES) ?? null;
+  if (span === null)
+    return correctPage(own, seed, height, supplied, copies)?.subarray(RECORD_HEADER_BYTES) ?? null;
+  for (const record of candidatesFor(own, span, supplied, copies)) {
+    if (isIntact(record, 0, page.bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
+    yield;
+  }
+  return null;
 }
 
 /** Whether a peer has sent the same page, and not one above it that is in its way. A wrong answer only costs time or a try. */
@@ -67,15 +72,14 @@ export function isSamePage(pager: Pager, page: BadPage, { span }: Place, { bytes
 }
 
 /** The bytes of a value or a stack are the same on all nodes. */
-function combineSpan(
+function* candidatesFor(
   own: Uint8Array,
   span: NonNullable<Place['span']>,
   supplied: Uint8Array,
   copies: readonly DamagedCopy[],
-  verifies: (record: Uint8Array) => boolean,
-): Uint8Array | null {
+): Generator<Uint8Array, void> {
   own.set(supplied.subarray(0, span.bytes), RECORD_HEADER_BYTES);
-  if (verifies(own)) return own;
+  yield own;
   const others = copies.map(({ offset, bytes }) => {
     const record = copyOf(own);
     const from = Math.max(offset, span.offset + supplied.length);
@@ -84,7 +88,8 @@ function combineSpan(
       record.set(bytes.subarray(from - offset, to - offset), RECORD_HEADER_BYTES + from - span.offset);
     return record;
   });
-  return others.find(verifies) ?? combineCopies([own, ...others], verifies);
+  yield* others;
+  yield* combinationsOf([own, ...others]);
 }
 
 /**

@@ -1,5 +1,5 @@
 import { crc32 } from '../../../protocol/crc.ts';
-import type { RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
+import type { DamagedCopy, RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
@@ -19,6 +19,8 @@ const PASSING = 2;
 const PATIENCE = 10;
 /** The most pages that are read again in one turn. */
 const REREADS = 32;
+/** The most combinations of damaged copies that are tried in one turn. Each takes a checksum of up to 256 KiB. */
+const COMBINATIONS = 8;
 /** How much of what was fetched is kept until a snapshot has it, and how much of the peers' damaged copies. */
 const MAX_REMEMBERED_BYTES = 32 << 20;
 
@@ -64,6 +66,8 @@ export class PageFetch {
   readonly #unchanged: Pick<UnchangedSlabs, 'until'>;
   readonly #jobs = new Map<BadPage, PageJob>();
   #search: Search | null = null;
+  /** The jobs whose damaged copies are being combined, one after the other. */
+  readonly #combining = new Set<PageJob>();
   /** The stores in which a page has been replaced, so that nothing refers to the slabs that were below it. */
   readonly #unswept = new Map<Store['pool'], Store>();
   /** By record. A rewind brings the damaged records back, and two nodes would take turns in undoing each other's repair. */
@@ -143,6 +147,7 @@ export class PageFetch {
     this.#tell();
     this.#questions.cancel();
     this.#jobs.clear();
+    this.#combining.clear();
     this.#unswept.clear();
     this.#dueMs = 0;
     this.isPending = this.needsRewind = this.needsTransfer = false;
@@ -159,6 +164,7 @@ export class PageFetch {
     const { options, state } = this.#deps;
     const { bad } = state.pager;
     if (this.#search !== null) this.#stepSearch(this.#search);
+    if (this.#combining.size > 0) this.#stepCombining();
     if (now < this.dueMs && this.#seen === bad.changes) return;
     for (const page of bad.all())
       if (!this.#jobs.has(page)) this.#jobs.set(page, new PageJob(page, now, this.#unchanged.until(page)));
@@ -206,8 +212,9 @@ export class PageFetch {
     );
     for (const job of due.slice(0, REREADS)) {
       // A disk may take seconds to give up on a bad sector.
+      const timeouts = this.#ageOf(job.page) < PATIENCE ? 1 : PATIENCE;
       job.rereadMs =
-        now + (this.isSettled(job.page) ? PATIENCE * options.electionTimeoutMs : options.heartbeatMs);
+        now + (this.isSettled(job.page) ? timeouts * options.electionTimeoutMs : options.heartbeatMs);
       if (!state.pager.reread(job.page)) return;
       wake();
     }
@@ -354,24 +361,23 @@ export class PageFetch {
     const mayWait = silent.length > 0 && this.#ageOf(page) < PATIENCE;
     job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
     if (!page.file.isRestored) this.needsRewind = true;
-    else if (!mayWait) this.#giveUp(job, silent);
+    else if (!mayWait) this.#giveUp(job, silent, now);
   }
 
   /** Tries the peers' damaged copies. Returns whether that has worked, so that the next turn refills the page, or may yet. */
   #combine(job: PageJob, now: number): boolean {
-    const { options, state } = this.#deps;
-    const copies = [...job.copies].sort(([a], [b]) => a - b).map(([, copy]) => copy);
-    const crc = copies.reduce((sum, { bytes }) => crc32(bytes, sum), 0);
-    job.copies.clear();
-    if (job.slab !== null) return true;
+    const { options, state, wake } = this.#deps;
+    if (job.slab !== null || job.combining !== null) return true;
+    const copies = copiesOf(job);
     if (copies.length === 0) return false;
-    const { page, place } = job;
-    if (crc !== job.copiesCrc) job.slab = combinePage(state.pager, page, place!, job.content, copies);
-    if (job.slab !== null) {
-      options.logger.warn({ file: page.file.number, position: page.position }, COMBINED);
+    if (crcOfAll(copies) !== job.copiesCrc) {
+      job.combining = this.#tryCopies(job);
+      this.#combining.add(job);
+      wake();
       return true;
     }
-    job.copiesCrc = crc;
+    job.copies.clear();
+    const { page, place } = job;
     // The peers do the same, and may have sent a page above this one that they are about to repair.
     const mayWait =
       this.#ageOf(page) < PATIENCE / 2 &&
@@ -398,10 +404,38 @@ export class PageFetch {
       );
   }
 
-  #giveUp(job: PageJob, silent: readonly NodeId[]): void {
+  *#tryCopies(job: PageJob): Generator<void, void> {
+    const { options, state } = this.#deps;
+    const { page, place } = job;
+    const copies = copiesOf(job);
+    job.slab = yield* combinePage(state.pager, page, place!, job.content, copies);
+    if (job.slab === null) job.copiesCrc = crcOfAll(copies);
+    else {
+      job.copies.clear();
+      options.logger.warn({ file: page.file.number, position: page.position }, COMBINED);
+    }
+  }
+
+  #stepCombining(): void {
+    const { state, wake } = this.#deps;
+    wake();
+    let tries = 0;
+    for (const job of this.#combining) {
+      do if (++tries > COMBINATIONS) return;
+      while (state.pager.bad.has(job.page) && job.combining?.next().done === false);
+      job.combining = null;
+      this.#combining.delete(job);
+      this.#dueMs = 0;
+    }
+  }
+
+  #giveUp(job: PageJob, silent: readonly NodeId[], now: number): void {
     const { page, place, store, denials, isHidden } = job;
     job.isMoving = false;
-    const { id } = this.#deps.options;
+    const { electionTimeoutMs, id } = this.#deps.options;
+    // Whoever is told that a value is lost will overwrite it.
+    const mayPass = !page.isCorrupt && this.#ageOf(page) < PATIENCE;
+    if (mayPass) job.roundMs = now + (PATIENCE - this.#ageOf(page)) * electionTimeoutMs + 1;
     const said = [...denials.values()];
     const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));
     const what = store ? describePlace(store, place) : 'a page of the machine';
@@ -415,10 +449,20 @@ export class PageFetch {
         : isLost
           ? 'No other node has a copy'
           : "It is waiting for the leader's snapshot";
-    const text = `Cannot read ${what}: ${where}. ${others}.`;
+    const text = mayPass
+      ? `Cannot read ${what}: the disk of node ${id} does not deliver it. That is tried again: check the disk.`
+      : `Cannot read ${what}: ${where}. ${others}.`;
     if (text !== page.missing?.text) this.#untold.push({ page, what, text });
-    page.missing = { text, isLost };
+    page.missing = { text, isLost: isLost && !mayPass };
   }
+}
+
+function copiesOf({ copies }: PageJob): DamagedCopy[] {
+  return [...copies].sort(([a], [b]) => a - b).map(([, copy]) => copy);
+}
+
+function crcOfAll(copies: readonly DamagedCopy[]): number {
+  return copies.reduce((sum, { bytes }) => crc32(bytes, sum), 0);
 }
 
 function recordOf({ file, position }: BadPage): string {

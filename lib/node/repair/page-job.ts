@@ -41,6 +41,8 @@ export class PageJob {
   readonly copies: Map<NodeId, DamagedCopy> = new Map();
   /** The checksum of the copies that were last combined in vain. */
   copiesCrc = 0;
+  /** Set while they are being combined. */
+  combining: Generator<void, void> | null = null;
   /** The whole slab, once it has been put together from those. */
   slab: Uint8Array | null = null;
   #pieces: Uint8Array[] = [];
@@ -73,7 +75,7 @@ export class PageJob {
     this.#pieces = [];
     this.#bytes = 0;
     this.copies.clear();
-    this.slab = null;
+    this.slab = this.combining = null;
     this.denials.clear();
     this.asked.clear();
   }

@@ -16,10 +16,12 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
+import { ReadFaults } from './read-faults.ts';
 import { RepairNotices, type RepairNoticesDeps } from './repair-notices.ts';
 import { Rewind, type RewindDeps } from './rewind.ts';
 
-export const REPAIRING = 'a damaged page is being repaired, and this node answers again when that is done';
+export const REPAIRING =
+  'a page on the disk cannot be read, and this node answers again when it can, or has repaired it';
 
 /** In election timeouts: how long a command that has met an error of the disk waits for it to pass, before the rewind. */
 const PASSING = 2;
@@ -30,7 +32,7 @@ const MAX_REWINDS = 5;
 const MAX_FINDINGS = 10;
 
 interface Queries {
-  refuseAll(status: typeof Status.shuttingDown, reason: string): void;
+  refuseAll(status: typeof Status.shuttingDown, reason: string, code: 'BUSY'): void;
 }
 
 type OfParts = PageFetchDeps & PageSupplyDeps & RepairNoticesDeps & RewindDeps;
@@ -69,6 +71,7 @@ export class PageRepair {
   readonly #fetch: PageFetch;
   readonly #supply: PageSupply;
   readonly #notices: RepairNotices;
+  readonly #faults: ReadFaults;
   #obstacle: Obstacle | null = null;
   /** Whether the obstacle's entry must still wait. */
   #isBlocked = false;
@@ -87,6 +90,7 @@ export class PageRepair {
     this.#fetch = new PageFetch(deps, this.rewind.unchanged);
     this.#supply = new PageSupply(deps, this);
     this.#notices = new RepairNotices(deps);
+    this.#faults = new ReadFaults(deps);
   }
 
   /** The last entry that may be applied. */
@@ -198,6 +202,7 @@ export class PageRepair {
         const text = `the timers of the lost keys of ${wordsFor(part)} wait until you remove those keys, or run cordwood discard`;
         findings.push(warning('disk', 'DATA_LOST', text));
       }
+    findings.push(...this.#faults.findings());
     if (!this.isOutOfService) return findings;
     const text = this.isStuck
       ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied, and nothing after it is applied${this.#wayOut}`
@@ -252,6 +257,7 @@ export class PageRepair {
     const { bad, lost } = state.pager;
     if ((!this.#isActive && bad.isEmpty && lost === null) || core.installing) return;
     const { limit, isOutOfService } = this;
+    this.#faults.look(now);
     this.#isActive = true;
     if (applier.applied >= (this.#obstacle?.index ?? Infinity) && lost === null) this.#obstacle = null;
     this.#supply.turn(now);
@@ -376,6 +382,6 @@ export class PageRepair {
     this.isOutOfService = true;
     // Other nodes can answer now, and they still have the changes that watches wait for.
     for (const queries of [this.#deps.reads, this.#deps.waiting])
-      queries.refuseAll(Status.shuttingDown, REPAIRING);
+      queries.refuseAll(Status.shuttingDown, REPAIRING, 'BUSY');
   }
 }

@@ -1,5 +1,6 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import type { Status } from '../../../protocol/constants.ts';
+import type { ErrorCode } from '../../../protocol/errors.ts';
 import { QueryReader } from '../../bytes/paging/query-reader.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -93,11 +94,11 @@ export class ColdQueries {
     return isStalled;
   }
 
-  refuseAll(status: Status, message: string): void {
+  refuseAll(status: Status, message: string, code?: ErrorCode): void {
     this.bytes = 0;
     for (const { frame, recipient } of this.#waiting.splice(0))
       if (recipient.sink !== null)
-        this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message);
+        this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message, code);
   }
 }
 

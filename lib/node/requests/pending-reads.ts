@@ -1,5 +1,6 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
+import type { ErrorCode } from '../../../protocol/errors.ts';
 import { ShortCopy } from '../../bytes/short-copy.ts';
 import type { Index } from '../../core/types.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
@@ -175,10 +176,10 @@ export class PendingReads {
   }
 
   /** Refuses every read, because the node stops. */
-  refuseAll(status: Status, message: string): void {
+  refuseAll(status: Status, message: string, code?: ErrorCode): void {
     this.ask();
-    for (const group of this.#groups()) this.#refuse(group, status, message);
-    this.cold.refuseAll(status, message);
+    for (const group of this.#groups()) this.#refuse(group, status, message, code);
+    this.cold.refuseAll(status, message, code);
     this.#asked.clear();
     this.#confirmed = [];
     this.#stalled.clear();
@@ -312,12 +313,12 @@ export class PendingReads {
     this.#append(group, bytes, start, end, sink);
   }
 
-  #refuse(group: ReadGroup, status: Status, message: string): void {
+  #refuse(group: ReadGroup, status: Status, message: string, code?: ErrorCode): void {
     const { frames, ends, recipients } = group;
     for (let i = group.next; i < ends.length; i++) {
       const sink = recipients[i]?.sink;
       if (sink)
-        this.#deps.replies.refuseRun(frames.buffer, startOf(group, i), ends[i]!, sink, status, message);
+        this.#deps.replies.refuseRun(frames.buffer, startOf(group, i), ends[i]!, sink, status, message, code);
     }
     this.#drop(group);
   }

@@ -1,6 +1,7 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { frameFlags } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, ReadLevel, Status } from '../../../protocol/constants.ts';
+import type { ErrorCode } from '../../../protocol/errors.ts';
 import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
 import { FairShares } from '../../util/fair-shares.ts';
 import type { Clock } from '../../util/runtime.ts';
@@ -109,11 +110,11 @@ export class WaitingQueries {
   }
 
   /** Refuses all queries, because the node stops. */
-  refuseAll(status: Status, message: string): void {
+  refuseAll(status: Status, message: string, code?: ErrorCode): void {
     for (const { frame, recipient } of this.#queries.clear()) {
       recipient.sink?.countWaiting?.(-1);
       if (recipient.sink !== null)
-        this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message);
+        this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message, code);
     }
     this.#bytes.clear();
   }

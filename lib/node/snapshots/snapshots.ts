@@ -13,6 +13,7 @@ import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import { type CompactionDeps, LogCompaction } from './log-compaction.ts';
 import { type LastAttempt, LowDiskTimer } from './low-disk-timer.ts';
+import { ParityWatch } from './parity-watch.ts';
 import { Renewal } from './renewal.ts';
 import { writeSnapshot } from './snapshot-content.ts';
 import { codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
@@ -52,6 +53,7 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
 
 /** Takes the snapshots of one node, one at a time. `snapshotReason` says when. */
 export class Snapshots {
+  readonly parity: ParityWatch;
   readonly #deps: SnapshotsDeps;
   readonly #schedule: SnapshotSchedule;
   readonly #compaction: LogCompaction;
@@ -74,6 +76,7 @@ export class Snapshots {
     this.#schedule = new SnapshotSchedule(deps);
     this.#compaction = new LogCompaction(deps, this.#schedule);
     this.#renewal = new Renewal(deps);
+    this.parity = new ParityWatch(deps.log.snapshots, 'the snapshot', deps.options);
     this.#lowDisk = new LowDiskTimer(deps.options);
   }
 
@@ -159,6 +162,7 @@ export class Snapshots {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#renewal.close();
+    this.parity.close();
     this.#lowDisk.close();
     await this.#running;
   }

@@ -4,6 +4,7 @@ import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { inheritedJournal } from '../../log/directory/journal-files.ts';
+import { keepDescriptors } from '../../log/disk/descriptor-reserve.ts';
 import { NodeDisk } from '../../log/disk/node-disk.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import { PageThread } from '../../log/thread/page-thread.ts';
@@ -18,6 +19,7 @@ import { checkOrWarn, clusterIdOf } from '../peers/cluster-list.ts';
 import { ASK_TIMEOUT_MS, introducer } from '../peers/introduce.ts';
 import { openPeerTls } from '../peers/open-peer-tls.ts';
 import { aboutOpenPeerPort } from '../peers/security-findings.ts';
+import { lacksParity } from '../snapshots/parity-watch.ts';
 import { REPAIRED_FROM_PARITY, type Environment, type StartPaging } from './bootstrap.ts';
 import { connectPeers } from './connect-peers.ts';
 import { joinCluster } from './join-cluster.ts';
@@ -79,7 +81,10 @@ export async function openSystemEnvironment(
     const log = await openLog({ directory, events, sizes, onProgress });
     undo.unshift(() => log.close());
     if (!directory.isNew) checkOrWarn(directory.path, identity, log.recovery, resolved);
+    const releaseReserve = keepDescriptors('node');
+    undo.unshift(releaseReserve);
     let repairedFiles = 0;
+    directory.onParityFault = (file, fault) => logger.warn({ file }, lacksParity(file, fault).message);
     const onRepaired = (file: string): void => {
       repairedFiles++;
       logger.error({ file }, REPAIRED_FROM_PARITY);
@@ -115,9 +120,14 @@ export async function openSystemEnvironment(
       answers: new AnswerFiles(new NodeDisk(), `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
       lagFile: new LagFile(new NodeDisk(), directory.path),
       repairedFiles: () => repairedFiles,
-      findings: () => [...findings, ...(secure?.findings() ?? [])],
+      findings: () => [
+        ...findings,
+        ...[...directory.parityFaults].map(([file, fault]) => lacksParity(file, fault)),
+        ...(secure?.findings() ?? []),
+      ],
       release: (keepsPage) => {
         leaveMemory();
+        releaseReserve();
         closing.abort();
         secure?.close();
         return everyStep([() => pages.close(keepsPage), () => directory.close()]);

@@ -279,6 +279,7 @@ function* aboutDiskAndProcess(node: DescribedNode): Generator<Finding> {
   }
   const { trouble } = snapshots;
   if (trouble !== null) yield trouble;
+  yield* snapshots.parity.findings();
   const { stalls } = health;
   if (stalls > 0) {
     const message = `the process has stalled ${counted(stalls, 'time')} recently`;

@@ -5,7 +5,7 @@ import t from 'tap';
 import { testDir } from '../../support/test-dir.ts';
 
 t.test(
-  'a log that needs a file descriptor while all are in use waits for one',
+  'a log begins new segments while all file descriptors are in use',
   { skip: process.platform === 'win32' },
   async (t) => {
     const program = fileURLToPath(new URL('../support/exhaust-files.js', import.meta.url));
@@ -17,9 +17,8 @@ t.test(
       program,
       testDir(t),
     ]);
-    const { held, before, durable, failures } = JSON.parse(stdout) as Record<string, unknown>;
+    const { held, durable, failures } = JSON.parse(stdout) as Record<string, unknown>;
     t.ok((held as number) > 10);
-    t.ok((before as number) < 40, `${String(before)} of 40 were durable without new files`);
     t.equal(durable, 40);
     t.strictSame(failures, []);
   },

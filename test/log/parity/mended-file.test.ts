@@ -163,3 +163,32 @@ t.test('parity that an earlier version has left brings no predecessor back', asy
   t.equal(recoverSnapshots(disk, DIR, 0).latest, null);
   t.not(new PeerFile(disk, '/d').damage, null);
 });
+
+t.test('parity is made up for when there is space, but not for a file that has rotted since', async (t) => {
+  const stored = new Stored(5000);
+  const { disk, path, parity } = stored;
+  disk.unlink(parity);
+  disk.capacityBytes = 18_000;
+  const { latest } = recoverSnapshots(disk, DIR, 0);
+  t.match(latest?.parityFault, /bytes of the disk are free/);
+  const files = new SnapshotFiles(disk, DIR, 0, latest);
+  disk.capacityBytes = Infinity;
+  disk.corrupt(path, 3000, 1);
+  t.type(files.addParity(), 'string');
+  t.notOk(disk.exists(parity));
+  disk.corrupt(path, 3000, 1);
+  t.equal(files.addParity(), null);
+  t.ok(disk.exists(parity) && stored.isWhole);
+});
+
+t.test(
+  'a snapshot of which only the parity is left is named, and not created, by an inspection',
+  async (t) => {
+    const { disk, path, parity } = new Stored(5000);
+    disk.unlink(path);
+    t.match(inspectSnapshots(disk, DIR, 0), [
+      { file: path, snapshot: null, problem: /is missing.*start the node/ },
+    ]);
+    t.strictSame(disk.files(), [parity]);
+  },
+);

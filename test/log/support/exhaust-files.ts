@@ -53,9 +53,6 @@ await until('what needs no new file to be durable', () => durable === 2, 10_000)
 // On a busy host, the log thread may have stood still until now, with a file open for the scrubber.
 await holdAll();
 for (let i = 3; i <= LAST; i++) log.append(writeOf(i, [entry(i, 1, i & 255, 200)]));
-await pause(300);
-const before = durable;
-for (const fd of held) fs.closeSync(fd);
 await finished;
-process.stdout.write(JSON.stringify({ held: held.length, before, durable, failures }));
+process.stdout.write(JSON.stringify({ held: held.length, durable, failures }));
 process.exit(0);

@@ -24,7 +24,12 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
   const compacted: number[] = [];
   let finish = (): void => undefined;
   let fail = (_error: Error): void => undefined;
-  const snapshots: { latest: { meta: SnapshotMeta; sizeBytes: number } | null; create: unknown } = {
+  const snapshots: {
+    latest: { meta: SnapshotMeta; sizeBytes: number } | null;
+    create: unknown;
+    parityFault: null;
+  } = {
+    parityFault: null,
     latest: null,
     create: () =>
       Promise.resolve({

@@ -1,6 +1,6 @@
 import type { Bug } from './find-bugs.ts';
 
-/** Among all kinds of faults, a damaged log meets an election in one of several hundred runs. */
+/** Among all kinds of faults, damage to a log is too rare. */
 const DAMAGE = {
   nodes: 3,
   kinds: ['rot', 'lost sector', 'misdirected write', 'partition', 'healed network', 'power loss'],
@@ -38,20 +38,22 @@ export const clusterBugs: readonly Bug[] = [
     within: 100,
   },
   {
-    name: 'a node with a damaged log votes',
-    seenIn: 'NuRaft #185; Protocol-Aware Recovery (FAST 2018)',
-    file: 'core/elections/election',
-    change: [['(!hasLost(s) || coversLoss) && (', '(']],
-    options: DAMAGE,
-    within: 1000,
-    foundBy: 40,
-  },
-  {
     name: 'entries are not replayed where a later block of the segment is damaged, and nobody is told',
     seenIn: 'etcd #5230; NATS 2.12.1 (Jepsen)',
     file: 'log/engine/open-log-files',
     change: [['recovered.damage ?? checkSnapshots(engine, snapshots) ?? checkLength(engine, votes)', 'null']],
     options: DAMAGE,
     within: 200,
+  },
+];
+
+/** Those that need the faults of `damagedVoter`. */
+export const voterBugs: readonly Bug[] = [
+  {
+    name: 'a node with a damaged log votes',
+    seenIn: 'NuRaft #185; Protocol-Aware Recovery (FAST 2018)',
+    file: 'core/elections/election',
+    change: [['(!hasLost(s) || coversLoss) && (', '(']],
+    within: 5,
   },
 ];

@@ -98,6 +98,19 @@ t.test('each entry has one good copy, and only what is lost is fetched', async (
   t.equal(cluster.count('snapshots installed'), 0);
 });
 
+t.test('a node that has lost the entry with its members gets them back', async (t) => {
+  const cluster = await filled(3);
+  await cluster.one(cluster.client.admin.set({ voters: [1, 2], learners: [3] }));
+  await cluster.put(1);
+  await cluster.simulation.run(100);
+  const { config, configIndex } = cluster.leader.core;
+  t.strictSame(config.voters, [1, 2]);
+  // The only good copy is that of the learner, which the others take for a voter.
+  harm(cluster, (node) => node.id !== 3 && wipeEntry(node, entriesOnDisk(node).get(configIndex)!));
+  t.strictSame(await healed(cluster), [1, 1, 0]);
+  for (const { core } of cluster.nodes) t.strictSame([core.config, core.configIndex], [config, configIndex]);
+});
+
 t.test('an entry is put together from copies that are all damaged', async (t) => {
   const cluster = await filled(3);
   harm(cluster, (node, values) => spoilBody(node, values[4]!, node.id / 4));

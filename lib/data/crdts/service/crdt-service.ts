@@ -12,7 +12,7 @@ import {
 } from '../../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../../core/types.ts';
 import type { JournalFiles } from '../../../log/directory/journal-files.ts';
-import { isDiskFull } from '../../../log/disk/disk-error.ts';
+import { isDiskFull, lackedDescriptors } from '../../../log/disk/disk-error.ts';
 import type { LogEvents, LogStore } from '../../../log/log-store.ts';
 import { MERGED } from '../../../machine/features.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../operations.ts';
@@ -20,6 +20,7 @@ import { encodeDrop, type CrdtView, replicaId } from '../state/index.ts';
 import { type Finding, info, problem, warning } from '../../../util/finding.ts';
 import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
+import { ParityWatch } from '../../../node/snapshots/parity-watch.ts';
 import type { WaitLimits } from '../../../node/loop/turn-loop.ts';
 import { badValue } from '../../../node/members/membership-plan.ts';
 import type {
@@ -54,6 +55,7 @@ interface OpenCrdts extends StoredCrdts {
   readonly sync: AntiEntropy;
   readonly decisions: CrdtDecisions;
   readonly compaction: JournalCompaction;
+  readonly parity: ParityWatch;
   /** Why a part of the data may be missing until other nodes have sent it; null if nothing was damaged. */
   readonly damage: string | null;
 }
@@ -198,7 +200,8 @@ class CrdtService implements NodeService {
   /** Yields the problems with the CRDT data since the start of the node. */
   *findings(): Generator<Finding> {
     if (this.#open === null) return;
-    const { compaction, damage, sync } = this.#open;
+    const { compaction, damage, parity, sync } = this.#open;
+    yield* parity.findings();
     if (damage !== null) {
       const message = `a part of the CRDT data was damaged, and what only this node had of it is lost: ${damage}`;
       yield warning('disk', 'MERGED_DAMAGED', message);
@@ -263,6 +266,7 @@ class CrdtService implements NodeService {
     this.#open = null;
     this.#lastOpen = open;
     open.sync.close();
+    open.parity.close();
     const synced = new AbortController();
     void open.journal.synced().then(() => synced.abort());
     do await pause(runtime, ROOM_EVERY_MS, synced.signal);
@@ -302,7 +306,7 @@ class CrdtService implements NodeService {
     this.#opening.catch(this.#failed);
   }
 
-  /** A cluster's first CRDT may come while one disk is full. That node must go on, and be able to restart. */
+  /** A cluster's first CRDT may come while one disk is full, or one process has no descriptors. That node must go on, and be able to restart. */
   async #openStore(files: JournalFiles, events: LogEvents): Promise<LogStore> {
     const { logger, runtime, space } = this.#deps;
     const { signal } = this.#closed;
@@ -310,10 +314,12 @@ class CrdtService implements NodeService {
       try {
         return await files.open(events);
       } catch (error) {
-        if (!isDiskFull(error)) throw error;
-        if (!this.#requests.waitsForRoom) logger.error({ err: error }, NO_ROOM.message);
-        this.#requests.waitForRoom();
-        this.#onNoRoom();
+        if (isDiskFull(error)) {
+          if (!this.#requests.waitsForRoom) logger.error({ err: error }, NO_ROOM.message);
+          this.#requests.waitForRoom();
+          this.#onNoRoom();
+        } else if (!lackedDescriptors(error)) throw error;
+        else logger.warn({ err: error }, 'CRDTs wait until the process can open files again');
       }
       do await pause(runtime, ROOM_EVERY_MS, signal);
       while (space.low && !signal.aborted);
@@ -362,7 +368,8 @@ class CrdtService implements NodeService {
     });
     const decisions: CrdtDecisions = new CrdtDecisions(deps, stored, sync);
     const compaction: JournalCompaction = new JournalCompaction(stored, deps);
-    this.#open = open = { ...stored, sync, decisions, compaction, damage };
+    const parity = new ParityWatch(store.snapshots, 'the snapshot of the CRDT data', deps);
+    this.#open = open = { ...stored, sync, decisions, compaction, parity, damage };
     // Changes that have waited must come after the drops that this node knows of, or those would remove them.
     decisions.turn();
     // The others hear of CRDT data before the first change is acknowledged. Otherwise this node could die right after

@@ -1,0 +1,78 @@
+/**
+ * Keeps places among the process's open files. The program around an embedded node may use up all others, and the log
+ * must still begin its next segment.
+ *
+ * A place is a descriptor of the null device, which is closed just before a file is opened, and opened again just after a
+ * file is closed. Another thread can take the place in between, so there are more than are needed, and each close makes
+ * up for what was lost. Each thread has its own reserve, because Node closes a thread's descriptors when it ends.
+ */
+import fs from 'node:fs';
+import { devNull } from 'node:os';
+import { attempt, isOutOfFiles } from './disk-error.ts';
+
+/** A new thread's event loop takes this many descriptors on Linux. */
+const LOOP_FILES = 5;
+
+/** How many places each thread keeps. The node's own thread needs most of its places to start another thread. */
+const PLACES = { log: 6, snapshots: 8, pages: 3, node: 16 } as const;
+export type ReserveUser = keyof typeof PLACES;
+
+const held: number[] = [];
+/** The sum for all users: several nodes may share a thread, and each starts threads of its own. */
+let wanted = 0;
+
+/** Keeps a reserve in this thread until the returned function is called. */
+export function keepDescriptors(user: ReserveUser): () => void {
+  let places: number = PLACES[user];
+  wanted += places;
+  refillReserve();
+  return () => {
+    wanted -= places;
+    places = 0;
+    giveUp(held.length - wanted);
+  };
+}
+
+/** Takes as many of the missing places as are free. */
+export function refillReserve(): void {
+  while (held.length < wanted) if (!takeOne()) return;
+}
+
+/** Calls `open`, which takes one descriptor, and gives it a place of the reserve if there is no other. */
+export function withReserve<T>(open: () => T): T {
+  for (let isShort = false; ; isShort = true) {
+    try {
+      return open();
+    } catch (error) {
+      if (isOutOfFiles(error) && giveUp(1)) continue;
+      if (isShort) refillReserve();
+      throw error;
+    }
+  }
+}
+
+/**
+ * Frees places for the event loop and the reserve of a thread that is about to start, unless the process has enough. Returns
+ * whether it did. Then the program's code must not run before that thread has taken them.
+ */
+export function makeRoomForThread(user: ReserveUser): boolean {
+  const needed = LOOP_FILES + PLACES[user];
+  let free = 0;
+  while (free < needed && takeOne()) free++;
+  // Too few would only be lost to the program.
+  const handsOver = free < needed && held.length >= needed;
+  giveUp(handsOver ? needed : free);
+  return handsOver;
+}
+
+function takeOne(): boolean {
+  const fd = attempt(() => fs.openSync(devNull, 'r'));
+  if (fd !== null) held.push(fd);
+  return fd !== null;
+}
+
+function giveUp(count: number): boolean {
+  const fds = held.splice(Math.max(0, held.length - count));
+  for (const fd of fds) fs.closeSync(fd);
+  return fds.length > 0;
+}

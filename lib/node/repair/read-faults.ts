@@ -1,0 +1,42 @@
+import { type Finding, warning } from '../../util/finding.ts';
+import { counted } from '../../util/text.ts';
+import type { CommonDeps } from '../common-deps.ts';
+
+/** An operator looks some minutes after the calls were slow, when the fault has long passed. */
+const REMEMBERED_MS = 600_000;
+const NEXT_STEP = "check this node's disk, the kernel log and the limit of open files";
+
+/** Reports reads of page files that have failed, also after the disk has recovered. */
+export class ReadFaults {
+  readonly #deps: Pick<CommonDeps, 'options' | 'state'>;
+  /** `BadPages.failedReads` before the present series of faults, and at the last look. */
+  #before = 0;
+  #seen = 0;
+  #lastMs = -Infinity;
+
+  constructor(deps: Pick<CommonDeps, 'options' | 'state'>) {
+    this.#deps = deps;
+  }
+
+  look(now: number): void {
+    const { failedReads } = this.#deps.state.pager.bad;
+    if (failedReads === this.#seen) return;
+    if (now - this.#lastMs > REMEMBERED_MS) {
+      this.#before = this.#seen;
+      this.#deps.options.logger.warn(
+        {},
+        `a read of a page file has failed, and is tried again: ${NEXT_STEP}`,
+      );
+    }
+    this.#seen = failedReads;
+    this.#lastMs = now;
+  }
+
+  findings(): Finding[] {
+    const agoMs = Math.round(this.#deps.options.runtime.now() - this.#lastMs);
+    if (agoMs > REMEMBERED_MS) return [];
+    const reads = this.#seen - this.#before;
+    const text = `${counted(reads, 'read')} of page files failed, the last ${Math.round(agoMs / 1000)} s ago: ${NEXT_STEP}`;
+    return [warning('disk', 'DISK_ERRORS', text, { data: { reads, agoMs } })];
+  }
+}
