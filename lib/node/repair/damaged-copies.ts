@@ -95,6 +95,8 @@ function* candidatesFor(
 /**
  * Pages of keys are laid out differently on each node. The checksum points to a flipped bit, but other damage may look like
  * one. So the correction counts only if the page is well formed, and peers have every one of its cells.
+ * One cell may be a bit off, for a peer's copy has its own flip. Otherwise two nodes would need a third one's copy, which that
+ * cannot find while the page above it is bad, and cannot repair that page before they have repaired theirs.
  */
 function correctPage(
   own: Uint8Array,
@@ -105,7 +107,7 @@ function correctPage(
 ): Uint8Array | null {
   const bit = findFlippedBit(crcOf(own, 4, own.length, seed) ^ readU32(own, 0), own.length - 4);
   if (bit < 0) return null;
-  flip(own, 4, bit);
+  const correctedAt = flip(own, 4, bit) - RECORD_HEADER_BYTES;
   const [entries, pages] = [Buffer.from(supplied), copies.map(({ bytes }) => Buffer.from(bytes))];
   const isKnown = (cell: Buffer): boolean => {
     // Entries that were supplied begin with the lengths of key and value, four bytes each.
@@ -115,9 +117,24 @@ function correctPage(
       pages.some((page) => page.includes(cell))
     );
   };
-  return cellsOf(Buffer.from(own.subarray(RECORD_HEADER_BYTES)), height)?.every(isKnown) === true
-    ? own
-    : null;
+  const content = Buffer.from(own.subarray(RECORD_HEADER_BYTES));
+  const unknown = cellsOf(content, height)?.filter((cell) => !isKnown(cell));
+  if (unknown === undefined || unknown.length > 1) return null;
+  const isNearlyKnown = (cell: Buffer): boolean =>
+    pages.some((page) => hasAllButOneBit(page, cell, correctedAt - (cell.byteOffset - content.byteOffset)));
+  return unknown.every(isNearlyKnown) ? own : null;
+}
+
+/** Whether `page` has the bytes of `cell` with one flipped bit, which is not in the byte `exactAt`. */
+function hasAllButOneBit(page: Buffer, cell: Buffer, exactAt: number): boolean {
+  for (let start = 0; start + cell.length <= page.length; start++) {
+    let at = 0;
+    while (at < cell.length && page[start + at] === cell[at]) at++;
+    const difference = page[start + at]! ^ cell[at]!;
+    if (at === exactAt || (difference & (difference - 1)) !== 0) continue;
+    if (page.compare(cell, at + 1, cell.length, start + at + 1, start + cell.length) === 0) return true;
+  }
+  return false;
 }
 
 /** Returns the cells without the numbers of slabs, which are this node's own. Null unless they are in order and fill the page as it says. */
