@@ -1,4 +1,5 @@
 // A job that no node can read holds up no other, and a little damage loses nothing.
+import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { describePlace } from '../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
@@ -56,6 +57,38 @@ for (const [nodes, options] of [
     t.match(await cluster.one(queue.stats()), { waiting: 0, delayed: 0 });
     await cluster.healed();
   });
+
+t.test(
+  'a worker that runs into a lost job goes on, and so does a promotion of all delayed jobs',
+  async (t) => {
+    const cluster = new DamagedCluster(3);
+    const queue = cluster.client.queue('q');
+    const ids = await cluster.done(
+      upTo(4).map((n) => queue.push(valueOf(n), { delayMs: n === 3 ? 1e7 : 0 })),
+    );
+    await cluster.saveAll();
+    for (const node of cluster.nodes) {
+      rotJob(node, ids[1]!);
+      node.crash(false);
+    }
+    await cluster.done([cluster.client.push('s', 1)]);
+    const done: number[] = [];
+    const stop = new AbortController();
+    const worker = queue.work(({ id }) => void done.push(id), { concurrency: 4, signal: stop.signal });
+    /** A worker pauses on the real clock. */
+    const until = async (count: number): Promise<void> => {
+      while (done.length < count)
+        await Promise.race([worker, cluster.simulation.run(20).then(() => sleep(5))]);
+    };
+    await until(2);
+    t.ok(cluster.count('rewinds') > 0);
+    t.equal(await cluster.one(queue.promote()), 1);
+    await until(3);
+    t.strictSame(done, ids.toSpliced(1, 1));
+    stop.abort();
+    await cluster.one(worker);
+  },
+);
 
 t.test('a job that was set aside returns with the member that has it', async (t) => {
   const cluster = new DamagedCluster(3);

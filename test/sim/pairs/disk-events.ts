@@ -65,6 +65,42 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    name: 'the same sector on all nodes',
+    isBrief: true,
+    losesNodes: true,
+    emptiesCaches: true,
+    async happen(deployment) {
+      const { nodes } = deployment;
+      await deployment.ready();
+      for (const node of nodes) {
+        node.hasPageParity = true;
+        node.crash(false);
+        node.start();
+      }
+      await deployment.ready();
+      // The others follow it to the disk, so that its block is written.
+      const keys = ['the damaged one', 'a', 'b', 'c', 'd'];
+      await deployment.administer((client) =>
+        Promise.all(keys.map((key) => client.map(MAP).put(key, valueOf(key)))),
+      );
+      const { lastIndex } = (await deployment.ready()).core;
+      await deployment.until('all to have them', () =>
+        nodes.every(({ raft }) => raft!.state.appliedIndex >= lastIndex),
+      );
+      await withoutCaches(deployment, nodes, async () => {
+        for (const node of nodes)
+          assert.equal(
+            rot(node, (place) => isValueOf(place, keys[0]!), 20, 3, 4096),
+            1,
+          );
+        await deployment.administer(async (client) => {
+          for (const key of keys) assert.ok(valueOf(key).equals((await client.map(MAP).get(key)) as Buffer));
+          for (const key of keys) await client.map(MAP).delete(key);
+        });
+      });
+    },
+  },
+  {
     name: 'one value lost',
     isBrief: true,
     losesNodes: true,

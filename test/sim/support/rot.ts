@@ -8,12 +8,13 @@ import { type Store, storesOf } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
 
-/** Flips bits of this `byte` in each slab on a node's disk whose place `isHit`. Returns how many there were. */
+/** Flips bits of `count` bytes from this `byte` on in each slab on a node's disk whose place `isHit`. Returns how many there were. */
 export function rot(
   { raft, storage }: SimNode,
   isHit: (place: Place, store: Store) => boolean,
   byte = 20,
   mask = 3,
+  count = 1,
 ): number {
   const { machine, pager } = raft!.state;
   const hits: [path: string, offset: number][] = [];
@@ -28,7 +29,8 @@ export function rot(
     };
     Array.from(content.search(new Set(Array(pool.numbers).keys()), found, false));
   }
-  for (const [path, offset] of hits) storage.disk.corrupt(path, offset, mask);
+  for (const [path, offset] of hits)
+    for (let i = 0; i < count; i++) storage.disk.corrupt(path, offset + i, mask);
   storage.tainted = true;
   storage.damages++;
   return hits.length;

@@ -12,6 +12,7 @@ import type { JobStore } from './job-store.ts';
 import { refuse, writeUintOrNil } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
 import { State } from './queue-head.ts';
+import { ASIDE_MS } from './successors.ts';
 
 /** A plain `retry` removes no more superseded jobs than this. It affects results, so it must never change. */
 const MAX_SUPERSEDED = 20_000;
@@ -142,7 +143,8 @@ export class OperatorCommands {
     for (key.id = Math.min(command.from.number, JOB_IDS_END); key.seekIn(jobs.mapOf(state)); key.id++) {
       if (moved === most || filter.isSpent) return [moved, key.id];
       jobs.read(job, state);
-      if (!filter.matches(job)) continue;
+      // A job that cannot be read must not fail the step for the others.
+      if (job.timeMs === ASIDE_MS || !filter.matches(job)) continue;
       filter.readBody(job);
       if (move()) moved++;
     }

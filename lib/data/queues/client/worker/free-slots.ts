@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRetryable } from '../../../../client/retry.ts';
 import { DEFERRABLE_LEVEL } from '../../../../machine/engine-levels.ts';
 import { soon } from '../../../../util/runtime.ts';
-import { PAUSE_MS } from '../insist.ts';
+import { hasCode, PAUSE_MS } from '../insist.ts';
 import type { JobSource, Taker } from '../job-source.ts';
 import type { TakeJobOptions } from '../job-types.ts';
 import type { Job } from '../job.ts';
@@ -15,6 +15,8 @@ import { LOOK_MS } from './suspects.ts';
 const LAST_ANSWER_MS = 5000;
 /** How often a new worker pauses for the levels to become known. Then its takes find out what is wrong. */
 const MAX_LOOKS = 25;
+/** How long takes may fail for lost data. The leader sets a lost job aside sooner; anything else needs an operator. */
+const LOST_MS = 60_000;
 
 /** Why a take is sent: slots have become free, they have waited for company in vain, a job is expected, or anything else. */
 type Occasion = 'freed' | 'overdue' | 'prefetch' | 'other';
@@ -70,6 +72,8 @@ export class FreeSlots<Value> {
   #looks = 0;
   /** Since when the worker has waited without getting a job; null: it has not. So it keeps its place in the line. */
   #sinceMs: number | null = null;
+  /** When takes began to fail for lost data; negative: the last one did not. */
+  #lostMs = -1;
 
   constructor(deps: FreeSlotsDeps<Value>) {
     const { options, stopped } = deps;
@@ -194,6 +198,7 @@ export class FreeSlots<Value> {
       onAnswer();
       return this.#stopAsking(slots) ? this.#recover(slots, error) : undefined;
     }
+    this.#lostMs = -1;
     if (isPrefetch) this.#prefetch.answered(jobs.length > 0);
     const wasAsking = this.#stopAsking(slots);
     // What a take in advance brings may have been pushed after the stop.
@@ -262,11 +267,18 @@ export class FreeSlots<Value> {
     const { stopped, onError } = this.#deps;
     // Idle slots whose turn was to follow this command have no wait that would end for them.
     if (!this.#isWaiting) slots += this.#endWait(Infinity);
-    if (!stopped.aborted && !isRetryable(error)) {
+    if (!stopped.aborted && !isRetryable(error) && !this.#mayBeSetAside(error)) {
       onError(error, slots);
       return;
     }
     await sleep(PAUSE_MS, undefined, { signal: stopped }).catch(() => undefined);
     this.#takeFor(slots);
+  }
+
+  #mayBeSetAside(error: unknown): boolean {
+    if (!hasCode(error, 'DATA_LOST')) return false;
+    const { nowMs } = this.#deps.source;
+    if (this.#lostMs < 0) this.#lostMs = nowMs;
+    return nowMs - this.#lostMs < LOST_MS;
   }
 }
