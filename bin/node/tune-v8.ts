@@ -24,7 +24,6 @@ const OPTIMIZE_SOON =
  * code that never runs again, such as Node's loader of modules.
  */
 const STARTED_MS = 4_000;
-const PARALLEL_STEPS = ['scavenge', 'marking', 'compaction', 'pointer-update'];
 
 /**
  * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node.
@@ -38,8 +37,9 @@ export function tuneV8(): void {
   keepYoungSmall();
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));
-  // The node would wait for those threads in each pause of the garbage collector.
-  if (lowerV8Threads()) for (const step of PARALLEL_STEPS) setFlagsFromString(`--no-parallel-${step}`);
+  // The node would wait for those threads in each minor collection. Full collections are rare and stay parallel: with
+  // `--no-parallel-marking`, Node 20 aborts at the end of the first one that has marked in the background.
+  if (lowerV8Threads()) setFlagsFromString('--no-parallel-scavenge');
 }
 
 /**

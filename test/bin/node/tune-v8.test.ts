@@ -1,0 +1,27 @@
+import { spawnSync } from 'node:child_process';
+import t from 'tap';
+
+/** Makes garbage until V8 has run three full collections by itself. `gc()` would skip the marking in the background. */
+const PROGRAM = `
+import { constants, PerformanceObserver } from 'node:perf_hooks';
+import { setImmediate } from 'node:timers/promises';
+import { tuneV8 } from ${JSON.stringify(import.meta.resolve('../../../bin/node/tune-v8.js'))};
+tuneV8();
+let collections = 0;
+new PerformanceObserver((list) => {
+  for (const { detail } of list.getEntries()) if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR) collections++;
+}).observe({ type: 'gc' });
+const kept = [];
+for (let i = 0; collections < 3; i++) {
+  kept[i % 100] = Array.from({ length: 2000 }, (_, k) => ({ k }));
+  await setImmediate();
+}
+`;
+
+t.test("a process with a node's V8 settings survives full garbage collections", (t) => {
+  const { status, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', PROGRAM], {
+    encoding: 'utf8',
+  });
+  t.strictSame({ status, stderr }, { status: 0, stderr: '' });
+  t.end();
+});
