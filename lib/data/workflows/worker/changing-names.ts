@@ -7,6 +7,8 @@ export interface AwaitedEvents {
   readonly names: readonly string[];
   readonly formerly: string | undefined;
   readonly hasTimeout: boolean;
+  /** Whether the code names the option, if only as undefined. It is then prepared for a wait without an event. */
+  readonly expectsTimeout: boolean;
 }
 
 /**
@@ -15,7 +17,7 @@ export interface AwaitedEvents {
  */
 export class ChangingNames {
   readonly #unasked: ReadonlyMap<string, StepRecord>;
-  readonly #hasLostRace: (place: string) => boolean;
+  readonly #isSpent: (place: string) => boolean;
   /** The names of the new steps, by what is left of them without such parts. */
   readonly #names = new Map<string, string>();
   /** The places of the waits that have ended, and that the code had not asked for when it began a new one. */
@@ -25,9 +27,9 @@ export class ChangingNames {
   /** A wait that has replaced a `waitFor` although the code does not say so. */
   #guess: { readonly name: string; readonly before: string } | undefined;
 
-  constructor(unasked: ReadonlyMap<string, StepRecord>, hasLostRace: (place: string) => boolean) {
+  constructor(unasked: ReadonlyMap<string, StepRecord>, isSpent: (place: string) => boolean) {
     this.#unasked = unasked;
-    this.#hasLostRace = hasLostRace;
+    this.#isSpent = isSpent;
   }
 
   /**
@@ -44,7 +46,7 @@ export class ChangingNames {
     const unasked = this.#unasked;
     this.#endedWaits = (this.#endedWaits ?? [...unasked.keys()]).filter((place) => {
       const record = unasked.get(place);
-      return record?.events !== undefined && record.order !== undefined && !this.#hasLostRace(place);
+      return record?.events !== undefined && record.order !== undefined && !this.#isSpent(place);
     });
     const isAwaited = (event: string): boolean => events.names.includes(event);
     const fitting = this.#endedWaits
@@ -69,7 +71,7 @@ export class ChangingNames {
   /** Returns a finished step or child that had begun by the result with this order, and that the code has not asked for. */
   skipped(order: number): string | undefined {
     for (const [place, { state, after = Infinity }] of this.#unasked) {
-      if (state !== 'done' || after > order || this.#hasLostRace(place)) continue;
+      if (state !== 'done' || after > order || this.#isSpent(place)) continue;
       const { kind, name } = parsePlace(place);
       if (kind === 'step' || kind === 'child') return name;
     }
@@ -97,7 +99,7 @@ export class ChangingNames {
     for (const place of this.#unasked.keys()) {
       const before = parsePlace(place).name;
       const now = this.#names.get(before.replace(VARYING, '#'));
-      if (now === undefined || now === before || this.#hasLostRace(place)) continue;
+      if (now === undefined || now === before || this.#isSpent(place)) continue;
       yield [
         now,
         `the step ${shown(now)} seems to have been ${shown(before)} in an earlier replay. ` +

@@ -44,7 +44,7 @@ export class Execution {
   readonly branches: Branches = new Branches();
   readonly #unread = new UnreadEvents(this.branches);
   readonly changing: ChangingNames;
-  readonly #names: StepNames;
+  readonly names: StepNames;
   readonly #results: ResultOrder;
   readonly #added: AddedSteps;
   readonly #inbox: Inbox;
@@ -86,8 +86,8 @@ export class Execution {
     this.ended = new Promise((resolve) => (this.#onEnd = resolve));
     this.#results = new ResultOrder(journal.records.values());
     this.#added = new AddedSteps(journal.records.values(), this.#results.highest);
-    this.#names = new StepNames(journal.head!.round ?? 0);
-    this.changing = new ChangingNames(journal.records, (place) => this.#names.isLost(place));
+    this.names = new StepNames(journal.head!.round ?? 0, journal.records);
+    this.changing = new ChangingNames(journal.records, (place) => this.names.isSpent(place));
     this.#inbox = new Inbox(journal);
     this.#waits = new Waits(this.#inbox);
     this.#leaseMs = journal.job.leaseMs;
@@ -145,10 +145,10 @@ export class Execution {
     const { journal } = this;
     const branch = this.branches.current;
     if (branch?.defeat !== undefined) return new Promise(() => undefined);
-    if (branch?.past !== undefined) return this.#repeat(branch, kind, name, outcomeOf, resume);
-    const [place, isAmbiguous] = this.#names.next(kind, name, events?.names);
+    if (branch?.past !== undefined) return this.#repeat(branch, kind, name, outcomeOf, resume, events);
+    const [place, isAmbiguous] = this.names.next(kind, name, events);
     let record = journal.records.get(place);
-    if ((isAmbiguous && record === undefined) || this.#names.isUsedByLoser(place))
+    if ((isAmbiguous && record === undefined) || this.names.isUsedByLoser(place))
       this.fail(ambiguousName(kind, name));
     let oldPlace: string | undefined;
     const mayReplace = record === undefined || (events?.formerly !== undefined && record.order === undefined);
@@ -165,7 +165,7 @@ export class Execution {
     this.#latest = name;
     const handOver = (ended: StepRecord): void => {
       this.#latest = undefined;
-      this.#names.close(step);
+      this.names.close(step);
       this.#waits.noteResult(step);
       this.#unread.noteResult(step);
       settle(ended);
@@ -203,11 +203,13 @@ export class Execution {
     name: string,
     outcomeOf: (record: StepRecord) => Result,
     resume: (step: Step) => void,
+    events: AwaitedEvents | undefined,
   ): Promise<Result> {
     const { promise, handOver } = pendingResult(outcomeOf);
     const place = branch.past!.take(kind, name);
     if (place === undefined || this.#ending !== undefined) return promise;
-    this.#names.noteLost(place, true);
+    if (events !== undefined) this.names.passEmptyWaits(name, events, place);
+    this.names.noteLost(place, true);
     this.#survivedOrder = this.#lastOrder;
     this.#planTurn();
     const stored = this.journal.records.get(place);
@@ -228,7 +230,7 @@ export class Execution {
   stopBranch(branch: Branch, winnerStored: Promise<unknown>): void {
     branch.lose(winnerStored);
     for (const step of branch.steps) {
-      this.#names.close(step);
+      this.names.close(step);
       this.#waits.noteResult(step);
       const offer = this.#offered.get(step);
       if (offer !== undefined) {
@@ -246,8 +248,8 @@ export class Execution {
   reserveForLosers(race: Step, places: readonly string[]): void {
     const { journal } = this;
     for (const place of places) {
-      if (this.#names.isLost(place)) continue;
-      this.#names.noteLost(place, false);
+      if (this.names.isLost(place)) continue;
+      this.names.noteLost(place, false);
       race.branch?.add(place);
       const record = journal.records.get(place);
       if (record !== undefined) this.#added.noteAsked(record);
@@ -388,9 +390,11 @@ export class Execution {
 
   /** Fails the run. A retry must not repeat a step that the code has followed with others: a refund may be among them. */
   fail(error: unknown): void {
-    const isDeadEnd = this.#failedOrder > 0 && this.#failedOrder <= this.#survivedOrder;
+    // Broken code may fail before it comes as far as earlier code has, whose refund still counts.
+    const survived = Math.max(this.#survivedOrder, this.#results.survived);
+    const isDeadEnd = this.#failedOrder > 0 && this.#failedOrder <= survived;
     const deadEnd = isDeadEnd ? this.#failedNames : undefined;
-    this.end({ kind: 'failed', error, retryFrom: this.#survivedOrder + 1, deadEnd });
+    this.end({ kind: 'failed', error, retryFrom: survived + 1, deadEnd });
   }
 
   end(ending: Ending): void {

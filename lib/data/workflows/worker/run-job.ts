@@ -17,6 +17,7 @@ import { checkArrival } from './arrivals.ts';
 import { retryChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import { isForNewerCode, wakeTime } from './deployments.ts';
+import { nextPlace } from './empty-waits.ts';
 import type { Ending } from './ending.ts';
 import { Execution } from './execution.ts';
 import { Journal, RunLost } from './journal.ts';
@@ -107,8 +108,8 @@ async function checkInput(
   return null;
 }
 
-function warnOfNames({ onError }: WorkerContext, { changing, journal }: Execution): void {
-  for (const [step, message] of changing.doubts())
+function warnOfNames({ onError }: WorkerContext, { changing, names, journal }: Execution): void {
+  for (const [step, message] of [...changing.doubts(), ...names.doubts()])
     onError(badArgument(new TypeError(message)), { id: journal.id, step });
 }
 
@@ -161,10 +162,12 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
 async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps = [] }: Head): Promise<void> {
   // The losers of a race begin nothing again, and a replay must give them the failures that they had got.
   const lost = new Set([...journal.records.values()].flatMap((record) => record.lost ?? []));
+  // A wait that began again at an earlier place would miss the event that the later one has got.
+  const isFollowed = (place: string): boolean => journal.records.has(nextPlace(place));
   const isReset = ([place, record]: [string, StepRecord]): boolean =>
     hasFailed(record) &&
     !lost.has(place) &&
-    (record.order! >= retryFrom || retrySteps.includes(parsePlace(place).name));
+    ((record.order! >= retryFrom && !isFollowed(place)) || retrySteps.includes(parsePlace(place).name));
   const all = [...journal.records].filter(isReset);
   for (let at = 0; at < all.length; at += RESET_AT_ONCE)
     await Promise.all(

@@ -225,6 +225,7 @@ export class Run {
       names: events,
       formerly,
       hasTimeout: timeoutMs !== undefined,
+      expectsTimeout: 'timeoutMs' in options,
     });
   }
 

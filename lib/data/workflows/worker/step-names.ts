@@ -1,6 +1,8 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
-import { placeOf, type StepKind } from '../layout.ts';
+import { parsePlace, placeOf, type StepKind, type StepRecord } from '../layout.ts';
+import type { AwaitedEvents } from './changing-names.ts';
+import { EmptyWaits } from './empty-waits.ts';
 import type { Step } from './step.ts';
 
 /**
@@ -17,22 +19,48 @@ export class StepNames {
   readonly #waits = new Map<string, { readonly events: string; open: string | undefined }>();
   /** The places that the losers of decided races have used, and whether a loser of this code has asked for them. */
   readonly #lost = new Map<string, boolean>();
+  readonly #empty: EmptyWaits;
 
-  constructor(round: number) {
+  constructor(round: number, unasked: ReadonlyMap<string, StepRecord>) {
+    this.#empty = new EmptyWaits(unasked);
     this.#round = round;
   }
 
   /** Returns the place of a step that begins, and whether it could be taken for another one. */
-  next(kind: StepKind, name: string, events?: readonly string[]): [place: string, isAmbiguous: boolean] {
+  next(kind: StepKind, name: string, events?: AwaitedEvents): [place: string, isAmbiguous: boolean] {
     const counted = `${kind}/${name}`;
-    let count = this.#counts.get(counted) ?? 0;
-    let place = placeOf(this.#round, kind, count, name);
-    if (events !== undefined) while (this.#lost.has(place)) place = placeOf(this.#round, kind, ++count, name);
+    if (events !== undefined) this.passEmptyWaits(name, events);
+    const count = this.#counts.get(counted) ?? 0;
+    const place = placeOf(this.#round, kind, count, name);
     this.#counts.set(counted, count + 1);
     if (events === undefined) return [place, count > 0];
-    const [last, wait] = [this.#waits.get(name), { events: events.toSorted().join('\n'), open: place }];
+    const [last, wait] = [this.#waits.get(name), { events: events.names.toSorted().join('\n'), open: place }];
     this.#waits.set(name, wait);
     return [place, last !== undefined && (last.open !== undefined || last.events !== wait.events)];
+  }
+
+  /** Moves on to the first place that this wait can use. A loser stops at its `own`, as it did the first time. */
+  passEmptyWaits(name: string, { expectsTimeout }: AwaitedEvents, own?: string): void {
+    const counted = `event/${name}`;
+    const end = own === undefined ? Infinity : parsePlace(own).count;
+    let count = this.#counts.get(counted) ?? 0;
+    for (; count < end; count++) {
+      const place = placeOf(this.#round, 'event', count, name);
+      if (!this.#lost.has(place) && !this.#empty.pass(place, expectsTimeout)) break;
+    }
+    this.#counts.set(counted, count);
+  }
+
+  /** Whether a record is accounted for, although no step has taken it. */
+  isSpent(place: string): boolean {
+    return this.isLost(place) || this.#empty.isPassed(place);
+  }
+
+  doubts(): Iterable<[step: string, message: string]> {
+    return this.#empty.doubts(
+      (name) => this.#counts.has(`event/${name}`),
+      (place) => this.isLost(place),
+    );
   }
 
   /** Called when the code has got the result of a step, or no longer waits for it. */

@@ -60,12 +60,17 @@ export function hasLost({ branch }: Step): boolean {
  * first time and in a replay. Otherwise a race that the fast step has won would later go to the one that is listed first.
  */
 export class ResultOrder {
+  /** The highest order after which a stored step has begun. */
+  readonly survived: number = 0;
   /** The lowest order is the last. */
   readonly #turns: Turn[] = [];
   #highest = 0;
 
   constructor(stored: Iterable<StepRecord>) {
-    for (const { order = 0 } of stored) this.#highest = Math.max(this.#highest, order);
+    for (const { order = 0, after = 0 } of stored) {
+      this.#highest = Math.max(this.#highest, order);
+      this.survived = Math.max(this.survived, after);
+    }
   }
 
   get highest(): number {

@@ -1,0 +1,73 @@
+import { parsePlace, placeOf, type StepRecord } from '../layout.ts';
+
+/** Returns the place of the next wait with the same name. */
+export function nextPlace(place: string): string {
+  const { round, kind, count, name } = parsePlace(place);
+  return placeOf(round, kind, count + 1, name);
+}
+
+/**
+ * The stored waits that have ended without an event. A loop of reminders leaves one for each turn. If a deployment replaces the
+ * loop with one wait, that must pass over them: at the first, it would end without a payment, or miss that of a later turn.
+ */
+export class EmptyWaits {
+  readonly #timedOut = new Set<string>();
+  readonly #lost = new Set<string>();
+  readonly #unasked: ReadonlyMap<string, StepRecord>;
+  readonly #passed = new Set<string>();
+  /** The name of a wait that begins again after its timeout. */
+  #reopened: string | undefined;
+
+  constructor(unasked: ReadonlyMap<string, StepRecord>) {
+    this.#unasked = unasked;
+    for (const [place, { state, lost }] of unasked) {
+      if (state === 'timedOut') this.#timedOut.add(place);
+      if (lost === undefined) continue;
+      for (const loser of lost) if (unasked.get(loser)?.order === undefined) this.#lost.add(loser);
+    }
+  }
+
+  /** Returns whether a wait passes over this place, and notes that. */
+  pass(place: string, expectsTimeout: boolean): boolean {
+    if (this.#lost.has(place)) return true;
+    if (expectsTimeout || !this.#timedOut.has(place)) return false;
+    this.#passed.add(place);
+    if (!this.#unasked.has(nextPlace(place))) this.#reopened ??= parsePlace(place).name;
+    return true;
+  }
+
+  /** No other wait may take over such a timeout: a replay would stop at the gap, and miss the event behind it. */
+  isPassed(place: string): boolean {
+    return this.#passed.has(place);
+  }
+
+  /**
+   * At the end of an execution: returns what is to be reported, and about which waits. Until then, a loop that has become
+   * shorter looks like one that has not.
+   */
+  *doubts(
+    hasWaited: (name: string) => boolean,
+    isLost: (place: string) => boolean,
+  ): Generator<[step: string, message: string]> {
+    const shown = JSON.stringify;
+    if (this.#reopened !== undefined)
+      yield [
+        this.#reopened,
+        `the wait ${shown(this.#reopened)} had timed out, and has no timeout now, so it waits for its event again. If the ` +
+          'run has acted on that timeout, check it. With timeoutMs: undefined, a wait keeps a timeout that has ended',
+      ];
+    for (const empty of [...this.#timedOut, ...this.#lost]) {
+      const place = nextPlace(empty);
+      const event = this.#unasked.get(place)?.event;
+      if (event === undefined || isLost(place)) continue;
+      const { name } = parsePlace(place);
+      if (!hasWaited(name)) continue;
+      yield [
+        name,
+        `the run has received the event ${shown(event)} in a later wait ${shown(name)} than the code has come to. If a ` +
+          'deployment has removed that wait, as by shortening a loop, check this run: the code has gone on without the event',
+      ];
+      return;
+    }
+  }
+}
