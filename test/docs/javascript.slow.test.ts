@@ -27,6 +27,23 @@ const FRAGMENTS = new Map([
     },
   ],
   [
+    'docs/workflows.md: const reminders = run.lowestVersion >= 2 ? 3 : 5;',
+    {
+      before: `
+        import { Client } from 'cordwood/client';
+        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });
+        const dunning = client.workflow('dunning', { version: 2 }, async (run) => {`,
+      after: `
+          return reminders;
+        });
+        const working = dunning.work();
+        console.log(await dunning.result(await dunning.start()));
+        await client.close();
+        await working;`,
+      prints: ['3'],
+    },
+  ],
+  [
     "docs/cron.md: import { Client } from 'cordwood/client';",
     {
       before: '',

@@ -126,6 +126,8 @@ export interface Head extends Routing {
   readonly isChecked?: true | undefined;
   /** The highest version of the code that has worked on the run. */
   readonly version?: number | undefined;
+  /** The lowest that has worked on its present journal. Absent: the same. */
+  readonly lowestVersion?: number | undefined;
   /** How often it has continued as new. */
   readonly round?: number | undefined;
   readonly parent?: Parent | undefined;
@@ -182,6 +184,10 @@ export interface StepRecord {
   /** Of a race: the branch that has won, and the places that the others have used. */
   readonly winner?: string | undefined;
   readonly lost?: readonly string[] | undefined;
+}
+
+export function lowestVersionOf({ lowestVersion, version = 0 }: Head): number {
+  return lowestVersion ?? version;
 }
 
 export function hasFailed({ state }: StepRecord): boolean {

@@ -117,6 +117,12 @@ export interface RunSteps<Events = AnyEvents> {
   readonly id: string;
 
   /**
+   * The lowest `version` of the code that has worked on the run, since its start or its last `continueAsNew`. Branch on it
+   * to change a condition or a loop only for new runs.
+   */
+  readonly lowestVersion: number;
+
+  /**
    * Calls `work` until it succeeds, stores its result, and resolves to the stored form of that. If the step has a stored
    * result already, `work` is not called.
    *

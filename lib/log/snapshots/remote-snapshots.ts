@@ -10,8 +10,7 @@ import type {
   SnapshotWriter,
   StoredSnapshot,
 } from '../log-store.ts';
-import { placeOf } from '../pages/named-pages.ts';
-import { offsetOfDamage } from '../pages/named-pages.ts';
+import { offsetOfDamage, placeOf } from '../pages/named-pages.ts';
 import { pageFilePath } from '../pages/page-directory.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 import { encodeSnapshotHeader, fileBytesOf } from './snapshot-format.ts';

@@ -13,10 +13,10 @@ async function started(t: Test) {
   const flow = client.workflow(t.name);
   const id = await flow.start(null);
   const errors: string[] = [];
-  const deploy = async (code: Code, days = 0): Promise<unknown> => {
+  const deploy = async (code: Code, days = 0, version = 0): Promise<unknown> => {
     let outcome: unknown = 'waits';
     await flow.send(id, 'wake');
-    const next = client.workflow(t.name, async (run) => {
+    const next = client.workflow(t.name, { version }, async (run) => {
       outcome = await code(run);
       await run.waitFor('end');
     });
@@ -112,4 +112,33 @@ t.test('a retry after a broken deployment does not ship after a refund', async (
   await deploy(broken);
   await retry();
   t.strictSame([await deploy(code), attempts], ['refunded', 1]);
+});
+
+t.test('a loop that is shortened only for new runs keeps the event of an old one', async (t) => {
+  const reminding: Code = async (run) => {
+    for (let left = run.lowestVersion >= 2 ? 1 : 5; left > 0; left--) if (await timed(run)) return 'paid';
+    return 'unpaid';
+  };
+  await t.test('an old run', async (t) => {
+    const { deploy, pay, errors } = await started(t);
+    await deploy(reminding, 2.5, 1);
+    await pay();
+    t.equal(await deploy(reminding, 0, 1), 'paid');
+    t.equal(await deploy(reminding, 0, 2), 'paid');
+    t.strictSame(errors, []);
+  });
+  await t.test('a new run', async (t) => {
+    const { deploy } = await started(t);
+    t.equal(await deploy(reminding, 2.5, 2), 'unpaid');
+  });
+});
+
+t.test('the lowest version follows a rollback, and begins afresh with a new journal', async (t) => {
+  const { deploy } = await started(t);
+  const lowest: Code = (run) => Promise.resolve(run.lowestVersion);
+  t.equal(await deploy(lowest, 0, 2), 2);
+  await clock.advance(DAY_MS);
+  t.equal(await deploy(lowest, 0, 0), 0);
+  t.equal(await deploy(lowest, 0, 2), 0);
+  t.equal(await deploy((run) => (run.lowestVersion < 3 ? run.continueAsNew(null) : lowest(run)), 0, 3), 3);
 });

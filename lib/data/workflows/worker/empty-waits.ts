@@ -65,7 +65,8 @@ export class EmptyWaits {
       yield [
         name,
         `the run has received the event ${shown(event)} in a later wait ${shown(name)} than the code has come to. If a ` +
-          'deployment has removed that wait, as by shortening a loop, check this run: the code has gone on without the event',
+          'deployment has removed that wait, as by shortening a loop, check this run: the code has gone on without the event. ' +
+          'Make such a change only for new runs, with run.lowestVersion',
       ];
       return;
     }

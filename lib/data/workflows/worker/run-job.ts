@@ -11,7 +11,15 @@ import { cancelChildren, clearInPieces } from '../client/run-changes.ts';
 import type { RunEdit } from '../client/run-edit.ts';
 import { infoOf } from '../client/run-reads.ts';
 import { adviceAtDeadEnd, describeFailure, describeRun, failureOf, StepError } from '../errors.ts';
-import { FORMAT, hasFailed, type Head, parsePlace, type RunJob, type StepRecord } from '../layout.ts';
+import {
+  FORMAT,
+  hasFailed,
+  type Head,
+  lowestVersionOf,
+  parsePlace,
+  type RunJob,
+  type StepRecord,
+} from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
 import { checkArrival } from './arrivals.ts';
 import { retryChild } from './children.ts';
@@ -144,13 +152,16 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
     await journal.insist(() => clearInPieces(store, id, prefix, (edit) => edit.requireJob(job)));
     return true;
   }
-  if (!isRetry && (head.version ?? 0) >= definition.version) return false;
+  const highest = Math.max(head.version ?? 0, definition.version);
+  // Not the first version: after a rollback, the older code has taken its own course with the run.
+  const lowest = Math.min(journal.steps === 0 ? Infinity : lowestVersionOf(head), definition.version);
+  if (!isRetry && highest === (head.version ?? 0) && lowest === lowestVersionOf(head)) return false;
   if (isRetry) await resetFailed(journal, head);
-  const version = Math.max(head.version ?? 0, definition.version) || undefined;
   await changeHead(journal, (edit) =>
     edit.replaceHead(head, {
       ...head,
-      version,
+      version: highest || undefined,
+      lowestVersion: lowest === highest ? undefined : lowest,
       retryFrom: undefined,
       retrySteps: undefined,
       checksCourse: undefined,

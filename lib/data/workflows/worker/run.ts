@@ -16,7 +16,7 @@ import { MAX_DELAY_MS, MAX_LEASE_MS } from '../../queues/limits.ts';
 import { checkStart, Definition, START_RULES } from '../client/definition.ts';
 import type { Entry } from '../client/run-store.ts';
 import { describeRun, failureOf, StepError } from '../errors.ts';
-import type { Message, StepKind, StepRecord } from '../layout.ts';
+import { lowestVersionOf, type Message, type StepKind, type StepRecord } from '../layout.ts';
 import { checkName } from '../limits.ts';
 import type { ChildOptions, EventOptions, StepOptions } from '../types.ts';
 import { checkArrival } from './arrivals.ts';
@@ -58,11 +58,13 @@ const STEP_RULES: Rules<StepOptions> = { ...TRANSACTION_RULES, timeLimitMs: span
 /** What the code of a workflow gets: see `WorkflowRun`. It checks the calls, and says what each kind of step waits for. */
 export class Run {
   readonly id: string;
+  readonly lowestVersion: number;
   readonly #context: WorkerContext;
   readonly #execution: Execution;
 
   constructor(context: WorkerContext, execution: Execution) {
     this.id = execution.journal.id;
+    this.lowestVersion = lowestVersionOf(execution.journal.head!);
     this.#context = context;
     this.#execution = execution;
     // The code may take it apart: `async ({ step, sleep }) => …`.
