@@ -12,7 +12,13 @@ import {
   time,
   value,
 } from '../../../protocol/operations/fields.ts';
-import { type Operations, operations, read, write } from '../../../protocol/operations/operation.ts';
+import {
+  type Operations,
+  operations,
+  read,
+  type Result,
+  write,
+} from '../../../protocol/operations/operation.ts';
 import { MAX_PRIORITY } from '../queues/limits.ts';
 import { RUN_STATES } from './layout.ts';
 import { MAX_EVENT_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES } from './limits.ts';
@@ -145,7 +151,11 @@ export const Workflows: Operations<
         stored('value'),
       ]),
       notFound,
-      text: '{state}\t{kind}\t{name}\t{value}',
+      text: ({ state, kind, name, value, error }, cell) =>
+        [state, kind, name, (error as Result | undefined)?.['message'] ?? value]
+          .filter((datum) => datum !== undefined)
+          .map(cell)
+          .join('\t'),
       http: 'GET /v1/workflows/:name/runs/:id/steps',
       command: 'workflow steps <name> <id>',
     }),

@@ -3,6 +3,7 @@ import t from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { ask } from '../../server/support/http.ts';
+import { PROGRAM, run as runProgram } from '../../support/run-program.ts';
 import { parked, working } from './support/rig.ts';
 
 const { client, node } = await startTestNode({ after: (close) => t.teardown(close) });
@@ -49,6 +50,9 @@ t.test('a run is started, signalled, read, retried and deleted', async (t) => {
     { name: 'ship', state: 'failed', error: { message: 'no van' } },
   ];
   t.match(await http('GET', `${run}/steps`), [200, { steps, next: null }]);
+  const command = ['workflow', 'steps', 'order', 'a/1', '--addr', `127.0.0.1:${server.port}`];
+  const { stdout } = await runProgram(process.execPath, [PROGRAM, ...command]);
+  t.equal(stdout, 'done\tstep\tcharge\t{"cents":5}\ndone\tevent\tpacked\tB4\nfailed\tstep\tship\tno van\n');
 
   isBroken = false;
   t.strictSame(await http('POST', `${run}/retry`), [200, { retried: true }]);
