@@ -147,7 +147,11 @@ class BackupService implements NodeService {
     const where = this.#isBesideData ? ', but on the same file system as the data' : '';
     const data = { lagMs, shippedIndex };
     if (lagMs > intervalMs + LATE_MS) {
-      const slow = shippedIndex === 0 ? 'the first base is not complete yet' : 'the store is slow';
+      // Without a writer, a new leader has yet to learn from the store whether there is a base.
+      const slow =
+        this.#writer !== null && shippedIndex === 0
+          ? 'the first base is not complete yet'
+          : 'the store is slow';
       const other = isShipping ? slow : 'this node could not ship that while it led, and no later leader has';
       const why = trouble ?? this.#troubles.lastReason ?? other;
       const message = `the backup lacks the last ${Math.round(lagMs / 1000)} s: ${why}`;

@@ -301,3 +301,16 @@ await t.test('a second cluster with the same id and place harms nothing', async 
   t.strictSame(point.end, end);
   t.equal((await listExtents(repository)).length, 2);
 });
+
+await t.test('a new leader whose store hangs does not claim that there is no base', async (t) => {
+  const cluster = new ShippingCluster({ nodes: 3 });
+  const { simulation, store } = cluster;
+  await cluster.write(3);
+  await cluster.shipped();
+  store.before = () => new Promise(() => undefined);
+  simulation.leader!.crash(false);
+  await cluster.write(3);
+  await simulation.run(12_000);
+  const { findings } = simulation.leader!.raft!.explain();
+  t.match(findings.find(({ topic }) => topic === 'backup')?.message, /the store is slow/);
+});
