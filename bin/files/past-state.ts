@@ -106,7 +106,11 @@ export class PastState {
     const parts = [...endsOf(machine, WORK)]
       .filter((part) => (part.namespace ?? DEFAULT_NAMESPACE) === namespace)
       .map((part) => part.machine);
-    if (parts.length === 0) throw new CordwoodError('NOT_FOUND', `the backup has no namespace ${namespace}`);
+    if (parts.length === 0)
+      throw new CordwoodError(
+        'NOT_FOUND',
+        `the backup has no namespace ${namespace} at that time: check the name, or choose an earlier time (--to)`,
+      );
     const prefix = namespacePrefix(namespace);
     const meta = { index, revision, timeMs };
     const run: CopySource['run'] = (body, right) => {
