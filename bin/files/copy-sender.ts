@@ -123,6 +123,7 @@ function count([item, step]: ItemStep, answer: Answer): void {
   // Other statuses are results, as that a stack exists already.
   if (errorCodeOfStatus(answer.status) !== undefined && kept === 0)
     throw refused(item, answer.status, decodeValue(answer.body));
+  step.onAnswer?.(answer);
   item.kept += kept;
   item.written += step.items - kept;
 }

@@ -279,8 +279,9 @@ async function makeRoom(
     }
     return;
   }
-  await forAll(items, async ({ copy, as }) => {
-    if (replace === true) await copy.remove(client, as).catch(failed);
+  await forAll(items, async ({ copy, name, as, notes }) => {
+    const onNote = (text: string): void => void notes.push(text);
+    if (replace === true) await copy.remove(client, as, { source, name, onNote }).catch(failed);
     else if (await copy.exists(client, as)) {
       const choices = '--as restores beside it, --merge adds to it, and --replace deletes it first';
       throw new CordwoodError(

@@ -40,6 +40,13 @@ export interface CopyOptions {
   readonly onNote: (text: string) => void;
 }
 
+/** What takes the place of data that is removed. */
+export interface Replacement extends Pick<CopyOptions, 'onNote'> {
+  readonly source: CopySource;
+  /** Its name in the backup. */
+  readonly name: string;
+}
+
 /** A command of a copy, and how many keys, jobs or values it holds. */
 export interface CopyStep {
   readonly body: Uint8Array;
@@ -55,6 +62,8 @@ export interface CopyStep {
   readonly waits?: boolean;
   /** Returns how many of them were not written, because the cluster has newer ones. Default: a refusal is an error. */
   readonly kept?: (answer: Answer) => number;
+  /** Is told of the answer, unless that is an error or the step `adds`. */
+  readonly onAnswer?: (answer: Answer) => void;
 }
 
 /**
@@ -71,7 +80,7 @@ export interface DataCopy {
   steps(source: CopySource, name: string, options: CopyOptions): Iterable<CopyStep> | AsyncIterable<CopyStep>;
   /** Whether the running cluster has data under this name. */
   exists(client: Client, name: string): Promise<boolean>;
-  remove(client: Client, name: string): Promise<unknown>;
+  remove(client: Client, name: string, replacement: Replacement): Promise<unknown>;
   /** Resolves to why `name` cannot be merged into `as`; to null if it can. */
   obstacle?(source: CopySource, name: string, client: Client, as: string): Promise<string | null>;
   /** The ops of the commands that delete much at once. */

@@ -4,8 +4,9 @@ import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Answer } from '../../client/client-core.ts';
 import { skippedAhead } from '../../machine/sessions/restoration.ts';
 import type { CopySource, CopyStep, DataCopy } from '../../operations/data-copy.ts';
+import { oneLine } from '../../util/text.ts';
 import { RulesPart } from './state/bull-part.ts';
-import { BULL_OP, type ImportedJob, List, type Standing, type StoredJob } from './state/calls.ts';
+import { BULL_OP, type ImportedJob, List, Standing, type StoredJob } from './state/calls.ts';
 import { claimKey } from './state/deduplication.ts';
 import { readLink } from './state/flows.ts';
 import { type JobRecord, numberAt } from './state/records.ts';
@@ -27,6 +28,8 @@ const PAGE = 100;
 const PAGE_SIZE = 256 << 10;
 /** A setting that tells the repeat of an interrupted restore that the pause is its own. */
 const PAUSED_BY_RESTORE = 'pausedByRestore';
+
+type PendingLink = readonly [parentId: string, childKey: string];
 
 const call = (name: string, queue: string, ...inputs: unknown[]): Uint8Array =>
   encodeValue([BULL_OP, name, [queue, ...inputs]]);
@@ -62,14 +65,16 @@ export const copy: DataCopy = {
       ]),
     );
     for (const [id, scheduler] of schedulers) yield setup('importScheduler', as, id, scheduler);
+    const awaited: PendingLink[] = [];
     for (const list of LISTS)
       for (let after: string | undefined, isDone = false; !isDone;)
         yield* part.look(name, (store, queue) => {
           const jobs = store.jobs(queue, list, PAGE, { after });
           after = jobs.at(-1)?.place;
           isDone = jobs.length < PAGE;
-          return [...jobSteps(store, jobs, as, source.nowMs)];
+          return [...jobSteps(store, jobs, as, source.nowMs, awaited)];
         });
+    yield* settlingSteps(as, awaited, onNote);
     if (!resumes) {
       onNote('it is paused: queue.resume() lets it run');
       return;
@@ -79,8 +84,20 @@ export const copy: DataCopy = {
   },
   exists: async (client, name) =>
     (answerOf(await client.query(call('counts', name, null))) as number[]).some(Boolean),
-  async remove(client, name) {
+  async remove(client, name, { source, name: original, onNote }) {
     answerOf(await client.command(call('pause', name, true)));
+    let stuck: string | undefined;
+    for (;;) {
+      const awaited = answerOf(await client.command(call('evictJobs', name))) as [string, string][] | null;
+      if (awaited === null) break;
+      stuck ??= partOf(source).look(original, (store, queue) =>
+        awaited.find(([id, parentKey]) => store.job(queue, id)?.parentKey !== parentKey),
+      )?.[1];
+    }
+    if (stuck !== undefined)
+      onNote(
+        `jobs of other queues, such as ${oneLine(stuck)}, wait for newer children that were deleted: remove them, unless their queue was replaced too`,
+      );
     while (answerOf(await client.command(call('obliterate', name, true, 1000))) === 'more');
   },
   // After `obliterate`, ids begin again at 1. The old job would be left out, and the new one get its log and children.
@@ -104,7 +121,7 @@ export const copy: DataCopy = {
   },
   destructive: [BULL_OP],
   describe([, name, inputs]) {
-    return ['obliterate', 'drain', 'clean'].includes(name as string)
+    return ['obliterate', 'drain', 'clean', 'evictJobs'].includes(name as string)
       ? `BullMQ ${String(name)} ${String((inputs as unknown[])[0])}`
       : null;
   },
@@ -120,15 +137,22 @@ function answerOf({ status, body }: Answer): unknown {
   return decodeValue(body);
 }
 
-function* jobSteps(store: Store, jobs: readonly JobRecord[], as: string, nowMs: number): Generator<CopyStep> {
+/** Adds the children for which these jobs wait to `awaited`. */
+function* jobSteps(
+  store: Store,
+  jobs: readonly JobRecord[],
+  as: string,
+  nowMs: number,
+  awaited: PendingLink[],
+): Generator<CopyStep> {
   const kept = (answer: Answer): number =>
     answer.status === Status.ok
       ? (decodeValue(answer.body) as boolean[]).filter((isOwn) => !isOwn).length
       : 0;
-  for (const page of pagesOf(jobs.map((job) => importOf(store, job, nowMs))))
+  for (const page of pagesOf(jobs.map((job) => importOf(store, job, as, nowMs))))
     yield { body: call('importJobs', as, page), items: page.length, kept };
   const { children, logs } = store.tables;
-  for (const { id, details, shelf } of jobs) {
+  for (const { id, details, queue, shelf, state } of jobs) {
     let first = 0;
     const lines =
       details?.logs === undefined ? [] : Array.from(logs.entries({ prefix: shelf }), ([, line]) => line);
@@ -137,20 +161,53 @@ function* jobSteps(store: Store, jobs: readonly JobRecord[], as: string, nowMs: 
       first += page.length;
     }
     if (details?.isParent !== true) continue;
-    const links = firstOf(children.entries({ prefix: shelf }), Infinity).map(
-      ([key, stored]) =>
-        [key[shelf.length] as Standing, ...readLink(key.slice(shelf.length + 1), stored)] as const,
-    );
-    for (const page of pagesOf(links)) yield setup('importChildren', as, id, page);
+    const links = firstOf(children.entries({ prefix: shelf }), Infinity).map(([key, stored]) => {
+      const standing = key[shelf.length] as Standing;
+      const [child, value] = readLink(key.slice(shelf.length + 1), stored);
+      return [standing, childKeyIn(as, queue.name, child, standing), value] as const;
+    });
+    for (const page of pagesOf(links))
+      yield setup('restoreChildren', as, id, page, state === List.waitingChildren);
+    for (const [standing, key] of links) if (standing === Standing.unprocessed) awaited.push([id, key]);
   }
 }
 
-function importOf(store: Store, job: JobRecord, nowMs: number): ImportedJob {
+/** Returns the key of a child for the copy `as` of its parent's queue. */
+function childKeyIn(as: string, original: string, key: string, standing: Standing): string {
+  if (as === original) return key;
+  if (key.startsWith(`${original}:`)) return as + key.slice(original.length);
+  // A pending child in another queue stays the original's. Under its own key, it would be removed with the copy.
+  return standing === Standing.unprocessed ? `${as}:${key}` : key;
+}
+
+/** They come last, because the children may be in a queue that is copied later. */
+function* settlingSteps(
+  as: string,
+  awaited: readonly PendingLink[],
+  onNote: (text: string) => void,
+): Generator<CopyStep> {
+  let isNoted = false;
+  const onAnswer = (answer: Answer): void => {
+    const [id] = answerOf(answer) as string[];
+    if (id === undefined || isNoted) return;
+    isNoted = true;
+    onNote(
+      `some jobs, such as ${oneLine(id)}, wait for children that are missing: restore all queues of their flows under their own names, or remove those jobs`,
+    );
+  };
+  for (const page of pagesOf(awaited)) yield { ...setup('settleChildren', as, page), isLast: true, onAnswer };
+}
+
+function importOf(store: Store, job: JobRecord, as: string, nowMs: number): ImportedJob {
   const id = job.details?.deduplicationId;
   const [holder, endMs = 0] =
     (id === undefined ? undefined : store.lease(claimKey(store, job.queue, id))) ?? [];
   const claimMs = holder !== job.id || (endMs !== 0 && endMs <= nowMs) ? null : Math.max(0, endMs - nowMs);
-  return [store.show(job), job.state!, numberAt(job.place, 0), claimMs];
+  const stored: [...StoredJob] = [...store.show(job)];
+  const parent = stored[12]?.parent;
+  if (parent?.queueKey === job.queue.name)
+    stored[12] = { ...stored[12], parent: { ...parent, queueKey: as } };
+  return [stored, job.state!, numberAt(job.place, 0), claimMs];
 }
 
 function* pagesOf<Item>(items: readonly Item[]): Generator<Item[]> {

@@ -8,7 +8,7 @@ import t from 'tap';
 import { BullPart, createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { Client, combine, type MachinePart, type StateMachine } from '../../../lib/index.ts';
 import { COMMANDS_BY_RULES, type Commands, RulesPart } from '../../../lib/data/bullmq/state/bull-part.ts';
-import { BULL_OP, List, type NewJob } from '../../../lib/data/bullmq/state/calls.ts';
+import { BULL_OP, List, type NewJob, Standing } from '../../../lib/data/bullmq/state/calls.ts';
 import { featureOfLevel } from '../../../lib/machine/features.ts';
 import type { ChangeMeta } from '../../../lib/machine/state-machine.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';
@@ -126,6 +126,9 @@ async function record(): Promise<[unknown, number][]> {
     ['runStaged', 'c', 2],
     ['take', nowMs, ['t:0', 1000, null, null, null], ['t:1', 't:2']],
     ['giveBack', 'staged', '0', true],
+    ['restoreChildren', 'old', [[Standing.unprocessed, 'b:q:gone', '']], false],
+    ['settleChildren', [['old', 'b:q:gone']]],
+    ['evictJobs'],
   ];
   for (const [at, [name, ...inputs]] of rare.entries())
     commands.push([[BULL_OP, name, ['b:q', ...inputs]], lastMs + at]);

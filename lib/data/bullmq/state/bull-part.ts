@@ -34,6 +34,7 @@ import * as queries from './queries.ts';
 import * as queueCommands from './queue-commands.ts';
 import { keyPart, type QueueRecord } from './records.ts';
 import { spaceUseOf } from './space-use.ts';
+import * as restoring from './restoring.ts';
 import { firstOf, Store, type Tables } from './store.ts';
 import { dueMs, tick } from './upkeep.ts';
 import * as workerCommands from './worker-commands.ts';
@@ -55,7 +56,7 @@ import { withFactory } from '../../../machine/factories.ts';
 /** The commands that each version of the rules has added, from version 1 on. */
 export const COMMANDS_BY_RULES: readonly Rules[] = [
   { ...jobCommands, ...queueCommands, ...workerCommands },
-  { ...bulkCommands, ...largeCalls },
+  { ...bulkCommands, ...largeCalls, ...restoring },
 ];
 
 /** Functions of a store and a queue, and of what the client sends after the queue's name. */
@@ -63,7 +64,8 @@ export type Commands = typeof jobCommands &
   typeof queueCommands &
   typeof workerCommands &
   typeof bulkCommands &
-  typeof largeCalls;
+  typeof largeCalls &
+  typeof restoring;
 export type Queries = typeof queries;
 type Rule = (store: Store, queue: QueueRecord, ...inputs: never[]) => unknown;
 type Rules = Readonly<Record<string, Rule>>;

@@ -8,6 +8,7 @@ const ADDS_NOTHING: ReadonlySet<string | null> = new Set([
   'clean',
   'drain',
   'dropOldEvents',
+  'evictJobs',
   'extendLocks',
   'freeDeduplicationId',
   'giveBack',
