@@ -56,7 +56,8 @@ import { withFactory } from '../../../machine/factories.ts';
 /** The commands that each version of the rules has added, from version 1 on. */
 export const COMMANDS_BY_RULES: readonly Rules[] = [
   { ...jobCommands, ...queueCommands, ...workerCommands },
-  { ...bulkCommands, ...largeCalls, ...restoring },
+  { ...bulkCommands, ...largeCalls },
+  restoring,
 ];
 
 /** Functions of a store and a queue, and of what the client sends after the queue's name. */
