@@ -11,7 +11,7 @@ import type { HttpExtension } from '../data-routes.ts';
 import { errorReply, failureReply, type Reply } from '../http-reply.ts';
 import { namespaceOf, requestTarget } from '../http-request.ts';
 import type { Route } from '../http-routes.ts';
-import { loadOnce } from '../../load-once.ts';
+import { loadOnce, requireAhead } from '../../load-once.ts';
 import type { OverviewFeed } from '../../overview/overview-feed.ts';
 import { connectionOf } from './http-connection.ts';
 import { refuseConfined } from '../../access/http-access.ts';
@@ -19,7 +19,10 @@ import type { SharedClients } from '../../shared-clients.ts';
 import { type Caller, reachesAllOf } from '../../access/caller.ts';
 import { WatcherPlaces } from './watcher-places.ts';
 
-export const loadWebSockets: () => Promise<typeof import('ws')> = loadOnce(() => import('ws'));
+export const loadWebSockets: () => Promise<typeof import('ws')> = loadOnce(async () => {
+  requireAhead('ws');
+  return import('ws');
+});
 
 /** Its handler gets only the requests that ask for no upgrade. */
 export const LIVE_ROUTE: Route = {
