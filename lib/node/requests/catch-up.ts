@@ -1,7 +1,8 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeQuery, frameFlags } from '../../../protocol/client/client-codec.ts';
-import { ReadLevel, Status } from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, ReadLevel, Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
+import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Index } from '../../core/types.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -106,5 +107,13 @@ export async function readBarrier({ loop, requests }: BarrierDeps, limits: WaitL
   const status = frameFlags(sink.out.buffer, 0);
   const code = status < FIRST_NODE_STATUS ? undefined : errorCodeOfStatus(status);
   if (code === undefined) return;
+  if (code === 'SHUTTING_DOWN') {
+    // A repair refuses with the same status, so that clients go to another node.
+    const body = decodeValue(sink.out.buffer.subarray(FRAME_HEADER_BYTES, sink.out.position)) as {
+      code?: string;
+      message: string;
+    } | null;
+    if (body?.code === 'BUSY') throw new CordwoodError('BUSY', body.message);
+  }
   throw new CordwoodError(code, code === 'SHUTTING_DOWN' ? STOPPING : 'no leader has confirmed the read');
 }
