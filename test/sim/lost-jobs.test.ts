@@ -135,3 +135,56 @@ for (const nodes of [1, 3])
     t.equal(cluster.count('rewinds'), 0);
     await cluster.healed();
   });
+
+for (const [nodes, restarts] of [
+  [1, false],
+  [3, false],
+  [3, true],
+] as const)
+  t.test(`takes that are in the log of ${nodes} are refused together, restarts: ${restarts}`, async (t) => {
+    const cluster = new DamagedCluster(nodes, { options: { snapshotLogBytes: 1 << 30, maxBatchBytes: 200 } });
+    const { client, simulation } = cluster;
+    const workers = upTo(12).map(() => simulation.client({ timeoutMs: 60_000 }));
+    const ids = await cluster.done(upTo(4).map((n) => client.queue('q').push(valueOf(n))));
+    await cluster.done(upTo(12).map((n) => workers[n]!.queue('other').push('job')));
+    await cluster.saveAll();
+    for (const node of cluster.nodes) rotJob(node, ids[0]!);
+    const take = (n: number, name: string): Promise<unknown> =>
+      workers[n]!.queue(name)
+        .take()
+        .then(
+          (job) => job?.value,
+          (error: unknown) => (error as { code: string }).code,
+        );
+    const takes = upTo(12).flatMap((n) => [take(n, 'q'), take(n, 'other')]);
+    const last = cluster.nodes.at(-1)!;
+    await simulation.until('a refusal', () => last.raft!.state.refusals.commands.length > 0, 30_000);
+    if (nodes > 1)
+      t.ok(new Set(last.raft!.state.refused.map(({ index }) => index)).size > 1, 'in several entries');
+    if (restarts) last.crash(false);
+    t.strictSame(
+      await cluster.done(takes, restarts),
+      upTo(12).flatMap(() => ['DATA_LOST', 'job']),
+    );
+    t.ok(cluster.count('rewinds') <= 4 * nodes, `${cluster.count('rewinds')} rewinds`);
+    t.strictSame(await drain(cluster), ids.slice(1));
+    await cluster.one(client.admin.discardLost());
+    await cluster.healed();
+  });
+
+t.test('a backup waits for a node that applies its log again', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const queue = cluster.client.queue('q');
+  const ids = await cluster.done(upTo(4).map((n) => queue.push(valueOf(n))));
+  await cluster.saveAll();
+  const raft = cluster.leader.raft!;
+  for (const node of cluster.nodes) rotJob(node, ids[0]!);
+  const refused = t.rejects(queue.take(), { code: 'DATA_LOST' });
+  await cluster.simulation.until(
+    'the damage',
+    () => raft.explain().findings.some(({ code }) => code === 'QUARANTINED'),
+    30_000,
+  );
+  (await cluster.one(raft.backup())).close();
+  await cluster.one(refused);
+});

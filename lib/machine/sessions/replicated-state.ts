@@ -548,13 +548,27 @@ export class ReplicatedState {
     const isAgreed = this.refused[0]?.index === index;
     if (!isAgreed && (commands.length === 0 || commands.at(-1)!.index < index)) return null;
     const recorded = commands.filter((command) => command.index === index);
-    return isAgreed ? unionOf(recorded, this.refused) : recorded.length > 0 ? recorded : null;
+    return isAgreed
+      ? unionOf(
+          recorded,
+          this.refused.filter((command) => command.index === index),
+        )
+      : recorded.length > 0
+        ? recorded
+        : null;
   }
 
   #leave(isAnswered: boolean): void {
     if (this.#refusedNow !== null) {
       const keeps = this.engineLevel >= REFUSALS_LEVEL;
-      this.refusals = afterRefusal(this.refusals, this.#appliedIndex, this.#refusedNow, keeps);
+      // With those of later entries, which the snapshot of this one must have.
+      const agreed = this.refused[0]?.index === this.#appliedIndex ? this.refused : [];
+      this.refusals = afterRefusal(
+        this.refusals,
+        this.#appliedIndex,
+        [...this.#refusedNow, ...agreed],
+        keeps,
+      );
       if (!keeps)
         this.unsavedRefusals = afterRefusal(this.unsavedRefusals, this.#appliedIndex, this.#refusedNow, true);
     }

@@ -1,5 +1,12 @@
 import { createHash } from 'node:crypto';
-import { Status } from '../../../protocol/constants.ts';
+import { readU32 } from '../../../protocol/byte-writer.ts';
+import { RECORD_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
+import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
+import { recordBodyBytes, recordKind } from '../../../protocol/record.ts';
+import { EntryKind, type Index } from '../../core/types.ts';
+import { REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
+import type { EntryCache } from '../loop/entry-cache.ts';
+import { commandStart } from '../loop/command-start.ts';
 import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import { PREFETCH, READS, TOPIC_OF } from '../../machine/abilities.ts';
 import { ask, descend } from '../../machine/router.ts';
@@ -9,9 +16,12 @@ import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 /** In election timeouts: how long commands like one that was refused are kept out of the log. */
 const KEPT_OUT = 20;
 const MAX_KINDS = 1000;
+/** The most commands that are compared with a refused one, in one turn. */
+const MAX_COMPARED = 20_000;
 
 type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'options' | 'state'> & {
-  readonly pageRepair: { readonly isOutOfService: boolean };
+  readonly cache: Pick<EntryCache, 'get'>;
+  readonly pageRepair: { readonly isOutOfService: boolean; readonly servedIndex: Index };
 };
 
 interface Objection {
@@ -76,6 +86,42 @@ export class LostCommands {
     if (page !== null && core.config.members.some(({ id }) => id !== options.id && !connected.has(id)))
       return NOT_REPAIRED;
     return this.#kinds.size > 0 && this.#kinds.has(this.#kindOf(bytes, start, end)) ? REFUSAL : null;
+  }
+
+  /**
+   * Returns the committed commands that follow those at `offsets` of the entry `index`, and are of their kinds. They were in the
+   * log before anybody knew of the loss, such as a take of each worker.
+   */
+  repeatsOf(index: Index, offsets: readonly number[]): LoggedCommand[] {
+    const { pageRepair, state } = this.#deps;
+    // Commands that have run before a rewind have been answered. Those from before a restart are not in the cache.
+    if (state.engineLevel < REFUSALS_LEVEL || index <= pageRepair.servedIndex) return [];
+    const kinds = new Set<string>();
+    const repeats: LoggedCommand[] = [];
+    let compared = 0;
+    for (const { kind, ...command } of this.#committedFrom(index)) {
+      if (command.index === index && offsets.includes(command.offset)) kinds.add(kind);
+      else if (kinds.has(kind)) repeats.push(command);
+      if (++compared === MAX_COMPARED || (command.index > index && kinds.size === 0)) break;
+    }
+    return repeats;
+  }
+
+  *#committedFrom(first: Index): Generator<LoggedCommand & { kind: string }, void> {
+    const { cache, core } = this.#deps;
+    for (let index = first; index <= core.commitIndex; index++) {
+      const record = cache.get(index);
+      if (record === undefined) return;
+      const { bytes } = record.slab;
+      if (recordKind(bytes, record.offset) !== EntryKind.batch) continue;
+      const body = record.offset + RECORD_HEADER_BYTES;
+      const end = body + recordBodyBytes(bytes, record.offset);
+      for (let at = body, next: number; at < end; at = next) {
+        next = at + 4 + readU32(bytes, at);
+        const start = commandStart(bytes, at, next);
+        if (start >= 0) yield { index, offset: at - body, kind: this.#kindOf(bytes, start, next) };
+      }
+    }
   }
 
   /** Returns a bad page that the command would need if it ran now; null if there is none, or its part cannot tell. */

@@ -75,7 +75,6 @@ export class PageRepair {
   #obstacle: Obstacle | null = null;
   /** Whether the obstacle's entry must still wait. */
   #isBlocked = false;
-  /** The last entry that had been applied before a rewind. */
   #servedIndex: Index = 0;
   /** Whether a state has been restored, and its bad pages are not all known yet. */
   #isSurveying = false;
@@ -116,6 +115,11 @@ export class PageRepair {
   /** Whether this node has no bad page, and nothing is left to do after a repair. */
   get isIdle(): boolean {
     return !this.#isActive && this.#deps.state.pager.bad.isEmpty;
+  }
+
+  /** The last entry that had been applied before a rewind. */
+  get servedIndex(): Index {
+    return this.#servedIndex;
   }
 
   /** See `OwnRepair`. */

@@ -6,22 +6,27 @@ import {
   type RepairNotice,
 } from '../../../protocol/peer/peer-repair.ts';
 import type { Index, NodeId } from '../../core/types.ts';
+import { unionOf } from '../../machine/sessions/refusals.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
 /** In election timeouts: for so long a node keeps its snapshot for a peer that cannot apply an entry. */
 const KEEPS_SNAPSHOT = 30;
+/** Repeats fill the list up to this length: half of what the state remembers for a continuous backup. */
+const MAX_WITH_REPEATS = 512;
 
 export type RepairNoticesDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'options' | 'state' | 'transport' | 'connected' | 'registry'
->;
+> & {
+  readonly lostCommands?: { repeatsOf(index: Index, offsets: readonly number[]): LoggedCommand[] };
+};
 
 /**
  * Tells the other members which entry this node cannot apply, and hears the same of them. A command whose data no member
  * can read is refused, but only if all of them stand before it: one that had run it would differ from then on.
  */
 export class RepairNotices {
-  /** The commands of the latest entry that were refused. */
+  /** The commands of the latest entry that were refused, and their repeats in later ones. The first is of that entry. */
   refused: readonly LoggedCommand[] = [];
   readonly #deps: RepairNoticesDeps;
   readonly #heard = new Map<
@@ -74,7 +79,7 @@ export class RepairNotices {
         sinceMs: before?.notice.index === notice.index ? before.sinceMs : atMs,
         atMs,
       });
-    for (const command of notice.refused) this.#refuse(command);
+    this.#refuse(notice.refused);
     // The peer may have missed the decision, or have been restarted since.
     if (this.#own.index === 0 && notice.index === this.refused[0]?.index) this.#send([peer]);
   }
@@ -114,17 +119,25 @@ export class RepairNotices {
     }
     // A member whose command has been refused may have gone on since its notice.
     if (offsets.some((offset) => this.isRefused({ index, offset }))) return;
-    for (const offset of offsets) this.#refuse({ index, offset });
+    this.#refuse(
+      [...new Set(offsets)].map((offset) => ({ index, offset })),
+      this.#deps.lostCommands?.repeatsOf(index, offsets),
+    );
   }
 
-  #refuse(command: LoggedCommand): void {
+  #refuse(commands: readonly LoggedCommand[], repeats: readonly LoggedCommand[] = []): void {
     const { options, state } = this.#deps;
     const latest = this.refused[0]?.index ?? 0;
-    if (command.index <= this.#storedIndex || command.index < latest || this.isRefused(command)) return;
-    this.refused = command.index === latest ? [...this.refused, command] : [command];
-    state.refused = this.refused;
+    const index = commands[0]?.index ?? 0;
+    if (index <= this.#storedIndex || index < latest) return;
+    // The state remembers the repeats that were refused with an earlier entry.
+    const before = index === latest ? this.refused : [];
+    const room = Math.max(0, MAX_WITH_REPEATS - before.length);
+    const refused = unionOf(before, [...commands, ...repeats.slice(0, room)]);
+    if (refused.length === before.length) return;
+    state.refused = this.refused = refused;
     options.logger.error(
-      { ...command },
+      { ...commands[0], commands: refused.length },
       'a command or timer needs data that no node can read, so all of them refuse it',
     );
   }

@@ -9,6 +9,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { commandStart } from '../loop/command-start.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import type { LostCommands } from '../repair/lost-commands.ts';
@@ -252,15 +253,6 @@ interface WriteObjection {
 function keyOf(bytes: Uint8Array, at: number): Uint8Array | null {
   if (bytes[at + 4] !== Kind.keyedCommand) return null;
   return bytes.subarray(at + KEY_AT, at + KEY_AT + readU16(bytes, at + WRITE_HEADER_BYTES));
-}
-
-/** Returns where the machine's command begins in the write frame at `at`; −1 if the frame has none. */
-export function commandStart(bytes: Uint8Array, at: number, next: number): number {
-  const kind = bytes[at + 4]!;
-  let command = at + WRITE_HEADER_BYTES;
-  if (kind === Kind.keyedCommand) command += 2 + readU16(bytes, command);
-  else if (kind !== Kind.command) return -1;
-  return command < next ? command : -1;
 }
 
 interface HeldRun {

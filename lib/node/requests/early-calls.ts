@@ -3,7 +3,7 @@ import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Batch } from '../loop/batcher.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
-import { commandStart } from './admission.ts';
+import { commandStart } from '../loop/command-start.ts';
 import type { DeferredWrites } from './deferred-writes.ts';
 import type { Waiters } from './waiters.ts';
 
