@@ -36,6 +36,7 @@ export const FindingCodes = [
   'DISK_TOO_SMALL',
   'DISK_ERRORS',
   'PARITY_MISSING',
+  'LAST_COPY',
   'PAGES_DAMAGED',
   'DATA_LOST',
   // writes

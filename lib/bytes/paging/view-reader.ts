@@ -14,6 +14,14 @@ export class ViewReader extends LongReader {
   obstacle: UnreadablePage | null = null;
   /** What has been passed over, in words for people. */
   readonly lost: string[] = [];
+  /** Which bad pages it passes over. Each kind includes those before it. */
+  givesUp: 'lost' | 'corrupt' | 'unreadable' = 'lost';
+
+  passesOver({ isCorrupt, missing }: BadPage): boolean {
+    return (
+      missing?.isLost === true || this.givesUp === 'unreadable' || (this.givesUp === 'corrupt' && isCorrupt)
+    );
+  }
 
   read(pool: PagedPool, slab: Slab): Uint8Array | null {
     const address = pool.addressOf(slab);
@@ -53,8 +61,10 @@ export function* scanSlab(
       if (!(error instanceof UnreadablePage) || !(reader instanceof ViewReader)) throw error;
       // Otherwise a command has failed, and the node is about to rewind.
       const page: BadPage | null = error.page.pool === pool && error.page.slab === slab ? error.page : null;
-      if (page?.missing?.isLost === true) {
-        reader.lost.push(page.missing.text);
+      if (page !== null && reader.passesOver(page)) {
+        reader.lost.push(
+          page.missing?.text ?? `Page file ${page.file.number} cannot be read at byte ${page.position}.`,
+        );
         return null;
       }
       // A machine that collects all chunks at once cannot wait, and nobody repairs a state that has been replaced.

@@ -89,6 +89,11 @@ export class Backups {
     }
   }
 
+  /** Returns a backup of the state as it is, for a node that is too far behind to confirm or repair it. */
+  ofOwnState(): Backup {
+    return this.#freeze({}, true);
+  }
+
   /** Waits until this node has everything that was acknowledged before the call. */
   async #catchUp({ timeoutMs = 5_000, signal: stop }: BackupOptions): Promise<void> {
     const { core, loop } = this.#deps;
@@ -110,12 +115,13 @@ export class Backups {
     }
   }
 
-  #freeze({ namespace, signal }: BackupOptions): Backup {
+  #freeze({ namespace, signal }: BackupOptions, isBehind = false): Backup {
     const { id: nodeId, core, state, loop, clusterId } = this.#deps;
     throwIfAborted(signal);
     const index = state.appliedIndex;
     // CRDTs exist only in the default namespace, and the decisions about them have their names.
-    const hasJournal = (namespace ?? DEFAULT_NAMESPACE) === DEFAULT_NAMESPACE;
+    // No snapshot replaces them, so a node that is behind need not save them.
+    const hasJournal = !isBehind && (namespace ?? DEFAULT_NAMESPACE) === DEFAULT_NAMESPACE;
     const whole = core.snapshotMetaAt(index);
     const { decisions: _, ...config } = whole.config;
     const meta = hasJournal ? whole : { ...whole, config };
@@ -144,7 +150,7 @@ export class Backups {
       isOpen = false;
       view.release();
       journal?.release();
-      this.#running = false;
+      if (!isBehind) this.#running = false;
       signal?.removeEventListener('abort', close);
     };
     // A caller that gave up may never ask for the next piece.
@@ -157,7 +163,8 @@ export class Backups {
       if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
     };
     const lost: string[] = [];
-    const contentOf = (content: SnapshotView): Pieces => viewChunks(this.#deps, content, check, lost);
+    const contentOf = (content: SnapshotView): Pieces =>
+      viewChunks(this.#deps, content, check, lost, isBehind);
     const file = (about: SnapshotMeta, content: SnapshotView): Pieces =>
       snapshotFile(new SnapshotEncoder(about, NO_OWNER, origin), contentOf(content), check);
 

@@ -57,6 +57,7 @@ import { EntryFetch } from '../repair/entry-fetch.ts';
 import { EntryQuestions } from '../repair/entry-questions.ts';
 import { LogAdoption } from '../repair/log-adoption.ts';
 import { LogRepair } from '../repair/log-repair.ts';
+import { LastCopy } from '../repair/last-copy.ts';
 import { LostCommands } from '../repair/lost-commands.ts';
 import { LostJobs } from '../repair/lost-jobs.ts';
 import { LostTimers } from '../repair/lost-timers.ts';
@@ -187,6 +188,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly snapshots: Snapshots = new Snapshots(this);
   readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
   readonly pageRepair: PageRepair = new PageRepair(this);
+  readonly lastCopy: LastCopy = new LastCopy(this);
   readonly lostCommands: LostCommands = new LostCommands(this);
   readonly lostJobs: LostJobs = new LostJobs(this);
   readonly lostTimers: LostTimers = new LostTimers(this);

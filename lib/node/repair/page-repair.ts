@@ -41,6 +41,7 @@ export type PageRepairDeps = OfParts &
   Pick<CommonDeps, 'failed'> & {
     readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage'>;
     readonly receiver: { readonly isReceiving: boolean };
+    readonly lastCopy: { findings(): Finding[] };
     readonly reads: Queries;
     readonly waiting: Queries;
   };
@@ -206,7 +207,7 @@ export class PageRepair {
         const text = `the timers of the lost keys of ${wordsFor(part)} wait until you remove those keys, or run cordwood discard`;
         findings.push(warning('disk', 'DATA_LOST', text));
       }
-    findings.push(...this.#faults.findings());
+    findings.push(...this.#faults.findings(), ...this.#deps.lastCopy.findings());
     if (!this.isOutOfService) return findings;
     const text = this.isStuck
       ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied, and nothing after it is applied${this.#wayOut}`

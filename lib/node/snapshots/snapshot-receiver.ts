@@ -23,6 +23,7 @@ import { readAll } from './snapshot-content.ts';
 export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
   readonly repair?: Pick<StateRepair, 'wants'>;
+  readonly lastCopy?: { release(incomingBytes: number): boolean };
 }
 
 /** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
@@ -196,13 +197,17 @@ export class SnapshotReceiver {
   }
 
   async #create(from: NodeId, manifest: SnapshotManifest): Promise<Staging> {
-    const { log, state } = this.#deps;
+    const { lastCopy, log, repair, state } = this.#deps;
     const { meta, sizeBytes, pageList = NO_PAGES, damagedSlots } = manifest;
     try {
       const theirs = decodePageList(pageList);
       if (theirs === null) throw new RangeError('the list of page files is malformed');
       const totalBytes = sizeBytes + pageBytesOf({ pages: theirs });
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
+      // A node that has asked for the snapshot gets damaged files only if it lacks the same data.
+      const mayLose = (damagedSlots?.length ?? 0) > 0 && repair?.wants(meta.index) !== true;
+      if (mayLose && lastCopy?.release(totalBytes) === false)
+        throw new CordwoodError('BUSY', 'the state has not been saved yet');
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
       const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });
       return { manifest, totalBytes, from, writer, offset: 0 };

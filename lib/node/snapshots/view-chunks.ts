@@ -13,15 +13,18 @@ export type ViewChunksDeps = Pick<CommonDeps, 'state' | 'options'>;
 /**
  * Yields the chunks of a view for a backup, and gives the node a turn after each. The node never waits for the disk because
  * of it. What no node can read is left as a gap, and named in `lost`. `check` is called before the view is read any further.
+ * `isBehind`: no peer can repair a page of so old a state, so what this node cannot read is a gap.
  */
 export async function* viewChunks(
   { options, state: { pager } }: ViewChunksDeps,
   view: SnapshotView,
   check: () => void,
   lost: string[] = [],
+  isBehind = false,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const { electionTimeoutMs, heartbeatMs, logger, runtime } = options;
   const reader = pager.files && new ViewReader(pager.files);
+  if (reader && isBehind) reader.givesUp = 'corrupt';
   let chunks: Iterator<Uint8Array> | undefined;
   let waiting = { address: 0, sinceMs: 0 };
   try {
@@ -46,7 +49,10 @@ export async function* viewChunks(
       else {
         const { address } = obstacle.page;
         if (waiting.address !== address) waiting = { address, sinceMs: runtime.now() };
-        if (runtime.now() - waiting.sinceMs > PATIENCE * electionTimeoutMs) throw obstacle;
+        if (runtime.now() - waiting.sinceMs > PATIENCE * electionTimeoutMs) {
+          if (reader!.givesUp !== 'corrupt') throw obstacle;
+          reader!.givesUp = 'unreadable';
+        }
         await pause(runtime, heartbeatMs);
         reader!.obstacle = null;
       }

@@ -8,6 +8,7 @@ import type { Config, NodeId } from '../../core/types.ts';
 import type { AnswerFiles } from '../../log/directory/answer-files.ts';
 import type { JournalFiles } from '../../log/directory/journal-files.ts';
 import type { LagFile } from '../../log/directory/lag-file.ts';
+import type { SavedStates } from '../../log/directory/saved-states.ts';
 import type { LogEvents, LogStore, Recovery } from '../../log/log-store.ts';
 import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
@@ -66,6 +67,7 @@ export interface Environment {
   /** Where the node records what a user's machine has answered. Absent if it does not. */
   readonly answers?: AnswerFiles;
   readonly lagFile?: LagFile;
+  readonly savedStates?: SavedStates;
   /** Releases the directory. Called last. If `keepsPage` is given, the other page files are removed first. */
   release(keepsPage?: (file: number) => boolean): Promise<void>;
 }

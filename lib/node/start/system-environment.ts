@@ -2,6 +2,7 @@ import { statSync } from 'node:fs';
 import { crc32 } from '../../../protocol/crc.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
+import { SavedStates } from '../../log/directory/saved-states.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { inheritedJournal } from '../../log/directory/journal-files.ts';
 import { keepDescriptors } from '../../log/disk/descriptor-reserve.ts';
@@ -118,6 +119,7 @@ export async function openSystemEnvironment(
         inherited: () => inheritedJournal(new NodeDisk(), directory.path, identity.clusterId),
       },
       answers: new AnswerFiles(new NodeDisk(), `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
+      savedStates: new SavedStates(new NodeDisk(), directory.path),
       lagFile: new LagFile(new NodeDisk(), directory.path),
       repairedFiles: () => repairedFiles,
       findings: () => [

@@ -28,6 +28,7 @@ export interface NodeVacuumDeps extends Pick<
   'core' | 'electionTimeoutMs' | 'log' | 'logger' | 'loop' | 'runtime' | 'state'
 > {
   readonly admission: { submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void };
+  readonly environment: { readonly savedStates?: { removeAll(): void } };
   readonly pageRepair: { readonly isIdle: boolean };
   readonly receiver: { readonly isReceiving: boolean };
   readonly services: { vacuum(): Promise<void> };
@@ -128,6 +129,8 @@ export class NodeVacuum {
       await this.#wait('its old files are still being sent or removed');
     await services.vacuum();
     this.#check();
+    // Only now is it certain that no data is lost, of which they might have the last copy.
+    this.#deps.environment.savedStates?.removeAll();
     this.#doneIndex = index;
   }
 

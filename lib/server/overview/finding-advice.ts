@@ -96,6 +96,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   DISK_STALLED: ({ node }) => [`Check the disk of node ${node}, and replace it if this lasts.`],
   DISK_TOO_SMALL: ({ node }) => [`Give node ${node} a larger disk, or remove data.`],
   DISK_ERRORS: ({ node }) => [`Check the disk and the kernel log of node ${node}.`],
+  LAST_COPY: ({ node }) => [
+    `Keep the data directory of node ${node} until you have restored the lost data, or given it up.`,
+  ],
   PARITY_MISSING: ({ node }) => [`Free up space on the disk of node ${node}, or check that disk.`],
   PAGES_DAMAGED: ({ node }) => [`Start all members, and check the disk of node ${node}.`],
   DATA_LOST: () => ['Overwrite or remove the data that the message names.'],

@@ -23,6 +23,7 @@ import type { Disk } from '../../log/disk/disk.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
+import { SavedStates } from '../../log/directory/saved-states.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { nobody } from '../../node/options/options.ts';
 import type { PeerIdentity } from '../../transport/transport.ts';
@@ -341,6 +342,7 @@ export class SimNode {
       // Only for a node that is waiting to be added.
       ...(join === true ? { bootstrap: nobody } : {}),
       memory: new PeerFile(disk, DATA_PATH),
+      savedStates: new SavedStates(disk, DATA_PATH),
       lagFile: new LagFile(disk, DATA_PATH),
       log,
       ram: this.memory,

@@ -82,9 +82,10 @@ export class StackSnapshot implements SnapshotView {
   #mayHaveGaps({ slabs }: StackCapture): boolean {
     const { pool } = this.#table;
     const { bad, reader } = pool.pager ?? {};
+    if (!(reader instanceof ViewReader)) return false;
     const isLost = (slab: number): boolean =>
-      pool.isBad(slab) && bad!.at(pool.addressOf(slab))!.missing?.isLost === true;
-    return reader instanceof ViewReader && bad!.count > 0 && slabs.some(isLost);
+      pool.isBad(slab) && reader.passesOver(bad!.at(pool.addressOf(slab))!);
+    return bad!.count > 0 && slabs.some(isLost);
   }
 
   *#writeStream(
