@@ -1,9 +1,14 @@
 import fs from 'node:fs';
+import { performance } from 'node:perf_hooks';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
+import { diskErrorCode } from './disk-error.ts';
 
 /** Position, length and memory address of direct writes are multiples of this. No disk in use has larger sectors. */
 const PAGE_BYTES = 4096;
 const STAGE_BYTES = 1 << 20;
+/** For so long, a write waits for a page that the disk does not deliver. */
+const INSIST_MS = 10_000;
+const RETRY_MS = 100;
 
 /** The buffer through which all direct files of a thread are written and read; it begins at a page boundary. */
 export class DirectStage {
@@ -114,8 +119,23 @@ export class DirectFile {
     const stage = this.#stage.bytes;
     if (isKnown) stage.set(this.#tail!);
     else {
-      const read = fs.readSync(this.#fd, stage, 0, PAGE_BYTES, from);
+      const read = readPage(this.#fd, stage, from);
       if (read < bytes) stage.fill(0, read, bytes);
+    }
+  }
+}
+
+/** A write that fails stops the node. Unlike a write or a sync, the read before it can safely be repeated. */
+function readPage(fd: number, stage: Buffer, from: number): number {
+  for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
+    const startMs = performance.now();
+    try {
+      return fs.readSync(fd, stage, 0, PAGE_BYTES, from);
+    } catch (error) {
+      // A disk may take seconds to give up on a bad sector.
+      waitedMs += performance.now() - startMs;
+      if (diskErrorCode(error) !== 'EIO' || waitedMs >= INSIST_MS) throw error;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
     }
   }
 }

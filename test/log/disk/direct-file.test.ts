@@ -1,6 +1,8 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
+import { DirectFile, DirectStage } from '../../../lib/log/disk/direct-file.ts';
+import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { readFully, writeFully } from '../../../lib/log/disk/disk.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import fc from '../../support/fast-check.ts';
@@ -238,4 +240,23 @@ t.test('direct writes are optional', onLinux, async (t) => {
     disk.write(fd, [Buffer.from('three')], 3);
     disk.close(fd);
   });
+});
+
+t.test('a write waits for a passing error in the read of its first page, but not forever', async (t) => {
+  const file = path.join(testDir(t), 'log');
+  fs.writeFileSync(file, 'ab');
+  const fd = fs.openSync(file, 'r+');
+  t.teardown(() => fs.closeSync(fd));
+  const { readSync } = fs;
+  let failures = 3;
+  t.capture(Atomics, 'wait', () => 'timed-out');
+  t.capture(fs, 'readSync', (...args: Parameters<typeof readSync>) => {
+    if (args[0] === fd && failures-- > 0) throw systemError('EIO', 'for a moment');
+    return readSync(...args);
+  });
+  const append = (): number => new DirectFile(fd, new DirectStage()).write([Buffer.from('c')], 2);
+  t.equal(append(), 1);
+  failures = Infinity;
+  t.throws(append, { code: 'EIO' });
+  t.equal(fs.readFileSync(file, 'latin1').slice(0, 3), 'abc');
 });
