@@ -184,9 +184,11 @@ function addToken(
   const users = (file.users ??= {});
   const old = Object.hasOwn(users, name) ? users[name] : undefined;
   const tokens = old?.tokens ?? [];
+  // Repeating `token new app > app.token` erases the newer token, while the app still runs with the older one.
   if (tokens.length >= MAX_TOKENS)
     throw new UsageError(
-      `${name} has two tokens in ${path}: remove the older one first, with "cordwood token retire ${name} --auth ${path}"`,
+      `${name} has two tokens in ${path}: once all its clients use the newer one, run "cordwood token retire ${name} --auth ${path}". ` +
+        `If the newer one is lost, remove ${tokens.at(-1)!.slice(0, 15)}… from its "tokens" instead`,
     );
   // Both tokens of a name share its entry, so the app that runs with the old one would change its rights, too.
   if (old !== undefined && confined.only !== undefined && !isDeepStrictEqual(old.only, confined.only))

@@ -2,7 +2,7 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { main } from '../../bin/main.ts';
-import { type Identities, readIdentities } from '../../lib/server/access/identities.ts';
+import { digestOf, type Identities, readIdentities } from '../../lib/server/access/identities.ts';
 import { cordwood, PROGRAM, start } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
 
@@ -160,4 +160,15 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
   t.match(await token('namespace', 'mailer', '--any'), { code: 2, err: /has "only"/ });
   await token('namespace', 'careful', 'shop');
   t.match(await token('namespace', 'careful', '--any'), { code: 0, err: /^(?!warning)/ });
+});
+
+t.test('the advice for a third token does not shut out a client that still has the first', async (t) => {
+  const auth = path.join(testDir(t), 'auth.json');
+  const add = (): ReturnType<typeof run> => run('token', 'new', 'ci', '--auth', auth);
+  await add();
+  const second = (await add()).out.trim();
+  const { err } = await add();
+  t.match(err, /once all its clients use the newer one, run "cordwood token retire/);
+  const lost = /is lost, remove (sha256:\w+)/.exec(err)?.[1];
+  t.ok(lost !== undefined && digestOf(second).startsWith(lost), 'it names the digest of the newer one');
 });
