@@ -24,15 +24,7 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
   const failures = queues.filter((queue) => queue.totals.failed > 0 && !isShown.has(queue));
   const each = (valueOf: (queue: QueueHealth) => number | undefined, all = shown): Series =>
     all.flatMap((queue) => seriesOf(labelsOf(queue), valueOf(queue)));
-  to.gauge(
-    'cordwood_queue_jobs',
-    'Jobs in each state.',
-    [...shown, ...backlogs].flatMap((queue) =>
-      Object.entries(queue.jobs)
-        .filter(([state]) => isShown.has(queue) || state === 'waiting' || state === 'taken')
-        .map(([state, count]) => [{ ...labelsOf(queue), state }, count] as const),
-    ),
-  );
+  to.gauge('cordwood_queue_jobs', 'Jobs in each state.', jobsByState(shown, backlogs));
   to.gauge(
     'cordwood_queue_oldest_waiting_seconds',
     'How long the oldest waiting job has waited.',
@@ -88,6 +80,20 @@ export function describeWork(to: MetricSink, survey: WorkSurvey | undefined): vo
     }),
   );
   to.gauge('cordwood_work_partial', '1: some queues are not monitored.', Number(partial));
+}
+
+/** Without `flatMap` and spreads, which would stall the node for a namespace with 20,000 backlogs. */
+function jobsByState(shown: readonly QueueHealth[], backlogs: readonly QueueHealth[]): Series {
+  const series: [Labels, number][] = [];
+  const add = ({ namespace = 'default', type, name }: QueueHealth, state: string, count: number): void =>
+    void series.push([{ namespace, type, queue: name, state }, count]);
+  for (const queue of shown)
+    for (const [state, count] of Object.entries(queue.jobs)) add(queue, state, count);
+  for (const queue of backlogs) {
+    add(queue, 'waiting', queue.jobs.waiting);
+    add(queue, 'taken', queue.jobs.taken);
+  }
+  return series;
 }
 
 function firstOfEach<Item>(lists: readonly (readonly Item[])[]): Item[] {

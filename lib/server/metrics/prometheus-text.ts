@@ -17,6 +17,18 @@ interface Value {
   readonly value: number;
 }
 
+interface Metric {
+  readonly name: string;
+  readonly help: string;
+  readonly type: Kind;
+  readonly values: readonly Value[];
+}
+
+/** Series that are rendered in one turn. One app's queues can have 60,000, and meanwhile the node sends no heartbeat. */
+const SLICE = 2000;
+/** The lines HELP and TYPE, which a metric must have only once. */
+const HEADER = /^[^\n]*\n[^\n]*\n/;
+
 const LAG = 'nodejs_eventloop_lag';
 const LAG_HELP: Readonly<Record<string, string>> = {
   min: 'The minimum recorded event loop delay.',
@@ -54,10 +66,10 @@ function watchProcess(): ProcessMetrics {
  * if there are no scrapes.
  */
 export class PrometheusText implements MetricSink {
-  readonly #registry = new Registry();
+  readonly #metrics = new Map<string, Metric>();
 
   get contentType(): string {
-    return this.#registry.contentType;
+    return Registry.PROMETHEUS_CONTENT_TYPE;
   }
 
   gauge(name: string, help: string, value: Values): void {
@@ -88,15 +100,35 @@ export class PrometheusText implements MetricSink {
     this.gauge(`${LAG}_seconds`, 'Lag of event loop in seconds.', (performance.now() - startedMs) / 1000);
     for (const [name, value] of Object.entries(lag.collect()))
       this.gauge(`${LAG}_${name}_seconds`, LAG_HELP[name]!, value);
-    return `${await this.#registry.metrics()}\n${await registry.metrics()}`;
+    let text = '';
+    let inTurn = 0;
+    for (const metric of this.#metrics.values()) {
+      for (let from = 0; from === 0 || from < metric.values.length; from += SLICE) {
+        const values = metric.values.slice(from, from + SLICE);
+        const lines = await linesOf({ ...metric, values });
+        text += from === 0 ? lines : lines.replace(HEADER, '');
+        if ((inTurn += values.length) < SLICE) continue;
+        inTurn = 0;
+        await new Promise((resolve) => setImmediate(resolve));
+      }
+      text += '\n';
+    }
+    return text + (await registry.metrics());
   }
 
   #add(type: Kind, name: string, help: string, values: readonly Value[]): void {
-    // The fields of a metric that the registry uses; prom-client's own classes would keep a second copy of every
-    // number.
-    const metric = { name, get: async () => ({ name, help, type, values, aggregator: 'sum' }) };
-    this.#registry.registerMetric(metric as unknown as Parameters<Registry['registerMetric']>[0]);
+    if (this.#metrics.has(name)) throw new Error(`the metric ${name} is described twice`);
+    this.#metrics.set(name, { name, help, type, values });
   }
+}
+
+function linesOf(metric: Metric): Promise<string> {
+  const registry = new Registry();
+  // The fields of a metric that the registry uses; prom-client's own classes would keep a second copy of every
+  // number.
+  const source = { name: metric.name, get: async () => ({ ...metric, aggregator: 'sum' }) };
+  registry.registerMetric(source as unknown as Parameters<Registry['registerMetric']>[0]);
+  return registry.metrics();
 }
 
 function valuesOf(value: Values): Value[] {
