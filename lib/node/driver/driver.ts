@@ -86,6 +86,7 @@ import { Telemetry } from '../telemetry/telemetry.ts';
 import { ClusterVacuum } from '../vacuum/cluster-vacuum.ts';
 import { NodeVacuum } from '../vacuum/node-vacuum.ts';
 import { Components } from './components.ts';
+import { LastEntries } from './last-entries.ts';
 import { MachineTimer, WallTimer } from './machine-timer.ts';
 import { RoleWatcher } from './role-watcher.ts';
 
@@ -169,6 +170,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly effectsExchange: EffectsExchange = new EffectsExchange(this);
   readonly repair: StateRepair = new StateRepair(this);
   readonly answers: AnswerCheck = new AnswerCheck(this);
+  readonly lastEntries: LastEntries = new LastEntries(this);
   readonly catchUp: CatchUp = new CatchUp(this);
   readonly reportSender: ReportSender = new ReportSender(this);
 
@@ -361,6 +363,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   /** Transfers leadership, if this node has it. Services go first, because they may need a leader. */
   async #resign(): Promise<void> {
     await this.services.leave();
+    if (this.answers.isOfUser) await this.lastEntries.awaitLeader();
+    const hasLed = this.core.role === 'leader';
     await this.leadership.resign();
     // A node that has agreed with this one's last sum can stand in for it while it is down.
     if (this.answers.isOfUser) this.reportSender.send();
@@ -368,6 +372,9 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     const limits = { deadlineMs: this.loop.now + this.options.electionTimeoutMs };
     if (!this.answers.isConfirmed)
       await waitUntil(this.loop, () => this.answers.isConfirmed, limits, '').catch(() => undefined);
+    // A leader has applied what it answered. Its successor may run new code, whose entries would put this state in doubt.
+    if (this.answers.isOfUser && !hasLed) await this.lastEntries.apply();
+    if (this.answers.isOfUser) await this.lastEntries.awaitVerdict();
   }
 
   /** Ends all turns. Every waiting client gets a correct answer about the outcome of its request. */

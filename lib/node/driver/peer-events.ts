@@ -220,13 +220,13 @@ export class PeerEvents implements TransportEvents {
   /** Handles a message from a peer's core. `bytes` holds the records of an append, from `recordsAt` on. */
   #receive(from: NodeId, message: Message, bytes: Uint8Array, recordsAt: number): void {
     if (message.kind === 'appendAck' && this.#changesNothing(from, message)) return;
-    const { catchUp, core, log, loop, options, records, roleWatcher, space } = this.#driver;
+    const { catchUp, core, lastEntries, log, loop, options, records, roleWatcher, space } = this.#driver;
     loop.wake();
     // The log may have acknowledged entries to the leader without telling this node yet. They must not be treated as
     // lost.
     if (message.kind === 'refetch') log.poll();
     if (message.kind === 'append') catchUp.hearOf(message.commit);
-    if (space.refuses(message)) return;
+    if (space.refuses(message) || lastEntries.refuses(message)) return;
     // A voter's lease promise counts from the core's clock, so that clock must not be behind the arrival of the
     // message.
     if (options.leaseReads && message.kind === 'heartbeat') core.clock(loop.now);

@@ -4,7 +4,7 @@ import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { Divergence } from '../../log/directory/answer-files.ts';
-import { EFFECTS_LEVEL, MACHINE_VERSIONS_LEVEL } from '../../machine/engine-levels.ts';
+import { EFFECTS_LEVEL, MACHINE_VERSIONS_LEVEL, PROMPT_SUMS_LEVEL } from '../../machine/engine-levels.ts';
 import { engineFeature, versionIn } from '../../machine/features.ts';
 import { versionsOf } from '../../machine/questions.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
@@ -47,7 +47,7 @@ export interface AnswerCheckDeps extends Pick<
 > {
   readonly effectsExchange: Pick<
     EffectsExchange,
-    'ask' | 'askOnceApplied' | 'testify' | 'handleQuestion' | 'agreed'
+    'ask' | 'askOnceApplied' | 'askOnceReported' | 'testify' | 'handleQuestion' | 'agreed'
   >;
   readonly repair: {
     readonly wantedIndex: Index;
@@ -157,6 +157,7 @@ export class AnswerCheck {
       (dispute) =>
         (dispute.difference === undefined && (mayWait || dispute.isWithLeader === true)) ||
         dispute.others === null ||
+        dispute.awaitsLaterEntries === true ||
         isPaused(dispute),
     );
   }
@@ -176,6 +177,15 @@ export class AnswerCheck {
       !this.#corrected.has(id) &&
       reports.of(id)?.checkIndex !== 0;
     return !core.config.voters.some((id) => id !== this.#deps.id && isPending(id));
+  }
+
+  /** Whether this leader has yet to compare with `peer` what earlier leaders have answered, or to judge a difference. */
+  awaitsComparison(peer: NodeId): boolean {
+    const { core, effectsExchange, registry, state } = this.#deps;
+    if (!this.isOfUser || state.engineLevel < EFFECTS_LEVEL) return false;
+    if (!registry.supports(peer, engineFeature(PROMPT_SUMS_LEVEL))) return false;
+    if (this.holdsSnapshots) return true;
+    return !this.#differing.has(peer) && (effectsExchange.agreed.get(peer) ?? 0) < core.termStartIndex - 1;
   }
 
   /** A peer that this node has corrected casts no doubt on it. It abstains from then on, so asking it would show nothing. */
@@ -304,6 +314,7 @@ export class AnswerCheck {
         return;
       }
       dispute.difference ??= difference;
+      dispute.askedIndex = index;
       dispute.isUnanswered = gap !== undefined;
       // One that abstains knows that its own state is wrong.
       if (gap !== 'unanswered') dispute.isWithLeader = false;
@@ -431,6 +442,7 @@ export class AnswerCheck {
     const { difference } = dispute;
     if (difference === undefined || this.isWrong || this.#differing.get(peer) !== dispute) return;
     if (difference === null && this.#mayHaveAnswered(peer, dispute)) return;
+    if (this.#awaitsLaterEntries(peer, dispute)) return;
     const runsSameVersion = this.#runsSameVersion(peer);
     // Between versions, a difference that was not found is most likely one that the leader has answered.
     const byRole = peer === core.leader ? 'other' : core.role === 'leader' ? 'own' : null;
@@ -506,6 +518,28 @@ export class AnswerCheck {
     if (verdict === 'undecidable') text = advice.undecidable(peer, ...this.#paths);
     this.#hasStopped = true;
     failed(new CordwoodError('STATE_DIVERGED', text + detailOf(difference)));
+  }
+
+  /**
+   * A leader that returns reports its sum before it has caught up, so it seems to be the only one that has answered. This
+   * node yields only if its own later answers hold in that history, too. Returns true until it knows.
+   */
+  #awaitsLaterEntries(peer: NodeId, dispute: Dispute): boolean {
+    const { effectsExchange, state, wake } = this.#deps;
+    const { difference, askedIndex = Infinity, isOfMachine = false } = dispute;
+    if (difference?.answeredBy !== 'other' || difference.index === 0 || isOfMachine) return false;
+    if (dispute.awaitsLaterEntries === true) return true;
+    const { answeredIndex } = state.effects!;
+    if (answeredIndex <= askedIndex) return false;
+    dispute.awaitsLaterEntries = true;
+    effectsExchange.askOnceReported(peer, answeredIndex, (later) => {
+      dispute.awaitsLaterEntries = false;
+      dispute.askedIndex = answeredIndex;
+      if (later?.answeredBy !== 'other') dispute.difference = { ...difference, answeredBy: 'both' };
+      this.#judge(peer, dispute);
+      wake();
+    });
+    return true;
   }
 
   /** Whether a difference that was not found may be one that this node has told a client. No majority outvotes that. */

@@ -15,6 +15,10 @@ export interface Dispute {
   isUnanswered?: boolean;
   /** What the other voters have done differently from this node. Undefined until they are asked, null until they have said. */
   others?: readonly Difference[] | null;
+  /** The last entry that the question has covered. */
+  askedIndex?: number;
+  /** The peer has yet to say what it has done with the entries that this node has answered after that one. */
+  awaitsLaterEntries?: boolean;
   /** No two nodes agree, so the machine is at fault and not a node. */
   isOfMachine?: boolean;
   /** The voters that have yet to say whether they have answered the entry. Undefined unless this node has paused for it. */
@@ -30,7 +34,12 @@ export function isContradiction(answeredBy: AnsweredBy | undefined): boolean {
 
 /** Whether the facts of a dispute are still being gathered. */
 export function isOpen(dispute: Dispute): boolean {
-  return dispute.difference === undefined || dispute.others === null || isPaused(dispute);
+  return (
+    dispute.difference === undefined ||
+    dispute.others === null ||
+    dispute.awaitsLaterEntries === true ||
+    isPaused(dispute)
+  );
 }
 
 export function isPaused({ awaited }: Dispute): boolean {

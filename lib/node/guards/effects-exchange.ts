@@ -20,6 +20,8 @@ const MAX_ENTRIES = 16_384;
 const MAX_KEYS = 2048;
 /** For so many heartbeats, a peer is asked again because it may not have applied the entry. */
 const MAX_REPEATS = 3;
+/** For so many heartbeats, a peer that has just started may catch up before it is asked. */
+const CATCH_UP_HEARTBEATS = 100;
 
 /** Where this node and another first differ. */
 export interface Difference {
@@ -96,19 +98,31 @@ export class EffectsExchange {
 
   /** Like `ask`, for a peer that may be behind. Followers hear of a commit at different times, which must not decide a verdict. */
   askOnceApplied(peer: NodeId, through: Index, done: Done, repeats: number = MAX_REPEATS): void {
-    const { options, reports, runtime } = this.#deps;
+    const { reports } = this.#deps;
     const isBehind = (reports.of(peer)?.checkIndex ?? 0) < through;
     this.ask(peer, through, (difference, gap) => {
       if (!isBehind || repeats === 0 || gap !== undefined || (difference?.index ?? 0) > 0) {
         done(difference, gap);
         return;
       }
-      const cancel = runtime.timer(options.heartbeatMs, () => {
-        this.#repeats.delete(cancel);
-        this.askOnceApplied(peer, through, done, repeats - 1);
-      });
-      this.#repeats.add(cancel);
+      this.#afterHeartbeat(() => this.askOnceApplied(peer, through, done, repeats - 1));
     });
+  }
+
+  /** Like `ask`, when the peer has reported that it has applied all those entries. If it does not, `done` gets null. */
+  askOnceReported(peer: NodeId, through: Index, done: Done, repeats: number = CATCH_UP_HEARTBEATS): void {
+    if ((this.#deps.reports.of(peer)?.checkIndex ?? 0) >= through) this.ask(peer, through, done);
+    else if (repeats === 0) done(null, 'unanswered');
+    else this.#afterHeartbeat(() => this.askOnceReported(peer, through, done, repeats - 1));
+  }
+
+  #afterHeartbeat(repeat: () => void): void {
+    const { options, runtime } = this.#deps;
+    const cancel = runtime.timer(options.heartbeatMs, () => {
+      this.#repeats.delete(cancel);
+      repeat();
+    });
+    this.#repeats.add(cancel);
   }
 
   /** Tells `peer` what another node has done and told its clients, if that is known. That node may be down. */

@@ -21,6 +21,7 @@ import { type Finding, info } from '../../util/finding.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { AnswerCheck } from '../guards/answer-check.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
 
@@ -48,8 +49,8 @@ export interface ActivationRefusal {
 
 type ActivationDeps = Pick<
   CommonDeps,
-  'id' | 'core' | 'loop' | 'machine' | 'registry' | 'connected' | 'options'
->;
+  'id' | 'core' | 'loop' | 'machine' | 'registry' | 'connected' | 'options' | 'reports'
+> & { readonly answers: Pick<AnswerCheck, 'awaitsComparison' | 'holdsSnapshots'> };
 
 /**
  * Activates features on the leader, by an entry that adds them to the configuration. From then on, every node refuses
@@ -75,6 +76,8 @@ export class Activation {
   readonly #served = new Set<string>();
   #ledSinceMs = 0;
   #ledTerm = 0;
+  /** Since when a version has waited for nothing but the comparison of answers. */
+  #due: { readonly term: number; readonly sinceMs: number } | null = null;
 
   constructor(deps: ActivationDeps) {
     this.#deps = deps;
@@ -104,19 +107,40 @@ export class Activation {
 
   /** Activates the versions that all members have. Returns why that is not possible yet, if it will be in a moment. */
   #beginVersions(): ActivationRefusal | null {
-    const { connected, core, id: own } = this.#deps;
+    const { connected, core, id: own, loop, options } = this.#deps;
     // Asked for each command during a whole roll-out, so rule that out before any sentence is made.
     const isHeldBack = (feature: string): boolean =>
       core.config.members.some(
         ({ id }) => id !== own && (this.#lacks(id, feature) || (!connected.has(id) && this.#wasMet(id))),
       );
     const due = this.#versions.filter((feature) => !isHeldBack(feature));
-    if (due.length === 0 || this.#holdsVersion) return null;
+    if (due.length === 0 || this.#holdsVersion) {
+      this.#due = null;
+      return null;
+    }
+    if (this.#due?.term !== core.term) this.#due = { term: core.term, sinceMs: loop.now };
+    // Commands do not wait for a member that takes long to catch up. They run as the version before.
+    const isLate = loop.now - this.#due.sinceMs >= options.electionTimeoutMs;
+    if (core.config.members.some(({ id }) => id !== own && this.#awaitsComparison(id, isLate)))
+      return isLate
+        ? null
+        : { status: Status.busy, message: 'a new version of the machine is about to begin' };
     // In one entry, so that no command of the new version finds its timers missing.
     const timers =
       this.#deps.machine.featureOf === undefined ? this.#missing.filter((one) => !isHeldBack(one)) : [];
     const refusal = this.activate([...timers, ...due]);
     return refusal?.status === Status.busy ? refusal : null;
+  }
+
+  /**
+   * When a version begins, the old entries are dropped and the old code is shut out. A former leader that has only just
+   * returned would get a snapshot in place of what it has told its clients, and nobody would see the difference.
+   */
+  #awaitsComparison(id: NodeId, isLate: boolean): boolean {
+    const { answers, core, reports } = this.#deps;
+    // A member that has started from a snapshot has no sum before the next entry, which an idle cluster never makes.
+    const hasNoSum = reports.of(id)?.checkIndex === 0 && core.progressOf(id)?.match === core.lastIndex;
+    return answers.awaitsComparison(id) && !(isLate && hasNoSum && !answers.holdsSnapshots);
   }
 
   /** Whether `feature` waits for an operator: a new version, and the timers that may have come with it. */

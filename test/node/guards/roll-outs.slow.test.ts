@@ -245,7 +245,8 @@ async function unknownTruth(seed: number): Promise<[Cluster, leader: SimNode, sa
 }
 
 t.test('two nodes that differ serve nothing until the leader that answered returns', async (t) => {
-  for (const seed of [1, 2, 3, 4]) {
+  // With these seeds, the leader dies before it has reported its sum.
+  for (const seed of [0, 1, 3, 4]) {
     const [cluster, leader, same, odd] = await unknownTruth(seed);
     await cluster.lead(seed % 2 === 0 ? odd : same);
     t.strictSame(await cluster.balances(), ['none', 'none']);
@@ -494,6 +495,91 @@ t.test('if two leaders have answered differently, an operator chooses', async (t
       [await cluster.balances(), cluster.errors.size],
       [nodes.map(() => (keepsFirst ? -43 : 7)), 0],
     );
+  }
+});
+
+/** The leader accepts an overdraft, and its last follower ends at once. The followers then start first, with `code`. */
+async function restartedWithoutLeader(
+  code: Code,
+  seed: number,
+  end: 'close' | 'crash',
+): Promise<[Cluster, leader: SimNode]> {
+  const cluster = new Cluster(OLD, seed);
+  const [leader, first, second] = await cluster.roles();
+  await cluster.send(['add', 0]);
+  await cluster.stop(first);
+  const close = (): Promise<unknown> =>
+    new Promise((resolve) => second.run(() => resolve(second.raft!.close())));
+  const overdraft = ['add', -50];
+  const answer =
+    end === 'crash'
+      ? cluster.answerAndDie(second, overdraft)
+      : cluster.done(cluster.simulation.client().send(overdraft).finally(close));
+  assert.equal(await answer, -50);
+  second.crash(false);
+  await cluster.stop(leader);
+  await cluster.start(code, first, second);
+  return [cluster, leader];
+}
+
+t.test('a follower that closes right after an answer keeps it while the leader is down', async (t) => {
+  for (const code of [WITHOUT_VERSION, TOO_EARLY]) {
+    const [cluster, leader] = await restartedWithoutLeader(code, 3, 'close');
+    t.equal(await cluster.send(['add', 70]), 20);
+    await cluster.start(code, leader);
+    t.strictSame([await cluster.balances(), cluster.errors.size], [[20, 20, 20], 0]);
+  }
+});
+
+t.test('so does one that closes under load while the leader hands over to it', async (t) => {
+  for (const seed of [13, 37]) {
+    const cluster = new Cluster(OLD, seed);
+    const { simulation } = cluster;
+    const [leader, first, second] = await cluster.roles();
+    const client = simulation.client({ timeoutMs: 500 });
+    let told = 0;
+    const withdraw = async (): Promise<never> => {
+      for (;;) told = await client.send<number>(['add', -1]);
+    };
+    const load = withdraw().catch(String);
+    await simulation.run(60);
+    const closed: Promise<unknown>[] = [];
+    for (const node of [first, leader, second]) {
+      closed.push(new Promise((resolve) => node.run(() => resolve(node.raft!.close()))));
+      await simulation.run(10);
+    }
+    await cluster.done(Promise.all([load, ...closed]));
+    for (const node of simulation.nodes) node.crash(false);
+    await cluster.start(TOO_EARLY, first, second);
+    t.ok(told < 0 && Number(await cluster.send(['add', 1000])) <= 1000 + told);
+  }
+});
+
+t.test('a leader that returns to another history is heard before a version begins', async (t) => {
+  for (const seed of [3, 5, 6]) {
+    const [cluster, leader] = await restartedWithoutLeader(TOO_EARLY, seed, 'crash');
+    t.equal(await cluster.send(['add', 70]), 70);
+    await cluster.start(TOO_EARLY, leader);
+    t.match(cluster.errors.get(leader), { message: /have both answered/ });
+  }
+});
+
+t.test('its successor yields only if its own answers hold, also while that leader is behind', async (t) => {
+  for (const isContradicted of [true, false]) {
+    const [cluster, leader] = await restartedWithoutLeader(WITHOUT_VERSION, 1, 'crash');
+    const successor = cluster.simulation.leader!;
+    const { lastIndex } = successor.core;
+    await cluster.send(['add', isContradicted ? 70 : -1000]);
+    // For a while, the leader that returns applies only the entries before that one.
+    const limit = Object.getOwnPropertyDescriptor(AnswerCheck.prototype, 'limit')!;
+    Object.defineProperty(AnswerCheck.prototype, 'limit', { get: () => lastIndex });
+    await cluster.start(WITHOUT_VERSION, leader);
+    Object.defineProperty(AnswerCheck.prototype, 'limit', limit);
+    await cluster.simulation.run(1500);
+    t.match(cluster.errors.get(successor), {
+      message: isContradicted ? /have both answered/ : /has told a client/,
+    });
+    t.equal(cluster.errors.has(leader), isContradicted);
   }
 });
 
