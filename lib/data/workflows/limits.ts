@@ -8,6 +8,8 @@ export const MAX_VALUE_BYTES: number = 1 << 20;
 export const MAX_EVENT_BYTES: number = 64 << 10;
 /** Events that a run has not received yet. */
 export const MAX_PENDING_EVENTS = 10_000;
+/** Further room for events that the run waits for. Without them, it would never come to receive the others. */
+export const AWAITED_EVENTS_RESERVE = 1000;
 /** A worker holds the journal of a run in memory. Sleeps, waits and children count as steps. */
 export const MAX_RUN_STEPS = 25_000;
 export const MAX_JOURNAL_BYTES: number = 64 << 20;

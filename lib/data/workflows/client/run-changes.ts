@@ -73,7 +73,7 @@ export function sendEvent(
   const message = { event, value: value ?? null, isChecked, sentMs: store.wallNow() };
   return store.edit(
     id,
-    (edit) => edit.send(message, idempotencyKey, () => store.count(edit.keys.inbox)),
+    (edit) => edit.send(message, idempotencyKey, store),
     call.fingerprint === undefined ? call : { ...call, idempotencyKey },
   );
 }

@@ -30,6 +30,7 @@ import {
 } from '../layout.ts';
 import { checkSize, EVENT_KEY_MS, MAX_EVENT_BYTES, MAX_PENDING_EVENTS, MAX_VALUE_BYTES } from '../limits.ts';
 import { randomNonce } from '../step-key.ts';
+import { hasRoomFor, type InboxReads } from './inbox-room.ts';
 
 const MAX_REASON_LENGTH = 200;
 /** A run that waits without a timeout has a job too. Otherwise it could not be told from one that has lost its job. */
@@ -162,14 +163,14 @@ export class RunEdit {
     this.upkeep.push({ task, run: this.#id }, { key: upkeepKey(this.#id), debounce: true, delayMs });
   }
 
-  /** Resolves to false for a repeat. `pending` counts the inbox outside the transaction, so that senders do not conflict. */
-  async send(message: Message, key: string | undefined, pending: () => Promise<number>): Promise<boolean> {
+  /** Resolves to false for a repeat. `reads` looks at the inbox outside the transaction, so that senders do not conflict. */
+  async send(message: Message, key: string | undefined, reads: InboxReads): Promise<boolean> {
     const { keys, map } = this;
     checkSize('the value of an event', encodeValue(message.value), MAX_EVENT_BYTES);
     const [head, seen, count] = await Promise.all([
       this.readHead(),
       key === undefined ? undefined : map.get(keys.seen + key),
-      pending(),
+      reads.count(keys.inbox),
     ]);
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     // Two sends of one transaction may have read side by side.
@@ -179,7 +180,7 @@ export class RunEdit {
       throw new CordwoodError('KEY_REUSED', `${this.#run} has got another event with this idempotency key`);
     if (head.state === 'done' || head.state === 'cancelled')
       throw new CordwoodError('CONFLICT', `${this.#run} takes no more events: it is ${head.state}`);
-    if (count >= MAX_PENDING_EVENTS)
+    if (!(await hasRoomFor(message.event!, count, reads, keys, head)))
       throw new CordwoodError(
         'LIMIT',
         `${this.#run} has ${MAX_PENDING_EVENTS} events that it has not received yet: send more when it has`,

@@ -65,6 +65,6 @@ export class WorkflowInTransaction<Input = unknown, Events = AnyEvents> {
       sentMs: this.#store.wallNow(),
     };
     const edit = new RunEdit(this.#attempt, definition.name, id);
-    await edit.send(message, idempotencyKey, () => this.#store.count(edit.keys.inbox));
+    await edit.send(message, idempotencyKey, this.#store);
   }
 }
