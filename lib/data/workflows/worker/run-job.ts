@@ -1,6 +1,7 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { call, unlessNotFound } from '../../../client/part-calls.ts';
+import { activeTraceparent } from '../../../util/open-telemetry.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
 import { isOutage, UnrecoverableError } from '../../queues/client/failure.ts';
@@ -155,11 +156,15 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
   const highest = Math.max(head.version ?? 0, definition.version);
   // Not the first version: after a rollback, the older code has taken its own course with the run.
   const lowest = Math.min(journal.steps === 0 ? Infinity : lowestVersionOf(head), definition.version);
-  if (!isRetry && highest === (head.version ?? 0) && lowest === lowestVersionOf(head)) return false;
+  // A run that was started without a span would otherwise join the trace of whoever wakes it.
+  const traceparent = head.traceparent ?? activeTraceparent();
+  const hasVersions = highest === (head.version ?? 0) && lowest === lowestVersionOf(head);
+  if (!isRetry && hasVersions && traceparent === head.traceparent) return false;
   if (isRetry) await resetFailed(journal, head);
   await changeHead(journal, (edit) =>
     edit.replaceHead(head, {
       ...head,
+      traceparent,
       version: highest || undefined,
       lowestVersion: lowest === highest ? undefined : lowest,
       retryFrom: undefined,

@@ -123,6 +123,22 @@ t.test('a run of a workflow is one trace, whoever wakes it', async (t) => {
   t.equal(new Set(spans.map(({ traceId }) => traceId)).size, 1);
 });
 
+t.test('so is a run that was started without a span', async (t) => {
+  await using test = await startTestNode();
+  const flow = test.client.workflow('order', async (run) => {
+    await run.step('charge', () => undefined);
+    await run.waitFor('packed');
+    await run.step('ship', () => undefined);
+  });
+  const id = await flow.start(null);
+  void flow.work();
+  await test.clock.advance(1000);
+  await inRequest(() => flow.send(id, 'packed'));
+  await flow.result(id);
+  const [charge, ship] = spans.filter(({ name }) => name.startsWith('step '));
+  t.equal(ship!.traceId, charge!.traceId);
+});
+
 t.test('batches, transactions, and pushes that are repeated with a key', async (t) => {
   await using test = await startTestNode();
   const { client, clock } = test;
