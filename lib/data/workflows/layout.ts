@@ -141,6 +141,8 @@ export interface Head extends Routing {
   readonly retrySteps?: readonly string[] | undefined;
   /** The retry follows an error of the code itself, and must not begin a step while it skips a finished one. */
   readonly checksCourse?: true | undefined;
+  /** `refused`: it has failed because `continueAsNew` came before finished steps. `allowed`: a retry has overridden that. */
+  readonly earlyContinuation?: 'refused' | 'allowed' | undefined;
   /** Set if a retry would repeat no step: the hash of the code that has failed, and failed steps that it has got over. */
   readonly deadEnd?: { readonly code: string; readonly steps: readonly string[] } | undefined;
   /** Its keys are being deleted, in several commands. */

@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
-import { DAY_MS, parked, working } from './support/rig.ts';
+import { DAY_MS, parked, type Working, working } from './support/rig.ts';
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 
@@ -141,4 +141,72 @@ t.test('the lowest version follows a rollback, and begins afresh with a new jour
   t.equal(await deploy(lowest, 0, 0), 0);
   t.equal(await deploy(lowest, 0, 2), 0);
   t.equal(await deploy((run) => (run.lowestVersion < 3 ? run.continueAsNew(null) : lowest(run)), 0, 3), 3);
+});
+
+t.test('a continueAsNew at a point that the run has passed', async (t) => {
+  /** Starts a run that pays four of five items, and waits. `deploy` lets it continue as new after so many turns. */
+  async function paying(t: Test, hasCheckpoint = false) {
+    const items = ['ann', 'bob', 'cy', 'di', 'ed'];
+    const paid: string[] = [];
+    const flow = client.workflow(t.name);
+    const id = await flow.start(0);
+    let worker: Working | undefined;
+    const deploy = async (turns: number): Promise<void> => {
+      await worker?.stop();
+      const code = client.workflow(t.name, async (run, from: number): Promise<unknown> => {
+        for (const [turn, item] of items.slice(from).entries()) {
+          if (turn === turns) {
+            if (hasCheckpoint) await run.step('checkpoint', () => undefined);
+            return run.continueAsNew(from + turn);
+          }
+          if (item === 'ed') await run.waitFor('go');
+          await run.step(`pay ${item}`, () => paid.push(item));
+        }
+        return paid.join(' ');
+      });
+      worker = working(t, code);
+    };
+    await deploy(Infinity);
+    await parked(flow);
+    await deploy(3);
+    await flow.send(id, 'go');
+    const refusal = { code: 'RUN_FAILED', message: /finished step "pay di".*steps: \[\]/ };
+    await t.rejects(flow.result(id), refusal);
+    await flow.retry(id);
+    await t.rejects(flow.result(id), refusal);
+    return { flow, id, deploy };
+  }
+
+  for (const hasCheckpoint of [false, true])
+    await t.test(`repeats no turn of a loop${hasCheckpoint ? ', also after a new step' : ''}`, async (t) => {
+      const { flow, id, deploy } = await paying(t, hasCheckpoint);
+      await deploy(4);
+      await flow.retry(id);
+      t.equal(await flow.result(id), 'ann bob cy di ed');
+    });
+
+  await t.test('can be forced', async (t) => {
+    const { flow, id } = await paying(t);
+    await flow.retry(id, { steps: [] });
+    t.equal(await flow.result(id), 'ann bob cy di di ed');
+  });
+
+  await t.test('goes ahead after steps were removed', async (t) => {
+    const withSteps = (names: string[]) =>
+      client.workflow(t.name, async (run, isNew: boolean): Promise<unknown> => {
+        if (isNew) return 'continued';
+        for (const name of names) await run.step(name, () => undefined);
+        if (names.length > 1) await run.waitFor('never');
+        return run.continueAsNew(true);
+      });
+    const [old, next] = [withSteps(['send offer', 'send bill', 'survey']), withSteps(['send bill'])];
+    const { stop } = working(t, old);
+    const id = await old.start(false);
+    await parked(old);
+    await stop();
+    const { errors } = working(t, next);
+    await next.retry(id);
+    t.equal(await next.result(id), 'continued');
+    t.match(errors, [{ message: /finished step "survey"/ }]);
+  });
 });

@@ -216,8 +216,16 @@ export class RunEdit {
   /** Lets a failed run go on. It needs a job: the caller has one, or calls `wake`. */
   reopen(head: Head, retrySteps?: readonly string[], isForced = false): void {
     const checksCourse = (!isForced && head.error?.step === undefined) || undefined;
+    const earlyContinuation = isForced && head.earlyContinuation === 'refused' ? 'allowed' : undefined;
     const cleared = { endedMs: undefined, error: undefined, failedJob: undefined, deadEnd: undefined };
-    this.replaceHead(head, { ...head, ...cleared, state: 'running', retrySteps, checksCourse });
+    this.replaceHead(head, {
+      ...head,
+      ...cleared,
+      state: 'running',
+      retrySteps,
+      checksCourse,
+      earlyContinuation,
+    });
     this.upkeep.cancel(upkeepKey(this.#id));
   }
 

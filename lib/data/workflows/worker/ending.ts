@@ -11,6 +11,7 @@ export type Ending =
       readonly retryFrom: number;
       /** If a retry would repeat no step: the failed steps that the code has got over. */
       readonly deadEnd?: readonly string[] | undefined;
+      readonly earlyContinuation?: 'refused';
     }
   | { readonly kind: 'continued'; readonly input: unknown; readonly unread?: readonly Message[] }
   /** All its branches wait. The records of `unsaved` must be stored with that. */

@@ -41,6 +41,8 @@ export class Execution {
   readonly ended: Promise<Ending>;
   /** Whether the function of a step is being called. */
   isInStep = false;
+  /** The highest order among the results that the code has got, without steps that a deployment has added. */
+  reachedOrder = 0;
   readonly branches: Branches = new Branches();
   readonly #unread = new UnreadEvents(this.branches);
   readonly changing: ChangingNames;
@@ -421,7 +423,10 @@ export class Execution {
     const { journal } = this;
     if (++journal.steps <= MAX_RUN_STEPS && journal.bytes <= MAX_JOURNAL_BYTES) return;
     const limit = `${MAX_RUN_STEPS} steps, with results of ${MAX_JOURNAL_BYTES >> 20} MiB in all`;
-    this.fail(new CordwoodError('LIMIT', `a run has at most ${limit}: use run.continueAsNew, or children`));
+    const advice =
+      'use run.continueAsNew, or children. For this run, keep the code of its finished steps, or they could run again, and ' +
+      'call continueAsNew right after them';
+    this.fail(new CordwoodError('LIMIT', `a run has at most ${limit}: ${advice}`));
   }
 
   #planTurn(): void {
@@ -451,6 +456,7 @@ export class Execution {
     }
     this.#release();
     this.#lastOrder = turn.order;
+    if (turn.step.since === undefined) this.reachedOrder = Math.max(this.reachedOrder, turn.order);
     this.#added.noteResult(turn.step);
     if (hasFailed(turn.record!)) this.#noteFailure(turn);
     this.#planTurn();

@@ -26,6 +26,7 @@ import { checkArrival } from './arrivals.ts';
 import { retryChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import { isForNewerCode, wakeTime } from './deployments.ts';
+import { checkContinuation } from './early-continuation.ts';
 import { nextPlace } from './empty-waits.ts';
 import type { Ending } from './ending.ts';
 import { Execution } from './execution.ts';
@@ -81,7 +82,9 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
   const execution = new Execution(journal);
   const { code, schema } = context.definition;
   execution.run(() => code!(new Run(context, execution), typed(schema, journal.input)));
-  const ending = await execution.ended;
+  let ending = await execution.ended;
+  const error = ending.kind === 'continued' ? checkContinuation(context, execution) : null;
+  if (error !== null) ending = { kind: 'failed', error, retryFrom: NONE, earlyContinuation: 'refused' };
   if (ending.kind !== 'broken') warnOfNames(context, execution);
   await conclude(context, journal, ending, isRetry);
 }
@@ -229,7 +232,7 @@ async function conclude(
       });
     }
     case 'failed': {
-      const { error, retryFrom } = ending;
+      const { error, retryFrom, earlyContinuation } = ending;
       if (isOutage(error)) throw error;
       const deadEnd = ending.deadEnd && { code: context.definition.hash, steps: ending.deadEnd };
       let failure = failureOf(error);
@@ -240,7 +243,7 @@ async function conclude(
           : '';
         failure = { ...failure, message: `${failure.message} (${adviceAtDeadEnd(deadEnd.steps)}${whom})` };
       }
-      const failed = { error: failure, failedJob: job.id, retryFrom, deadEnd };
+      const failed = { error: failure, failedJob: job.id, retryFrom, deadEnd, earlyContinuation };
       await changeHead(journal, (edit) =>
         failRun(context, edit, id, head, journal.input, { endedMs: journal.nowMs, ...failed }),
       );
@@ -276,7 +279,7 @@ async function conclude(
       if (journal.openChildren > 0) await journal.insist(() => cancelChildren(store, id, head));
       const { round = 0 } = head;
       return changeHead(journal, (edit) => {
-        edit.replaceHead(head, { ...head, round: round + 1, isChecked: true });
+        edit.replaceHead(head, { ...head, round: round + 1, isChecked: true, earlyContinuation: undefined });
         edit.putInput(input);
         for (const [i, event] of (ending.unread ?? []).entries())
           edit.map.put(`${keys.inbox}carried/${round}/${String(i).padStart(5, '0')}`, event);

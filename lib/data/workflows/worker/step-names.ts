@@ -51,6 +51,14 @@ export class StepNames {
     this.#counts.set(counted, count);
   }
 
+  /** Returns the names of this kind that the code has asked for. */
+  used(kind: StepKind): string[] {
+    const prefix = `${kind}/`;
+    return [...this.#counts.keys()].flatMap((key) =>
+      key.startsWith(prefix) ? key.slice(prefix.length) : [],
+    );
+  }
+
   /** Whether a record is accounted for, although no step has taken it. */
   isSpent(place: string): boolean {
     return this.isLost(place) || this.#empty.isPassed(place);
