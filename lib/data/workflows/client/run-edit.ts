@@ -138,8 +138,8 @@ export class RunEdit {
   /** Replaces the head, and moves the run to the list of its new state. */
   replaceHead(old: Head, head: Head): void {
     this.map.put(this.keys.head, head);
-    if (head.state === old.state) return;
-    this.map.delete(listKey(this.#id, old));
+    if (head.state === old.state && head.traceparent === old.traceparent) return;
+    if (head.state !== old.state) this.map.delete(listKey(this.#id, old));
     this.map.put(listKey(this.#id, head), listedOf(head));
   }
 
@@ -309,12 +309,13 @@ export function isChildOf(head: Head | undefined, { workflow, id, nonce, place }
   return own?.workflow === workflow && own.id === id && own.nonce === nonce && own.place === place;
 }
 
-function listedOf({ startedMs, endedMs, group, priority, error }: Head): Listed {
+function listedOf({ startedMs, endedMs, group, priority, traceparent, error }: Head): Listed {
   return {
     startedMs,
     endedMs,
     group,
     priority,
+    traceparent,
     reason: error && cut(describeFailure(error), MAX_REASON_LENGTH),
   };
 }

@@ -139,6 +139,24 @@ t.test('so is a run that was started without a span', async (t) => {
   t.equal(ship!.traceId, charge!.traceId);
 });
 
+t.test('a deployment wakes a run in its own trace', async (t) => {
+  await using test = await startTestNode();
+  const old = test.client.workflow('order', async (run) => {
+    await run.step('charge', () => undefined);
+    await run.waitFor('packed');
+  });
+  const id = await old.start(null);
+  const stopping = new AbortController();
+  const working = old.work({ signal: stopping.signal });
+  await test.clock.advance(1000);
+  stopping.abort();
+  await working;
+  void test.client.workflow('order', (run) => run.step('ship', () => undefined)).work();
+  await old.result(id);
+  const [charge, ship] = spans.filter(({ name }) => name.startsWith('step '));
+  t.equal(ship!.traceId, charge!.traceId);
+});
+
 t.test('batches, transactions, and pushes that are repeated with a key', async (t) => {
   await using test = await startTestNode();
   const { client, clock } = test;
