@@ -8,6 +8,7 @@ import type {
 import { CordwoodError } from '../../protocol/errors.ts';
 import { workByNamespace } from '../machine/questions.ts';
 import type { Requests } from '../node/api/requests.ts';
+import { waitUntil } from '../node/loop/turn-loop.ts';
 import { mustLead } from '../node/members/config-change.ts';
 import { WORK_REQUEST, WORK_SERVICE } from '../node/services/no-work.ts';
 import type { AdminOp, NodeService, ServiceDefinition, ServiceDeps } from '../node/services/node-service.ts';
@@ -29,6 +30,8 @@ const ALWAYS_FRESH = 100;
 const MAX_LISTED = 500;
 /** Keeps a list within a frame. */
 const MAX_LISTED_SCHEDULES = 2000;
+/** A request waits so long for a new leader to apply its log. */
+const REPLAY_MS = 2000;
 
 type WorkMonitorDeps = Pick<
   ServiceDeps,
@@ -67,7 +70,8 @@ export class WorkMonitor implements NodeService {
         );
         const limit = request.has('limit') ? request.integer('limit', MAX_LISTED) : undefined;
         if (limit === 0) throw new CordwoodError('BAD_OPTION', 'limit must be at least 1');
-        return this.list({ search, after, limit }, namespace);
+        const list = (): Promise<WorkList> => this.list({ search, after, limit }, namespace);
+        return this.#hasReplayed ? list() : this.#awaitReplay().then(list);
       },
     },
   };
@@ -84,6 +88,26 @@ export class WorkMonitor implements NodeService {
 
   constructor(node: WorkMonitorDeps) {
     this.#node = node;
+  }
+
+  /** A node leads before it has applied the entries of earlier terms. Until then, its queues are those of the past. */
+  get #hasReplayed(): boolean {
+    const { core, state } = this.#node;
+    return state.appliedIndex >= core.prevIndex && core.termAt(state.appliedIndex) === core.term;
+  }
+
+  async #awaitReplay(): Promise<void> {
+    const { core, loop, state } = this.#node;
+    const late = 'the leader is still replaying its log: try again';
+    try {
+      const isOver = (): boolean => core.role !== 'leader' || this.#hasReplayed;
+      await waitUntil(loop, isOver, { deadlineMs: loop.now + REPLAY_MS }, late);
+    } catch (error) {
+      if (!CordwoodError.is(error) || error.code !== 'TIMEOUT') throw error;
+      // One that can commit nothing, as on a full disk, still shows what it has.
+      if (state.appliedIndex < core.commitIndex) throw new CordwoodError('BUSY', late);
+    }
+    mustLead(core);
   }
 
   /** Returns at once. For a namespace that takes more than one slice, it has the last check, while the next is being made. */
