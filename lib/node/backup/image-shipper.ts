@@ -4,6 +4,7 @@ import { type Base, type History, Journals, type Mark, type Writer } from '../..
 import type { Repository } from '../../backup/repository.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
+import { waitUntil } from '../loop/turn-loop.ts';
 import { viewChunks } from '../snapshots/view-chunks.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
@@ -13,6 +14,9 @@ const LONGEST_JOURNAL_MS = 300_000;
 
 /** A new leader looks so far back for the last copy of its predecessor. */
 const LOOK_BACK_MS = 2 * LONGEST_JOURNAL_MS;
+
+/** A base waits so long for the node to apply entries, before that counts as a failure. */
+const APPLY_MS = 10_000;
 
 /** What happens while a base is written. */
 export interface BaseEvents {
@@ -46,18 +50,14 @@ export class ImageShipper {
   async shipBase(signal: AbortSignal, events: BaseEvents): Promise<Base> {
     const leader = this.#leader;
     const { answers, clusterId, core, services, state } = leader.node;
+    if (this.#whyEarly() !== null) await this.#awaitEntries(signal);
     if (answers.holdsSnapshots)
       throw new CordwoodError('BUSY', "this node's state may differ from the cluster's");
     if (services.isBackupPartial()) throw new CordwoodError('BUSY', 'this node is still fetching the CRDTs');
     const repository = leader.repository.with({ signal });
     const index = state.appliedIndex;
-    // They would also hit other commands, in a cluster that is restored to a time before them.
-    if (state.refusals.commands.some((command) => command.index > index))
-      throw new CordwoodError('BUSY', 'this node is still replaying the backup that it was restored from');
-    if (index <= core.prevIndex || core.installing) {
-      leader.proposeEmpty();
-      throw new CordwoodError('BUSY', 'a base needs an entry that is still in the log');
-    }
+    const whyEarly = this.#whyEarly();
+    if (whyEarly !== null) throw new CordwoodError('BUSY', whyEarly);
     // All in one turn, so that they show the same moment.
     const meta = core.snapshotMetaAt(index);
     const takenMs = this.#takenMs();
@@ -94,6 +94,24 @@ export class ImageShipper {
     } finally {
       for (const view of views) view.release();
     }
+  }
+
+  /** Returns why the node must apply more entries before a base; null if it need not. */
+  #whyEarly(): string | null {
+    const { core, state } = this.#leader.node;
+    // They would also hit other commands, in a cluster that is restored to a time before them.
+    if (state.refusals.commands.some(({ index }) => index > state.appliedIndex))
+      return 'this node is still replaying the backup that it was restored from';
+    const isCompacted = state.appliedIndex <= core.prevIndex || core.installing;
+    return isCompacted ? 'a base needs an entry that is still in the log' : null;
+  }
+
+  /** Being early is no fault: it happens after a start or a snapshot, and passes by itself. */
+  async #awaitEntries(signal: AbortSignal): Promise<void> {
+    const { loop } = this.#leader.node;
+    this.#leader.proposeEmpty();
+    const limits = { deadlineMs: loop.now + APPLY_MS, signal };
+    await waitUntil(loop, () => this.#whyEarly() === null, limits, this.#whyEarly()!);
   }
 
   /** Ships the journal whenever it has changed, and a last time when the term ends. Changes of CRDTs cause no turn. */
