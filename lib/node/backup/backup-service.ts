@@ -1,7 +1,7 @@
 import { timeText } from '../../backup/choose-history.ts';
 import { type Base, Bases, clusterTagOf, type History, listHistories } from '../../backup/object-names.ts';
 import { Repository } from '../../backup/repository.ts';
-import type { Index } from '../../core/types.ts';
+import type { Index, Term } from '../../core/types.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import { pause } from '../../util/runtime.ts';
 import type { BackupStatus, NodeService, ServiceDefinition, ServiceDeps } from '../services/node-service.ts';
@@ -58,6 +58,10 @@ class BackupService implements NodeService {
   #behindSinceMs = 0;
   /** The last entry that the store is known to have. */
   #knownIndex: Index = 0;
+  /** The term of the last entry that this node has seen in the store as a follower. */
+  #seenTerm: Term = 0;
+  /** The term of the leader that this node follows, and by when that must have shipped its first entry. */
+  #followed = { term: 0, dueMs: Infinity };
   #nextPeekMs = 0;
   /** It grows while the store makes no progress, as when the leader has no backup set. */
   #peekPauseMs = FIRST_PEEK_MS;
@@ -102,7 +106,10 @@ class BackupService implements NodeService {
       if (term !== 0) this.#beginTerm();
     }
     if (term !== 0) this.#writer?.turn();
-    else if (nowMs >= this.#nextPeekMs) {
+    else if (this.#isLeaderOverdue(nowMs)) {
+      this.#followed.dueMs = Infinity;
+      void this.#peek();
+    } else if (nowMs >= this.#nextPeekMs) {
       const isNew = this.#marked === null && core.role === 'follower' && core.commitIndex > 0;
       const wasBehind = this.#memory.lag !== null && this.#shipments.size === 0;
       if (
@@ -113,6 +120,15 @@ class BackupService implements NodeService {
       )
         void this.#peek();
     }
+  }
+
+  /** A leader with other settings knows of no fault. Settings change only with a restart, so one look in each term is enough. */
+  #isLeaderOverdue(nowMs: number): boolean {
+    const { leader, role, term } = this.#node.core;
+    if (role === 'leader' || leader === 0 || term <= this.#seenTerm) return false;
+    if (term !== this.#followed.term)
+      this.#followed = { term, dueMs: nowMs + STOPPED_MS + this.#settings.intervalMs + LATE_MS };
+    return nowMs >= this.#followed.dueMs && this.#nextPeekMs < Infinity;
   }
 
   keepsLogAfter(): Index {
@@ -332,6 +348,7 @@ class BackupService implements NodeService {
         const standing = await log.compare(committed, bases, 0);
         if (standing.is !== 'own') continue;
         this.#knownIndex = Math.max(this.#knownIndex, standing.head.index);
+        this.#seenTerm = standing.head.term;
         // Not only what this node knows to be committed: it may be cut off from the leader.
         const shipped = Math.max(standing.head.index, pieces.at(-1)?.index ?? 0);
         if (this.#leader === null && shipped >= (this.#memory.lag?.index ?? Infinity)) this.#memory.clear();

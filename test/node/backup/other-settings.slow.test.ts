@@ -75,3 +75,16 @@ await t.test('a follower with another store says so', async (t) => {
   await restart(cluster, follower, { store: new MemoryStore() }, 70_000);
   t.match(findingsOf(follower), [/BACKUP_FAILING.*shipped nothing to.*the same --backup-to/]);
 });
+
+await t.test('so do the others, once that node leads', async (t) => {
+  const options = { restMs: 20_000, electionTimeoutMs: 5000, heartbeatMs: 1000 };
+  const cluster = new ShippingCluster({ nodes: 2, options });
+  const { simulation } = cluster;
+  await cluster.write(1);
+  await cluster.shipped();
+  const [old, other] = [simulation.leader!, followerOf(cluster)];
+  await restart(cluster, other, { store: new MemoryStore() });
+  await cluster.finish(cluster.client.admin.transferLeadershipTo(other.id));
+  await simulation.until('a finding', () => findingsOf(old).length > 0, 400_000);
+  t.match(findingsOf(old), [/BACKUP_FAILING.*shipped nothing since.*the same --backup-to/]);
+});
