@@ -4,6 +4,7 @@ import zlib from 'node:zlib';
 import { crcOf } from '../../protocol/crc.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { BackupKey } from './backup-keys.ts';
+import { inSlices, sha256InSlices } from './slices.ts';
 
 /*
  * Every object of a backup (docs/internals/storage.md, "Continuous backup"):
@@ -21,6 +22,8 @@ const BROTLI = 1;
 const AES_GCM = 1;
 /** The fastest level that finds repeats. */
 const QUALITY = 1;
+/** That level looks no further back. With a larger window, each thread of the pool keeps a buffer of twice its size. */
+const WINDOW_BITS = 18;
 /** Random values between short keys shrink by 4 %, and unpacking them would double the CPU time of a restore. */
 const WORTHWHILE_SHARE = 7 / 8;
 /** Large content is judged by samples first, because packing it in vain costs as much. */
@@ -36,7 +39,7 @@ export class Envelope {
   readonly #keys: readonly BackupKey[];
   readonly #inlineBytes: number;
 
-  /** Content of more than `inlineBytes` is handled by Node's thread pool, so that it holds up no request. */
+  /** Content of more than `inlineBytes` is handled in slices or by Node's thread pool, so that it holds up no request. */
   constructor(keys: readonly BackupKey[], inlineBytes: number) {
     this.#keys = keys;
     this.#inlineBytes = inlineBytes;
@@ -54,11 +57,11 @@ export class Envelope {
     header.write(key?.id ?? '', KEY_AT, 'hex');
     header.set(key === undefined ? hashOfName(name) : randomBytes(CRC_AT - SALT_AT), SALT_AT);
     header.writeUInt32LE(crcOf(header, 0, CRC_AT), CRC_AT);
-    if (key !== undefined)
-      return Buffer.concat([header, ...(await encrypt(cipherOf(key, header, name), payload, isInline))]);
     const end = HEADER_BYTES + payload.length;
-    const object = Buffer.concat([header, payload], end + HASH_BYTES);
-    object.set(await sha256(object.subarray(0, end), isInline), end);
+    const object = Buffer.concat([header, payload], end + (key === undefined ? HASH_BYTES : TAG_BYTES));
+    const signed = object.subarray(0, end);
+    if (key === undefined) object.set(await (isInline ? sha256(signed, true) : sha256InSlices(signed)), end);
+    else object.set(await encrypt(cipherOf(key, header, name), signed.subarray(HEADER_BYTES), isInline), end);
     return object;
   }
 
@@ -108,7 +111,10 @@ const ALTERED = 'is cut short or altered';
 async function packed(content: Uint8Array, isInline: boolean): Promise<Uint8Array> {
   const optionsFor = ({ length }: Uint8Array): zlib.BrotliOptions => ({
     chunkSize: Math.max(length, 1024),
-    params: { [zlib.constants.BROTLI_PARAM_QUALITY]: QUALITY },
+    params: {
+      [zlib.constants.BROTLI_PARAM_QUALITY]: QUALITY,
+      [zlib.constants.BROTLI_PARAM_LGWIN]: WINDOW_BITS,
+    },
   });
   if (content.length >= SAMPLED_FROM_BYTES) {
     const step = Math.floor(content.length / SAMPLES);
@@ -139,16 +145,24 @@ function cipherOf({ secret }: BackupKey, header: Buffer, name: string): Cipher {
   return { key: derived.subarray(0, 32), iv: derived.subarray(32), additionalData };
 }
 
-async function encrypt(cipher: Cipher, payload: Uint8Array, isInline: boolean): Promise<Uint8Array[]> {
-  if (!isInline) return [await inPool('encrypt', cipher, payload)];
+/** Encrypts `payload` in place, and resolves to its tag. */
+async function encrypt(cipher: Cipher, payload: Uint8Array, isInline: boolean): Promise<Uint8Array> {
   const aes = createCipheriv('aes-256-gcm', cipher.key, cipher.iv).setAAD(cipher.additionalData);
-  return [aes.update(payload), aes.final(), aes.getAuthTag()];
+  let done = 0;
+  const keep = (bytes: Uint8Array): void => {
+    payload.set(bytes, done);
+    done += bytes.length;
+  };
+  if (isInline) keep(aes.update(payload));
+  else await inSlices(payload, (slice) => keep(aes.update(slice)));
+  keep(aes.final());
+  return aes.getAuthTag();
 }
 
 /** Resolves to null if the tag at the end of `sealed` does not verify. */
 async function decrypt(cipher: Cipher, sealed: Uint8Array, isInline: boolean): Promise<Uint8Array | null> {
   try {
-    if (!isInline) return await inPool('decrypt', cipher, sealed);
+    if (!isInline) return await decryptInPool(cipher, sealed);
     const aes = createDecipheriv('aes-256-gcm', cipher.key, cipher.iv).setAAD(cipher.additionalData);
     const payload = aes.setAuthTag(sealed.subarray(-TAG_BYTES)).update(sealed.subarray(0, -TAG_BYTES));
     aes.final();
@@ -158,11 +172,11 @@ async function decrypt(cipher: Cipher, sealed: Uint8Array, isInline: boolean): P
   }
 }
 
-async function inPool(use: 'encrypt' | 'decrypt', cipher: Cipher, bytes: Uint8Array): Promise<Uint8Array> {
+async function decryptInPool(cipher: Cipher, bytes: Uint8Array): Promise<Uint8Array> {
   const { subtle } = webcrypto;
   const { key, ...parameters } = cipher;
-  const imported = await subtle.importKey('raw', key, 'AES-GCM', false, [use]);
-  return new Uint8Array(await subtle[use]({ name: 'AES-GCM', ...parameters }, imported, bytes));
+  const imported = await subtle.importKey('raw', key, 'AES-GCM', false, ['decrypt']);
+  return new Uint8Array(await subtle.decrypt({ name: 'AES-GCM', ...parameters }, imported, bytes));
 }
 
 async function sha256(bytes: Uint8Array, isInline: boolean): Promise<Uint8Array> {

@@ -1,6 +1,7 @@
-import { webcrypto } from 'node:crypto';
+import type { IncomingMessage } from 'node:http';
 import { AwsV4Signer } from 'aws4fetch';
 import { messageOf } from '../../../protocol/errors.ts';
+import { sha256InSlices } from '../slices.ts';
 import type { BackupPage, BackupStore } from './backup-store.ts';
 import type { S3Address } from './s3-address.ts';
 
@@ -119,17 +120,12 @@ export class S3Store implements BackupStore {
   }
 
   async #send(request: S3Request, signal: AbortSignal): Promise<S3Answer> {
-    const { method, url, body } = request;
-    const headers = await this.#sign(request);
+    const { url } = request;
+    const headers = Object.fromEntries(await this.#sign(request));
     try {
-      // A redirect would carry the session token to another host.
-      const response = await fetch(url, { method, headers, body: body ?? null, signal, redirect: 'manual' });
-      const { status } = response;
-      const region = response.headers.get('x-amz-bucket-region');
-      return { status, region, body: Buffer.from(await response.arrayBuffer()) };
+      return await exchange({ ...request, headers }, signal);
     } catch (error) {
-      const cause = (error as Error).cause as NodeJS.ErrnoException | undefined;
-      const reason = cause?.code ?? messageOf(cause ?? error);
+      const reason = (error as NodeJS.ErrnoException).code ?? messageOf(error);
       throw new Error(`${new URL(url).host} does not answer (${reason})`, { cause: error });
     }
   }
@@ -141,7 +137,7 @@ export class S3Store implements BackupStore {
     if (!/^[!-~]*$/.test(accessKeyId + sessionToken))
       throw new Error('the credentials contain a space, a line break or a character beyond ASCII');
     if (this.#derived.size > 8) this.#derived.clear();
-    const hash = Buffer.from(await webcrypto.subtle.digest('SHA-256', body)).toString('hex');
+    const hash = (await sha256InSlices(body)).toString('hex');
     const signer = new AwsV4Signer({
       method,
       url,
@@ -164,6 +160,26 @@ export class S3Store implements BackupStore {
     const advice = isElsewhere ? `add ?region=${region} to its URL` : ADVICE[code];
     throw new Error(`it answers ${`${status} ${code}`.trim()}${advice === undefined ? '' : `: ${advice}`}`);
   }
+}
+
+/**
+ * `fetch` copies each body and leaves the copies to the garbage collector, for which a busy node has no room. No redirect
+ * is followed: it would carry the session token to another host.
+ */
+async function exchange({ method, url, headers, body }: S3Request, signal: AbortSignal): Promise<S3Answer> {
+  const { request } = await (url.startsWith('https:') ? import('node:https') : import('node:http'));
+  const length = body === undefined ? {} : { 'content-length': body.length };
+  const outgoing = request(url, { method, headers: { ...headers, ...length }, signal });
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    outgoing.on('response', resolve).on('error', reject).end(body);
+  });
+  const chunks: Buffer[] = [];
+  for await (const chunk of response) chunks.push(chunk as Buffer);
+  const status = response.statusCode!;
+  // A server that refuses an upload may never read the rest of it.
+  if (status >= 300 && !outgoing.writableFinished) outgoing.destroy();
+  const region = response.headers['x-amz-bucket-region']?.toString() ?? null;
+  return { status, region, body: Buffer.concat(chunks) };
 }
 
 function isAbsent({ status, body }: S3Answer): boolean {

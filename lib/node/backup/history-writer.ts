@@ -25,8 +25,10 @@ import { ImageShipper } from './image-shipper.ts';
 import type { LeaderTerm } from './leader-term.ts';
 
 const MAX_PIECE_BYTES = 16 << 20;
-/** A piece of this size does not wait for the interval. The log gives less than is asked for at the end of a segment. */
-const FULL_PIECE_BYTES = 4 << 20;
+/** A piece takes at most this share of the memory. Two are under way, each with its packed and its encrypted copies. */
+const PIECE_SHARE = 1 / 128;
+/** A piece of this share of the largest does not wait for the interval. The log gives less than is asked for at the end of a segment. */
+const FULL_SHARE = 1 / 4;
 /** A leader that has shipped nothing for this long says so, once. Otherwise its silence would pass for its end. */
 export const REST_MS = 15_000;
 const HOUR_MS = 3_600_000;
@@ -258,12 +260,17 @@ export class HistoryWriter {
     }
   }
 
+  get #maxPieceBytes(): number {
+    const limitBytes = this.#leader.node.memory.status?.limitBytes ?? Infinity;
+    return Math.min(MAX_PIECE_BYTES, Math.floor(PIECE_SHARE * limitBytes));
+  }
+
   /** Reads and seals the entries after `before`. Resolves to null if the log no longer has them. */
   #cutAfter(before: Mark): Promise<Cut | null> {
     const leader = this.#leader;
     const [first, last, cutMs] = [before.index + 1, leader.lastIndex, leader.node.clock.read()];
     return leader.persist('reading the log', PIECE_RETRY_MS, this.#left.signal, async () => {
-      const records = await leader.log.read(first, last, MAX_PIECE_BYTES);
+      const records = await leader.log.read(first, last, this.#maxPieceBytes);
       if (records === null) return null;
       const mark = lastMarkIn(records);
       const refused = leader.refusalsIn(first, mark.index);
@@ -293,7 +300,7 @@ export class HistoryWriter {
       return false;
     }
     const { mark, piece, sealed, last, cutMs } = cut;
-    const isFull = mark.index < last && piece.bytes >= FULL_PIECE_BYTES;
+    const isFull = mark.index < last && piece.bytes >= FULL_SHARE * this.#maxPieceBytes;
     // Pieces stay in order: a crash between two that overtake each other would leave a hole.
     this.#next = isFull ? this.#cutAfter(mark) : null;
     this.#next?.catch(() => undefined);

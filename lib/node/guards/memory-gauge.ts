@@ -9,6 +9,8 @@ const MIB = 1 << 20;
 const UNSEEN_BYTES = 96 * MIB;
 /** What a full cache must leave free besides: the threads for snapshots and pages, and the allocator's free lists. */
 const BESIDE_CACHE_BYTES = 40 * MIB;
+/** What a cache leaves free for the uploads of a backup. Followers do so, too: they may lead before a cache could shrink. */
+const BACKUP_BYTES = 128 * MIB;
 /** The share of a limit that can be used, because memory is left with holes. */
 const USABLE = 0.95;
 /** The same beside a full cache, whose chunks come and go. */
@@ -53,13 +55,17 @@ export interface Reading {
 }
 
 /** Returns the pager's budget until the node has read its data and measures its memory. */
-export function firstCacheBytes(memory: ProcessMemory, maxMemoryBytes: number | null | undefined): number {
+export function firstCacheBytes(
+  memory: ProcessMemory,
+  maxMemoryBytes: number | null | undefined,
+  hasBackup = false,
+): number {
   const { heap, buffers } = memory.atStart;
   const limitBytes = maxMemoryBytes ?? memory.limitBytes();
   return cacheBytesOf(
     memory,
     limitBytes,
-    UNSEEN_BYTES + heap + buffers,
+    UNSEEN_BYTES + heap + buffers + (hasBackup ? BACKUP_BYTES : 0),
     mostCacheBytes(memory, limitBytes, maxMemoryBytes),
   );
 }
@@ -198,7 +204,7 @@ export class MemoryGauge {
       fill: memory.imposedFill ?? fillOf(neededBytes + 2 * pinnedBytes, own.heap + heap),
       bareFill: fillOf(bareBytes + pinnedBytes + heap, own.heap + heap / 2),
       dataBytes,
-      neededBytes,
+      neededBytes: neededBytes + (this.#deps.options.backup ? BACKUP_BYTES : 0),
     };
   }
 

@@ -119,7 +119,11 @@ export async function openNode(
       { ...events.ofLog, onSnapshots: (snapshots) => restoration.begin(snapshots) },
       (device, ram, sizes) => {
         restoration.state.pager.memory.discard = ram.discard;
-        restoration.state.startPaging(device, firstCacheBytes(ram, resolved.maxMemoryBytes), sizes);
+        restoration.state.startPaging(
+          device,
+          firstCacheBytes(ram, resolved.maxMemoryBytes, resolved.backup !== null),
+          sizes,
+        );
       },
     );
     const parts = await assemble(environment, restoration, resolved, events.ofPeers);

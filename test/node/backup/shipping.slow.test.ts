@@ -1,6 +1,8 @@
 import t from 'tap';
 import { type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
+import { Pieces } from '../../../lib/backup/object-names.ts';
+import { MIN_CACHE_BYTES } from '../../../lib/bytes/paging/pager.ts';
 import { checkRestorable } from '../../../lib/node/backup/history-check.ts';
 import { LOOK_MS, OLDEST_BASE_MS, REST_MS } from '../../../lib/node/backup/history-writer.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
@@ -313,4 +315,23 @@ await t.test('a new leader whose store hangs does not claim that there is no bas
   await simulation.run(12_000);
   const { findings } = simulation.leader!.raft!.explain();
   t.match(findings.find(({ topic }) => topic === 'backup')?.message, /the store is slow/);
+});
+
+await t.test('a node with little memory leaves room for its uploads, and keeps them small', async (t) => {
+  const cluster = new ShippingCluster({ nodes: 1 });
+  await cluster.shipped();
+  const node = cluster.simulation.leader!;
+  node.crash(true);
+  node.memory.limit(256 << 20, () => node.raft?.state);
+  node.start();
+  await cluster.shipped();
+  cluster.isStoreDown = true;
+  for (let i = 0; i < 10; i++)
+    await cluster.finish(cluster.client.map('m').put('k', new Uint8Array(1 << 19)));
+  cluster.isStoreDown = false;
+  await cluster.shipped();
+  t.equal(node.raft!.state.pager.budgetBytes, MIN_CACHE_BYTES);
+  const repository = cluster.store.repository();
+  const pieces = await Pieces.all(repository, (await listExtents(repository))[0]!.history);
+  t.ok(pieces.every(({ bytes }) => bytes <= 2 << 20));
 });
