@@ -72,6 +72,8 @@ export interface RepairNotice {
   readonly index: number;
   /** The offset of the frame, if it needs data of which every other member has said that it cannot read it either. */
   readonly lostAt: number | null;
+  /** The last committed entry in the node's log. Absent if it may ever have run a command after that of `lostAt`. */
+  readonly unansweredThrough?: number;
   /** The commands of the latest such entry that all members have agreed to refuse. */
   readonly refused: readonly LoggedCommand[];
 }
@@ -130,6 +132,7 @@ export function decodeRepairNotice(bytes: Uint8Array, start: number, end: number
   return {
     index: fields.integer('index'),
     lostAt: fields.has('lostAt') ? fields.integer('lostAt') : null,
+    ...(fields.has('unansweredThrough') && { unansweredThrough: fields.integer('unansweredThrough') }),
     refused: fields
       .list('refused', MAX_REFUSED_COMMANDS)
       .map((command) => ({ index: command.integer('index'), offset: command.integer('offset') })),

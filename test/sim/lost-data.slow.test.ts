@@ -380,7 +380,7 @@ t.test('members that stand before different commands of an entry refuse both', (
       transport: { send, flush: () => undefined },
       registry: { supports: () => true },
       connected: new Set(ids),
-      state: {},
+      state: { refusals: { commands: [], forgottenIndex: 0 } },
     } as unknown as RepairNoticesDeps);
   });
   const turn = (now: number, offsets: (number | null)[]): void =>

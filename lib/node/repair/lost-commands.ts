@@ -19,9 +19,9 @@ const MAX_KINDS = 1000;
 /** The most commands that are compared with a refused one, in one turn. */
 const MAX_COMPARED = 20_000;
 
-type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'options' | 'state'> & {
+type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options' | 'state'> & {
   readonly cache: Pick<EntryCache, 'get'>;
-  readonly pageRepair: { readonly isOutOfService: boolean; readonly servedIndex: Index };
+  readonly pageRepair: { readonly isOutOfService: boolean; hasRunBeyond(command: LoggedCommand): boolean };
 };
 
 interface Objection {
@@ -88,28 +88,40 @@ export class LostCommands {
     return this.#kinds.size > 0 && this.#kinds.has(this.#kindOf(bytes, start, end)) ? REFUSAL : null;
   }
 
+  /** Returns the last committed entry in this node's log; 0 if it may have answered a command after this one. */
+  unansweredThrough(command: LoggedCommand): Index {
+    const { core, log, options, pageRepair } = this.#deps;
+    const { hardState, lastIndex } = log.recovery;
+    // A leader may answer an entry that only its followers have stored.
+    const mayHaveLed = core.termAt(command.index) < hardState.term + (hardState.vote === options.id ? 1 : 0);
+    if (command.index <= lastIndex || mayHaveLed || pageRepair.hasRunBeyond(command)) return 0;
+    return Math.min(core.commitIndex, core.lastIndex);
+  }
+
   /**
    * Returns the committed commands that follow those at `offsets` of the entry `index`, and are of their kinds. They were in the
-   * log before anybody knew of the loss, such as a take of each worker.
+   * log before anybody knew of the loss, such as a take of each worker. All members have the entries up to `through`: in a
+   * cluster that is recovered from a shorter log, the refusals would hit other commands.
    */
-  repeatsOf(index: Index, offsets: readonly number[]): LoggedCommand[] {
-    const { pageRepair, state } = this.#deps;
-    // Commands that have run before a rewind have been answered. Those from before a restart are not in the cache.
-    if (state.engineLevel < REFUSALS_LEVEL || index <= pageRepair.servedIndex) return [];
+  repeatsOf(index: Index, offsets: readonly number[], through: Index): LoggedCommand[] {
+    if (this.#deps.state.engineLevel < REFUSALS_LEVEL) return [];
+    // A member has answered the commands before the one at which it stands.
+    const lastOffset = Math.max(...offsets);
     const kinds = new Set<string>();
     const repeats: LoggedCommand[] = [];
     let compared = 0;
-    for (const { kind, ...command } of this.#committedFrom(index)) {
+    for (const { kind, ...command } of this.#commandsIn(index, through)) {
       if (command.index === index && offsets.includes(command.offset)) kinds.add(kind);
-      else if (kinds.has(kind)) repeats.push(command);
+      else if (kinds.has(kind) && (command.index > index || command.offset > lastOffset))
+        repeats.push(command);
       if (++compared === MAX_COMPARED || (command.index > index && kinds.size === 0)) break;
     }
     return repeats;
   }
 
-  *#committedFrom(first: Index): Generator<LoggedCommand & { kind: string }, void> {
-    const { cache, core } = this.#deps;
-    for (let index = first; index <= core.commitIndex; index++) {
+  *#commandsIn(first: Index, last: Index): Generator<LoggedCommand & { kind: string }, void> {
+    const { cache } = this.#deps;
+    for (let index = first; index <= last; index++) {
       const record = cache.get(index);
       if (record === undefined) return;
       const { bytes } = record.slab;

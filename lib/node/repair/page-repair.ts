@@ -4,6 +4,7 @@ import {
   decodeRepairAnswer,
   decodeRepairNotice,
   decodeRepairQuestion,
+  type LoggedCommand,
 } from '../../../protocol/peer/peer-repair.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { isVoter } from '../../core/quorum.ts';
@@ -76,7 +77,10 @@ export class PageRepair {
   #obstacle: Obstacle | null = null;
   /** Whether the obstacle's entry must still wait. */
   #isBlocked = false;
+  /** The last entry that had been applied before a rewind. */
   #servedIndex: Index = 0;
+  /** The place of the obstacle that was furthest in the log. */
+  #furthest: LoggedCommand = { index: 0, offset: 0 };
   /** Whether a state has been restored, and its bad pages are not all known yet. */
   #isSurveying = false;
   #rewinds = 0;
@@ -118,9 +122,10 @@ export class PageRepair {
     return !this.#isActive && this.#deps.state.pager.bad.isEmpty;
   }
 
-  /** The last entry that had been applied before a rewind. */
-  get servedIndex(): Index {
-    return this.#servedIndex;
+  /** Whether this node had come further than `command` before a rewind. */
+  hasRunBeyond({ index, offset }: LoggedCommand): boolean {
+    const furthest = this.#furthest;
+    return index <= this.#servedIndex || (index === furthest.index && offset < furthest.offset);
   }
 
   /** See `OwnRepair`. */
@@ -308,6 +313,7 @@ export class PageRepair {
       const isOther = page.file.isRestored && page.address !== before?.page.address;
       const times =
         before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
+      if (!this.hasRunBeyond(place)) this.#furthest = place;
       this.#obstacle = { ...place, page, sinceMs: now, times };
       options.logger.error(
         { file: page.file.number, position: page.position, index: place.index },

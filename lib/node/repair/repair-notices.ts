@@ -3,11 +3,13 @@ import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import {
   encodeRepairNotice,
   type LoggedCommand,
+  MAX_REFUSED_COMMANDS,
   type RepairNotice,
 } from '../../../protocol/peer/peer-repair.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { unionOf } from '../../machine/sessions/refusals.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { LostCommands } from './lost-commands.ts';
 
 /** In election timeouts: for so long a node keeps its snapshot for a peer that cannot apply an entry. */
 const KEEPS_SNAPSHOT = 30;
@@ -18,7 +20,7 @@ export type RepairNoticesDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'options' | 'state' | 'transport' | 'connected' | 'registry'
 > & {
-  readonly lostCommands?: { repeatsOf(index: Index, offsets: readonly number[]): LoggedCommand[] };
+  readonly lostCommands?: Pick<LostCommands, 'repeatsOf' | 'unansweredThrough'>;
 };
 
 /**
@@ -79,9 +81,11 @@ export class RepairNotices {
         sinceMs: before?.notice.index === notice.index ? before.sinceMs : atMs,
         atMs,
       });
-    this.#refuse(notice.refused);
+    // No snapshot is due for what the state lists already, and this node may be beyond that entry.
+    if (!this.#areRecorded(notice.refused)) this.#refuse(notice.refused);
     // The peer may have missed the decision, or have been restarted since.
     if (this.#own.index === 0 && notice.index === this.refused[0]?.index) this.#send([peer]);
+    else this.#remind(peer, notice.index);
   }
 
   /** See `RepairNotice` for `index` and `lostAt`. */
@@ -102,6 +106,27 @@ export class RepairNotices {
     this.#send(peers);
   }
 
+  #areRecorded(commands: readonly LoggedCommand[]): boolean {
+    const recorded = this.#deps.state.refusals.commands;
+    return commands.length === 0 || unionOf(recorded, commands).length === recorded.length;
+  }
+
+  /**
+   * After a restart of all members, only the snapshots of some may have the decision. If these stand before the next lost
+   * command, they wait for the others, who could never decide without them.
+   */
+  #remind(peer: NodeId, index: Index): void {
+    const { commands, forgottenIndex } = this.#deps.state.refusals;
+    if (index <= forgottenIndex || index > this.#storedIndex) return;
+    const refused = commands.filter((command) => command.index >= index);
+    if (refused[0]?.index === index && refused.length <= MAX_REFUSED_COMMANDS) this.#send([peer], refused);
+  }
+
+  get #unansweredThrough(): Index {
+    const { index, lostAt } = this.#own;
+    return lostAt === null ? 0 : (this.#deps.lostCommands?.unansweredThrough({ index, offset: lostAt }) ?? 0);
+  }
+
   get #storedIndex(): Index {
     return this.#deps.log.snapshots.latest?.meta.index ?? 0;
   }
@@ -119,9 +144,14 @@ export class RepairNotices {
     }
     // A member whose command has been refused may have gone on since its notice.
     if (offsets.some((offset) => this.isRefused({ index, offset }))) return;
+    // Any member may have answered the repeats while this one was behind.
+    const through = Math.min(
+      this.#unansweredThrough,
+      ...peers.map((peer) => this.#heard.get(peer)!.notice.unansweredThrough ?? 0),
+    );
     this.#refuse(
       [...new Set(offsets)].map((offset) => ({ index, offset })),
-      this.#deps.lostCommands?.repeatsOf(index, offsets),
+      this.#deps.lostCommands?.repeatsOf(index, offsets, through),
     );
   }
 
@@ -142,9 +172,14 @@ export class RepairNotices {
     );
   }
 
-  #send(peers: readonly NodeId[]): void {
+  #send(peers: readonly NodeId[], refused = this.refused): void {
     const { registry, transport } = this.#deps;
-    const frame = encodeRepairNotice({ ...this.#own, refused: this.refused });
+    const unansweredThrough = this.#unansweredThrough;
+    const frame = encodeRepairNotice({
+      ...this.#own,
+      ...(unansweredThrough > 0 && { unansweredThrough }),
+      refused,
+    });
     for (const peer of peers)
       if (registry.supports(peer, PeerFeature.repair)) transport.send(peer, Lane.data, [frame]);
     transport.flush();
