@@ -256,6 +256,8 @@ function printFacts(
     `state       after entry ${index} of term ${term}, of the machine ${oneLine(machine)}, version ${machineVersion}`,
   );
   printLine(`            sessions ${sessions}, idempotency keys ${keys}`);
+  if (source.end.index > index)
+    printLine(`log         up to entry ${source.end.index}; the last entries may never have been committed`);
   if (mergedBytes > 0) printLine(`merged data ${mergedBytes} bytes, as node ${nodeId} had it`);
   printLine(`digest      ${digest}, of the state`);
   if (lost.length === 0) printLine('whole       every checksum is correct');

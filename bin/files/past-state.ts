@@ -34,6 +34,20 @@ export interface PastContent {
   entries(): AsyncIterable<AnsweredSlice> | Iterable<AnsweredSlice>;
 }
 
+function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void {
+  const index = state.appliedIndex + 1;
+  try {
+    applyRecord(state, index, bytes, at, []);
+  } catch (cause) {
+    // Only gaps have no file.
+    if (state.pager.lost?.file.number !== 0) throw cause;
+    const text =
+      `entry ${index} needs data that the backup lacks. Nothing was changed: --to ${index - 1} restores the state before it, ` +
+      'and a restore into a new cluster goes beyond it';
+    throw new CordwoodError('DATA_LOST', text, { cause });
+  }
+}
+
 /** The state in a backup, computed in this process. It has no node, so its time stands still and no timer fires. */
 export class PastState {
   #state!: ReplicatedState;
@@ -75,7 +89,7 @@ export class PastState {
         progress.add(bytes.length);
         for (const at of recordsIn(bytes)) {
           if (state.pager.isBehind) await state.pager.caughtUp();
-          applyRecord(state, state.appliedIndex + 1, bytes, at, []);
+          applyNext(state, bytes, at);
           const digests = effects?.digests.buffer.subarray(0, effects.digests.position);
           if (digests === undefined || comparison.agrees(digests, records.get(state.appliedIndex))) continue;
           const how = hasStandIns ? "without the cluster's own parts" : 'with this machine';

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
 import { severalHistories } from '../../lib/backup/choose-history.ts';
@@ -14,6 +15,7 @@ import { printLine } from '../../lib/command-line/print.ts';
 import { whileConnected } from '../../lib/command-line/with-client.ts';
 import { workflowCopy } from '../../lib/data/workflows/copy.ts';
 import { storeName, upkeepName } from '../../lib/data/workflows/layout.ts';
+import type { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
 import {
   type CopyOptions,
   type CopySource,
@@ -172,28 +174,42 @@ async function withContent(
       gaps: point.gaps,
     };
   }
-  refuseContinuousOptions(given, options, ['to', 'history', 'acceptGaps', 'backupKeyFile']);
+  if (!existsSync(given)) refuseContinuousOptions(given, options, ['to']);
+  refuseContinuousOptions(given, options, ['history', 'acceptGaps', 'backupKeyFile']);
   const { backup } = await openBackup(new ProgressDisk(), path.resolve(given));
   try {
-    const { fileBytes: bytes, meta, origin } = backup;
+    const { fileBytes: bytes, origin } = backup;
     if ((origin.namespace ?? from) !== from)
       throw new CordwoodError(
         'NOT_FOUND',
         `${given} holds only the namespace ${origin.namespace!}: name that with --namespace`,
       );
     const { clusterId } = origin;
+    const index = lastIndexIn(backup, given, options);
     await use({
       machine: origin.machine,
-      features: meta.config.features ?? [],
+      features: backup.end.config.features ?? [],
       hasAnswers: false,
       bytes,
       content: () => Readable.from(backup.content()),
-      entries: () => [],
+      entries: () => backup.entries(index),
     });
-    return { text: `a backup of cluster ${clusterId} at entry ${meta.index}`, clusterId, index: meta.index };
+    return { text: `a backup of cluster ${clusterId} at entry ${index}`, clusterId, index };
   } finally {
     backup.close();
   }
+}
+
+/** A last copy ends with entries that may never have been committed, so `--to` can leave them out. */
+function lastIndexIn({ end, meta }: BackupFile, given: string, options: SourceOptions): number {
+  if (end.index === meta.index) refuseContinuousOptions(given, options, ['to']);
+  if (options.to === undefined) return end.index;
+  const { index = -1 } = targetOf(options);
+  if (index < meta.index || index > end.index)
+    throw new UsageError(
+      `for ${given}, --to must be the index of an entry from ${meta.index} to ${end.index}`,
+    );
+  return index;
 }
 
 /** Finds what is to be copied. `onGap` is told if the backup lacks the names of some. */

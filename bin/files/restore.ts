@@ -1,5 +1,6 @@
 import path from 'node:path';
 import { PART_BYTES } from '../../lib/backup/images.ts';
+import { recordsIn } from '../../lib/backup/log-pieces.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { SERVICES } from '../../lib/built-in/services.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
@@ -18,6 +19,7 @@ import {
   firstEntries,
   type Successor,
 } from '../../lib/node/backup/restored-log.ts';
+import { recordTimeMs } from '../../protocol/record.ts';
 import { openBackup } from './backup.ts';
 import {
   describePoint,
@@ -52,7 +54,7 @@ async function restoreFile(given: string, options: RestoreOptions): Promise<void
   const disk = new ProgressDisk();
   const { backup: source, state } = await openBackup(disk, path.resolve(given));
   try {
-    const { index, config } = source.meta;
+    const { index, config } = source.end;
     const { clusterId, machine, namespace } = source.origin;
     const only = namespace === undefined ? '' : `only the namespace ${namespace} in `;
     if (namespace !== undefined)
@@ -77,6 +79,7 @@ async function restoreFile(given: string, options: RestoreOptions): Promise<void
 
 /** Returns what the directories of `successor` hold when it is restored from `backup`, whose clock shows `timeMs`. */
 export function beginningOf(backup: BackupFile, successor: Successor, timeMs: number): Beginning {
+  if (backup.end.index > backup.meta.index) return beginningWithTail(backup, successor, timeMs);
   const { index, term, config: old } = backup.meta;
   const config = firstConfig({ ...successor, restoration: 0 }, old);
   const hasEntries = successor.restoration !== 0;
@@ -85,6 +88,23 @@ export function beginningOf(backup: BackupFile, successor: Successor, timeMs: nu
     snapshot: { meta: { index, term, config, configIndex: index }, content: () => backup.content() },
     entries: () => (hasEntries ? [firstEntries(successor, old, term + 1, { index, timeMs })] : []),
     journal: backup.journalBytes === 0 ? null : () => backup.journalContent(),
+  };
+}
+
+function beginningWithTail(backup: BackupFile, successor: Successor, stateMs: number): Beginning {
+  const { end, meta } = backup;
+  const term = end.term + 1;
+  return {
+    hardState: { term, vote: 0 },
+    snapshot: meta.index === 0 ? null : { meta, content: () => backup.content() },
+    *entries() {
+      let timeMs = stateMs;
+      for (const slice of backup.entries()) {
+        for (const at of recordsIn(slice.bytes)) timeMs = recordTimeMs(slice.bytes, at);
+        yield slice;
+      }
+      yield firstEntries(successor, end.config, term, { index: end.index, timeMs });
+    },
   };
 }
 

@@ -1,14 +1,10 @@
 // A member that needs a snapshot may have the last copy of what is damaged in that snapshot.
 import t from 'tap';
-import { readSmallFile } from '../../lib/log/disk/disk.ts';
+import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
+import { readSmallFile, replaceSmallFile } from '../../lib/log/disk/disk.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf } from './support/damaged-cluster.ts';
-import { rot } from './support/rot.ts';
-
-const rotValue = (node: SimNode, n: number): number =>
-  rot(node, ({ key, span }) => span !== null && Buffer.from(key).includes(keyOf(n)));
-const adviceOf = ({ raft }: SimNode): string | undefined =>
-  raft!.explain().findings.find(({ code }) => code === 'LAST_COPY')?.message;
+import { adviceOf, caughtUp, leaveBehind, rotValue, VALUE } from './support/left-behind.ts';
 
 for (const isDamaged of [false, true])
   t.test(`its state is saved until a vacuum, with damage of its own: ${isDamaged}`, async (t) => {
@@ -49,4 +45,53 @@ for (const isDamaged of [false, true])
     await cluster.one(client.admin.vacuum());
     t.equal(adviceOf(away), undefined);
     t.notOk(away.storage.disk.exists(path));
+  });
+
+function hasSavedValue(node: SimNode): boolean {
+  const file = BackupFile.open(node.storage.disk, adviceOf(node)!.split(' ')[0]!);
+  const slices = [...file.entries()];
+  file.close();
+  return (
+    slices.at(-1)?.last === file.end.index && slices.some(({ bytes }) => Buffer.from(bytes).includes(VALUE))
+  );
+}
+
+for (const hasSnapshot of [true, false])
+  t.test(`its log is saved too, despite a power cut, with a snapshot: ${hasSnapshot}`, async (t) => {
+    const cluster = new DamagedCluster(3);
+    if (hasSnapshot) await cluster.withValues(20);
+    const away = await leaveBehind(cluster);
+    away.start();
+    const isSaving = (): boolean => away.storage.disk.files().some((path) => path.includes('replaced'));
+    await cluster.simulation.until('the saving', isSaving, 30_000);
+    away.crash(true);
+    away.start();
+    await caughtUp(cluster, away);
+    t.ok(hasSavedValue(away));
+  });
+
+for (const wayOut of ['space', 'an empty file'])
+  t.test(`without space, a member that the majority needs waits for ${wayOut}`, async (t) => {
+    const cluster = await new DamagedCluster(3).withValues(20);
+    const away = await leaveBehind(cluster);
+    const { client, leader, simulation } = cluster;
+    const { disk } = away.storage;
+    cluster.nodes.find((node) => node !== away && node !== leader)!.crash(false);
+    away.start();
+    const isWaiting = (): boolean => {
+      // Enough for the leader's snapshot, and to begin the file. The log gives up its spare files meanwhile.
+      disk.capacityBytes -= disk.space().freeBytes - 230_000;
+      return away.raft !== null && adviceOf(away) !== undefined;
+    };
+    await simulation.until('the finding', isWaiting, 30_000);
+    const [, name] = /MiB more.*the empty file data\/(\S+),/.exec(adviceOf(away)!)!;
+    t.notOk(disk.files().some((path) => path.includes('replaced')));
+    if (wayOut === 'space') disk.capacityBytes *= 10;
+    else {
+      away.crash(false);
+      replaceSmallFile(away.storage.disk, 'data', name!, new Uint8Array(0));
+      away.start();
+    }
+    await cluster.one(client.push('s', 2));
+    t.ok(wayOut === 'space' ? hasSavedValue(away) : adviceOf(away) === undefined);
   });

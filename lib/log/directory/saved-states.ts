@@ -1,8 +1,8 @@
-import type { Index } from '../../core/types.ts';
+import type { EntryId } from '../../core/types.ts';
 import { attempt } from '../disk/disk-error.ts';
-import { type Disk, writeFully } from '../disk/disk.ts';
+import { type Disk, sizeOfFile, writeFully } from '../disk/disk.ts';
 
-const NAME = /^replaced-\d+\.backup$/;
+const NAME = /^replaced-\d+-\d+\.backup$/;
 const UNFINISHED = 'replaced.unfinished';
 /** The node's own thread waits for each sync. */
 const SYNC_BYTES = 1 << 20;
@@ -17,8 +17,9 @@ export class SavedStates {
     this.#directory = directory;
   }
 
-  pathOf(index: Index): string {
-    return `${this.#directory}/replaced-${index}.backup`;
+  /** A file is named for the last entry of the log, which a restart does not change. */
+  pathOf({ index, term }: EntryId): string {
+    return `${this.#directory}/replaced-${index}-${term}.backup`;
   }
 
   paths(): string[] {
@@ -27,13 +28,25 @@ export class SavedStates {
       .flatMap((name) => (NAME.test(name) ? `${this.#directory}/${name}` : []));
   }
 
-  /** Resolves when the file is durable. After a failure, call `removeUnfinished`. */
-  async write(index: Index, pieces: AsyncIterable<Uint8Array>): Promise<void> {
+  /** Leaves out the empty files, with which an operator lets the node go on without a copy. */
+  savedPaths(): string[] {
+    return this.paths().filter((path) => sizeOfFile(this.#disk, path) > 0);
+  }
+
+  /** Throws unless `bytes` are free. */
+  checkRoom(bytes: number): void {
+    const missing = bytes - (attempt(() => this.#disk.space(this.#directory))?.freeBytes ?? Infinity);
+    if (missing > 0) throw new Error(`its disk needs at least ${Math.ceil(missing / 2 ** 20)} MiB more`);
+  }
+
+  /** Resolves when the file is durable, and leaves `spareBytes` free. After a failure, call `removeUnfinished`. */
+  async write(path: string, pieces: AsyncIterable<Uint8Array>, spareBytes: number): Promise<void> {
     const disk = this.#disk;
     const fd = disk.open(this.#unfinished, 'create');
     try {
       let [written, synced] = [0, 0];
       for await (const piece of pieces) {
+        this.checkRoom(spareBytes + piece.length);
         written += writeFully(disk, fd, [piece], written);
         if (written - synced < SYNC_BYTES) continue;
         disk.datasync(fd);
@@ -43,7 +56,7 @@ export class SavedStates {
     } finally {
       attempt(() => disk.close(fd));
     }
-    disk.rename(this.#unfinished, this.pathOf(index));
+    disk.rename(this.#unfinished, path);
     disk.syncDirectory(this.#directory);
   }
 

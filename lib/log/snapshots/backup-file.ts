@@ -1,10 +1,18 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
+import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import { type Disk, readAt, withFile } from '../disk/disk.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
+import type { LogSlice } from '../log-store.ts';
+import { measureRecord } from '../segments/log-record.ts';
 import { contentOf, type FilePart, SnapshotFileReader } from './snapshot-file.ts';
 import type { SnapshotOrigin } from './snapshot-format.ts';
+
+/** The records that follow a state, and the description of the last one. */
+export interface LogTail {
+  readonly end: SnapshotMeta;
+  readonly records: AsyncGenerator<Uint8Array, void, undefined>;
+}
 
 /** An open backup file that has been verified. */
 export class BackupFile {
@@ -15,8 +23,11 @@ export class BackupFile {
   readonly digest: string;
   /** Size of the journal's section; 0: there is none. */
   readonly journalBytes: number;
+  /** Describes the last of `entries`. It is `meta` if there are none. */
+  readonly end: SnapshotMeta;
   readonly #reader: SnapshotFileReader;
   readonly #journal: SnapshotFileReader | null;
+  readonly #tail: SnapshotFileReader | null;
 
   /**
    * Opens a backup and reads it to its end, to verify every checksum and the digest over all of it.
@@ -30,17 +41,19 @@ export class BackupFile {
     if (other !== null) throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: ${other}`);
     const parts = partsOf(disk, path);
     const reader = new SnapshotFileReader(disk, path, false, parts?.state);
-    let journal: SnapshotFileReader | null = null;
+    let second: SnapshotFileReader | null = null;
     try {
       if (reader.origin === undefined)
         throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: a node's own snapshot, not a backup`);
       reader.verify(true);
-      if (parts !== null) journal = new SnapshotFileReader(disk, path, false, parts.journal);
-      journal?.verify(true);
-      return new BackupFile(reader, journal, reader.origin);
+      if (parts !== null) second = new SnapshotFileReader(disk, path, false, parts.second);
+      second?.verify(true);
+      return parts?.kind === 'tail'
+        ? new BackupFile(reader, null, second, reader.origin)
+        : new BackupFile(reader, second, null, reader.origin);
     } catch (error) {
       reader.close();
-      journal?.close();
+      second?.close();
       throw error;
     }
   }
@@ -48,16 +61,19 @@ export class BackupFile {
   private constructor(
     reader: SnapshotFileReader,
     journal: SnapshotFileReader | null,
+    tail: SnapshotFileReader | null,
     origin: SnapshotOrigin,
   ) {
     const { meta, digest } = reader.snapshot;
     this.meta = meta;
     this.origin = origin;
     this.digest = digest;
-    this.fileBytes = reader.fileBytes + (journal?.fileBytes ?? 0);
+    this.fileBytes = reader.fileBytes + ((journal ?? tail)?.fileBytes ?? 0);
     this.journalBytes = journal?.snapshot.sizeBytes ?? 0;
     this.#reader = reader;
     this.#journal = journal;
+    this.#tail = tail;
+    this.end = tail?.snapshot.meta ?? meta;
   }
 
   /** Yields the state piece by piece; the caller owns each piece. Throws `SNAPSHOT_DAMAGED`. */
@@ -70,7 +86,25 @@ export class BackupFile {
     if (this.#journal !== null) yield* contentOf(this.#journal);
   }
 
+  /** Yields the entries that follow the state, up to `through`. Only a node's last copy has any, and they may not be committed. */
+  *entries(through: number = this.end.index): Generator<LogSlice, void, undefined> {
+    if (this.#tail === null) return;
+    let last = this.meta.index;
+    let rest: Uint8Array = new Uint8Array(0);
+    for (const piece of contentOf(this.#tail)) {
+      const bytes = Buffer.concat([rest, piece]);
+      const first = last + 1;
+      let at = 0;
+      for (let size; last < through && (size = measureRecord(bytes, at, bytes.length)) > 0; last++)
+        at += size;
+      if (at > 0) yield { first, last, bytes: bytes.subarray(0, at) };
+      if (last === through) return;
+      rest = bytes.subarray(at);
+    }
+  }
+
   close(): void {
+    this.#tail?.close();
     this.#reader.close();
     this.#journal?.close();
   }
@@ -110,27 +144,33 @@ function notABackup(head: Uint8Array): string | null {
 /*
  * A backup of a node with a journal consists of two snapshots: the state, then the journal's. It ends with
  * | start of the second u64 | "CWMB" | crc u32 |
+ * With "CWLB", the content of the second is the tail of a log instead: the records that follow the state.
  */
-const MAGIC = 0x424d5743;
+const MAGIC = { journal: 0x424d5743, tail: 0x424c5743 };
+type SectionKind = 'journal' | 'tail';
 const END_BYTES = 16;
 
 /** Returns the end of a backup whose second snapshot begins at `start`. */
-export function encodeJournalEnd(start: number): Uint8Array {
+export function encodeBackupEnd(start: number, kind: SectionKind): Uint8Array {
   const bytes = new Uint8Array(END_BYTES);
   writeU64(bytes, 0, start);
-  writeU32(bytes, 8, MAGIC);
+  writeU32(bytes, 8, MAGIC[kind]);
   writeU32(bytes, 12, crcOf(bytes, 0, 12));
   return bytes;
 }
 
 /** Returns the two parts of a backup; null: it has only the state. */
-function partsOf(disk: Disk, path: string): { readonly state: FilePart; readonly journal: FilePart } | null {
+function partsOf(
+  disk: Disk,
+  path: string,
+): { readonly state: FilePart; readonly second: FilePart; readonly kind: SectionKind } | null {
   return withFile(disk, disk.open(path, 'read'), (fd) => {
     const end = disk.size(fd) - END_BYTES;
     if (end < 0) return null;
     const bytes = readAt(disk, fd, end, END_BYTES);
     const start = readU64(bytes, 0);
-    if (start > end || Buffer.compare(bytes, encodeJournalEnd(start)) !== 0) return null;
-    return { state: { start: 0, end: start }, journal: { start, end } };
+    const kind = readU32(bytes, 8) === MAGIC.tail ? 'tail' : 'journal';
+    if (start > end || Buffer.compare(bytes, encodeBackupEnd(start, kind)) !== 0) return null;
+    return { state: { start: 0, end: start }, second: { start, end }, kind };
   });
 }

@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { journalSnapshotMeta } from '../../log/journal-format.ts';
-import { encodeJournalEnd } from '../../log/snapshots/backup-file.ts';
+import { encodeBackupEnd, type LogTail } from '../../log/snapshots/backup-file.ts';
 import { SnapshotEncoder } from '../../log/snapshots/snapshot-file.ts';
 import type { SnapshotOrigin } from '../../log/snapshots/snapshot-format.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
@@ -90,19 +90,22 @@ export class Backups {
   }
 
   /** Returns a backup of the state as it is, for a node that is too far behind to confirm or repair it. */
-  ofOwnState(): Backup {
-    return this.#freeze({}, true);
+  ofOwnState(tail: LogTail | null): Backup {
+    return this.#freeze({}, true, tail);
   }
 
   /** Waits until this node has everything that was acknowledged before the call. */
   async #catchUp({ timeoutMs = 5_000, signal: stop }: BackupOptions): Promise<void> {
-    const { core, loop } = this.#deps;
+    const { core, loop, state } = this.#deps;
     const deadlineMs = loop.now + timeoutMs;
     for (;;) {
       throwIfAborted(stop);
       if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
       try {
         await readBarrier(this.#deps, { deadlineMs, signal: stop });
+        // In a cluster that is restored from this state, the refusals would hit other commands.
+        if ((state.refusals.commands.at(-1)?.index ?? 0) > state.appliedIndex)
+          throw new CordwoodError('BUSY', 'this node has yet to apply commands that were refused: try again');
         // While a leader's snapshot is replacing the state, there is no state to look at.
         if (!core.installing) return;
         if (loop.now >= deadlineMs)
@@ -115,7 +118,7 @@ export class Backups {
     }
   }
 
-  #freeze({ namespace, signal }: BackupOptions, isBehind = false): Backup {
+  #freeze({ namespace, signal }: BackupOptions, isBehind = false, tail: LogTail | null = null): Backup {
     const { id: nodeId, core, state, loop, clusterId } = this.#deps;
     throwIfAborted(signal);
     const index = state.appliedIndex;
@@ -168,17 +171,21 @@ export class Backups {
     const file = (about: SnapshotMeta, content: SnapshotView): Pieces =>
       snapshotFile(new SnapshotEncoder(about, NO_OWNER, origin), contentOf(content), check);
 
-    /** The state, followed by the journal's section. */
+    /** The state, followed by the tail of the log or the journal's section. */
     async function* pieces(): Pieces {
       try {
-        let journalAt = 0;
+        let secondAt = 0;
         for await (const piece of file(meta, view)) {
-          journalAt += piece.length;
+          secondAt += piece.length;
           yield piece;
         }
-        if (journal === null) return;
-        yield* file(journalSnapshotMeta(1), journal);
-        yield encodeJournalEnd(journalAt);
+        if (tail !== null) {
+          yield* snapshotFile(new SnapshotEncoder(tail.end, NO_OWNER, origin), tail.records, check);
+          yield encodeBackupEnd(secondAt, 'tail');
+        } else if (journal !== null) {
+          yield* file(journalSnapshotMeta(1), journal);
+          yield encodeBackupEnd(secondAt, 'journal');
+        }
       } finally {
         close();
       }

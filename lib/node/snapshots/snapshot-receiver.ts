@@ -197,15 +197,16 @@ export class SnapshotReceiver {
   }
 
   async #create(from: NodeId, manifest: SnapshotManifest): Promise<Staging> {
-    const { lastCopy, log, repair, state } = this.#deps;
+    const { core, lastCopy, log, repair, state } = this.#deps;
     const { meta, sizeBytes, pageList = NO_PAGES, damagedSlots } = manifest;
     try {
       const theirs = decodePageList(pageList);
       if (theirs === null) throw new RangeError('the list of page files is malformed');
       const totalBytes = sizeBytes + pageBytesOf({ pages: theirs });
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
-      // A node that has asked for the snapshot gets damaged files only if it lacks the same data.
-      const mayLose = (damagedSlots?.length ?? 0) > 0 && repair?.wants(meta.index) !== true;
+      // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or lacks the log as well.
+      const isCurrent = repair?.wants(meta.index) === true && core.termAt(meta.index) === meta.term;
+      const mayLose = (damagedSlots?.length ?? 0) > 0 && !isCurrent;
       if (mayLose && lastCopy?.release(totalBytes) === false)
         throw new CordwoodError('BUSY', 'the state has not been saved yet');
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));

@@ -1,0 +1,70 @@
+// The advice of `LAST_COPY` brings back a value that was only in the log of a member.
+import { writeFileSync } from 'node:fs';
+import t from 'tap';
+import { RaftNode } from '../../../lib/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { DamagedCluster, keyOf } from '../../sim/support/damaged-cluster.ts';
+import { adviceOf, caughtUp, leaveBehind, VALUE } from '../../sim/support/left-behind.ts';
+import { pageFilesOf } from '../../sim/support/paged-cluster.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { CommandHost } from '../support/run-command.ts';
+
+const JOB = Buffer.alloc(3000, 'job');
+const host = new CommandHost();
+t.teardown(() => host.close());
+
+for (const base of ['no snapshot', 'a snapshot with a gap'])
+  await t.test(`of a member with ${base}`, async (t) => {
+    const dir = testDir(t);
+    const cluster = new DamagedCluster(3);
+    if (base !== 'no snapshot') {
+      const queue = cluster.client.queue('q');
+      await cluster.one(queue.push(JOB));
+      await cluster.withValues(20);
+      // More than one chunk of the file holds.
+      await cluster.churn(40);
+      await cluster.one(queue.take());
+    }
+    const away = await leaveBehind(cluster);
+    for (const path of pageFilesOf(away)) {
+      const at = Buffer.from(away.storage.disk.content(path)).indexOf(JOB);
+      if (at >= 0) away.storage.disk.corrupt(path, at, 3);
+    }
+    away.storage.tainted = true;
+    away.storage.damages++;
+    away.start();
+    await caughtUp(cluster, away);
+    const file = `${dir}/last.backup`;
+    writeFileSync(file, away.storage.disk.content(adviceOf(away)!.split(' ')[0]!));
+    const [, last] = /log +up to entry (\d+)/.exec((await host.run(['inspect', file])).stdout)!;
+
+    const peer = `127.0.0.1:${(await freePorts(1))[0]!}`;
+    t.match(await host.run(['restore', file, '--cluster', peer, '--data', `${dir}/new`, '--id', '1']), {
+      code: 0,
+    });
+    const node = await RaftNode.start({ id: 1, cluster: [peer], dataDir: `${dir}/new` });
+    const server = await startServer({ node, listen: { port: 0 } });
+    try {
+      const run = async (...args: string[]): Promise<string> => {
+        const { stdout, stderr } = await host.run([...args, '--addr', server.address]);
+        return stdout + stderr;
+      };
+      t.match(await run('map', 'get', 'v', keyOf(7)), VALUE);
+      const restore = (...more: string[]): Promise<string> =>
+        run('restore', file, '--map', 'v', '--as', 'old', ...more);
+      t.match(await restore('--to', `${Number(last) + 1}`), 'must be the index of an entry from');
+      if (base === 'no snapshot') {
+        t.match(await restore(), `at entry ${last!}`);
+        t.match(await run('map', 'get', 'old', keyOf(7)), VALUE);
+      } else {
+        const advice = await restore();
+        t.match(advice, 'needs data that the backup lacks');
+        const [, before] = /--to (\d+)/.exec(advice)!;
+        t.match(await restore('--to', before!), `at entry ${before!}`);
+      }
+    } finally {
+      await server.close();
+      await node.close();
+    }
+  });

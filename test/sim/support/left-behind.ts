@@ -1,0 +1,39 @@
+// A member that is far behind, and has a value that the others have lost.
+import assert from 'node:assert/strict';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { type DamagedCluster, keyOf } from './damaged-cluster.ts';
+import { rot } from './rot.ts';
+
+export const rotValue = (node: SimNode, n: number): number =>
+  rot(node, ({ key, span }) => span !== null && Buffer.from(key).includes(keyOf(n)));
+export const adviceOf = ({ raft }: SimNode): string | undefined =>
+  raft!.explain().findings.find(({ code }) => code === 'LAST_COPY')?.message;
+
+export const VALUE: string = 'only in its log '.repeat(100);
+
+/** Resolves to a member that is down, and has the last copy of `VALUE` after its snapshot. */
+export async function leaveBehind(cluster: DamagedCluster): Promise<SimNode> {
+  const { client, simulation } = cluster;
+  await cluster.one(client.map('v').put(keyOf(7), VALUE));
+  await cluster.churn(3);
+  await simulation.run(500);
+  const away = cluster.nodes[cluster.leader.id % 3]!;
+  away.crash(true);
+  await cluster.one(client.push('s', 1));
+  await cluster.one(client.admin.vacuum());
+  for (const node of cluster.nodes) if (node !== away) assert.ok(rotValue(node, 7));
+  // Otherwise the page may still be in memory.
+  for (const node of cluster.nodes.filter((each) => each !== away)) {
+    node.crash(false);
+    node.start();
+  }
+  await assert.rejects(cluster.one(client.map('v').get(keyOf(7))), { code: 'DATA_LOST' });
+  return away;
+}
+
+export const caughtUp = ({ simulation }: DamagedCluster, node: SimNode): Promise<void> =>
+  simulation.until(
+    'the follower',
+    () => node.raft?.state.appliedIndex === (simulation.leader?.core.lastIndex ?? -1),
+    60_000,
+  );
