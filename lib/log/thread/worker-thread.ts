@@ -18,8 +18,11 @@ type WorkerName = 'log-worker' | 'snapshot-worker' | 'page-worker';
 const PROGRAMS = { 'log-worker': null, 'snapshot-worker': snapshotProgram, 'page-worker': pageProgram };
 
 const RESERVES = { 'snapshot-worker': 'snapshots', 'page-worker': 'pages' } as const;
-/** A start takes a tenth of this. */
-const START_MS = 400;
+/**
+ * A start takes 40 ms, but more than a second on a host that is overloaded, as it often is when descriptors run out. A
+ * thread that is late gets none, and writes then wait until the program closes a file.
+ */
+const START_MS = 5000;
 
 /**
  * Threads that were started before their task was known. The next `WorkerThread` of that name uses one; until then it

@@ -1,5 +1,7 @@
 // Started by greedy-program.slow.test.ts where few files may be open: takes each descriptor that comes free, beside an embedded node.
 import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import threads from 'node:worker_threads';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
 
@@ -8,6 +10,14 @@ const node = await RaftNode.start({ id: 1, cluster: [`127.0.0.1:${port}`], dataD
 await node.ready();
 // Waits for the snapshot thread, and leaves the page thread to be started without descriptors.
 await node.vacuum();
+// As on an overloaded host.
+threads.Worker = class extends threads.Worker {
+  constructor(program: string | URL, options?: threads.WorkerOptions) {
+    const delay = 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600);';
+    super(options?.eval === true ? delay + String(program) : program, options);
+  }
+};
+syncBuiltinESMExports();
 const map = Client.local(node).map('m');
 const held: number[] = [];
 const holdAll = (): unknown =>
