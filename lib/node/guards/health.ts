@@ -59,8 +59,13 @@ export class Health {
     return this.#writes.length === 0 ? 0 : this.#now - this.#writes[0]!.sinceMs;
   }
 
+  /** How long entries have waited for page files to be written. */
+  get pagingMs(): number {
+    return Math.max(0, this.#now - this.#pagingSinceMs);
+  }
+
   get diskStalled(): boolean {
-    return Math.max(this.oldestWriteMs, this.#now - this.#pagingSinceMs) > this.#electionTimeoutMs / 2;
+    return Math.max(this.oldestWriteMs, this.pagingMs) > this.#electionTimeoutMs / 2;
   }
 
   /** Whether recent stalls were waits for page files. */

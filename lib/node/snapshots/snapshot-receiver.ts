@@ -57,7 +57,7 @@ export class SnapshotReceiver {
   /** Memory of chunks that have been written. */
   #spare: Uint8Array[] = [];
   /** The last snapshot for which there was no space. */
-  #refusedIndex = 0;
+  #refused: { readonly index: number; readonly neededBytes: number } | null = null;
 
   constructor(deps: ReceivingDeps, install: Install) {
     this.#deps = deps;
@@ -66,6 +66,13 @@ export class SnapshotReceiver {
 
   get isReceiving(): boolean {
     return this.#staging !== null || this.#finishing !== null;
+  }
+
+  /** The size of a snapshot that this node needs and has no space for; else 0. */
+  get refusedBytes(): number {
+    const { space, state } = this.#deps;
+    const { index = 0, neededBytes = 0 } = this.#refused ?? {};
+    return index > state.appliedIndex && neededBytes > space.freeBytes && !this.isReceiving ? neededBytes : 0;
   }
 
   /** Null unless a snapshot with page files is arriving. */
@@ -225,8 +232,8 @@ export class SnapshotReceiver {
     if (!space.known || neededBytes <= space.freeBytes) return;
     const text =
       "there is no space for the leader's snapshot beside this node's own data: free up space on its disk";
-    if (index !== this.#refusedIndex) logger.error({ neededBytes, freeBytes: space.freeBytes }, text);
-    this.#refusedIndex = index;
+    if (index !== this.#refused?.index) logger.error({ neededBytes, freeBytes: space.freeBytes }, text);
+    this.#refused = { index, neededBytes };
     throw new CordwoodError('DISK_FULL', text);
   }
 

@@ -16,6 +16,7 @@ import type { Forwarder } from '../requests/forwarder.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
 import type { Waiters } from '../requests/waiters.ts';
 import type { Services } from '../services/services.ts';
+import type { SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
 import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
 import type { LogRepair } from '../repair/log-repair.ts';
@@ -42,6 +43,7 @@ export interface DescribedNode extends CommonDeps {
   readonly reads: PendingReads;
   readonly waiters: Waiters;
   readonly snapshots: Snapshots;
+  readonly receiver: Pick<SnapshotReceiver, 'refusedBytes'>;
   readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
   readonly logRepair: Pick<LogRepair, 'counts'>;
   readonly pageRepair: Pick<PageRepair, 'counts' | 'findings'>;

@@ -262,7 +262,13 @@ export function catchUpBytesOf({ core, log, state }: DescribedNode): number {
 function* aboutDiskAndProcess(node: DescribedNode): Generator<Finding> {
   const { health, snapshots, space } = node;
   const neededBytes = catchUpBytesOf(node);
-  if (space.known && !space.low && neededBytes > space.freeBytes) {
+  const { refusedBytes } = node.receiver;
+  if (refusedBytes > 0) {
+    const text = `this node cannot catch up: the leader's snapshot takes ${refusedBytes} bytes, and ${space.freeBytes} are free. Give it a larger disk, or remove data`;
+    yield problem('disk', 'DISK_TOO_SMALL', text, {
+      data: { neededBytes: refusedBytes, freeBytes: space.freeBytes },
+    });
+  } else if (space.known && !space.low && neededBytes > space.freeBytes) {
     const text = `a copy of the data takes ${neededBytes} bytes, and ${space.freeBytes} are free: this node could not catch up after a long absence`;
     yield warning('disk', 'DISK_TOO_SMALL', text, { data: { neededBytes, freeBytes: space.freeBytes } });
   }
@@ -274,8 +280,13 @@ function* aboutDiskAndProcess(node: DescribedNode): Generator<Finding> {
     else yield warning('disk', 'DISK_LOW', `${low}: it takes no writes as a leader`, { data });
   }
   if (health.diskStalled) {
-    const ms = Math.round(health.oldestWriteMs);
-    yield problem('disk', 'DISK_STALLED', `the disk has not answered a sync for ${ms} ms`, { data: { ms } });
+    const { oldestWriteMs, pagingMs } = health;
+    const ms = Math.round(Math.max(oldestWriteMs, pagingMs));
+    const text =
+      pagingMs > oldestWriteMs
+        ? `commands have waited ${ms} ms for page files to be written: check the disk, and the limit of open files`
+        : `the disk has not answered a sync for ${ms} ms`;
+    yield problem('disk', 'DISK_STALLED', text, { data: { ms } });
   }
   const { trouble } = snapshots;
   if (trouble !== null) yield trouble;
