@@ -120,6 +120,8 @@ function pruneSeries(newest: string, ending: string, keep: number): void {
   }
 }
 
+const STALLED = 'the backup has stalled: see cordwood explain, or try a longer --timeout';
+
 /** Fetches a backup from the first node that can make one. It is durable under the name `file`. Resolves to what it lacks. */
 async function fetchBackup(file: string, options: ClusterOptions): Promise<string[]> {
   let told: CordwoodError | null = null;
@@ -148,6 +150,8 @@ async function fetchBackup(file: string, options: ClusterOptions): Promise<strin
     } catch (error) {
       // If the local disk has failed, another node cannot help.
       if (isOfDisk(error)) throw error;
+      // The node is still at this backup, so it would refuse a second one, and that would hide the cause.
+      if ((error as Error).message === STALLED && i < connect.addresses.length) addresses.pop();
       const failure = CordwoodError.is(error)
         ? error
         : new CordwoodError('CONNECTION_LOST', `${address}: ${(error as Error).message}`, { cause: error });
@@ -173,8 +177,13 @@ async function request(asker: HttpAsker, address: string, options: ClusterOption
   };
   const { request: asked, response } = await asker.send(address, '/v1/admin/backup', timeoutMs, { headers });
   // This limits the time without any data, not the total time: a backup may take as long as it needs.
-  asked.setTimeout(timeoutMs + 2_000, () => asked.destroy(new Error('no answer in time')));
-  const answer = await response;
+  let answer: IncomingMessage | undefined = undefined;
+  asked.setTimeout(timeoutMs + 2_000, () => {
+    // The reader of the answer would only learn that it was aborted.
+    answer?.destroy(new Error(STALLED));
+    asked.destroy(new Error('no answer in time'));
+  });
+  answer = await response;
   if (answer.statusCode === 200) {
     if (answer.headers['cordwood-namespace'] === namespace) return answer;
     answer.destroy();
