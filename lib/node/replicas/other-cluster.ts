@@ -45,7 +45,12 @@ export function wasUnnamed(slots: readonly SlotState[], { clusterName }: Own): t
 export function refuseOtherCluster(slots: readonly SlotState[], own: Own, files: Files): string | null {
   let warning: string | null = null;
   for (const state of slots.filter(hasData)) {
-    const sign = signOfOther(state, own, files);
+    // One lost note must not stop all replicas of a renamed cluster.
+    const isVouchedFor = slots.some(
+      ({ identity, note }) =>
+        note.clusterName === own.clusterName && identity?.clusterId === state.identity?.clusterId,
+    );
+    const sign = signOfOther(state, own, files, isVouchedFor);
     if (sign === null) continue;
     const directory = files.directoryOf(state.slot);
     if (sign.isCertain)
@@ -59,7 +64,13 @@ export function refuseOtherCluster(slots: readonly SlotState[], own: Own, files:
   return warning;
 }
 
-function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark }: Files): Sign | null {
+/** @param isVouchedFor whether a directory of the same cluster has a note with the replica's name */
+function signOfOther(
+  { identity, isCurrent, note }: SlotState,
+  own: Own,
+  { mark }: Files,
+  isVouchedFor: boolean,
+): Sign | null {
   const isApart = (list: readonly string[] | undefined): boolean =>
     list !== undefined && !own.hasNames && !list.some((address) => own.list.includes(address));
   // The id of a cluster is made of its name and its first list.
@@ -77,6 +88,9 @@ function signOfOther({ identity, isCurrent, note }: SlotState, own: Own, { mark 
   if (name === undefined) {
     // Notes of earlier versions have no name, and nothing that tells the volume from a copy.
     if (first === null || wasCreatedAs(own.clusterName)) return null;
+    // A directory that was copied or mounted by itself has no note either.
+    if (own.isStrict === true && !isVouchedFor && !wasCreatedAs(''))
+      return { why: 'it was created with another clusterName', isCertain: true };
     if (own.hasNames)
       return { why: 'it was created with other settings or another clusterName', isCertain: false };
     const known = [...first.members.map(({ peerAddress }) => peerAddress), note.peerAddress ?? ''];

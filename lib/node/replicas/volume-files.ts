@@ -134,7 +134,8 @@ export class SystemVolumeFiles implements VolumeFiles {
     const [note, draft] = [this.#file(slot, 'note'), this.#file(slot, 'note.new')];
     let written = draft;
     try {
-      await fs.writeFile(draft, text);
+      // A power failure must not leave an empty note: nothing else has the name of a renamed cluster.
+      await fs.writeFile(draft, text, { flush: true });
     } catch (error) {
       // Replicas must be able to start on a full volume, or nobody could remove data. The old note has its block already.
       const old = isDiskFull(error) ? await fs.stat(note).catch(ifMissing(null)) : null;

@@ -77,3 +77,24 @@ t.test('only what cannot be a change of the same cluster is refused', async (t) 
   ];
   for (const [what, expected, ...start] of cases) t.equal(outcome(...start), expected, what);
 });
+
+t.test('a strict replica refuses a directory of another name that came without its note', async (t) => {
+  const slot = { slot: 1, identity, unreadable: null, note: {}, isHeld: false, isCurrent: false, votes: 1 };
+  const unnamed = {
+    ...slot,
+    identity: { ...identity, clusterId: clusterIdOf({ clusterName: '', members }) },
+  };
+  const renamed = { ...slot, slot: 2, note: { clusterName: 'staging' } };
+  const files = { mark: 'here', directoryOf: String };
+  for (const list of [[], OLD, NEW]) {
+    const own = { clusterName: 'staging', isStrict: true, hasNames: list.length === 0, list };
+    t.throws(() => refuseOtherCluster([slot], own, files), { code: 'WRONG_CLUSTER' });
+    t.equal(refuseOtherCluster([slot], { ...own, clusterName: 'first' }, files), null);
+    t.equal(refuseOtherCluster([slot], { ...own, formerClusterName: 'first' }, files), null);
+    t.doesNotThrow(() => refuseOtherCluster([unnamed], own, files), 'a first name');
+    t.doesNotThrow(
+      () => refuseOtherCluster([slot, renamed], own, files),
+      'a renamed cluster has lost a note',
+    );
+  }
+});
