@@ -128,6 +128,16 @@ async function removeCancelled(journal: Journal, place: string, workflow: string
     await removeRun(store, id, undefined, (edit) => edit.requireHead(revision));
 }
 
+/** Returns the steps whose children have failed after the run itself. Their messages would fail it again right after a retry. */
+export function unheardFailures({ messages, records }: Journal): [string, StepRecord][] {
+  const places = new Set(
+    messages.filter(({ value }) => value.error?.code === 'RUN_FAILED').map(({ value }) => value.place),
+  );
+  return [...records].filter(
+    ([place, { state, child }]) => places.has(place) && state === 'waiting' && child !== undefined,
+  );
+}
+
 /** For the retry of a parent: its child goes on from its own failed step. One that cannot is replaced by a new child. */
 export function retryChild(
   journal: Journal,
@@ -138,6 +148,7 @@ export function retryChild(
   return journal.commit(async (edit, attempt) => {
     const own = new RunEdit(attempt, child!.workflow, child!.id);
     const head = await own.readHead();
+    edit.map.delete(`${journal.keys.inbox}child/${place}`);
     if (head === undefined || head.state === 'cancelled' || !isChildOf(head, journal.parentAt(place))) {
       edit.map.put(key, { state: 'abandoned', startedMs, tries } satisfies StepRecord);
       return;

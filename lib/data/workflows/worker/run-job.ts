@@ -23,7 +23,7 @@ import {
 } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
 import { checkArrival } from './arrivals.ts';
-import { retryChild } from './children.ts';
+import { retryChild, unheardFailures } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import { isForNewerCode, wakeTime } from './deployments.ts';
 import { checkContinuation } from './early-continuation.ts';
@@ -187,7 +187,14 @@ async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps 
     hasFailed(record) &&
     !lost.has(place) &&
     ((record.order! >= retryFrom && !isFollowed(place)) || retrySteps.includes(parsePlace(place).name));
-  const all = [...journal.records].filter(isReset);
+  // The code may have answered a failure that stays by undoing the work of the children that it had begun before.
+  const lastKept = [...journal.records]
+    .filter((entry) => hasFailed(entry[1]) && !isReset(entry))
+    .reduce((last, [, { order }]) => Math.max(last, order!), 0);
+  const all = [
+    ...[...journal.records].filter(isReset),
+    ...unheardFailures(journal).filter(([place, { after = 0 }]) => !lost.has(place) && after >= lastKept),
+  ];
   for (let at = 0; at < all.length; at += RESET_AT_ONCE)
     await Promise.all(
       all
