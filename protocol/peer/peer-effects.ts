@@ -27,6 +27,8 @@ export interface EffectsQuestion {
   readonly sum?: number | undefined;
   /** The sender applies nothing until it knows which of the two is right, so their sums may never meet. */
   readonly isPaused?: boolean | undefined;
+  /** The sender has answered entry `first` otherwise than the receiver's snapshot has it, and is about to stop. */
+  readonly refusesSnapshot?: boolean | undefined;
 }
 
 /**
@@ -80,6 +82,7 @@ export function decodeEffectsQuestion(bytes: Uint8Array, start: number, end: num
     answerer: fields.has('answerer') ? fields.integer('answerer') : undefined,
     sum: fields.has('sum') ? fields.integer('sum') : undefined,
     isPaused: fields.get('isPaused') === true || undefined,
+    ...(fields.get('refusesSnapshot') === true && { refusesSnapshot: true }),
   };
 }
 

@@ -14,6 +14,7 @@ import {
   readField,
   sealPeerFrame,
 } from './peer-frame.ts';
+import { decodeTermTails, encodeTermTails, type TermTail } from './term-tails.ts';
 
 /*
  * Frames between nodes that the core does not see: forwarded requests and snapshots.
@@ -111,6 +112,8 @@ export interface SnapshotManifest {
   readonly pageList?: Uint8Array;
   /** The slots of the page files with records that do not verify, and that no node could supply. Absent if there are none. */
   readonly damagedSlots?: readonly number[];
+  /** What the sender has done with entries that a former leader may have answered unchecked. Absent if there are none. */
+  readonly tails?: readonly TermTail[];
 }
 
 export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest): void {
@@ -125,6 +128,7 @@ export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest)
     digest: manifest.digest,
     ...(manifest.pageList === undefined ? {} : { pages: manifest.pageList }),
     ...(manifest.damagedSlots === undefined ? {} : { damaged: manifest.damagedSlots }),
+    ...(manifest.tails === undefined ? {} : { tails: encodeTermTails(manifest.tails) }),
   });
 }
 
@@ -149,6 +153,7 @@ export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: numbe
     meta,
     sizeBytes: fields.integer('sizeBytes'),
     digest,
+    ...(fields.has('tails') && { tails: tailsIn(fields.get('tails')) }),
   };
   if (!fields.has('pages')) return manifest;
   const pages = fields.get('pages');
@@ -158,6 +163,12 @@ export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: numbe
   if (!Array.isArray(damaged) || !damaged.every(Number.isInteger))
     throw peerError('snapshotBegin: the damaged files are no list');
   return { ...manifest, pageList: copyOf(pages), damagedSlots: damaged as number[] };
+}
+
+function tailsIn(field: unknown): TermTail[] {
+  const tails = field instanceof Uint8Array ? decodeTermTails(field) : null;
+  if (tails === null) throw peerError('snapshotBegin: the tails are malformed');
+  return tails;
 }
 
 /** Fields of a snapshotChunk. Its content is in `bytes[start + CHUNK_HEADER_BYTES, end)` of the frame. */

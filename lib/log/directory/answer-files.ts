@@ -1,5 +1,6 @@
 import { ByteWriter, readU32, readU64 } from '../../../protocol/byte-writer.ts';
 import { crcOf } from '../../../protocol/crc.ts';
+import { decodeTermTails, encodeTermTails, type TermTail } from '../../../protocol/peer/term-tails.ts';
 import type { Index, NodeId, Term } from '../../core/types.ts';
 import { type Disk, readSmallFile, replaceSmallFile, writeFully } from '../disk/disk.ts';
 
@@ -14,6 +15,7 @@ const MAX_FILE_BYTES = 64 << 20;
 const HEADER_BYTES = 28;
 const FILE_NAME = /^\d{12}$/;
 const DIVERGED = 'diverged';
+const TAILS = 'tails';
 const WHOLE = 1;
 const ANSWERED = 2;
 
@@ -42,6 +44,8 @@ export interface Divergence {
   readonly peer: NodeId;
   /** Whether this node has told clients of its own history, too. */
   readonly isUndecidable: boolean;
+  /** Which of the two has returned after the log was compacted, so that it cannot catch up with its own history. */
+  readonly lateNode?: NodeId | undefined;
 }
 
 /**
@@ -149,6 +153,31 @@ export class AnswerFiles {
     }
   }
 
+  /** Returns what `storeTails` has stored; nothing if it does not verify. */
+  readTails(): TermTail[] {
+    const path = `${this.path}/${TAILS}`;
+    if (!this.#disk.exists(path)) return [];
+    const bytes = readSmallFile(this.#disk, path, MAX_FILE_BYTES);
+    if (bytes.length < 4 || crcOf(bytes, 4, bytes.length, this.#owner) !== readU32(bytes, 0)) return [];
+    return decodeTermTails(bytes.subarray(4)) ?? [];
+  }
+
+  /** Synced, because the entries may be gone from the log. The old tails go even if that fails: they may be wrong by now. */
+  storeTails(tails: readonly TermTail[]): void {
+    let isStored = false;
+    try {
+      if (tails.length === 0) return;
+      const out = new ByteWriter(1024).u32(0).bytes(encodeTermTails(tails));
+      out.patchU32(0, crcOf(out.buffer, 4, out.position, this.#owner));
+      if (!this.#disk.exists(this.path)) this.#disk.mkdir(this.path);
+      replaceSmallFile(this.#disk, this.path, TAILS, out.take());
+      isStored = true;
+    } finally {
+      const path = `${this.path}/${TAILS}`;
+      if (!isStored && this.#disk.exists(path)) this.#disk.unlink(path);
+    }
+  }
+
   get divergencePath(): string {
     return `${this.path}/${DIVERGED}`;
   }
@@ -179,6 +208,7 @@ export class AnswerFiles {
     this.removeThrough(Infinity, 0);
     for (const record of kept) this.add(record);
     this.flush();
+    this.storeTails(this.readTails().filter(({ first, digests }) => first + digests.length <= index));
     if (this.#disk.exists(this.divergencePath)) this.#disk.unlink(this.divergencePath);
   }
 

@@ -1,6 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { EffectsQuestion, Standing } from '../../../protocol/peer/peer-effects.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
+import type { SnapshotManifest } from '../../../protocol/peer/peer-transfer.ts';
+import type { TermTail } from '../../../protocol/peer/term-tails.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { Divergence } from '../../log/directory/answer-files.ts';
@@ -16,6 +18,7 @@ import { detailOf, type Dispute, isContradiction, isOpen, isPaused } from './dis
 import { advice, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
 import { TakeOverCheck } from './take-over-check.ts';
+import { UncheckedTails } from './unchecked-tails.ts';
 
 /**
  * The sum of the answers is stored after each entry whose index is a multiple of this, and after the first entry of
@@ -47,7 +50,7 @@ export interface AnswerCheckDeps extends Pick<
 > {
   readonly effectsExchange: Pick<
     EffectsExchange,
-    'ask' | 'askOnceApplied' | 'askOnceReported' | 'testify' | 'handleQuestion' | 'agreed'
+    'ask' | 'askOnceApplied' | 'askOnceReported' | 'testify' | 'refuseSnapshot' | 'handleQuestion' | 'agreed'
   >;
   readonly repair: {
     readonly wantedIndex: Index;
@@ -85,6 +88,7 @@ export class AnswerCheck {
   readonly #takeOver: TakeOverCheck;
   /** Null unless the machine is a user's. */
   readonly #confirmed: ConfirmedEntries | null;
+  readonly #tails: UncheckedTails | null;
   /** The term in which all disputes were last judged. */
   #judgedTerm = 0;
   #cancelInquiry: (() => void) | null = null;
@@ -97,6 +101,7 @@ export class AnswerCheck {
       isDisputed: () => this.#someDispute(isOpen),
     });
     this.#confirmed = deps.state.effects ? new ConfirmedEntries(deps) : null;
+    this.#tails = deps.state.effects ? new UncheckedTails(deps) : null;
     this.#startIndex = deps.state.appliedIndex;
     this.#isCatchingUp = Boolean(deps.state.effects);
     const divergence = deps.answerRecorder?.divergence;
@@ -201,10 +206,41 @@ export class AnswerCheck {
     this.#cancelInquiry?.();
   }
 
+  /** Whether no two nodes agree. With a clock in a command, no state is better than another. */
+  get #allDiffer(): boolean {
+    return this.#someDispute(({ isOfMachine }) => isOfMachine === true);
+  }
+
+  /** See `SnapshotManifest.tails`. */
+  tailsThrough(index: Index): TermTail[] {
+    return this.#allDiffer ? [] : (this.#tails?.through(index) ?? []);
+  }
+
+  /** Whether a snapshot may replace the state. If it would take back an answer, this node and its sender stop. */
+  admits(from: NodeId, { tails = [] }: SnapshotManifest): boolean {
+    if (this.#hasStopped) return false;
+    const entry = this.#tails?.offered(tails);
+    if (entry === undefined || this.isWrong || this.#allDiffer) return true;
+    const { effectsExchange, failed, id } = this.#deps;
+    const error = this.#noteLateReturn(from, id, entry.index);
+    effectsExchange.refuseSnapshot(from, entry.index, () => failed(error));
+    return false;
+  }
+
+  /** No node can run the later entries on the state of `lateNode`, so only an operator can choose. */
+  #noteLateReturn(peer: NodeId, lateNode: NodeId, index: Index): CordwoodError {
+    const divergence = { index, term: 0, digest: null, peer, isUndecidable: true, lateNode };
+    this.#hasStopped = true;
+    this.#deps.answerRecorder?.noteDivergence(divergence);
+    const text = advice.undecidable(divergence, this.#directory);
+    return new CordwoodError('STATE_DIVERGED', `${text}. First, entry ${index} differs`);
+  }
+
   /** Called when a snapshot has replaced the state. The node's own may be as wrong as that was. */
   installed(isOwn: boolean): void {
     if (isOwn && this.isWrong) return;
     this.#deps.answerRecorder?.endDivergence();
+    this.#tails?.installed(isOwn);
     this.#deps.repair.end();
     this.#sums.clear();
     this.#differing.clear();
@@ -215,6 +251,7 @@ export class AnswerCheck {
   /** Called when the entry at `index` has been applied. */
   applied(index: Index): void {
     this.#confirmed?.applied(index);
+    if (!this.#allDiffer) this.#tails?.applied(index);
     this.#takeSum(index);
     // The leader whose word was expected may be gone, and its successor must not answer first.
     if (this.#differing.size > 0 && this.isOfUser && this.#judgedTerm !== this.#deps.core.term) {
@@ -269,6 +306,7 @@ export class AnswerCheck {
       this.#agreedIndex = Math.max(this.#agreedIndex, report.checkIndex);
       this.#deps.effectsExchange.agreed.set(from, report.checkIndex);
       this.#confirmed?.agreed(from, report.checkIndex);
+      this.#tails?.agreed();
       this.#takeOver.review();
       return;
     }
@@ -285,9 +323,8 @@ export class AnswerCheck {
     else this.#ask(from, dispute, MAX_QUESTIONS);
   }
 
-  /** With a clock in a command, no state is better than another. */
   #mayYieldTo(peer: NodeId): boolean {
-    return !this.#hasUncheckedAnswers(peer) && !this.#someDispute(({ isOfMachine }) => isOfMachine === true);
+    return !this.#hasUncheckedAnswers(peer) && !this.#allDiffer;
   }
 
   #judgeSilent(peer: NodeId, dispute: Dispute): void {
@@ -326,6 +363,10 @@ export class AnswerCheck {
   }
 
   handleQuestion(from: NodeId, question: EffectsQuestion): void {
+    if (question.refusesSnapshot === true) {
+      if (!this.#hasStopped) this.#deps.failed(this.#noteLateReturn(from, from, question.first));
+      return;
+    }
     if (this.isWrong && question.isWitness === true) return;
     if (question.sum !== undefined) this.#heedSum(question.answerer ?? from, question.first, question.sum);
     const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong, (index) => ({
@@ -345,7 +386,7 @@ export class AnswerCheck {
   }
 
   #standingOf(index: Index): Standing {
-    if (this.#someDispute(({ isOfMachine }) => isOfMachine === true)) return 'allDiffer';
+    if (this.#allDiffer) return 'allDiffer';
     return this.#confirmed?.has(index) === true ? 'confirmed' : 'unconfirmed';
   }
 
@@ -370,7 +411,7 @@ export class AnswerCheck {
   }
 
   #whyPaused(peer: NodeId, { awaited, difference }: Dispute): string {
-    return advice.paused(peer, [...awaited!], this.#paths[1]) + detailOf(difference);
+    return advice.paused(peer, [...awaited!], this.#directory) + detailOf(difference);
   }
 
   /** Asks with each heartbeat while this node pauses: it applies nothing, so there are no new sums to compare. */
@@ -423,8 +464,9 @@ export class AnswerCheck {
     const peer = answerer === id ? witness : answerer;
     // The witness knows of one entry. Whether later answers of this node rest on it, only the answerer can tell.
     if (state.effects!.answeredIndex < difference.index) this.#learn(peer, difference);
-    else if (peer === witness || !connected.has(peer))
-      this.#learn(peer, { ...difference, answeredBy: 'both' });
+    else if (peer === witness) this.#learn(peer, { ...difference, answeredBy: 'both' });
+    // It may have reached the witness first. If this node stopped now, the two would go on and never hear of its answers.
+    else if (!connected.has(peer)) this.#learn(peer, { ...difference, answeredBy: 'other' });
   }
 
   #learn(peer: NodeId, difference: Difference): void {
@@ -470,6 +512,7 @@ export class AnswerCheck {
     const allDiffer = !isOutvoted && others.length > alike.length;
     if (allDiffer && runsSameVersion && dispute.isOfMachine !== true) {
       dispute.isOfMachine = true;
+      this.#tails?.clear();
       this.#deps.logger.error({ peer }, advice.allDiffer() + detailOf(difference));
     }
     const unheard = this.#unheardIn(peer, dispute);
@@ -515,7 +558,7 @@ export class AnswerCheck {
     }
     let text = isOutvoted ? advice.outvoted(against, dispute.report.checkIndex) : advice.contradicted(peer);
     if (!runsSameVersion) text = advice.betweenVersions(peer);
-    if (verdict === 'undecidable') text = advice.undecidable(peer, ...this.#paths);
+    if (verdict === 'undecidable') text = advice.undecidable(divergence, this.#directory);
     this.#hasStopped = true;
     failed(new CordwoodError('STATE_DIVERGED', text + detailOf(difference)));
   }
@@ -526,11 +569,11 @@ export class AnswerCheck {
    */
   #awaitsLaterEntries(peer: NodeId, dispute: Dispute): boolean {
     const { effectsExchange, state, wake } = this.#deps;
-    const { difference, askedIndex = Infinity, isOfMachine = false } = dispute;
+    const { difference, askedIndex = 0, isOfMachine = false } = dispute;
     if (difference?.answeredBy !== 'other' || difference.index === 0 || isOfMachine) return false;
     if (dispute.awaitsLaterEntries === true) return true;
     const { answeredIndex } = state.effects!;
-    if (answeredIndex <= askedIndex) return false;
+    if (answeredIndex <= askedIndex || answeredIndex < difference.index) return false;
     dispute.awaitsLaterEntries = true;
     effectsExchange.askOnceReported(peer, answeredIndex, (later) => {
       dispute.awaitsLaterEntries = false;
@@ -578,15 +621,14 @@ export class AnswerCheck {
     logger.warn({ peer }, FETCHING + detail);
     const failure = new CordwoodError(
       'STATE_DIVERGED',
-      advice.noSource(peer, this.#deps.id, this.#paths[1]) + detail,
+      advice.noSource(peer, this.#deps.id, this.#directory) + detail,
     );
     // The leader may have done the same as this node, and not know that it is wrong.
     repair.begin(failure, index, (leader) => effectsExchange.testify(leader, divergence));
   }
 
-  get #paths(): [file: string, directory: string] {
-    const files = this.#deps.answerRecorder?.files;
-    return [files?.divergencePath ?? 'answers/diverged', files?.path ?? 'answers'];
+  get #directory(): string {
+    return this.#deps.answerRecorder?.files.path ?? 'answers';
   }
 
   /** Whether this node runs a version of the machine that has not begun. */

@@ -1,4 +1,5 @@
 import type { NodeId } from '../../core/types.ts';
+import type { Divergence } from '../../log/directory/answer-files.ts';
 
 /** Which of two nodes has given a client an answer that the other contradicts. */
 export type AnsweredBy = 'own' | 'other' | 'both' | null;
@@ -63,7 +64,7 @@ export function verdictOf(facts: DisputeFacts): Verdict {
   return runsSameVersion && !isOutvoted ? 'repair' : 'stop';
 }
 
-/** The sentences of `STATE_DIVERGED`. `file` holds the verdict, and `directory` that file and the digests of the answers. */
+/** The sentences of `STATE_DIVERGED`. `directory` holds this node's verdict and the digests of the answers. */
 export const advice = {
   /** No node stops for this, so it is only logged and explained. */
   allDiffer: (): string =>
@@ -75,8 +76,8 @@ export const advice = {
   paused: (peer: NodeId, awaited: readonly NodeId[], directory: string): string =>
     `this node and node ${peer} differ, and node ${awaited.join(' or ')} may have answered clients, so this node ` +
     `serves nothing. Nothing was deleted. Start node ${awaited.join(' and ')} with the code that it ran. If it is lost for ` +
-    `good, choose the history that is to stay: stop each node that has the other, remove its ${directory}, and start it with ` +
-    'the code of the chosen one',
+    `good, choose the history that is to stay: stop each node that has the other, remove its directory answers ` +
+    `(here it is ${directory}), and start it with the code of the chosen one`,
 
   betweenVersions: (peer: NodeId): string =>
     `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +
@@ -102,8 +103,16 @@ export const advice = {
     'If that ends here too, as it does if a command uses a clock or random numbers, the answers that differ are lost. To go ' +
     `on without them, stop all nodes, remove ${directory} and the same directory of each other node, and start all with one code`,
 
-  undecidable: (peer: NodeId, file: string, directory: string): string =>
-    `this node and node ${peer} have both answered clients, and contradict each other. Nothing was deleted. Choose the ` +
-    `history that is to stay: on its node, remove ${file}, and on all others, ${directory}. Then start all nodes with the ` +
-    'code of the first, and again if one stops',
+  undecidable: ({ peer, lateNode }: Divergence, directory: string): string =>
+    (lateNode === undefined
+      ? `this node and node ${peer} have both answered clients, and contradict each other. Nothing was deleted. Choose the ` +
+        'history that is to stay, and stop all nodes. On its node, remove the file answers/diverged, and on all others, the ' +
+        'directory answers. Then start all nodes with the code of the first, and again if one stops. '
+      : `this node and node ${peer} contradict each other: node ${lateNode} has told a client something else than the others ` +
+        'have done, and they have compacted their logs since. Nothing was deleted. Choose the history that is to stay. ' +
+        `For that of the others, remove the directory answers on node ${lateNode} and the file answers/diverged on each other ` +
+        `node that has stopped, and start these nodes with the code of the others. For that of node ${lateNode}, which lacks all ` +
+        'later writes, stop all nodes, run cordwood recover with its data directory alone, and start the new cluster with ' +
+        'the code that gave the answer. ') +
+    `Each node has answers in its data directory; here it is ${directory}`,
 };

@@ -22,6 +22,10 @@ const MAX_KEYS = 2048;
 const MAX_REPEATS = 3;
 /** For so many heartbeats, a peer that has just started may catch up before it is asked. */
 const CATCH_UP_HEARTBEATS = 100;
+/** A heartbeat in which that peer is not connected counts as this many, because it may be down. */
+const SILENCE_COST = 5;
+/** For so many heartbeats, a node that refuses a snapshot tells the sender why. */
+const REFUSAL_HEARTBEATS = 20;
 
 /** Where this node and another first differ. */
 export interface Difference {
@@ -45,7 +49,7 @@ type Done = (difference: Difference | null, gap?: 'unanswered' | 'abstains') => 
 
 export type EffectsExchangeDeps = Pick<
   CommonDeps,
-  'state' | 'transport' | 'registry' | 'reports' | 'options' | 'runtime' | 'electionTimeoutMs'
+  'state' | 'connected' | 'transport' | 'registry' | 'reports' | 'options' | 'runtime' | 'electionTimeoutMs'
 >;
 
 /** Finds the command and the key in which two nodes differ, from what both remember of their last entries. */
@@ -111,9 +115,19 @@ export class EffectsExchange {
 
   /** Like `ask`, when the peer has reported that it has applied all those entries. If it does not, `done` gets null. */
   askOnceReported(peer: NodeId, through: Index, done: Done, repeats: number = CATCH_UP_HEARTBEATS): void {
-    if ((this.#deps.reports.of(peer)?.checkIndex ?? 0) >= through) this.ask(peer, through, done);
-    else if (repeats === 0) done(null, 'unanswered');
-    else this.#afterHeartbeat(() => this.askOnceReported(peer, through, done, repeats - 1));
+    const { connected, reports } = this.#deps;
+    const isUp = connected.has(peer);
+    const again = (left: number): void => {
+      if (left <= 0) done(null, 'unanswered');
+      else this.#afterHeartbeat(() => this.askOnceReported(peer, through, done, left));
+    };
+    if (!isUp || (reports.of(peer)?.checkIndex ?? 0) < through) again(repeats - (isUp ? 1 : SILENCE_COST));
+    else
+      this.ask(peer, through, (difference, gap) => {
+        // Reports come on another lane, which may be connected first.
+        if (gap === 'unanswered') again(repeats - CATCH_UP_HEARTBEATS / MAX_REPEATS);
+        else done(difference, gap);
+      });
   }
 
   #afterHeartbeat(repeat: () => void): void {
@@ -133,6 +147,17 @@ export class EffectsExchange {
       peer,
       encodeEffectsQuestion({ first: index, digests, sum, answered: [index], isWitness: true, answerer }),
     );
+  }
+
+  /** Tells `peer` that its snapshot contradicts an answer, until it has stopped: its data lane may not be connected yet. */
+  refuseSnapshot(peer: NodeId, index: Index, done: () => void, repeats: number = REFUSAL_HEARTBEATS): void {
+    const { connected } = this.#deps;
+    const wasConnected = connected.has(peer);
+    this.#send(peer, encodeEffectsQuestion({ first: index, digests: [], refusesSnapshot: true }));
+    this.#afterHeartbeat(() => {
+      if (repeats === 0 || (wasConnected && !connected.has(peer))) done();
+      else this.refuseSnapshot(peer, index, done, repeats - 1);
+    });
   }
 
   /** Answers, and returns what the question has shown to this node; null if no difference. One that `abstains` shows none. */

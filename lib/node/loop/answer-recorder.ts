@@ -1,3 +1,4 @@
+import type { TermTail } from '../../../protocol/peer/term-tails.ts';
 import type { Index, Term } from '../../core/types.ts';
 import type { AnswerFiles, AnswerRecord, Divergence } from '../../log/directory/answer-files.ts';
 import type { LogStore } from '../../log/log-store.ts';
@@ -32,7 +33,7 @@ export class AnswerRecorder {
     this.divergence = deps.divergence;
   }
 
-  get files(): Pick<AnswerFiles, 'path' | 'divergencePath'> {
+  get files(): Pick<AnswerFiles, 'path'> {
     return this.#deps.files;
   }
 
@@ -65,6 +66,16 @@ export class AnswerRecorder {
       if (covered > this.#coveredIndex) files.removeThrough((this.#coveredIndex = covered));
       files.flush();
     });
+  }
+
+  readTails(): TermTail[] {
+    let tails: TermTail[] = [];
+    this.#try(() => (tails = this.#deps.files.readTails()));
+    return tails;
+  }
+
+  storeTails(tails: readonly TermTail[]): void {
+    this.#try(() => this.#deps.files.storeTails(tails));
   }
 
   noteDivergence(divergence: Divergence): void {

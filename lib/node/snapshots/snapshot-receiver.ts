@@ -21,6 +21,7 @@ import type { Progress } from './transfer-notices.ts';
 import { readAll } from './snapshot-content.ts';
 
 export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
+  readonly answers?: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
   readonly repair?: Pick<StateRepair, 'wants'>;
   readonly lastCopy?: { release(incomingBytes: number): boolean };
@@ -164,6 +165,7 @@ export class SnapshotReceiver {
 
   async #begin(from: NodeId, manifest: SnapshotManifest): Promise<void> {
     const { meta } = manifest;
+    if (this.#deps.answers?.admits(from, manifest) === false) return;
     if (!this.#isStaged(manifest)) await this.#drop();
     const staging = (this.#staging ??= await this.#create(from, manifest));
     staging.from = from;

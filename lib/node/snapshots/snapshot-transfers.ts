@@ -5,6 +5,7 @@ import {
   type SnapshotAck,
   snapshotChunkFrame,
 } from '../../../protocol/peer/peer-transfer.ts';
+import type { TermTail } from '../../../protocol/peer/term-tails.ts';
 import type { Index, NodeId, Term } from '../../core/types.ts';
 import type { SnapshotReader } from '../../log/log-store.ts';
 import { encodePageList } from '../../log/pages/named-pages.ts';
@@ -31,7 +32,7 @@ export type SendingDeps = Pick<
 > & {
   readonly pageRepair?: { filesToSendDamaged(peer: NodeId, hasState: boolean): number[] };
   readonly transferNotices?: Pick<TransferNotices, 'isServed' | 'pinned'>;
-  readonly answers?: { readonly mayDiffer: boolean };
+  readonly answers?: { readonly mayDiffer: boolean; tailsThrough?(index: Index): TermTail[] };
 };
 
 /** The newest snapshot on its way to one follower. */
@@ -133,6 +134,7 @@ export class SnapshotTransfers {
     transfer.next = null;
     transfer.sent = [];
     const { meta, sizeBytes, digest, pages } = transfer.reader.snapshot;
+    const tails = this.#deps.answers?.tailsThrough?.(meta.index) ?? [];
     const manifest = {
       leaderTerm: this.#term,
       meta,
@@ -140,6 +142,7 @@ export class SnapshotTransfers {
       digest,
       ...(pages && { pageList: encodePageList(pages) }),
       ...(transfer.damagedSlots.length > 0 && { damagedSlots: transfer.damagedSlots }),
+      ...(tails.length > 0 && { tails }),
     };
     transport.send(peer, Lane.bulk, peerFrame(encodeSnapshotBegin, manifest));
     transport.flush();

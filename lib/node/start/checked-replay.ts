@@ -41,10 +41,7 @@ export async function replayChecked(
 ): Promise<Replayed> {
   const divergence = files.readDivergence();
   if (divergence?.isUndecidable === true)
-    throw new CordwoodError(
-      'STATE_DIVERGED',
-      advice.undecidable(divergence.peer, files.divergencePath, files.path),
-    );
+    throw new CordwoodError('STATE_DIVERGED', advice.undecidable(divergence, files.path));
   const replay = new Replay(state, effects, log, runtime, adviceOf(files.path, restoresItself));
   try {
     if (divergence === null) await replay.check(files, Infinity);

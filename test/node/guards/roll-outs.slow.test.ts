@@ -10,6 +10,7 @@ import {
   type TickMeta,
 } from '../../../lib/machine/index.ts';
 import { AnswerCheck } from '../../../lib/node/guards/answer-check.ts';
+import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { simulateUpgrade } from '../../../lib/testing/simulate-upgrade.ts';
 import { Cluster, type Code } from './support/roll-out-cluster.ts';
@@ -475,7 +476,8 @@ t.test('if two leaders have answered differently, an operator chooses', async (t
     await cluster.start(OLD, first);
     await cluster.start(OLD, first);
     await cluster.start(WITHOUT_VERSION, second);
-    const message = /have both answered clients.*remove \/answers\/diverged, and on all others, \/answers\./;
+    const message =
+      /have both answered clients.*file answers\/diverged, and on all others, the directory answers\./;
     t.match(
       [cluster.errors.get(first), cluster.errors.get(second)],
       [{ message }, { message }],
@@ -503,8 +505,9 @@ async function restartedWithoutLeader(
   code: Code,
   seed: number,
   end: 'close' | 'crash',
+  options: Partial<NodeOptions> = {},
 ): Promise<[Cluster, leader: SimNode]> {
-  const cluster = new Cluster(OLD, seed);
+  const cluster = new Cluster(OLD, seed, options);
   const [leader, first, second] = await cluster.roles();
   await cluster.send(['add', 0]);
   await cluster.stop(first);
@@ -582,6 +585,67 @@ t.test('its successor yields only if its own answers hold, also while that leade
     t.equal(cluster.errors.has(leader), isContradicted);
   }
 });
+
+t.test('both stop if the leader that returns reaches the third node before its successor', async (t) => {
+  const [cluster, leader] = await restartedWithoutLeader(WITHOUT_VERSION, 1, 'crash');
+  const { simulation } = cluster;
+  const successor = simulation.leader!;
+  t.equal(await cluster.send(['add', 70]), 70);
+  await cluster.startApart(WITHOUT_VERSION, leader, successor);
+  const message = /have both answered/;
+  t.match([cluster.errors.get(leader), cluster.errors.get(successor)], [{ message }, { message }]);
+});
+
+/** Writes until the nodes that run have dropped all entries that they have now. */
+async function compact(cluster: Cluster): Promise<void> {
+  const { simulation } = cluster;
+  const next = simulation.leader!.core.lastIndex + 1;
+  const client = simulation.client();
+  for (let i = 0; simulation.nodes.some((node) => node.up && node.core.termAt(next) >= 0) || i === 0; i++) {
+    assert.ok(i < 200, 'the log is compacted');
+    await cluster.done(client.sendMany(Array.from({ length: 1000 }, () => ['add', 0])));
+    await simulation.run(2000);
+  }
+}
+
+t.test(
+  'a leader that returns after the log was compacted refuses a snapshot of another history',
+  async (t) => {
+    for (const code of [WITHOUT_VERSION, TOO_EARLY, RIGHT]) {
+      const [cluster, late] = await restartedWithoutLeader(code, 1, 'crash', { snapshotLogBytes: 65_536 });
+      const { simulation, errors } = cluster;
+      const others = simulation.nodes.filter((node) => node !== late);
+      const balance = code === RIGHT ? 20 : 70;
+      t.equal(await cluster.send(['add', 70]), balance);
+      // More terms than are remembered.
+      for (let i = 0; i < 20; i++) {
+        await cluster.lead(others[i % 2]!);
+        await cluster.send(['add', 0]);
+      }
+      await compact(cluster);
+      await cluster.replace(code, ...others);
+      const sender = simulation.leader!;
+      await cluster.start(code, late);
+      if (code !== RIGHT) {
+        const message = new RegExp(`node ${late.id} has told a client.*cordwood recover`);
+        t.match([errors.get(late), errors.get(sender)], [{ message }, { message }]);
+        await cluster.start(code, late);
+        t.match(errors.get(late), { message }, 'also after a restart');
+
+        for (const node of others) if (node.up) await cluster.stop(node);
+        cluster.removeAnswers(late);
+        await cluster.start(code, late);
+        t.equal(late.core.lastIndex < 20, true, 'it has kept its own state');
+        sender.storage.answers.unlink('/answers/diverged');
+        await cluster.start(code, ...others);
+      }
+      await cluster.send(['add', 0]);
+      await simulation.run(500);
+      t.strictSame([await cluster.balances(), errors.size], [[balance, balance, balance], 0]);
+      t.notOk(simulation.nodes.some(({ storage }) => storage.answers.exists('/answers/tails')));
+    }
+  },
+);
 
 interface Seats {
   readonly held: Collection<number>;

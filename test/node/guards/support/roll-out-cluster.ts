@@ -68,6 +68,18 @@ export class Cluster {
     await this.simulation.run(1500);
   }
 
+  /** Starts `node`, which at first cannot reach `other`. */
+  async startApart(code: Code, node: SimNode, other: SimNode): Promise<void> {
+    const { simulation } = this;
+    simulation.network.cut(node.id, other.id);
+    simulation.network.cut(other.id, node.id);
+    this.#codes.set(node.id, code);
+    node.start();
+    await simulation.run(300);
+    simulation.network.heal();
+    await simulation.run(3000);
+  }
+
   async replace(code: Code, ...nodes: SimNode[]): Promise<void> {
     for (const node of nodes) {
       await this.stop(node);
