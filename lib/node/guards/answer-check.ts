@@ -50,7 +50,14 @@ export interface AnswerCheckDeps extends Pick<
 > {
   readonly effectsExchange: Pick<
     EffectsExchange,
-    'ask' | 'askOnceApplied' | 'askOnceReported' | 'testify' | 'refuseSnapshot' | 'handleQuestion' | 'agreed'
+    | 'ask'
+    | 'askOnceApplied'
+    | 'askOnceReported'
+    | 'testify'
+    | 'refuseSnapshot'
+    | 'showHistory'
+    | 'handleQuestion'
+    | 'agreed'
   >;
   readonly repair: {
     readonly wantedIndex: Index;
@@ -560,7 +567,10 @@ export class AnswerCheck {
     if (!runsSameVersion) text = advice.betweenVersions(peer);
     if (verdict === 'undecidable') text = advice.undecidable(divergence, this.#directory);
     this.#hasStopped = true;
-    failed(new CordwoodError('STATE_DIVERGED', text + detailOf(difference)));
+    const stop = (): void => failed(new CordwoodError('STATE_DIVERGED', text + detailOf(difference)));
+    // Otherwise the peer might go on with the others, as if its history had been chosen.
+    if (verdict === 'undecidable') this.#deps.effectsExchange.showHistory(peer, stop);
+    else stop();
   }
 
   /**

@@ -24,8 +24,8 @@ const MAX_REPEATS = 3;
 const CATCH_UP_HEARTBEATS = 100;
 /** A heartbeat in which that peer is not connected counts as this many, because it may be down. */
 const SILENCE_COST = 5;
-/** For so many heartbeats, a node that refuses a snapshot tells the sender why. */
-const REFUSAL_HEARTBEATS = 20;
+/** For so many heartbeats, a node that is about to stop tries to tell a peer why. */
+const LAST_HEARTBEATS = 20;
 
 /** Where this node and another first differ. */
 export interface Difference {
@@ -60,6 +60,8 @@ export class EffectsExchange {
   /** The last index at which each peer has had the same sum as this node. */
   readonly agreed: Map<NodeId, Index> = new Map();
   readonly #repeats = new Set<() => void>();
+  /** The peers that have not answered what this node tells them before it stops. */
+  readonly #unheard = new Set<NodeId>();
   #isClosed = false;
 
   constructor(deps: EffectsExchangeDeps) {
@@ -88,16 +90,7 @@ export class EffectsExchange {
     };
     const cancel = runtime.timer(electionTimeoutMs, () => end(null, 'unanswered'));
     this.#asked.set(peer, [...(this.#asked.get(peer) ?? []), end]);
-    const answered = run.filter(({ isAnswered }) => isAnswered).map(({ index }) => index);
-    this.#send(
-      peer,
-      encodeEffectsQuestion({
-        first: run[0]!.index,
-        digests: run.map(({ digest }) => digest),
-        answered,
-        isPaused,
-      }),
-    );
+    this.#send(peer, encodeEffectsQuestion({ ...questionOf(run), isPaused }));
   }
 
   /** Like `ask`, for a peer that may be behind. Followers hear of a commit at different times, which must not decide a verdict. */
@@ -149,14 +142,32 @@ export class EffectsExchange {
     );
   }
 
-  /** Tells `peer` that its snapshot contradicts an answer, until it has stopped: its data lane may not be connected yet. */
-  refuseSnapshot(peer: NodeId, index: Index, done: () => void, repeats: number = REFUSAL_HEARTBEATS): void {
+  /** Tells `peer` that its snapshot contradicts this node's answer to the entry at `index`. */
+  refuseSnapshot(peer: NodeId, index: Index, done: () => void): void {
+    this.#tellLast(peer, { first: index, digests: [], refusesSnapshot: true }, done);
+  }
+
+  /** Shows `peer` what this node has done and answered, so that it can come to the same verdict when this one has stopped. */
+  showHistory(peer: NodeId, done: () => void): void {
+    const run = this.#history.slice(-MAX_ENTRIES);
+    if (run.length === 0) done();
+    else this.#tellLast(peer, questionOf(run), done);
+  }
+
+  /** Repeats a question until `peer` has answered or stopped. Its frames may arrive here before the lane to it is connected. */
+  #tellLast(
+    peer: NodeId,
+    question: EffectsQuestion,
+    done: () => void,
+    repeats: number = LAST_HEARTBEATS,
+  ): void {
     const { connected } = this.#deps;
     const wasConnected = connected.has(peer);
-    this.#send(peer, encodeEffectsQuestion({ first: index, digests: [], refusesSnapshot: true }));
+    this.#unheard.add(peer);
+    this.#send(peer, encodeEffectsQuestion(question));
     this.#afterHeartbeat(() => {
-      if (repeats === 0 || (wasConnected && !connected.has(peer))) done();
-      else this.refuseSnapshot(peer, index, done, repeats - 1);
+      if (repeats === 0 || !this.#unheard.has(peer) || (wasConnected && !connected.has(peer))) done();
+      else this.#tellLast(peer, question, done, repeats - 1);
     });
   }
 
@@ -201,6 +212,7 @@ export class EffectsExchange {
   }
 
   handleAnswer(peer: NodeId, answer: EffectsAnswer): void {
+    this.#unheard.delete(peer);
     this.#asked.get(peer)?.[0]?.(
       this.#differenceIn(peer, answer),
       answer.abstains === true ? 'abstains' : undefined,
@@ -251,6 +263,11 @@ export class EffectsExchange {
   get #history(): readonly EntryEffects[] {
     return this.#deps.state.effects?.history ?? [];
   }
+}
+
+function questionOf(run: readonly EntryEffects[]): EffectsQuestion {
+  const answered = run.filter(({ isAnswered }) => isAnswered).map(({ index }) => index);
+  return { first: run[0]!.index, digests: run.map(({ digest }) => digest), answered };
 }
 
 function whoHasAnswered(own: boolean, other: boolean): AnsweredBy {

@@ -587,13 +587,15 @@ t.test('its successor yields only if its own answers hold, also while that leade
 });
 
 t.test('both stop if the leader that returns reaches the third node before its successor', async (t) => {
-  const [cluster, leader] = await restartedWithoutLeader(WITHOUT_VERSION, 1, 'crash');
-  const { simulation } = cluster;
-  const successor = simulation.leader!;
-  t.equal(await cluster.send(['add', 70]), 70);
-  await cluster.startApart(WITHOUT_VERSION, leader, successor);
-  const message = /have both answered/;
-  t.match([cluster.errors.get(leader), cluster.errors.get(successor)], [{ message }, { message }]);
+  for (const seed of [1, 2]) {
+    const [cluster, leader] = await restartedWithoutLeader(WITHOUT_VERSION, seed, 'crash');
+    const { simulation } = cluster;
+    const successor = simulation.leader!;
+    t.equal(await cluster.send(['add', 70]), 70);
+    await cluster.startApart(WITHOUT_VERSION, leader, successor);
+    const message = /have both answered/;
+    t.match([cluster.errors.get(leader), cluster.errors.get(successor)], [{ message }, { message }]);
+  }
 });
 
 /** Writes until the nodes that run have dropped all entries that they have now. */
@@ -635,7 +637,7 @@ t.test(
         for (const node of others) if (node.up) await cluster.stop(node);
         cluster.removeAnswers(late);
         await cluster.start(code, late);
-        t.equal(late.core.lastIndex < 20, true, 'it has kept its own state');
+        t.ok(late.core.lastIndex < 20, 'it has kept its own state');
         sender.storage.answers.unlink('/answers/diverged');
         await cluster.start(code, ...others);
       }
