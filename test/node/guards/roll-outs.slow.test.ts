@@ -598,6 +598,31 @@ t.test('both stop if the leader that returns reaches the third node before its s
   }
 });
 
+t.test('and if its successor hears of it from the third node while the two are apart', async (t) => {
+  const [cluster, leader] = await restartedWithoutLeader(WITHOUT_VERSION, 1, 'crash');
+  const { simulation } = cluster;
+  const { network } = simulation;
+  const successor = simulation.leader!;
+  t.equal(await cluster.send(['add', 70]), 70);
+  const { lastIndex } = successor.core;
+  const applied = Object.getOwnPropertyDescriptor(AnswerCheck.prototype, 'applied')!;
+  AnswerCheck.prototype.applied = function (index) {
+    if (index === lastIndex) {
+      network.cut(leader.id, successor.id);
+      network.cut(successor.id, leader.id);
+      network.breakPipes(leader.id, successor.id);
+    }
+    (applied.value as AnswerCheck['applied']).call(this, index);
+  };
+  leader.start();
+  await simulation.run(500);
+  Object.defineProperty(AnswerCheck.prototype, 'applied', applied);
+  network.heal();
+  await simulation.run(3000);
+  const message = /have both answered/;
+  t.match([cluster.errors.get(leader), cluster.errors.get(successor)], [{ message }, { message }]);
+});
+
 /** Writes until the nodes that run have dropped all entries that they have now. */
 async function compact(cluster: Cluster): Promise<void> {
   const { simulation } = cluster;
