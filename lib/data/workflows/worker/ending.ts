@@ -1,5 +1,6 @@
-import { badArgument } from '../../../../protocol/errors.ts';
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Message } from '../layout.ts';
+import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
 import type { Step } from './step.ts';
 
 /** Why an execution is over. */
@@ -28,5 +29,14 @@ export function stalled(): Error {
       `the code has awaited something for ${MAX_STALL_MS / 1000} s while no step was running or waiting. If that is a step ` +
         'which a loser of a race has begun, begin it before the race. Move anything else into a step. Then retry the run',
     ),
+  );
+}
+
+export function tooLong(): CordwoodError {
+  return new CordwoodError(
+    'LIMIT',
+    `a run has at most ${MAX_RUN_STEPS} steps, with results of ${MAX_JOURNAL_BYTES >> 20} MiB in all: ` +
+      'use run.continueAsNew, or children. For this run, keep the code of its finished steps, or they could run again, and ' +
+      'call continueAsNew right after them',
   );
 }

@@ -8,7 +8,7 @@ import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
 import { AddedSteps } from './added-steps.ts';
 import { type Branch, Branches } from './branch.ts';
 import { type AwaitedEvents, ChangingNames } from './changing-names.ts';
-import { type Ending, MAX_STALL_MS, stalled } from './ending.ts';
+import { type Ending, MAX_STALL_MS, stalled, tooLong } from './ending.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
 import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from './step.ts';
@@ -421,12 +421,7 @@ export class Execution {
 
   #checkLimits(): void {
     const { journal } = this;
-    if (++journal.steps <= MAX_RUN_STEPS && journal.bytes <= MAX_JOURNAL_BYTES) return;
-    const limit = `${MAX_RUN_STEPS} steps, with results of ${MAX_JOURNAL_BYTES >> 20} MiB in all`;
-    const advice =
-      'use run.continueAsNew, or children. For this run, keep the code of its finished steps, or they could run again, and ' +
-      'call continueAsNew right after them';
-    this.fail(new CordwoodError('LIMIT', `a run has at most ${limit}: ${advice}`));
+    if (++journal.steps > MAX_RUN_STEPS || journal.bytes > MAX_JOURNAL_BYTES) this.fail(tooLong());
   }
 
   #planTurn(): void {

@@ -114,7 +114,13 @@ export class LiveStream {
     const isAdminDashboard = queryOf(incoming).get('show') === 'overview' && (auth?.may('admin') ?? true);
     const leave = this.#places.take(ownerOf(incoming, caller), isAdminDashboard);
     if (leave === null) {
-      connectionOf(socket).fail(errorReply(503, 'BUSY', 'too many clients are watching already'));
+      connectionOf(socket).fail(
+        errorReply(
+          503,
+          'BUSY',
+          'too many clients are watching already: close some, or connect to another node',
+        ),
+      );
       return;
     }
     socket.once('close', leave);
