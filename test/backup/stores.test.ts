@@ -8,6 +8,7 @@ import type { BackupStore } from '../../lib/backup/stores/backup-store.ts';
 import { deviceOf, DirectoryStore } from '../../lib/backup/stores/directory-store.ts';
 import { openStore } from '../../lib/backup/stores/open-store.ts';
 import { s3AddressOf } from '../../lib/backup/stores/s3-address.ts';
+import { S3Store } from '../../lib/backup/stores/s3-store.ts';
 import { systemRuntime } from '../../lib/util/runtime.ts';
 import { testDir } from '../support/test-dir.ts';
 import { MemoryStore } from './support/memory-store.ts';
@@ -53,13 +54,13 @@ await t.test('the address of a bucket', async (t) => {
   );
 });
 
-async function served(t: Test, listener: RequestListener): Promise<BackupStore> {
+async function served(t: Test, listener: RequestListener, stallMs?: number): Promise<BackupStore> {
   const server = createServer(listener).listen(0, '127.0.0.1');
   await once(server, 'listening');
   t.teardown(() => server.close().closeAllConnections());
   const credentials = { accessKeyId: 'id', secretAccessKey: 'secret', sessionToken: 'token-9f3a' };
   const url = `s3://shop/a&b?endpoint=http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  return openStore(url, () => credentials, {}).store;
+  return new S3Store(s3AddressOf(url, {}), () => credentials, stallMs);
 }
 
 await t.test('what an S3 server may answer', async (t) => {
@@ -86,6 +87,26 @@ await t.test('what an S3 server may answer', async (t) => {
   await t.rejects(store.list('h/', '', signal), /not a list/);
   t.strictSame(await store.list('h/', '', signal), { names: ['h/1'], hasMore: true });
   t.match(urls.at(-2), /prefix=a%26b%2Fh%2F&continuation-token=a%2Bb$/);
+});
+
+await t.test('connections that died while idle cost no attempt', async (t) => {
+  const used = new Set<unknown>();
+  let isDown = false;
+  const store = await served(t, ({ socket }, response) => {
+    if (isDown || used.has(socket)) socket.resetAndDestroy();
+    else response.end('whole');
+    used.add(socket);
+  });
+  await Promise.all(Array.from({ length: 8 }, () => store.get('x', signal)));
+  t.equal(String(await store.get('x', signal)), 'whole');
+  await t.resolves(store.put('x', new Uint8Array(1), signal));
+  isDown = true;
+  await t.rejects(store.get('x', signal), /ECONNRESET/, 'the reset of a new connection does');
+});
+
+await t.test('a download that stalls is given up', async (t) => {
+  const store = await served(t, (_, response) => void response.write('half'), 1);
+  await t.rejects(store.get('x', signal), /stalled/);
 });
 
 await t.test('a server that lists by age, and finds only a name that it has', async (t) => {

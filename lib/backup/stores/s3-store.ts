@@ -27,6 +27,8 @@ interface S3Answer {
 }
 
 const NOTHING = new Uint8Array(0);
+/** The time limit of a download allows for a slow line, and is far too long for a dead one. */
+const STALL_MS = 15_000;
 const ADVICE: Readonly<Record<string, string>> = {
   AccessDenied: 'the credentials need the rights to list, get, put and delete objects there',
   InvalidAccessKeyId: 'check AWS_ACCESS_KEY_ID',
@@ -43,14 +45,20 @@ const ADVICE: Readonly<Record<string, string>> = {
 export class S3Store implements BackupStore {
   readonly #address: S3Address;
   readonly #credentials: () => S3Credentials | Promise<S3Credentials>;
+  readonly #stallMs: number;
   /** Signing keys, by day and secret. */
   readonly #derived = new Map<string, ArrayBuffer>();
   /** Whether the server lists by name, and from a name on; null until that shows. If not, each list is read whole. */
   #isOrdered: boolean | null = null;
 
-  constructor(address: S3Address, credentials: () => S3Credentials | Promise<S3Credentials>) {
+  constructor(
+    address: S3Address,
+    credentials: () => S3Credentials | Promise<S3Credentials>,
+    stallMs: number = STALL_MS,
+  ) {
     this.#address = address;
     this.#credentials = credentials;
+    this.#stallMs = stallMs;
   }
 
   async put(name: string, body: Uint8Array, signal: AbortSignal): Promise<void> {
@@ -123,10 +131,10 @@ export class S3Store implements BackupStore {
     const { url } = request;
     const headers = Object.fromEntries(await this.#sign(request));
     try {
-      return await exchange({ ...request, headers }, signal);
+      return await exchange({ ...request, headers }, this.#stallMs, signal);
     } catch (error) {
       const reason = (error as NodeJS.ErrnoException).code ?? messageOf(error);
-      throw new Error(`${new URL(url).host} does not answer (${reason})`, { cause: error });
+      throw new Error(`${new URL(url).host} ${faultOf(reason)}`, { cause: error });
     }
   }
 
@@ -166,13 +174,24 @@ export class S3Store implements BackupStore {
  * `fetch` copies each body and leaves the copies to the garbage collector, for which a busy node has no room. No redirect
  * is followed: it would carry the session token to another host.
  */
-async function exchange({ method, url, headers, body }: S3Request, signal: AbortSignal): Promise<S3Answer> {
+async function exchange(signed: S3Request, stallMs: number, signal: AbortSignal): Promise<S3Answer> {
+  const { method, url, headers, body } = signed;
   const { request } = await (url.startsWith('https:') ? import('node:https') : import('node:http'));
   const length = body === undefined ? {} : { 'content-length': body.length };
   const outgoing = request(url, { method, headers: { ...headers, ...length }, signal });
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    outgoing.on('response', resolve).on('error', reject).end(body);
-  });
+  let response: IncomingMessage;
+  try {
+    response = await new Promise<IncomingMessage>((resolve, reject) => {
+      outgoing.on('response', resolve).on('error', reject).end(body);
+    });
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    // The pool may hold more dead connections than a call has attempts. Each failure removes one, so this ends.
+    if (outgoing.reusedSocket && (code === 'ECONNRESET' || code === 'EPIPE'))
+      return exchange(signed, stallMs, signal);
+    throw error;
+  }
+  outgoing.setTimeout(stallMs, () => response.destroy(new Error('the download has stalled')));
   const chunks: Buffer[] = [];
   for await (const chunk of response) chunks.push(chunk as Buffer);
   const status = response.statusCode!;
@@ -180,6 +199,15 @@ async function exchange({ method, url, headers, body }: S3Request, signal: Abort
   if (status >= 300 && !outgoing.writableFinished) outgoing.destroy();
   const region = response.headers['x-amz-bucket-region']?.toString() ?? null;
   return { status, region, body: Buffer.concat(chunks) };
+}
+
+/** Says what it means that a connection has failed for this reason. */
+function faultOf(reason: string): string {
+  if (/SELF_SIGNED_CERT|UNABLE_TO_(GET_ISSUER_CERT|VERIFY_LEAF)/.test(reason))
+    return `has an untrusted certificate (${reason}): if you use a private CA, set NODE_EXTRA_CA_CERTS to its certificate file`;
+  if (reason.includes('CERT_'))
+    return `has an invalid certificate (${reason}): check its host names and dates`;
+  return `does not answer (${reason})`;
 }
 
 function isAbsent({ status, body }: S3Answer): boolean {
