@@ -93,7 +93,11 @@ for (const code of ErrorCodes.filter((each) => each !== 'BAD_OPTION')) {
         { waitMs: 60_000 },
       ),
     ]);
-    for (const outcome of outcomes) t.equal(outcome.status, goesOn ? 'fulfilled' : 'rejected');
+    // Only a worker outlasts lost data: the leader is about to set that job aside.
+    t.strictSame(
+      outcomes.map(({ status }) => status === 'fulfilled'),
+      [goesOn || code === 'DATA_LOST', goesOn, goesOn],
+    );
   });
 }
 

@@ -8,14 +8,16 @@ t.test('kill -9 of the leader in the middle of a thousand pipelined pushes', asy
   const leader = await cluster.settled();
   const { term } = (await leader.status())!;
   const sizes: number[] = [];
+  let killed: Promise<unknown> | undefined;
   const pushes = Array.from({ length: 1000 }, (_, i) =>
     client.push('pipelined', i).then((size) => {
-      if (sizes.push(size) === 100) void leader.kill();
+      if (sizes.push(size) === 100) killed = leader.kill();
     }),
   );
   await Promise.all(pushes);
   t.equal(await client.size('pipelined'), 1000, 'each ran once');
   t.equal(new Set(sizes).size, 1000, 'each was told a size of its own');
+  await killed;
   leader.start();
   const next = await cluster.settled();
   t.ok((await next.status())!.term > term, 'there was an election');
