@@ -135,6 +135,7 @@ export const Workflows: Operations<
     }),
     steps: read([name, id, after, limit], {
       summary: 'list the steps of a run, in the order in which they began',
+      help: 'Lists the steps of a run, in the order in which they began. Tab-separated columns: state, kind, name, value or error.',
       answers: list('steps', [
         text('name'),
         integer('count'),
