@@ -1,5 +1,4 @@
 import { setFlagsFromString } from 'node:v8';
-import { lowerV8Threads } from './v8-threads.ts';
 
 /**
  * How much larger than after the last full collection the heap may grow before V8 runs the next one, in percent of its
@@ -37,9 +36,6 @@ export function tuneV8(): void {
   keepYoungSmall();
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));
-  // The node would wait for those threads in each minor collection. Full collections are rare and stay parallel: with
-  // `--no-parallel-marking`, Node 20 aborts at the end of the first one that has marked in the background.
-  if (lowerV8Threads()) setFlagsFromString('--no-parallel-scavenge');
 }
 
 /**
