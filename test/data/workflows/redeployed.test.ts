@@ -210,3 +210,25 @@ t.test('a continueAsNew at a point that the run has passed', async (t) => {
     t.match(errors, [{ message: /finished step "survey"/ }]);
   });
 });
+
+t.test('a retry after a broken deployment does not ship beside a refund that was retried', async (t) => {
+  const { deploy, retry } = await started(t);
+  let attempts = 0;
+  const ship = (): void => {
+    if (++attempts === 1) throw new UnrecoverableError('sold out');
+  };
+  const refund = client.workflow('refund', broken);
+  const code: Code = (run) =>
+    run.step('ship', ship).catch(() => run.child('refund', refund, null, { id: 'r' }));
+  await deploy(code);
+  const { stop } = working(t, refund, { onError: () => undefined });
+  await t.rejects(refund.result('r'), { code: 'RUN_FAILED' });
+  await clock.advance(1000);
+  await stop();
+  await deploy(code);
+  t.ok(await retry());
+  await deploy(code);
+  await deploy(broken);
+  t.ok(await retry());
+  t.strictSame([await deploy(code), attempts], ['waits', 1]);
+});

@@ -142,7 +142,7 @@ export function unheardFailures({ messages, records }: Journal): [string, StepRe
 export function retryChild(
   journal: Journal,
   place: string,
-  { startedMs, tries, child }: StepRecord,
+  { after, startedMs, tries, child }: StepRecord,
 ): Promise<void> {
   const key = journal.keys.steps + place;
   return journal.commit(async (edit, attempt) => {
@@ -150,10 +150,10 @@ export function retryChild(
     const head = await own.readHead();
     edit.map.delete(`${journal.keys.inbox}child/${place}`);
     if (head === undefined || head.state === 'cancelled' || !isChildOf(head, journal.parentAt(place))) {
-      edit.map.put(key, { state: 'abandoned', startedMs, tries } satisfies StepRecord);
+      edit.map.put(key, { state: 'abandoned', after, startedMs, tries } satisfies StepRecord);
       return;
     }
-    edit.map.put(key, { state: 'waiting', startedMs, tries, child } satisfies StepRecord);
+    edit.map.put(key, { state: 'waiting', after, startedMs, tries, child } satisfies StepRecord);
     if (head.state === 'done') await own.tellParent(head);
     else await own.retry([], [], false);
   });
