@@ -281,30 +281,36 @@ async function makeRoom(
   { merge, replace }: RestoreIntoOptions,
   failed: (error: unknown) => never,
 ): Promise<void> {
+  // The copy will end at the same gap.
+  const unlessGap = (error: unknown): void => {
+    if (!(error instanceof UnreadablePage)) throw error;
+  };
   if (merge === true) {
     for (const { copy, name, as } of items) {
-      const obstacle = await copy.obstacle?.(source, name, client, as).catch((error: unknown) => {
-        // The copy will end at the same gap.
-        if (!(error instanceof UnreadablePage)) throw error;
-      });
+      const obstacle = await copy.obstacle?.(source, name, client, as).catch(unlessGap);
       if (typeof obstacle === 'string')
         throw new CordwoodError(
           'CONFLICT',
           `the ${copy.noun} ${as} ${obstacle}, and nothing was changed: --as restores beside it`,
         );
     }
-    return;
-  }
-  await forAll(items, async ({ copy, name, as, notes }) => {
-    const onNote = (text: string): void => void notes.push(text);
-    if (replace === true) await copy.remove(client, as, { source, name, onNote }).catch(failed);
-    else if (await copy.exists(client, as)) {
+  } else if (replace !== true)
+    await forAll(items, async ({ copy, as }) => {
+      if (!(await copy.exists(client, as))) return;
       const choices = '--as restores beside it, --merge adds to it, and --replace deletes it first';
       throw new CordwoodError(
         'CONFLICT',
         `the ${copy.noun} ${as} is not empty, and nothing was changed: ${choices}`,
       );
-    }
+    });
+  const replaces = replace === true && merge !== true;
+  await forAll(items, async ({ copy, name, as }) =>
+    copy.prepare?.(source, name, client, as, replaces).catch(unlessGap),
+  );
+  if (!replaces) return;
+  await forAll(items, async ({ copy, name, as, notes }) => {
+    const onNote = (text: string): void => void notes.push(text);
+    await copy.remove(client, as, { source, name, onNote }).catch(failed);
   });
 }
 

@@ -80,6 +80,8 @@ export interface DataCopy {
   steps(source: CopySource, name: string, options: CopyOptions): Iterable<CopyStep> | AsyncIterable<CopyStep>;
   /** Whether the running cluster has data under this name. */
   exists(client: Client, name: string): Promise<boolean>;
+  /** Called before anything is changed. Rejects if the cluster would refuse the copy halfway, as it may during an upgrade. */
+  prepare?(source: CopySource, name: string, client: Client, as: string, replaces: boolean): Promise<void>;
   remove(client: Client, name: string, replacement: Replacement): Promise<unknown>;
   /** Resolves to why `name` cannot be merged into `as`; to null if it can. */
   obstacle?(source: CopySource, name: string, client: Client, as: string): Promise<string | null>;

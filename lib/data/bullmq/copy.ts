@@ -5,7 +5,7 @@ import type { Answer } from '../../client/client-core.ts';
 import { skippedAhead } from '../../machine/sessions/restoration.ts';
 import type { CopySource, CopyStep, DataCopy } from '../../operations/data-copy.ts';
 import { oneLine } from '../../util/text.ts';
-import { RulesPart } from './state/bull-part.ts';
+import { type Commands, RulesPart } from './state/bull-part.ts';
 import { BULL_OP, type ImportedJob, List, Standing, type StoredJob } from './state/calls.ts';
 import { claimKey } from './state/deduplication.ts';
 import { readLink } from './state/flows.ts';
@@ -84,12 +84,19 @@ export const copy: DataCopy = {
   },
   exists: async (client, name) =>
     (answerOf(await client.query(call('counts', name, null))) as number[]).some(Boolean),
+  async prepare(source, name, client, as, replaces) {
+    const hasFlows = (): boolean =>
+      partOf(source).look(name, ({ tables }) => firstOf(tables.children.keys(), 1).length > 0);
+    // It changes no job, and needs the same level as the other commands of `restoring.ts`.
+    if (replaces || hasFlows()) answerOf(await client.command(call('settleChildren', as, [])));
+  },
   async remove(client, name, { source, name: original, onNote }) {
     answerOf(await client.command(call('pause', name, true)));
     let stuck: string | undefined;
-    for (;;) {
-      const awaited = answerOf(await client.command(call('evictJobs', name))) as [string, string][] | null;
-      if (awaited === null) break;
+    for (let goesOn = true; goesOn;) {
+      const answer = answerOf(await client.command(call('evictJobs', name)));
+      const [awaited, hasMore] = answer as ReturnType<Commands['evictJobs']>;
+      goesOn = hasMore;
       stuck ??= partOf(source).look(original, (store, queue) =>
         awaited.find(([id, parentKey]) => store.job(queue, id)?.parentKey !== parentKey),
       )?.[1];

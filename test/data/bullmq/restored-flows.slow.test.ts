@@ -2,7 +2,10 @@
 import { FlowProducer, Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import t, { type Test } from 'tap';
 import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
-import { RaftNode } from '../../../lib/index.ts';
+import { COMMANDS_BY_RULES, RulesPart } from '../../../lib/data/bullmq/state/bull-part.ts';
+import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
+import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
+import { Client, combine, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';
@@ -125,4 +128,43 @@ await t.test('the removal of a copy leaves the children of the original', async 
   t.match(await restore('--bullmq', 'mail', '--as', 'beside'), /wait for children/);
   await queue('beside').remove('parent');
   t.equal(await queue('parts').getWaitingCount(), 2);
+});
+
+await t.test('--replace ends although producers go on adding jobs', async (t) => {
+  const { queue, restore, state } = await backedUpFlow(t);
+  const mail = queue('mail');
+  const done = new AbortController();
+  const producers = Array.from({ length: 8 }, async () => {
+    while (!done.signal.aborted) await mail.add('new', {});
+  });
+  await restore('--bullmq', 'mail', '--replace');
+  done.abort();
+  await Promise.all(producers);
+  t.equal(await state(), 'waiting-children');
+});
+
+await t.test('--replace deletes nothing in a cluster that lacks its commands', async (t) => {
+  const parts = [new MapPart(), new CounterPart(), new RulesPart(COMMANDS_BY_RULES.slice(0, 2))];
+  const machine = combine({ name: 'older', parts });
+  const older = kept(
+    await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/older`, machine }),
+  );
+  const server = kept(await startServer({ node: older, listen: { port: 0 } }));
+  const [source, target] = [kept(Client.local(node)), kept(Client.local(older))];
+  await source.map('users').put('ada', 1);
+  await kept(new Queue('mail', { connection: source })).add('job', {});
+  await target.map('users').put('ada', 2);
+  t.match(await host.run(['backup', `${dir}/all`, '--addr', address]), { code: 0 });
+  const { stderr } = await host.run([
+    'restore',
+    `${dir}/all`,
+    '--addr',
+    server.address,
+    '--namespace',
+    'default',
+    '--replace',
+  ]);
+  t.match(stderr, /There is no command/);
+  t.equal(await target.map('users').get('ada'), 2);
+  t.equal(await kept(new Queue('mail', { connection: target })).isPaused(), false);
 });

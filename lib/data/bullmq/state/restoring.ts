@@ -3,19 +3,24 @@ import { List, PAGE_JOBS, Standing } from './calls.ts';
 import { dropClaim } from './deduplication.ts';
 import { hasChild, isLinked, reportCompletion, reportFailure } from './flows.ts';
 import { putByTime } from './moves.ts';
-import { type QueueRecord, text } from './records.ts';
+import { type JobRecord, type QueueRecord, text } from './records.ts';
 import type { Store } from './store.ts';
 
 /* Every export is a command for the restore of one queue, whose flows may have jobs in others that have moved on. */
 
 /**
  * Removes a page of jobs. Unlike `obliterate`, it spares no parent and releases none, because the children are about to come
- * back. Returns those for which a job of another queue waits; null if the queue was empty.
+ * back. Returns those for which a job of another queue waits, and whether more may be left. A paused queue still accepts
+ * jobs, so a caller that went on until it found none might never end.
  */
-export function evictJobs(store: Store, queue: QueueRecord): [id: string, parentKey: string][] | null {
-  const list = Object.values(List).find((each) => each !== List.schedulers && queue.count(each) > 0);
-  const jobs = list === undefined ? [] : store.jobs(queue, list, PAGE_JOBS);
-  if (jobs.length === 0) return null;
+export function evictJobs(
+  store: Store,
+  queue: QueueRecord,
+): [awaited: [id: string, parentKey: string][], hasMore: boolean] {
+  const jobs: JobRecord[] = [];
+  for (const list of Object.values(List))
+    if (list !== List.schedulers && jobs.length < PAGE_JOBS)
+      jobs.push(...store.jobs(queue, list, PAGE_JOBS - jobs.length));
   const awaited: [string, string][] = [];
   for (const job of jobs) {
     const parent = store.jobAt(job.parentKey);
@@ -28,7 +33,7 @@ export function evictJobs(store: Store, queue: QueueRecord): [id: string, parent
     dropClaim(store, job);
     store.erase(job);
   }
-  return awaited;
+  return [awaited, jobs.length === PAGE_JOBS];
 }
 
 /** Like `importChildren`, but what the job has learnt of a child since the backup stays. */

@@ -26,6 +26,7 @@ const ADDS_NOTHING: ReadonlySet<string | null> = new Set([
   'runStaged',
   'setDelay',
   'setPriority',
+  'settleChildren',
   'take',
   'trimEvents',
   'trimLog',
