@@ -94,7 +94,7 @@ t.test('no backup has refusals of entries that it lacks', async (t) => {
   const raft = cluster.leader.raft!;
   const index = raft.state.appliedIndex + 1;
   raft.state.refusals = { commands: [{ index, offset: 0 }], forgottenIndex: 0 };
-  await t.rejects(cluster.one(raft.backup({ timeoutMs: 100 })));
+  await t.rejects(cluster.one(raft.backup({ timeoutMs: 100 })), { code: 'BUSY' });
   await t.rejects(cluster.one(cluster.client.push('s', 1)), { code: 'DATA_LOST' });
   (await cluster.one(raft.backup())).close();
 });

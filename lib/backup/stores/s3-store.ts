@@ -191,7 +191,8 @@ async function exchange(signed: S3Request, stallMs: number, signal: AbortSignal)
       return exchange(signed, stallMs, signal);
     throw error;
   }
-  outgoing.setTimeout(stallMs, () => response.destroy(new Error('the download has stalled')));
+  // The request reports only one timeout, and the agent's own may have used that up while the headers were slow.
+  response.setTimeout(stallMs, () => response.destroy(new Error('the download has stalled')));
   const chunks: Buffer[] = [];
   for await (const chunk of response) chunks.push(chunk as Buffer);
   const status = response.statusCode!;

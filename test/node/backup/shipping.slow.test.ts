@@ -333,5 +333,6 @@ await t.test('a node with little memory leaves room for its uploads, and keeps t
   t.equal(node.raft!.state.pager.budgetBytes, MIN_CACHE_BYTES);
   const repository = cluster.store.repository();
   const pieces = await Pieces.all(repository, (await listExtents(repository))[0]!.history);
+  t.ok(pieces.length >= 3);
   t.ok(pieces.every(({ bytes }) => bytes <= 2 << 20));
 });
