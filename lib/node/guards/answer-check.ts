@@ -1,20 +1,19 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { EffectsQuestion, Standing } from '../../../protocol/peer/peer-effects.ts';
+import type { EffectsQuestion } from '../../../protocol/peer/peer-effects.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import type { SnapshotManifest } from '../../../protocol/peer/peer-transfer.ts';
 import type { TermTail } from '../../../protocol/peer/term-tails.ts';
-import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { Divergence } from '../../log/directory/answer-files.ts';
-import { EFFECTS_LEVEL, MACHINE_VERSIONS_LEVEL, PROMPT_SUMS_LEVEL } from '../../machine/engine-levels.ts';
-import { engineFeature, versionIn } from '../../machine/features.ts';
-import { versionsOf } from '../../machine/questions.ts';
+import { EFFECTS_LEVEL, PROMPT_SUMS_LEVEL } from '../../machine/engine-levels.ts';
+import { engineFeature } from '../../machine/features.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import { setNewest } from '../../util/recently-used.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { ConfirmedEntries } from './confirmed-entries.ts';
 import { detailOf, type Dispute, isContradiction, isOpen, isPaused } from './dispute.ts';
+import { DisputeFacts } from './dispute-facts.ts';
 import { advice, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
 import { TakeOverCheck } from './take-over-check.ts';
@@ -96,6 +95,7 @@ export class AnswerCheck {
   /** Null unless the machine is a user's. */
   readonly #confirmed: ConfirmedEntries | null;
   readonly #tails: UncheckedTails | null;
+  readonly #facts: DisputeFacts;
   /** The term in which all disputes were last judged. */
   #judgedTerm = 0;
   #cancelInquiry: (() => void) | null = null;
@@ -105,10 +105,11 @@ export class AnswerCheck {
     this.#takeOver = new TakeOverCheck(deps, {
       hasCompared: (peer, index) =>
         this.#differing.has(peer) || (deps.effectsExchange.agreed.get(peer) ?? -1) >= index,
-      isDisputed: () => this.#someDispute(isOpen),
+      isDisputed: () => this.#facts.someDispute(isOpen),
     });
     this.#confirmed = deps.state.effects ? new ConfirmedEntries(deps) : null;
     this.#tails = deps.state.effects ? new UncheckedTails(deps) : null;
+    this.#facts = new DisputeFacts(deps, this.#differing, this.#corrected, this.#confirmed);
     this.#startIndex = deps.state.appliedIndex;
     this.#isCatchingUp = Boolean(deps.state.effects);
     const divergence = deps.answerRecorder?.divergence;
@@ -145,7 +146,7 @@ export class AnswerCheck {
   get mayDiffer(): boolean {
     return (
       this.holdsSnapshots ||
-      this.#someDispute(
+      this.#facts.someDispute(
         ({ report, difference }) =>
           // A node that agrees may run the same wrong code.
           (difference === null && this.isOfUser) ||
@@ -156,7 +157,7 @@ export class AnswerCheck {
 
   /** Whether the state is wrong, or the nodes are finding out whether it is. */
   get holdsSnapshots(): boolean {
-    return this.isWrong || this.#someDispute(isOpen);
+    return this.isWrong || this.#facts.someDispute(isOpen);
   }
 
   /** Whether nothing may be applied or read, because the state is being replaced, or may have to be. */
@@ -165,7 +166,7 @@ export class AnswerCheck {
     if (this.#differing.size === 0) return false;
     // A peer that is slow to answer must not hold up the leader, which is nearly always right.
     const mayWait = this.#isCatchingUp || this.#deps.core.role !== 'leader';
-    return this.#someDispute(
+    return this.#facts.someDispute(
       (dispute) =>
         (dispute.difference === undefined && (mayWait || dispute.isWithLeader === true)) ||
         dispute.others === null ||
@@ -200,34 +201,21 @@ export class AnswerCheck {
     return !this.#differing.has(peer) && (effectsExchange.agreed.get(peer) ?? 0) < core.termStartIndex - 1;
   }
 
-  /** A peer that this node has corrected casts no doubt on it. It abstains from then on, so asking it would show nothing. */
-  #someDispute(matters: (dispute: Dispute) => boolean): boolean {
-    if (this.#differing.size === 0) return false;
-    return [...this.#differing].some(
-      ([peer, dispute]) => !(this.#corrected.has(peer) && !dispute.difference) && matters(dispute),
-    );
-  }
-
   close(): void {
     this.#takeOver.close();
     this.#cancelInquiry?.();
   }
 
-  /** Whether no two nodes agree. With a clock in a command, no state is better than another. */
-  get #allDiffer(): boolean {
-    return this.#someDispute(({ isOfMachine }) => isOfMachine === true);
-  }
-
   /** See `SnapshotManifest.tails`. */
   tailsThrough(index: Index): TermTail[] {
-    return this.#allDiffer ? [] : (this.#tails?.through(index) ?? []);
+    return this.#facts.allDiffer ? [] : (this.#tails?.through(index) ?? []);
   }
 
   /** Whether a snapshot may replace the state. If it would take back an answer, this node and its sender stop. */
   admits(from: NodeId, { tails = [] }: SnapshotManifest): boolean {
     if (this.#hasStopped) return false;
     const entry = this.#tails?.offered(tails);
-    if (entry === undefined || this.isWrong || this.#allDiffer) return true;
+    if (entry === undefined || this.isWrong || this.#facts.allDiffer) return true;
     const { effectsExchange, failed, id } = this.#deps;
     const error = this.#noteLateReturn(from, id, entry.index);
     effectsExchange.refuseSnapshot(from, entry.index, () => failed(error));
@@ -258,7 +246,7 @@ export class AnswerCheck {
   /** Called when the entry at `index` has been applied. */
   applied(index: Index): void {
     this.#confirmed?.applied(index);
-    if (!this.#allDiffer) this.#tails?.applied(index);
+    if (!this.#facts.allDiffer) this.#tails?.applied(index);
     this.#takeSum(index);
     // The leader whose word was expected may be gone, and its successor must not answer first.
     if (this.#differing.size > 0 && this.isOfUser && this.#judgedTerm !== this.#deps.core.term) {
@@ -324,14 +312,10 @@ export class AnswerCheck {
       return;
     }
     const hasLed = this.#confirmed?.wasLedBy(from, report.checkIndex) === true;
-    const dispute: Dispute = { report, isWithLeader: hasLed && this.#mayYieldTo(from) };
+    const dispute: Dispute = { report, isWithLeader: hasLed && this.#facts.mayYieldTo(from) };
     this.#differing.set(from, dispute);
     if (dispute.isWithLeader === true && !this.#deps.connected.has(from)) this.#judgeSilent(from, dispute);
     else this.#ask(from, dispute, MAX_QUESTIONS);
-  }
-
-  #mayYieldTo(peer: NodeId): boolean {
-    return !this.#hasUncheckedAnswers(peer) && !this.#allDiffer;
   }
 
   #judgeSilent(peer: NodeId, dispute: Dispute): void {
@@ -343,7 +327,7 @@ export class AnswerCheck {
   /** Called when a witness has passed on the sum of a leader that went silent. */
   #heedSum(answerer: NodeId, checkIndex: Index, answersHash: number): void {
     const isEqual = (this.#sums.get(checkIndex) ?? answersHash) === answersHash;
-    if (isEqual || this.#differing.get(answerer)?.difference || !this.#mayYieldTo(answerer)) return;
+    if (isEqual || this.#differing.get(answerer)?.difference || !this.#facts.mayYieldTo(answerer)) return;
     const dispute: Dispute = { report: { checkIndex, answersHash }, isWithLeader: true };
     this.#differing.set(answerer, dispute);
     this.#judgeSilent(answerer, dispute);
@@ -377,7 +361,7 @@ export class AnswerCheck {
     if (this.isWrong && question.isWitness === true) return;
     if (question.sum !== undefined) this.#heedSum(question.answerer ?? from, question.first, question.sum);
     const difference = this.#deps.effectsExchange.handleQuestion(from, question, this.isWrong, (index) => ({
-      standing: this.#standingOf(index),
+      standing: this.#facts.standingOf(index),
       leaders: this.#confirmed?.leadersSince(index),
     }));
     if (difference?.answeredBy === 'own') this.#corrected.add(from);
@@ -392,31 +376,6 @@ export class AnswerCheck {
     }
   }
 
-  #standingOf(index: Index): Standing {
-    if (this.#allDiffer) return 'allDiffer';
-    return this.#confirmed?.has(index) === true ? 'confirmed' : 'unconfirmed';
-  }
-
-  /** Returns the voters that have yet to say what they have done with the entry of a dispute. */
-  #unheardIn(peer: NodeId, { difference, awaited }: Dispute): NodeId[] {
-    const { core, id: own } = this.#deps;
-    // A peer of an earlier release would not pause, and with a clock in a command, no voter's word would help.
-    if (difference?.answeredBy !== null || (difference.standing ?? 'allDiffer') === 'allDiffer') return [];
-    if (this.#standingOf(difference.index) !== 'unconfirmed' || !isVoter(core.config, peer)) return [];
-    if (awaited !== undefined) return core.config.voters.filter((id) => awaited.has(id));
-    // The leader of the current term shows its result by itself.
-    if (!this.#runsSameVersion(peer) || core.termAt(difference.index) === core.term) return [];
-    return core.config.voters.filter((id) => id !== own && id !== peer);
-  }
-
-  /** Returns those whose word this node needs before it serves again: one that is down only if it may have answered. */
-  #awaitedAmong(unheard: NodeId[], { difference }: Dispute): NodeId[] {
-    const { connected, core } = this.#deps;
-    if (unheard.length === 0 || core.leader === 0 || difference!.standing === 'confirmed') return unheard;
-    const leaders = this.#confirmed?.leadersSince(difference!.index) ?? difference!.leaders ?? unheard;
-    return unheard.filter((id) => leaders.includes(id) || connected.has(id));
-  }
-
   #whyPaused(peer: NodeId, { awaited, difference }: Dispute): string {
     return advice.paused(peer, [...awaited!], this.#directory) + detailOf(difference);
   }
@@ -425,7 +384,7 @@ export class AnswerCheck {
   #inquire(): void {
     const { connected, options, wake } = this.#deps;
     this.#cancelInquiry = null;
-    if (this.isWrong || !this.#someDispute(isPaused)) return;
+    if (this.isWrong || !this.#facts.someDispute(isPaused)) return;
     this.#cancelInquiry = options.runtime.timer(options.heartbeatMs, () => {
       for (const [peer, dispute] of this.#differing) {
         // Members may have changed.
@@ -490,9 +449,9 @@ export class AnswerCheck {
     const { connected, core, id: own } = this.#deps;
     const { difference } = dispute;
     if (difference === undefined || this.isWrong || this.#differing.get(peer) !== dispute) return;
-    if (difference === null && this.#mayHaveAnswered(peer, dispute)) return;
+    if (difference === null && this.#facts.mayHaveAnswered(peer, dispute)) return;
     if (this.#awaitsLaterEntries(peer, dispute)) return;
-    const runsSameVersion = this.#runsSameVersion(peer);
+    const runsSameVersion = this.#facts.runsSameVersion(peer);
     // Between versions, a difference that was not found is most likely one that the leader has answered.
     const byRole = peer === core.leader ? 'other' : core.role === 'leader' ? 'own' : null;
     const answeredBy = difference !== null ? difference.answeredBy : runsSameVersion ? null : byRole;
@@ -500,39 +459,26 @@ export class AnswerCheck {
     const needsOthers = runsSameVersion && isContradicted && dispute.others === undefined;
     if (needsOthers ? this.#askOthers(peer, dispute) : dispute.others === null) return;
 
-    const others = (dispute.others ?? []).filter(({ index }) => index > 0 && index === difference?.index);
-    const alike = others.filter(
-      ({ digest, outcome }) =>
-        outcome === difference!.outcome || (digest !== null && digest === difference!.digest),
-    );
-    const against = Math.max(this.#votesAgainst(dispute), 1 + alike.length);
+    const { against, isBacked, isOutvoted, allDiffer } = this.#facts.tally(dispute, isContradicted);
     const isLeader = core.role === 'leader';
-    const isBacked = !isLeader && core.leader !== 0 && !this.#differing.has(core.leader);
     const { voters } = core.config;
-    // Of two voters, the leader decides. A difference from any other node must not stop one: it may be the healthy one.
-    const hasMajority = (votes: number): boolean =>
-      2 * votes > voters.length || (voters.length === 2 && this.#differing.has(core.leader));
-    const isOutvoted = isContradicted
-      ? hasMajority(against)
-      : hasMajority(this.#votesAgainst(dispute)) && !(isBacked && this.isOfUser);
     const isFound = difference !== null && difference.index > 0;
-    const allDiffer = !isOutvoted && others.length > alike.length;
     if (allDiffer && runsSameVersion && dispute.isOfMachine !== true) {
       dispute.isOfMachine = true;
       this.#tails?.clear();
       this.#deps.logger.error({ peer }, advice.allDiffer() + detailOf(difference));
     }
-    const unheard = this.#unheardIn(peer, dispute);
-    const awaited = this.#awaitedAmong(unheard, dispute);
+    const unheard = this.#facts.unheardIn(peer, dispute);
+    const awaited = this.#facts.awaitedAmong(unheard, dispute);
     const differsFromSilentLeader = difference === null && dispute.isWithLeader === true;
     const verdict = verdictOf({
       answeredBy,
       differsFromSilentLeader,
       runsSameVersion,
-      isAheadAlone: this.#isAhead && !(isBacked && this.#runsSameVersion(core.leader)),
+      isAheadAlone: this.#facts.isAhead && !(isBacked && this.#facts.runsSameVersion(core.leader)),
       isOutvoted,
       allDiffer,
-      wasMissed: this.#isCatchingUp && (isFound ? difference.index > this.#startIndex : this.#isAhead),
+      wasMissed: this.#isCatchingUp && (isFound ? difference.index > this.#startIndex : this.#facts.isAhead),
       isLeaderOnlyWitness:
         isFound && peer === core.leader && voters.some((id) => id !== own && !connected.has(id)),
       awaitsVoter: awaited.length > 0,
@@ -595,16 +541,6 @@ export class AnswerCheck {
     return true;
   }
 
-  /** Whether a difference that was not found may be one that this node has told a client. No majority outvotes that. */
-  #mayHaveAnswered(peer: NodeId, { isUnanswered = false }: Dispute): boolean {
-    return this.#corrected.has(peer) || (isUnanswered && this.#hasUncheckedAnswers(peer));
-  }
-
-  #hasUncheckedAnswers(peer: NodeId): boolean {
-    const { effectsExchange, state } = this.#deps;
-    return (state.effects?.answeredIndex ?? 0) > (effectsExchange.agreed.get(peer) ?? 0);
-  }
-
   /**
    * Finds out whether this node is the odd one out, one of many, or whether no two nodes agree, and then judges. Returns
    * false if there is nobody to ask.
@@ -639,37 +575,5 @@ export class AnswerCheck {
 
   get #directory(): string {
     return this.#deps.answerRecorder?.files.path ?? 'answers';
-  }
-
-  /** Whether this node runs a version of the machine that has not begun. */
-  get #isAhead(): boolean {
-    const { features, machine } = this.#deps.state;
-    return versionsOf(machine).some(({ prefix, version }) => versionIn(features, prefix) < version);
-  }
-
-  /** Counts the voters that have reported the same as the peer of this dispute. */
-  #votesAgainst({ report, difference }: Dispute): number {
-    const { core, reports } = this.#deps;
-    // If the other nodes also differ from each other, they are not a majority against this one.
-    const agrees = (id: NodeId): boolean => {
-      const theirs = this.#differing.get(id)!.difference;
-      if (theirs === undefined) return false;
-      if (theirs !== null && theirs.index > 0 && theirs.index === difference?.index)
-        return theirs.outcome === difference.outcome;
-      const other = reports.of(id);
-      return other?.checkIndex !== report.checkIndex || other.answersHash === report.answersHash;
-    };
-    return [...this.#differing.keys()].filter(
-      (id) => isVoter(core.config, id) && !this.#corrected.has(id) && this.#runsSameVersion(id) && agrees(id),
-    ).length;
-  }
-
-  /** Earlier releases announce no versions. */
-  #runsSameVersion(id: NodeId): boolean {
-    const { registry, state } = this.#deps;
-    const versions = versionsOf(state.machine);
-    if (versions.length === 0 || !registry.supports(id, engineFeature(MACHINE_VERSIONS_LEVEL))) return true;
-    const { features } = registry.factsOf(id)!;
-    return versions.every(({ prefix, version }) => versionIn(features, prefix) === Math.max(1, version));
   }
 }
