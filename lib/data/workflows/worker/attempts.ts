@@ -19,7 +19,7 @@ import { stepKey } from '../step-key.ts';
 import type { StepContext, StepOptions } from '../types.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
-import { hasLost, type Step, type Turn } from './step.ts';
+import { hasLost, type Step, type Turn } from './steps/step.ts';
 import { stallOf, StepLimit } from './step-limit.ts';
 
 const DEFAULTS = { maxTries: 5, backoffMs: 1000, maxBackoffMs: 3_600_000 };

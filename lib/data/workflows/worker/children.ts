@@ -13,7 +13,7 @@ import { derivedNonce } from '../step-key.ts';
 import type { ChildOptions, RunFailure } from '../types.ts';
 import type { Execution } from './execution.ts';
 import type { Journal } from './journal.ts';
-import type { Step } from './step.ts';
+import type { Step } from './steps/step.ts';
 
 /** Starts the child of a step, unless it has one, and lets the step wait for it. */
 export function awaitChild(

@@ -1,7 +1,7 @@
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Message } from '../layout.ts';
 import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
-import type { Step } from './step.ts';
+import type { Step } from './steps/step.ts';
 
 /** Why an execution is over. */
 export type Ending =

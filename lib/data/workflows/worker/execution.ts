@@ -5,15 +5,15 @@ import { MAX_LEASE_MS } from '../../queues/limits.ts';
 import type { Entry } from '../client/run-store.ts';
 import { hasFailed, type Message, parsePlace, type StepKind, type StepRecord } from '../layout.ts';
 import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../limits.ts';
-import { AddedSteps } from './added-steps.ts';
-import { type Branch, Branches } from './branch.ts';
-import { type AwaitedEvents, ChangingNames } from './changing-names.ts';
+import { AddedSteps } from './steps/added-steps.ts';
+import { type Branch, Branches } from './steps/branch.ts';
+import { type AwaitedEvents, ChangingNames } from './steps/changing-names.ts';
 import { type Ending, MAX_STALL_MS, stalled, tooLong } from './ending.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
-import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from './step.ts';
-import { ambiguousName, StepNames, warnOfUnawaited } from './step-names.ts';
-import { UnreadEvents } from './unread-events.ts';
+import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from './steps/step.ts';
+import { ambiguousName, StepNames, warnOfUnawaited } from './steps/step-names.ts';
+import { UnreadEvents } from './steps/unread-events.ts';
 import { type Waiter, Waits } from './waits.ts';
 
 /**

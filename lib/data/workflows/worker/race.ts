@@ -3,10 +3,10 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { failureOf, StepError } from '../errors.ts';
 import { parsePlace, type StepRecord } from '../layout.ts';
 import { checkName, checkSize, MAX_VALUE_BYTES } from '../limits.ts';
-import { Branch, Past } from './branch.ts';
+import { Branch, Past } from './steps/branch.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
-import type { Step } from './step.ts';
+import type { Step } from './steps/step.ts';
 
 const MAX_BRANCHES = 100;
 

@@ -27,7 +27,7 @@ import { retryChild, unheardFailures } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import { isForNewerCode, wakeTime } from './deployments.ts';
 import { checkContinuation } from './early-continuation.ts';
-import { nextPlace } from './empty-waits.ts';
+import { nextPlace } from './steps/empty-waits.ts';
 import type { Ending } from './ending.ts';
 import { Execution } from './execution.ts';
 import { Journal, RunLost } from './journal.ts';

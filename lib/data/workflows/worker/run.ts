@@ -21,12 +21,12 @@ import { checkName } from '../limits.ts';
 import type { ChildOptions, EventOptions, StepOptions } from '../types.ts';
 import { checkArrival } from './arrivals.ts';
 import { Attempts, NestedStep } from './attempts.ts';
-import type { AwaitedEvents } from './changing-names.ts';
+import type { AwaitedEvents } from './steps/changing-names.ts';
 import { awaitChild } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
 import { Race } from './race.ts';
-import { hasLost, type Step, type Turn } from './step.ts';
+import { hasLost, type Step, type Turn } from './steps/step.ts';
 
 const MAX_EVENTS_OF_WAIT = 100;
 const NO_OPTIONS = {};

@@ -1,7 +1,7 @@
 import type { Entry } from '../client/run-store.ts';
 import { byArrival, type Message } from '../layout.ts';
 import type { Inbox } from './inbox.ts';
-import type { Step } from './step.ts';
+import type { Step } from './steps/step.ts';
 
 /** What a step does when its wait is over. Its record says what it waits for. */
 export interface Waiter {

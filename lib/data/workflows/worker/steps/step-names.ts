@@ -1,6 +1,6 @@
-import { badArgument } from '../../../../protocol/errors.ts';
-import { warnOnce } from '../../../util/warn-once.ts';
-import { parsePlace, placeOf, type StepKind, type StepRecord } from '../layout.ts';
+import { badArgument } from '../../../../../protocol/errors.ts';
+import { warnOnce } from '../../../../util/warn-once.ts';
+import { parsePlace, placeOf, type StepKind, type StepRecord } from '../../layout.ts';
 import type { AwaitedEvents } from './changing-names.ts';
 import { EmptyWaits } from './empty-waits.ts';
 import type { Step } from './step.ts';

@@ -1,4 +1,4 @@
-import { parsePlace, placeOf, type StepRecord } from '../layout.ts';
+import { parsePlace, placeOf, type StepRecord } from '../../layout.ts';
 
 /** Returns the place of the next wait with the same name. */
 export function nextPlace(place: string): string {

@@ -1,4 +1,4 @@
-import type { StepRecord } from '../layout.ts';
+import type { StepRecord } from '../../layout.ts';
 
 /** One call of `run.step`, `run.sleep` or the like, in one execution of the code. */
 export interface Step {

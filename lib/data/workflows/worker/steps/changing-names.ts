@@ -1,4 +1,4 @@
-import { parsePlace, type StepRecord } from '../layout.ts';
+import { parsePlace, type StepRecord } from '../../layout.ts';
 
 /** What a time, a random number or a random id looks like. */
 const VARYING = /[\da-f]{8}-[\da-f-]{27}|\d\d:\d\d:[\d.]+|(?=[a-f]*\d)[\da-f]{8,}/g;

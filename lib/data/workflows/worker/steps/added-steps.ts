@@ -1,4 +1,4 @@
-import type { StepKind, StepRecord } from '../layout.ts';
+import type { StepKind, StepRecord } from '../../layout.ts';
 import { hasLost, type Step, type Turn } from './step.ts';
 
 /** A step that a deployment has put where a stored one used to begin, or that follows such a step. */

@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { parsePlace, type StepKind, type StepRecord } from '../layout.ts';
+import { parsePlace, type StepKind, type StepRecord } from '../../layout.ts';
 import type { Step } from './step.ts';
 
 /** A branch calls the `run` of the code around it, so only its context tells whose step that is. */

@@ -1,5 +1,5 @@
-import { warnOnce } from '../../../util/warn-once.ts';
-import type { Message, StepRecord } from '../layout.ts';
+import { warnOnce } from '../../../../util/warn-once.ts';
+import type { Message, StepRecord } from '../../layout.ts';
 import type { Branch, Branches } from './branch.ts';
 import { hasLost, type Step } from './step.ts';
 
