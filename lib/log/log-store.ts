@@ -277,7 +277,7 @@ export interface Recovery {
   readonly configs: readonly { readonly index: Index; readonly config: Config }[];
   /** Highest `timeMs` of any kept entry. */
   readonly lastTimeMs: number;
-  /** @internal Page files that a snapshot may name which cannot be read. They are kept until there is a new one. */
+  /** @internal Page files that a snapshot may name which is unreadable or missing. They are kept until there is a new one. */
   readonly doubtfulPages?: readonly number[];
 }
 

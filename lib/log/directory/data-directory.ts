@@ -15,6 +15,7 @@ import { recoverLog } from '../recovery/log-recovery.ts';
 import { makeDirectory, NodeDisk } from '../disk/node-disk.ts';
 import { ownerOfSegments, segmentsIn } from '../segments/segment-reader.ts';
 import { VoteFile } from '../recovery/vote-file.ts';
+import { pageFilesIn } from '../pages/page-directory.ts';
 import { PARITY_SUFFIX, reinstate, removeParity } from '../parity/parity-file.ts';
 import { repairCheckedFile } from './checked-file.ts';
 import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
@@ -275,7 +276,7 @@ function syncNameOf(disk: Disk, directory: string): void {
 }
 
 /**
- * Refuses a directory that has a log and no identity. An interrupted creation leaves one that can be overwritten;
+ * Refuses a directory that has data and no identity. An interrupted creation leaves one that can be overwritten;
  * otherwise the node has lost its identity. Also refuses one that is a level above or below a node's data.
  *
  * @throws CordwoodError `LOG_DAMAGED`, `BAD_OPTION`
@@ -292,7 +293,14 @@ export function refuseForeign(disk: Disk, directory: string): void {
   const segments = disk.exists(logDirectory) ? segmentsIn(disk, logDirectory) : [];
   const untouched = segments.length === 0 || (segments.length === 1 && isPristine(disk, logDirectory));
   // A node meets no peers before it has an identity with which to introduce itself.
-  if (snapshots === 0 && untouched && !disk.exists(`${directory}/${PEER_FILE}`)) return;
+  if (snapshots === 0 && untouched && !disk.exists(`${directory}/${PEER_FILE}`)) {
+    if (pageFilesIn(disk, directory).length === 0) return;
+    const advice = 'copy or mount the rest of the directory, or start with an empty one';
+    throw new CordwoodError(
+      'LOG_DAMAGED',
+      `${directory} holds page files, but no identity, log or snapshot: ${advice}`,
+    );
+  }
   const remedy = disk.exists(`${directory}/${IDENTITY_FILE}${PARITY_SUFFIX}`)
     ? ': create it as an empty file, and the next start rebuilds it from its parity'
     : '';

@@ -8,6 +8,7 @@ import { type RecoveredLog, recoverFromSnapshot, recoverTail } from '../recovery
 import { isLossOfVotes, VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { LogRemains } from '../repair/log-remains.ts';
 import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
+import { readSegmentHeader, segmentsIn } from '../segments/segment-reader.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
 import { LogMender } from './log-mender.ts';
 import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
@@ -32,16 +33,21 @@ export function openLogFiles(
   onSnapshots: (found: RecoveredSnapshots) => void = () => undefined,
 ): OpenedLogFiles {
   const snapshotDirectory = `${path}/${SNAPSHOT_DIRECTORY}`;
+  const logDirectory = `${path}/${LOG_DIRECTORY}`;
   disk.mkdir(path);
   disk.mkdir(snapshotDirectory);
   const snapshots = recoverSnapshots(disk, snapshotDirectory, options.owner);
   const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
   const unnamed = pageFilesIn(disk, path).filter((number) => !named.has(number));
-  // They take the space that the restore may need. But a snapshot that cannot be read now may be all that the node has.
-  if (snapshots.unreadable.length === 0) removePageFiles(disk, path, unnamed.splice(0));
+  // They take the space that the restore may need. But a snapshot that is unreadable or missing now may name them.
+  if (
+    unnamed.length > 0 &&
+    snapshots.unreadable.length === 0 &&
+    reachesBack(disk, logDirectory, snapshots.latest)
+  )
+    removePageFiles(disk, path, unnamed.splice(0));
   onSnapshots(snapshots);
   const votes = VoteFile.open(disk, path, options.owner);
-  const logDirectory = `${path}/${LOG_DIRECTORY}`;
   const { latest } = snapshots;
   const ifWhole = (rest: RecoveredLog | null): RecoveredLog | null =>
     rest !== null && isWhole(rest, snapshots, votes) ? rest : null;
@@ -133,6 +139,13 @@ export function openLogFiles(
   // After an earlier loss, this log is not all that the node has acknowledged.
   const ending = refusal === null && engine.quarantine === null ? { ending: remains.ending } : {};
   return { engine, mender, recovery: recovery ?? { ...found, ...ending }, latest };
+}
+
+/** Whether the log begins at `latest` or before. Otherwise there may have been a newer snapshot. */
+function reachesBack(disk: Disk, logDirectory: string, latest: StoredSnapshot | null): boolean {
+  const [first] = disk.exists(logDirectory) ? segmentsIn(disk, logDirectory) : [];
+  const header = first && readSegmentHeader(disk, first.path);
+  return typeof header === 'object' && header.prevIndex <= (latest?.meta.index ?? 0);
 }
 
 /** Removes snapshots that cannot be read. They are not needed: the log reaches back far enough. */

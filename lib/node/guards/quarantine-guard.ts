@@ -62,7 +62,14 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
     );
     const text = isRotten
       ? 'the snapshot is damaged beyond what its parity file can repair, and no other node has a copy: restore a backup'
-      : 'the snapshot cannot be used. Check that the whole directory is mounted and readable, and start the node again';
+      : 'the snapshot cannot be used. Check that the whole directory is mounted and readable, and start the node again. ' +
+        'If page files are gone for good, restore a backup, or save the rest with `cordwood recover --force`';
+    throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
+  }
+  if (alone && recovery.prevIndex > (recovery.snapshot?.index ?? 0) && recovery.doubtfulPages !== undefined) {
+    const text =
+      'the newest snapshot or the beginning of the log is missing. Check that the whole directory is copied or mounted, ' +
+      'and start the node again. Otherwise try `cordwood recover`, or restore a backup';
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone) {

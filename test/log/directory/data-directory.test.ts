@@ -233,3 +233,10 @@ t.test('no empty node begins one level above or below the data of a node', async
   });
   await (await DataDirectory.open({ ...options(`${path}/all/2`), nodeId: 2 })).close();
 });
+
+t.test('a directory with nothing but page files is not taken for a new one', async (t) => {
+  const path = testDir(t);
+  fs.mkdirSync(`${path}/pages`, { recursive: true });
+  fs.writeFileSync(`${path}/pages/1.pages`, 'data');
+  await t.rejects(DataDirectory.open(options(path)), { code: 'LOG_DAMAGED', message: /holds page files/ });
+});

@@ -36,3 +36,28 @@ t.test('a rotten snapshot with entries that are not in the log counts as a loss'
   const { recovery } = open(withRottenSnapshot(6));
   t.match(recovery.damage, { file: /snapshots/ });
 });
+
+t.test('page files are kept while the snapshot that may name them is missing', async (t) => {
+  const page = '/d/pages/1.pages';
+  const keepsPage = (index: number | null, hasLog = true): boolean => {
+    const disk = new MemoryDisk();
+    const { engine } = open(disk);
+    for (let i = 1; i <= 24; i++)
+      engine.write([writeOf(i, [entry(i, 1, i, 60)], i === 1 ? { term: 1, vote: 0 } : null)]);
+    engine.sync();
+    while (engine.compact(20));
+    engine.close();
+    const files = new SnapshotFiles(disk, '/d/snapshots', 7, null);
+    if (index !== null) files.commit(files.create({ index, term: 1, config, configIndex: 0 }));
+    if (!hasLog) for (const name of disk.readdir('/d/log')) disk.unlink(`/d/log/${name}`);
+    disk.mkdir('/d/pages');
+    disk.close(disk.open(page, 'create'));
+    const { doubtfulPages = [] } = open(disk).recovery;
+    t.equal(doubtfulPages.includes(1), disk.exists(page));
+    return disk.exists(page);
+  };
+  t.ok(keepsPage(null), 'no snapshot');
+  t.ok(keepsPage(1), 'only an older one');
+  t.ok(keepsPage(null, false), 'no log either');
+  t.notOk(keepsPage(20), 'garbage');
+});
