@@ -65,7 +65,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     });
     opening.catch(() => undefined);
     // This module is loaded while the node's threads read the directory.
-    const { startServer } = await import('../../lib/server/index.ts');
+    const { startOwnServer } = await import('../../lib/built-in/server.ts');
     const opened = await opening;
     bar.end();
     node = opened;
@@ -80,7 +80,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       waitForAddress: true,
       signal: joining.signal,
     };
-    server = await startServer({ ...port, node, listen, logger });
+    server = await startOwnServer({ ...port, node, listen, logger });
     // `local up` relies on this message, so it must not be sent by a node that has already failed.
     if (node.failure !== null) throw node.failure;
     tuneV8();

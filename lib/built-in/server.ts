@@ -19,3 +19,8 @@ export async function startServer(options: ServerOptions): Promise<Server> {
   const node: ServerOptions['node'] & { [START_SERVER]?(options: object): Promise<Server> } = options.node;
   return node[START_SERVER]?.(options) ?? openServer(options, BUILT_IN, PROTOCOL_IMPORTS);
 }
+
+/** @internal For the command, which shares its file descriptors with no program, and so can load HTTP and RESP later. */
+export function startOwnServer(options: ServerOptions): Promise<Server> {
+  return openServer(options, BUILT_IN, PROTOCOL_IMPORTS, { loadsLater: true });
+}

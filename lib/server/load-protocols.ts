@@ -5,7 +5,7 @@ import { loadOnce } from './load-once.ts';
 import type { RespExtension } from './resp/data-commands.ts';
 import type { PageFile } from './ui/page-files.ts';
 
-/* The modules of HTTP and RESP would delay a node's start by a tenth of a second, so they are loaded afterwards. */
+/* The modules of HTTP and RESP would delay a node's start by a tenth of a second, so the command loads them afterwards. */
 
 /** Imports what each protocol does for a data type beyond its table. */
 export interface ExtensionImports {
@@ -72,6 +72,20 @@ async function loadEach<Extension extends object>(
     extensions.set(type, (importer === undefined ? {} : await loaders.get(importer)!()) as Extension);
   }
   return extensions;
+}
+
+/**
+ * Loads all modules now. Node remembers a failed `import()` until the process ends, so HTTP would never work if the
+ * program around the node had no file descriptor to spare at the moment of a later one.
+ */
+export async function loadAll(types: readonly DataType[], imports: ProtocolImports): Promise<void> {
+  try {
+    const { loadRest } = await loadHttp(types, imports);
+    await loadResp(types, imports);
+    await loadRest();
+  } catch {
+    // The next connection that needs the module gets the same error and reports it.
+  }
 }
 
 const LOAD_REST_MS = 2_000;

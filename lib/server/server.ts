@@ -14,7 +14,7 @@ import { ServerState } from './connections/server-state.ts';
 import { ServerLog } from './server-log.ts';
 import type { HttpGateway } from './http/gateway/http-gateway.ts';
 import { loadOnce } from './load-once.ts';
-import { loadHttp, loadResp, loadRestLater, type ProtocolImports } from './load-protocols.ts';
+import { loadAll, loadHttp, loadResp, loadRestLater, type ProtocolImports } from './load-protocols.ts';
 import { reportClients } from './metrics/server-counts.ts';
 import type { Statsd } from './metrics/statsd.ts';
 import { checkServerOptions, type ReloadOutcome, type ServerOptions } from './server-options.ts';
@@ -50,10 +50,12 @@ export async function openServer(
   options: ServerOptions,
   builtIn: readonly DataType[],
   imports: ProtocolImports,
+  { loadsLater = false }: { readonly loadsLater?: boolean } = {},
 ): Promise<Server> {
   checkServerOptions(options);
   const own = (options.node.replica?.machine.dataTypes ?? []) as readonly DataType[];
   const dataTypes = [...new Set([...builtIn, ...own])];
+  if (!loadsLater) await loadAll(dataTypes, imports);
   const log = new ServerLog(options.logger);
   const { auth, audit, tls: given } = options;
   const tls = given === undefined ? null : await ServerTls.open(given, auth !== undefined, log);
@@ -258,7 +260,11 @@ class ClientServer extends ServerState implements Server {
         if (!socket.destroyed) open(modules);
       })
       .catch((error: unknown) => {
-        this.log.warn(protocol, { err: error }, `${protocol.toUpperCase()} cannot be served`);
+        this.log.warn(
+          protocol,
+          { err: error },
+          `${protocol.toUpperCase()} cannot be served; if this lasts, restart the process`,
+        );
         socket.destroy();
       });
   }

@@ -1,0 +1,23 @@
+import fs from 'node:fs';
+import files from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
+import t from 'tap';
+import { RaftNode } from '../../../../lib/index.ts';
+import { startServer } from '../../../../lib/server/index.ts';
+import { testDir } from '../../../support/test-dir.ts';
+import { ask } from '../../support/http.ts';
+
+t.test('a server needs no file of the package once it has started', async (t) => {
+  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) });
+  await using server = await startServer({ node, listen: { port: 0 } });
+  const refuse = (): never => {
+    throw new Error('EMFILE');
+  };
+  const [readFile, readFileSync] = [files.readFile, fs.readFileSync];
+  files.readFile = fs.readFileSync = refuse;
+  syncBuiltinESMExports();
+  const answers = await Promise.allSettled(['/healthz', '/metrics'].map((path) => ask(server.port, path)));
+  [files.readFile, fs.readFileSync] = [readFile, readFileSync];
+  syncBuiltinESMExports();
+  for (const answer of answers) t.match(answer, { value: { status: 200 } });
+});
