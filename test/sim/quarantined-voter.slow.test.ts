@@ -33,6 +33,8 @@ async function withRottenLog(): Promise<Simulation> {
     changeBytes(sick, name, name === file ? offset : 0, Infinity, () => 0);
   sick.start();
   await simulation.until('the quarantine', () => typeof quarantineOf(simulation) === 'string', 1000);
+  // A slow disk would also delay the node's word to the leader, for a random time.
+  await simulation.until('its report', () => simulation.leader!.core.progressOf(3)!.neededIndex > 0, 1000);
   simulation.slowDisks.set(3, 8000);
   return simulation;
 }

@@ -7,7 +7,7 @@ import { diskErrorCode } from './disk-error.ts';
 const PAGE_BYTES = 4096;
 const STAGE_BYTES = 1 << 20;
 /** For so long, a write waits for a page that the disk does not deliver. */
-const INSIST_MS = 10_000;
+export const INSIST_MS = 10_000;
 const RETRY_MS = 100;
 
 /** The buffer through which all direct files of a thread are written and read; it begins at a page boundary. */

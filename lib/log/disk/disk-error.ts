@@ -45,7 +45,15 @@ export function isOutOfFiles(error: unknown): boolean {
   return code === 'EMFILE' || code === 'ENFILE';
 }
 
-/** The same for an error of a thread or of its start, which has the system's code only in its message. */
+/** Whether a file could not be opened for a reason that may pass. Unlike a write or a sync, that can safely be repeated. */
+export function mayOpenLater(error: unknown): boolean {
+  return (
+    isOutOfFiles(error) ||
+    (diskErrorCode(error) === 'EIO' && (error as NodeJS.ErrnoException).syscall === 'open')
+  );
+}
+
+/** Like `isOutOfFiles`, for an error of a thread or of its start, which has the system's code only in its message. */
 export function lackedDescriptors(error: unknown): boolean {
   return /\bE[MN]FILE\b/.test(messageOf(error));
 }

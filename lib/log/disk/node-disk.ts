@@ -1,7 +1,8 @@
 import fs from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { performance } from 'node:perf_hooks';
 import { refillReserve, withReserve } from './descriptor-reserve.ts';
-import { DirectFile, DirectStage } from './direct-file.ts';
+import { DirectFile, DirectStage, INSIST_MS } from './direct-file.ts';
 import { diskErrorCode, isOutOfFiles, systemError, withPath } from './disk-error.ts';
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
 import { type Disk, type DiskSpace, type OpenMode, withFile } from './disk.ts';
@@ -11,7 +12,7 @@ import { whenUnshared } from './sharing.ts';
 /** The host's file system. Files are readable and writable by their owner only. */
 export class NodeDisk implements Disk {
   /**
-   * Whether the disk waits for a while if the process has no file descriptor left. Set this only on a thread that has
+   * Whether the disk waits for a while if a file cannot be opened. Set this only on a thread that has
    * nothing else to do, because the thread is blocked meanwhile.
    */
   patient = false;
@@ -28,7 +29,7 @@ export class NodeDisk implements Disk {
   readonly #takesDirect = new Map<string, boolean>();
 
   open(path: string, mode: OpenMode): number {
-    return this.#open(path, mode === 'read' ? 'r' : mode === 'write' ? 'r+' : 'wx+', 0o600);
+    return this.#open(path, mode === 'read' ? 'r' : mode === 'write' ? 'r+' : 'wx+', mode !== 'read', 0o600);
   }
 
   openDirect(path: string, mode: OpenMode, syncs = false): number {
@@ -38,7 +39,7 @@ export class NodeDisk implements Disk {
       try {
         const access = mode === 'read' ? fs.constants.O_RDONLY : fs.constants.O_RDWR;
         const { O_DIRECT, O_DSYNC } = fs.constants;
-        const fd = this.#open(path, access | O_DIRECT | (syncs ? O_DSYNC : 0));
+        const fd = this.#open(path, access | O_DIRECT | (syncs ? O_DSYNC : 0), mode !== 'read');
         const file = this.#files.get(fd)!;
         if (syncs) file.durableBytes = this.size(fd);
         file.direct = new DirectFile(fd, (this.#stage ??= new DirectStage()));
@@ -129,7 +130,7 @@ export class NodeDisk implements Disk {
   }
 
   readdir(path: string): string[] {
-    const names = this.#whenThereAreFiles(() => fs.readdirSync(path));
+    const names = this.#whenItOpens(() => fs.readdirSync(path), true);
     refillReserve();
     return names.sort();
   }
@@ -155,14 +156,14 @@ export class NodeDisk implements Disk {
   syncDirectory(path: string): void {
     // Windows cannot open a directory as a file; NTFS journals names by itself.
     if (process.platform === 'win32') return;
-    const answer = withFile(this, this.#open(path, 'r'), (fd) => syncNames(fd, path));
+    const answer = withFile(this, this.#open(path, 'r', true), (fd) => syncNames(fd, path));
     if (answer === null || this.#reportedUnsynced) return;
     this.#reportedUnsynced = true;
     this.onUnsynced(path, answer);
   }
 
-  #open(path: string, flags: string | number, mode?: number): number {
-    const fd = this.#whenThereAreFiles(() => fs.openSync(path, flags, mode));
+  #open(path: string, flags: string | number, insists: boolean, mode?: number): number {
+    const fd = this.#whenItOpens(() => fs.openSync(path, flags, mode), insists);
     this.#files.set(fd, { path, direct: null, fallback: null, durableBytes: null, writtenBytes: 0 });
     return fd;
   }
@@ -189,14 +190,18 @@ export class NodeDisk implements Disk {
 
   /**
    * Retries when no file descriptor is free, not even in the reserve. Sockets use descriptors too, and other code in the
-   * process opens some, so the shortage is not the disk's fault.
+   * process opens some, so the shortage is not the disk's fault. `insists`: also after EIO, because a write depends on it,
+   * whose failure would stop the node. A reader has other sources, and must not hold up the writes.
    */
-  #whenThereAreFiles<T>(open: () => T): T {
+  #whenItOpens<T>(open: () => T, insists: boolean): T {
     for (let waitedMs = 0; ; waitedMs += FILES_INTERVAL_MS) {
+      const startMs = performance.now();
       try {
         return withReserve(open);
       } catch (error) {
-        if (!this.patient || !isOutOfFiles(error) || waitedMs >= FILES_TIMEOUT_MS) throw error;
+        waitedMs += performance.now() - startMs;
+        const mayPass = insists && diskErrorCode(error) === 'EIO' && waitedMs < INSIST_MS;
+        if (!this.patient || !(mayPass || isOutOfFiles(error)) || waitedMs >= FILES_TIMEOUT_MS) throw error;
       }
       Atomics.wait(sleeper, 0, 0, FILES_INTERVAL_MS);
     }

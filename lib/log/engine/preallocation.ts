@@ -1,4 +1,4 @@
-import { attempt, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
+import { attempt, isDiskFull, mayOpenLater } from '../disk/disk-error.ts';
 import {
   type Disk,
   type DiskSpace,
@@ -115,9 +115,9 @@ export class Preallocation {
       if (wantedBytes <= 0 || !this.#isEnoughFor(capacityBytes)) return false;
       return this.spares.prepare(wantedBytes, capacityBytes, writer.zeros);
     } catch (error) {
-      // Preparing ahead may fail for lack of space or of a file descriptor. No caller depends on it, and the log itself
+      // Preparing ahead may fail for lack of space, or to open a file. No caller depends on it, and the log itself
       // may still fit.
-      if (!isDiskFull(error) && !isOutOfFiles(error)) throw error;
+      if (!isDiskFull(error) && !mayOpenLater(error)) throw error;
       this.#isScarce = true;
       return false;
     }

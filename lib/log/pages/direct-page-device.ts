@@ -3,6 +3,8 @@ import type { Disk } from '../disk/disk.ts';
 import { attempt, diskError } from '../disk/disk-error.ts';
 import { PageDirectory, pageFilesIn, RETRY_MS } from './page-directory.ts';
 
+const MAX_WAITS = 3;
+
 /** Calls `run` when the disk has dealt with `bytes`, and a further `afterMs` have passed. */
 type Schedule = (bytes: number, run: () => void, afterMs: number) => void;
 
@@ -15,6 +17,7 @@ export class DirectPageDevice implements PageDevice {
   readonly #directory: PageDirectory;
   readonly #schedule: Schedule;
   #job: PageJob | null = null;
+  #waits = 0;
   #outcome: JobState | Error = 'done';
 
   constructor(disk: Disk, dataPath: string, schedule: Schedule, newSeed: () => number) {
@@ -31,6 +34,7 @@ export class DirectPageDevice implements PageDevice {
   start({ file, position, bytes }: PageJob, onEnd: () => void): void {
     const job = { file, position, bytes: bytes && new Uint8Array(bytes) };
     this.#job = job;
+    this.#waits = 0;
     this.#outcome = 'running';
     const run = (): void => {
       if (this.#job === job) this.#perform(job);
@@ -41,7 +45,8 @@ export class DirectPageDevice implements PageDevice {
   }
 
   state(wait: boolean): JobState {
-    if (wait && this.#job !== null) this.#perform(this.#job);
+    // No time passes here, so further attempts would only use up those that are meant to outlast a fault.
+    if (wait && this.#job !== null && this.#waits++ < MAX_WAITS) this.#perform(this.#job);
     if (typeof this.#outcome !== 'string') throw this.#outcome;
     return this.#outcome;
   }

@@ -1,11 +1,15 @@
 import type { Index } from '../../core/types.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../log/repair/entry-copies.ts';
+import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { EntryQuestions } from './entry-questions.ts';
 import { logGuesses, type LogRepair } from './log-repair.ts';
 
-export interface EntryFetchDeps extends Pick<CommonDeps, 'log' | 'options'> {
+/** In election timeouts: how long an entry that the disk does not deliver is tried again. */
+const PATIENCE = 10;
+
+export interface EntryFetchDeps extends Pick<CommonDeps, 'log' | 'loop' | 'options'> {
   readonly entryQuestions: Pick<EntryQuestions, 'ask' | 'peers' | 'members'>;
   readonly logRepair: Pick<LogRepair, 'counts'>;
 }
@@ -23,6 +27,18 @@ export class EntryFetch {
   }
 
   async #fetch(index: Index): Promise<LogSlice | null> {
+    const { loop, options } = this.#deps;
+    const { electionTimeoutMs, heartbeatMs, runtime } = options;
+    const untilMs = runtime.now() + PATIENCE * electionTimeoutMs;
+    for (;;) {
+      const slice = await this.#tryAll(index);
+      if (slice !== 'unread') return slice;
+      if (loop.stopped || runtime.now() >= untilMs) return null;
+      await pause(runtime, heartbeatMs);
+    }
+  }
+
+  async #tryAll(index: Index): Promise<LogSlice | 'unread' | null> {
     const { entryQuestions, log, logRepair, options } = this.#deps;
     const range = { first: index, last: index };
     const own = (await log.offer(range)).copies.find((copy) => copy.index === index);
@@ -40,7 +56,7 @@ export class EntryFetch {
     }
     if (silent.size === 0) copies.lastResortFrom = index;
     whole ??= copies.wholeCopy(own);
-    if (whole === null) return null;
+    if (whole === null) return own.record.length === 0 ? 'unread' : null;
     if (whole.doubt !== undefined)
       logGuesses(options.logger, [{ index, size: whole.size, doubt: whole.doubt }]);
     // A read that has failed may succeed the next time.

@@ -1,3 +1,4 @@
+import { messageOf } from '../../../protocol/errors.ts';
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { SnapshotReader, SnapshotStore, StoredSnapshot } from '../../log/log-store.ts';
@@ -6,6 +7,9 @@ import { pause, type Runtime, yieldToIo } from '../../util/runtime.ts';
 
 /** Small, because a machine works on a whole piece at once. */
 const READ_BYTES = 1 << 18;
+/** For so long, a piece that the disk does not deliver is tried again. A restore that breaks off stops the node. */
+const INSIST_MS = 5000;
+const RETRY_MS = 100;
 /** Larger syncs are faster, and smaller ones delay the log less. */
 const SYNC_BLOCKS_IN_A_HURRY = 8;
 
@@ -18,7 +22,7 @@ export async function* readAll(reader: SnapshotReader, runtime: Runtime): AsyncG
   const { sizeBytes } = reader.snapshot;
   let next = reader.read(0, READ_BYTES);
   for (let offset = 0; offset < sizeBytes;) {
-    const piece = await next;
+    const piece = await next.catch((error: unknown) => readAgain(reader, offset, runtime, error));
     offset += piece.length;
     // Read ahead while the caller works on this piece. If the caller fails, nothing awaits the piece that was read
     // ahead.
@@ -27,6 +31,25 @@ export async function* readAll(reader: SnapshotReader, runtime: Runtime): AsyncG
     yield piece;
     await yieldToIo(runtime);
   }
+}
+
+async function readAgain(
+  reader: SnapshotReader,
+  offset: number,
+  runtime: Runtime,
+  failure: unknown,
+): Promise<Uint8Array> {
+  const untilMs = runtime.now() + INSIST_MS;
+  // An error of another thread has the system's code only in its message.
+  while (/\bEIO\b/.test(messageOf(failure)) && runtime.now() < untilMs) {
+    await pause(runtime, RETRY_MS);
+    try {
+      return await reader.read(offset, READ_BYTES);
+    } catch (error) {
+      failure = error;
+    }
+  }
+  throw failure;
 }
 
 /** Passes the content of the newest snapshot to `restore`. Resolves to its index; to 0 if there is none. */
@@ -46,6 +69,13 @@ export async function readNewest(
   return latest.meta.index;
 }
 
+/** A snapshot that has been written but does not count yet. It keeps its page files until one of its methods is called. */
+export interface DraftSnapshot {
+  readonly index: Index;
+  commit(): Promise<unknown>;
+  abort(): Promise<void>;
+}
+
 interface Writing {
   readonly runtime: Runtime;
   /** Asked before each piece. */
@@ -62,19 +92,28 @@ interface Writing {
  * Writes `view` as a snapshot, and releases it. The view is immutable, so the node continues between the pieces.
  * Resolves to false if the snapshot was cancelled.
  */
-export async function writeSnapshot(
+export async function writeSnapshot(...args: Parameters<typeof draftSnapshot>): Promise<boolean> {
+  const draft = await draftSnapshot(...args);
+  await draft?.commit();
+  return draft !== null;
+}
+
+/** Like `writeSnapshot`, without the last step. Resolves to null if the snapshot was cancelled. */
+export async function draftSnapshot(
   snapshots: SnapshotStore,
   meta: SnapshotMeta,
   view: SnapshotView,
   { runtime, isCancelled, after, checkpoint, pauseMs }: Writing,
-): Promise<boolean> {
+): Promise<DraftSnapshot | null> {
+  const unpin = (): void => checkpoint?.release();
+  let draft: DraftSnapshot | null = null;
   try {
     const writer = await snapshots.create(meta);
     try {
       for (const chunk of view.chunks()) {
         if (isCancelled?.() === true) {
           await writer.abort();
-          return false;
+          return null;
         }
         if (chunk.length > 0) await writer.write(chunk);
         if (checkpoint !== undefined)
@@ -86,16 +125,21 @@ export async function writeSnapshot(
       const pages = checkpoint && (await checkpoint.finish());
       if (pages !== undefined && isCancelled?.() === true) {
         await writer.abort();
-        return false;
+        return null;
       }
-      await writer.commit(undefined, pages);
-      return true;
+      const abort = (): Promise<void> => writer.abort().finally(unpin);
+      const commit = (): Promise<void> =>
+        writer.commit(undefined, pages).then(unpin, async (error: unknown) => {
+          await abort();
+          throw error;
+        });
+      return (draft = { index: meta.index, commit, abort });
     } catch (error) {
       await writer.abort();
       throw error;
     }
   } finally {
     view.release();
-    checkpoint?.release();
+    if (draft === null) unpin();
   }
 }

@@ -382,7 +382,11 @@ export class SimNode {
         simulation.events.after(simulation.diskMs(this.id, step, bytes), () => {
           // The disk continues while the process is paused; its answers wait.
           if (step === 'deliver') runtime.run(run);
-          else if (!runtime.dead) run();
+          else if (!runtime.dead) {
+            this.storage.step = step;
+            run();
+            this.storage.step = null;
+          }
         });
       },
       random: (bytes) => bytes.set(bytes.map(() => below(simulation.random, 256))),
@@ -408,7 +412,10 @@ export class SimNode {
     this.#simulation.events.after(CARE_MS, () => {
       if (runtime.dead) return;
       store.checkSpace();
+      // It begins a new segment if it finds damage.
+      this.storage.step = 'write';
       store.scrub();
+      this.storage.step = null;
       this.#noticeHealth();
       this.#checkClock();
       this.#care(runtime, store);

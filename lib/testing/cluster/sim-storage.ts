@@ -1,6 +1,7 @@
 import type { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Disk } from '../../log/disk/disk.ts';
+import type { DirectStep } from '../../log/engine/direct-log-store.ts';
 import { recoverLog } from '../../log/recovery/log-recovery.ts';
 import { MemoryDisk } from '../../log/disk/memory-disk.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
@@ -43,6 +44,8 @@ export class SimStorage {
   tainted = false;
   /** How often bytes were changed at rest. */
   damages = 0;
+  /** @internal The step of a log store that is making calls on the disk; null if other code is. */
+  step: DirectStep | null = null;
   #full = false;
   #random: Random;
   #onPowerLoss: () => void;

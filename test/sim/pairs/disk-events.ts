@@ -1,10 +1,12 @@
 // What can happen to page files and logs.
 import assert from 'node:assert/strict';
 import type { Client, JobQueue } from '../../../lib/index.ts';
-import { attempt, systemError } from '../../../lib/log/disk/disk-error.ts';
+import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { describePlace } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { pick } from '../../../lib/testing/scenario.ts';
 import { rotAllLogs } from '../support/log-rot.ts';
+import { beginFault, type FaultCode } from '../support/passing-fault.ts';
 import { isValueOf, rot, rotSnapshot } from '../support/rot.ts';
 import type { Deployment } from './deployment.ts';
 import type { ClusterEvent } from './pair-run.ts';
@@ -196,12 +198,12 @@ export const diskEvents: readonly ClusterEvent[] = [
       );
     },
   },
-  passingFault('EIO for a second', 'EIO', () => true),
-  passingFault('out of files for a second', 'EMFILE', (operation) => operation === 'open'),
+  passingFault('EIO for a second', 'EIO'),
+  passingFault('out of files for a second', 'EMFILE'),
 ];
 
-/** All nodes have it at once, with their page files. */
-function passingFault(name: string, code: string, fails: (operation: string) => boolean): ClusterEvent {
+/** All nodes have it at once. */
+function passingFault(name: string, code: FaultCode): ClusterEvent {
   return {
     name,
     isBrief: true,
@@ -209,17 +211,20 @@ function passingFault(name: string, code: string, fails: (operation: string) => 
     emptiesCaches: true,
     async happen(deployment) {
       await deployment.ready();
-      const { nodes, simulation } = deployment;
+      const { nodes, rng, simulation } = deployment;
       const starts = simulation.counts.get('starts');
       await withoutCaches(deployment, nodes, async () => {
-        const before = nodes.map(({ storage }) => storage.disk.onCall);
-        for (const { storage } of nodes)
-          storage.disk.onCall = ({ operation, path }) => {
-            if (path.endsWith('.pages') && fails(operation)) throw systemError(code, `${code}: for a moment`);
-            return undefined;
-          };
-        await deployment.sleep(1000);
-        for (const [i, { storage }] of nodes.entries()) storage.disk.onCall = before[i]!;
+        // One node catches up meanwhile, and the others take snapshots.
+        const late = pick(rng, nodes);
+        late.pause();
+        await deployment.sleep(rng.between(0, 300));
+        late.resume();
+        await deployment.sleep(rng.between(0, 20));
+        const end = beginFault(nodes, code);
+        await deployment.sleep(500);
+        for (const node of nodes) if (node !== late) node.run(() => node.raft!.snapshot());
+        await deployment.sleep(500);
+        end();
       });
       assert.equal(simulation.counts.get('starts'), starts, 'a node has stopped');
     },

@@ -1,0 +1,41 @@
+// A second in which no node can open or read any file stops none of them, whatever they are doing.
+import t from 'tap';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { DamagedCluster } from '../support/damaged-cluster.ts';
+import { beginFault } from '../support/passing-fault.ts';
+
+const moments: Record<string, (cluster: DamagedCluster, node: SimNode) => Promise<unknown>> = {
+  async 'all apply their logs after a start'({ nodes, simulation }) {
+    for (const node of nodes) node.crash(false);
+    for (const node of nodes) node.start();
+    await simulation.until('the starts', () => nodes.every(({ raft }) => raft !== null), 5000);
+  },
+  async 'a snapshot is being received'(cluster, node) {
+    await cluster.one(cluster.client.admin.vacuum());
+    node.start();
+    const isReceiving = (): boolean => node.storage.disk.files().some((path) => /snapshots.*tmp$/.test(path));
+    await cluster.simulation.until('the transfer', isReceiving, 5000);
+  },
+  async 'a snapshot is being installed'(cluster, node) {
+    await cluster.one(cluster.client.admin.vacuum());
+    node.start();
+    await cluster.simulation.until('the installation', () => node.raft?.core.installing === true, 5000);
+  },
+};
+
+for (const code of ['EIO', 'EMFILE'] as const)
+  for (const [moment, reach] of Object.entries(moments))
+    t.test(`${code} while ${moment}`, async (t) => {
+      const cluster = await new DamagedCluster(3).withValues(5);
+      const away = cluster.nodes[cluster.leader.id % 3]!;
+      away.crash(false);
+      await cluster.put(5, false);
+      await reach(cluster, away);
+      const starts = cluster.count('starts');
+      const end = beginFault(cluster.nodes, code);
+      await cluster.simulation.run(1000);
+      end();
+      await cluster.put(5, false);
+      await cluster.verify();
+      t.equal(cluster.count('starts'), starts);
+    });
