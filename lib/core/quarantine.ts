@@ -66,11 +66,16 @@ export function enterQuarantine(
   s.ackDue = false;
 }
 
+/** Whether the damaged log is still on disk. The core knows none of its entries. */
+export function hasDamagedLog({ log, quarantine }: CoreState): boolean {
+  return quarantine?.mustRestart === true && log.prevIndex === quarantine.base;
+}
+
 /** See `RaftCore.keepDamagedLog`. */
 export function keepDamagedLog(s: CoreState, keeps: boolean): boolean {
   const q = s.quarantine;
   if (q === null) return false;
-  const isThere = q.mustRestart && s.installing === null && s.log.prevIndex === q.base;
+  const isThere = hasDamagedLog(s) && q.agreedTerm === 0 && s.installing === null;
   q.keepsLog = keeps && isThere;
   return isThere;
 }
@@ -126,7 +131,16 @@ export function handleRefetch(s: CoreState, from: NodeId, m: Refetch): void {
   if (m.nonce !== q.nonce || q.agreedTerm === s.term || q.keepsLog) return;
   q.agreedTerm = s.term;
   q.needed = m.index;
-  if (!q.mustRestart) return;
+  if (q.needed <= s.log.prevIndex) restartLog(s);
+}
+
+/**
+ * Gives up the damaged log, when the leader has shown that it has the entries after the snapshot. Until then, the log may have
+ * the last copy of what is damaged in the leader's snapshot, and the driver can save it before it installs that.
+ */
+export function restartLog(s: CoreState): void {
+  const q = s.quarantine;
+  if (q?.mustRestart !== true) return;
   q.mustRestart = false;
   // A snapshot that was installed meanwhile has restarted the log already.
   if (s.log.prevIndex === q.base) s.resetTo = s.snapshotMetaAt(q.base);

@@ -4,7 +4,7 @@ import { becomeFollower, hasLost, heardFromLeader, syncProgress } from './electi
 import { invariant } from './invariant.ts';
 import { markUnwritten, voidFrom } from './persistence.ts';
 import type { Progress } from './progress.ts';
-import { agreesWithLeader, reportLoss } from './quarantine.ts';
+import { agreesWithLeader, reportLoss, restartLog } from './quarantine.ts';
 import { askAgain, failReads, maybeConfirmReads } from './reads.ts';
 import { beginRound, quiesceOnceAnswered, wakeLeader } from './quiescence.ts';
 import { reviewSpares } from './spare-followers.ts';
@@ -194,6 +194,7 @@ export function handleAppend(s: CoreState, from: NodeId, m: Append): Index {
     reject(s, from, m);
     return 0;
   }
+  restartLog(s);
   const first = firstNew(s, m);
   if (first !== 0) takeEntries(s, m, first);
   else s.ackDue = true;

@@ -203,7 +203,7 @@ t.test('a quarantine can end while clients write', async (t) => {
   // standing still as long as it had work.
   const core = emptied();
   const append = refetching(core, 5);
-  const tickets = [core.drain().persist!.ticket];
+  const tickets: number[] = [];
   let healedAt = 0;
   for (let round = 1; round <= 10 && healedAt === 0; round++) {
     append(1);
@@ -218,11 +218,11 @@ t.test('a quarantine can end while clients write', async (t) => {
 t.test('a quarantine does not end before the needed entries are durable', async (t) => {
   const core = emptied();
   const append = refetching(core, 5);
-  core.durable(core.drain().persist!.ticket);
+  t.equal(core.drain().persist, null, 'the damaged log stays until entries replace it');
   append(8);
   t.notOk(core.healed);
   const { persist } = core.drain();
-  t.match(persist, { first: 1, last: 8 });
+  t.match(persist, { resetTo: { index: 0 }, first: 1, last: 8 });
   t.notOk(core.healed);
   core.durable(persist!.ticket);
   t.ok(core.healed);

@@ -4,7 +4,9 @@ import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
 import { readSmallFile, replaceSmallFile } from '../../lib/log/disk/disk.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf } from './support/damaged-cluster.ts';
-import { adviceOf, caughtUp, leaveBehind, rotValue, VALUE } from './support/left-behind.ts';
+import { adviceOf, caughtUp, leaveBehind, loseValue, rotValue, VALUE } from './support/left-behind.ts';
+import { changeBytes, entriesOnDisk } from './support/log-rot.ts';
+import { rot } from './support/rot.ts';
 
 for (const isDamaged of [false, true])
   t.test(`its state is saved until a vacuum, with damage of its own: ${isDamaged}`, async (t) => {
@@ -69,6 +71,45 @@ for (const hasSnapshot of [true, false])
     await caughtUp(cluster, away);
     t.ok(hasSavedValue(away));
   });
+
+for (const hasSnapshot of [true, false])
+  t.test(`a damaged log is saved before it is replaced, with a snapshot: ${hasSnapshot}`, async (t) => {
+    const cluster = new DamagedCluster(3);
+    if (hasSnapshot) await cluster.withValues(20);
+    await cluster.churn(1);
+    const away = await leaveBehind(cluster);
+    // One is before the value, and one after it.
+    const hit = [...entriesOnDisk(away).values()].filter(({ bodyBytes }) => bodyBytes > 30_000).slice(-4, -2);
+    for (const { file, offset } of hit) changeBytes(away, file, offset + 500, offset + 600, (byte) => ~byte);
+    away.start();
+    await caughtUp(cluster, away);
+    t.ok(hasSavedValue(away));
+    await cluster.simulation.until('the end of the quarantine', () => !away.core.quarantined, 5000);
+  });
+
+t.test('a half changed state without a snapshot is saved after a restart', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client, simulation } = cluster;
+  await cluster.one(client.map('v').put(keyOf(7), VALUE));
+  await cluster.one(client.push('s', VALUE));
+  await cluster.churn(10);
+  await simulation.run(500);
+  const away = cluster.nodes[cluster.leader.id % 3]!;
+  t.ok(rot(away, (_, { content }) => content.layout === 'stacks'));
+  const popped = client.pop('s');
+  await simulation.until('the damage', () => away.raft!.state.pager.lost !== null, 5000);
+  const others = cluster.nodes.filter((node) => node !== away);
+  away.pause();
+  simulation.network.breakPipes(away.id);
+  await cluster.one(popped);
+  await loseValue(cluster, others);
+  away.storage.faulty = true;
+  away.resume();
+  await simulation.until('its stop', () => !away.up, 30_000);
+  away.start();
+  await caughtUp(cluster, away);
+  t.ok(hasSavedValue(away));
+});
 
 for (const wayOut of ['space', 'an empty file'])
   t.test(`without space, a member that the majority needs waits for ${wayOut}`, async (t) => {

@@ -3,6 +3,7 @@ import t from 'tap';
 import { describePlace } from '../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, upTo } from './support/damaged-cluster.ts';
+import { caughtUp } from './support/left-behind.ts';
 import { valueOf } from './support/paged-cluster.ts';
 import { rot } from './support/rot.ts';
 
@@ -14,7 +15,7 @@ for (const restarts of [false, true])
     `a member that was down refuses no repeat that has been answered, restarts: ${restarts}`,
     async (t) => {
       const cluster = new DamagedCluster(3);
-      const { client, simulation } = cluster;
+      const { client } = cluster;
       const queue = client.queue('q');
       const lost = await cluster.one(queue.push(valueOf(0)));
       await cluster.saveAll();
@@ -41,8 +42,9 @@ for (const restarts of [false, true])
       for (const damage of later) damage();
       if (restarts) for (const node of others) node.crash(false);
       for (const node of cluster.nodes) node.start();
-      await simulation.until('a refusal', () => (decider.raft?.state.refused.length ?? 0) > 0, 60_000);
-      t.equal(decider.raft!.state.refused.length, 1);
+      await caughtUp(cluster, decider);
+      // Only a crash of all that have run the first take loses its effects.
+      t.equal(decider.raft!.state.refusals.commands.length, restarts ? 1 : 0);
       t.match(await cluster.one(queue.stats()), { waiting: 0 });
     },
   );

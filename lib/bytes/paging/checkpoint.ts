@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { BadPage } from './bad-pages.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
 import { type NamedPageFile, NARROW_SLOTS } from './page-record.ts';
 
@@ -20,6 +21,8 @@ export interface CheckpointPager {
 export class Checkpoint {
   /** Size of the slabs that had to be written for this snapshot. */
   savedBytes = 0;
+  /** Whether it also names bad pages that may yet be repaired. */
+  isDraft = false;
   readonly files: PageFiles;
   readonly #pager: CheckpointPager;
   readonly #sync: SyncPages;
@@ -60,6 +63,12 @@ export class Checkpoint {
     this.#named.set(file, { slot, unpin: this.#pager.pin([file.number]) });
     if (!this.#kept.has(file)) this.#unsynced.add(file);
     return slot;
+  }
+
+  mayKeep(page: BadPage | undefined): boolean {
+    return (
+      page !== undefined && (page.missing !== null || (this.isDraft && page.position < page.file.syncedBytes))
+    );
   }
 
   /** Names a damaged file for a page that no node could supply. It was durable before it was damaged. */

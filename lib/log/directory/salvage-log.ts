@@ -9,6 +9,7 @@ import {
   EntryKind,
   type HardState,
   type Index,
+  type SnapshotMeta,
   type Term,
 } from '../../core/types.ts';
 import { attempt, unreadable } from '../disk/disk-error.ts';
@@ -23,6 +24,7 @@ import type { LogSlice } from '../log-store.ts';
 import { bytesOfCopy, EntryCopies, type EntryCopy } from '../repair/entry-copies.ts';
 import { LogRemains } from '../repair/log-remains.ts';
 import { salvageEntries } from '../repair/salvage-entries.ts';
+import { type LostEntries, type StandIn, standInsOf } from '../repair/stand-ins.ts';
 import { contentOfFile } from '../snapshots/snapshot-file.ts';
 import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
 import type { Identity } from './identity.ts';
@@ -38,27 +40,12 @@ import {
 
 const READ_BYTES = 4 << 20;
 
-/** Entries of which no directory has a good copy, and the times of their neighbours. A time is 0 if there is none. */
-export interface LostEntries extends EntryRange {
-  readonly afterMs: number;
-  readonly beforeMs: number;
-  /** Whether a leader's first entry is among them. */
-  readonly beginsTerm: boolean;
-}
-
 /** An entry that is kept although it is only likely to be right. */
 export interface DoubtfulEntry {
   readonly index: Index;
   readonly size: number;
   /** See `EntryCopy.doubt`. `replaced`: the lost entries may have replaced it, and some before it. */
   readonly why: NonNullable<EntryCopy['doubt']> | 'replaced';
-}
-
-/** What takes the place of a lost entry. */
-export interface StandIn {
-  readonly kind: EntryKind;
-  readonly timeMs: number;
-  readonly body: Uint8Array;
 }
 
 /**
@@ -158,38 +145,23 @@ export class SalvagedLog {
     const compacted = Math.max(remains.firstIndex - 1, this.#unreadableIndex());
     if (entries.every(({ isWhole }) => !isWhole) || (lost[0] !== undefined && lost[0].first <= compacted))
       return;
-    const timeOf = (at: Index): number => {
-      const entry = entries[at - base.index - 1];
-      return entry === undefined ? 0 : recordTimeMs(bytesOfCopy(entry), 0);
-    };
     this.#entries = entries;
     this.doubtful = entries.flatMap(({ index, size, doubt }) => {
       const why = doubt ?? (guessed.includes(index) ? 'replaced' : undefined);
       return why === undefined ? [] : [{ index, size, why }];
     });
-    this.lost = lost.map((range) => ({
-      ...range,
-      beginsTerm:
-        entries[range.last - base.index - 1]!.term > (entries[range.first - base.index - 2] ?? base).term,
-      afterMs: timeOf(range.first - 1),
-      beforeMs: timeOf(range.last + 1),
-    }));
+    this.lost = withTimes(lost, entries, base);
     ({ index: this.lastIndex, term: this.lastTerm } = entries.at(-1)!);
     this.config = this.#snapshot?.meta.config ?? null;
     for (const record of this.salvagedRecords()) {
       this.lastTimeMs = Math.max(this.lastTimeMs, recordTimeMs(record, 0));
-      if (recordKind(record, 0) === EntryKind.config)
-        this.config = decodeConfig(
-          record,
-          RECORD_HEADER_BYTES,
-          RECORD_HEADER_BYTES + recordBodyBytes(record, 0),
-        );
+      if (recordKind(record, 0) === EntryKind.config) this.config = configIn(record);
     }
   }
 
   /** Yields the records that were put together. Each is valid until the next is requested. */
-  *salvagedRecords(): Generator<Uint8Array> {
-    for (const entry of this.#entries ?? []) if (entry.isWhole) yield bytesOfCopy(entry);
+  salvagedRecords(): Generator<Uint8Array> {
+    return recordsOf(this.#entries ?? []);
   }
 
   /** Returns the state for a new directory that begins with all entries, followed by `extra`. Lost ones are empty by default. */
@@ -231,6 +203,64 @@ export class SalvagedLog {
     const isFromStart = this.report.log.segments[0]?.sequence === 1;
     return isFromStart ? 0 : (summarize(this.report.snapshots).unreadable[0]?.index ?? 0);
   }
+}
+
+/** What a damaged log has after its snapshot. */
+export interface SalvagedTail {
+  readonly end: SnapshotMeta;
+  /** `slices` has stand-ins for these entries. */
+  readonly lost: readonly EntryRange[];
+  readonly slices: Iterable<LogSlice>;
+}
+
+/** Reads the log in `path` past its damage. Returns null if nothing follows `base`. `term` is the node's. */
+export function salvageTail(
+  disk: Disk,
+  path: string,
+  owner: number,
+  base: SnapshotMeta,
+  term: Term,
+): SalvagedTail | null {
+  const { copies, firstIndex, isUnderstood, lastSeen } = new LogRemains(disk, {
+    directory: `${path}/${LOG_DIRECTORY}`,
+    owner,
+    votes: '',
+    snapshots: { latest: { meta: base }, unreadable: [] },
+  });
+  if (!isUnderstood || lastSeen.index <= base.index || firstIndex > base.index + 1) return null;
+  copies.lastResortFrom = 0;
+  const { entries, lost } = salvageEntries(copies, base, { ...lastSeen, term: lastSeen.term || term });
+  let end = base;
+  for (const entry of entries) {
+    end = { ...end, index: entry.index, term: entry.term };
+    const record = entry.isWhole ? bytesOfCopy(entry) : null;
+    if (record !== null && recordKind(record, 0) === EntryKind.config)
+      end = { ...end, config: configIn(record), configIndex: entry.index };
+  }
+  const standIns = standInsOf(withTimes(lost, entries, base), recordsOf(entries), null);
+  return end === base ? null : { end, lost, slices: slicesOfCopies(entries, standIns) };
+}
+
+function withTimes(lost: readonly EntryRange[], entries: readonly EntryCopy[], base: EntryId): LostEntries[] {
+  const timeOf = (at: Index): number => {
+    const entry = entries[at - base.index - 1];
+    return entry === undefined ? 0 : recordTimeMs(bytesOfCopy(entry), 0);
+  };
+  return lost.map((range) => ({
+    ...range,
+    beginsTerm:
+      entries[range.last - base.index - 1]!.term > (entries[range.first - base.index - 2] ?? base).term,
+    afterMs: timeOf(range.first - 1),
+    beforeMs: timeOf(range.last + 1),
+  }));
+}
+
+function* recordsOf(entries: readonly EntryCopy[]): Generator<Uint8Array> {
+  for (const entry of entries) if (entry.isWhole) yield bytesOfCopy(entry);
+}
+
+function configIn(record: Uint8Array): Config {
+  return decodeConfig(record, RECORD_HEADER_BYTES, RECORD_HEADER_BYTES + recordBodyBytes(record, 0));
 }
 
 function* slicesOfCopies(

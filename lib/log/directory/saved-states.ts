@@ -1,18 +1,23 @@
-import type { EntryId } from '../../core/types.ts';
+import { crc32 } from '../../../protocol/crc.ts';
+import type { EntryId, Index, SnapshotMeta, Term } from '../../core/types.ts';
 import { attempt } from '../disk/disk-error.ts';
-import { type Disk, sizeOfFile, writeFully } from '../disk/disk.ts';
+import { type Disk, replaceSmallFile, sizeOfFile, writeFully } from '../disk/disk.ts';
+import { type SalvagedTail, salvageTail } from './salvage-log.ts';
 
 const NAME = /^replaced-\d+-\d+\.backup$/;
+const UNDONE = /^undone-\d+-\d+\.txt(\.tmp)?$/;
 const UNFINISHED = 'replaced.unfinished';
 /** The node's own thread waits for each sync. */
 const SYNC_BYTES = 1 << 20;
 
-/** The backup files in a data directory that hold states which a damaged snapshot has replaced. */
+/** What a data directory keeps for the operator: states that a damaged snapshot has replaced, and commands that were undone. */
 export class SavedStates {
   readonly #disk: Disk;
   readonly #directory: string;
+  readonly #owner: number;
 
-  constructor(disk: Disk, directory: string) {
+  constructor(disk: Disk, directory: string, owner = 0) {
+    this.#owner = owner;
     this.#disk = disk;
     this.#directory = directory;
   }
@@ -22,10 +27,24 @@ export class SavedStates {
     return `${this.#directory}/replaced-${index}-${term}.backup`;
   }
 
-  paths(): string[] {
+  /** See `salvageTail`. */
+  damagedTail(base: SnapshotMeta, term: Term): SalvagedTail | null {
+    return salvageTail(this.#disk, this.#directory, this.#owner, base, term);
+  }
+
+  /** Durable when this returns. A replay writes the same file again. */
+  writeUndone(index: Index, text: string): void {
+    replaceSmallFile(this.#disk, this.#directory, `undone-${index}-${crc32(text)}.txt`, Buffer.from(text));
+  }
+
+  undonePaths(): string[] {
+    return this.paths(UNDONE);
+  }
+
+  paths(names: RegExp = NAME): string[] {
     return this.#disk
       .readdir(this.#directory)
-      .flatMap((name) => (NAME.test(name) ? `${this.#directory}/${name}` : []));
+      .flatMap((name) => (names.test(name) ? `${this.#directory}/${name}` : []));
   }
 
   /** Leaves out the empty files, with which an operator lets the node go on without a copy. */
@@ -68,7 +87,7 @@ export class SavedStates {
   }
 
   removeAll(): void {
-    const paths = this.paths();
+    const paths = [...this.paths(), ...this.undonePaths()];
     for (const path of paths) this.#disk.unlink(path);
     if (this.removeUnfinished() || paths.length > 0) this.#disk.syncDirectory(this.#directory);
   }

@@ -62,6 +62,7 @@ import { LostCommands } from '../repair/lost-commands.ts';
 import { LostJobs } from '../repair/lost-jobs.ts';
 import { LostTimers } from '../repair/lost-timers.ts';
 import { PageRepair } from '../repair/page-repair.ts';
+import { UndoneCommands } from '../repair/undone-commands.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
 import { Admission } from '../requests/admission.ts';
@@ -191,6 +192,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
   readonly pageRepair: PageRepair = new PageRepair(this);
   readonly lastCopy: LastCopy = new LastCopy(this);
+  readonly undoneCommands: UndoneCommands = new UndoneCommands(this);
   readonly lostCommands: LostCommands = new LostCommands(this);
   readonly lostJobs: LostJobs = new LostJobs(this);
   readonly lostTimers: LostTimers = new LostTimers(this);

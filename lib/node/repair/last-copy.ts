@@ -1,4 +1,5 @@
-import { messageOf } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { hasDamagedLog } from '../../core/quarantine.ts';
 import type { EntryId, Index } from '../../core/types.ts';
 import type { SavedStates } from '../../log/directory/saved-states.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
@@ -12,11 +13,18 @@ import type { CommonDeps } from '../common-deps.ts';
 const RETRY = 10;
 const READ_BYTES = 1 << 20;
 
-export interface LastCopyDeps extends Pick<CommonDeps, 'core' | 'log' | 'loop' | 'options' | 'state'> {
+const HALF_CHANGED =
+  'this node may have the last copy of damaged data, and a damaged page of its own keeps it from saving that. Its files are ' +
+  'unchanged: restart the node. If this happens again, copy its directory elsewhere for cordwood recover, and replace its disk.';
+
+export interface LastCopyDeps extends Pick<
+  CommonDeps,
+  'core' | 'failed' | 'log' | 'loop' | 'options' | 'state'
+> {
   readonly environment: { readonly savedStates?: SavedStates };
   readonly backups: { ofOwnState(tail: LogTail | null): AsyncIterable<Uint8Array> & { close(): void } };
   readonly space: { readonly markBytes: number };
-  readonly repair: { readonly wantedIndex: Index };
+  readonly pageRepair: { readonly cannotRewind: boolean; readonly blockedIndex: Index };
 }
 
 /**
@@ -31,20 +39,28 @@ export class LastCopy {
   #failure: { readonly path: string; readonly text: string } | null = null;
   /** `Infinity` during an attempt. */
   #dueMs = 0;
+  /** Whether the log leads up to the snapshot. It then keeps growing, and has nothing that the leader has not applied. */
+  #isLogCurrent = false;
 
   constructor(deps: LastCopyDeps) {
     this.#deps = deps;
   }
 
-  /** Returns whether a damaged snapshot of `incomingBytes` may replace the state. If not, it begins to save that. */
-  release(incomingBytes: number): boolean {
-    const { core, environment, options, repair, state } = this.#deps;
+  /** Returns whether a damaged snapshot of the entry `index` may replace the state. If not, it begins to save that. */
+  release(index: Index, incomingBytes: number, isLogCurrent: boolean): boolean {
+    const { core, environment, failed, options, pageRepair, state } = this.#deps;
     const files = environment.savedStates;
-    if (files === undefined || core.lastIndex === 0) return true;
+    if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
+    // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or is held up before it.
+    if (isLogCurrent && index < pageRepair.blockedIndex) return true;
     if (this.#dueMs === Infinity || core.installing) return false;
+    this.#isLogCurrent = isLogCurrent;
     if (files.paths().includes(this.#pathIn(files))) return true;
-    // A half changed state cannot be saved. A rewind will undo that, unless the node has asked for a snapshot instead.
-    if (state.pager.failure !== null) return repair.wantedIndex > 0;
+    // A half changed state cannot be saved. A rewind will undo that, or else a start, which applies nothing unasked.
+    if (state.pager.failure !== null) {
+      if (pageRepair.cannotRewind) failed(new CordwoodError('LOG_FAILED', HALF_CHANGED));
+      return false;
+    }
     if (options.runtime.now() < this.#dueMs) return false;
     void this.#save(files, incomingBytes);
     return false;
@@ -62,12 +78,13 @@ export class LastCopy {
   }
 
   #pathIn(files: SavedStates): string {
-    const { core } = this.#deps;
-    return files.pathOf({ index: core.lastIndex, term: core.termAt(core.lastIndex) });
+    const { core, state } = this.#deps;
+    const index = this.#isLogCurrent ? state.appliedIndex : core.lastIndex;
+    return files.pathOf({ index, term: core.termAt(index) });
   }
 
   async #save(files: SavedStates, incomingBytes: number): Promise<void> {
-    const { backups, core, log, loop, options, space, state } = this.#deps;
+    const { backups, log, loop, options, space } = this.#deps;
     const path = this.#pathIn(files);
     this.#dueMs = Infinity;
     try {
@@ -76,8 +93,7 @@ export class LastCopy {
       // With less, the node would catch up only to refuse the leader's entries.
       const spareBytes = incomingBytes + fullMark(space.markBytes);
       files.checkRoom(spareBytes + (own === null ? 0 : own.sizeBytes + pageBytesOf(own)));
-      const end = core.lastIndex > state.appliedIndex ? core.snapshotMetaAt(core.lastIndex) : null;
-      const backup = backups.ofOwnState(end && { end, records: this.#records(state.appliedIndex + 1, end) });
+      const backup = backups.ofOwnState(this.#tail(files));
       await files.write(path, backup, spareBytes).finally(() => backup.close());
       this.#paths = this.#failure = null;
       this.#dueMs = 0;
@@ -93,6 +109,25 @@ export class LastCopy {
       this.#failure = { path, text };
       this.#dueMs = options.runtime.now() + RETRY * options.electionTimeoutMs;
     }
+  }
+
+  #tail(files: SavedStates): LogTail | null {
+    const { core, options, state } = this.#deps;
+    const end = core.snapshotMetaAt(core.lastIndex);
+    if (!this.#isLogCurrent && end.index > state.appliedIndex)
+      return { end, records: this.#records(state.appliedIndex + 1, end) };
+    const salvaged = hasDamagedLog(core.state) ? files.damagedTail(end, core.term) : null;
+    if (salvaged === null) return null;
+    const { lost, slices } = salvaged;
+    if (lost.length > 0)
+      options.logger.error(
+        { code: 'LAST_COPY', lost },
+        "this node's data is saved without these damaged entries of its log",
+      );
+    async function* records(): LogTail['records'] {
+      for (const { bytes } of slices) yield bytes;
+    }
+    return { end: salvaged.end, records: records() };
   }
 
   async *#records(first: Index, end: EntryId): LogTail['records'] {

@@ -21,6 +21,7 @@ const MAX_COMPARED = 20_000;
 
 type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options' | 'state'> & {
   readonly cache: Pick<EntryCache, 'get'>;
+  readonly undoneCommands: { refused(command: Uint8Array): void };
   readonly pageRepair: { readonly isOutOfService: boolean; hasRunBeyond(command: LoggedCommand): boolean };
 };
 
@@ -59,6 +60,7 @@ export class LostCommands {
     this.#deps = deps;
     const { options, state } = deps;
     state.whenRefused((command) => {
+      deps.undoneCommands.refused(command);
       const kind = this.#kindOf(command, 0, command.length);
       this.#kinds.delete(kind);
       if (this.#kinds.size < MAX_KINDS)

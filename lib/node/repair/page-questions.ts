@@ -113,7 +113,9 @@ export class PageQuestions {
     this.#open = null;
     for (const [i, job] of open.jobs.entries()) {
       if (job.rest !== open.rests[i]) continue;
-      if (state === 'unable' || index < job.placedAt) job.deny(peer, 'unable');
+      // The snapshot of a peer that is behind would not help. Those ahead would keep fetching each other's instead of serving it.
+      if (index < job.placedAt) job.deny(peer, 'silent');
+      else if (state === 'unable') job.deny(peer, 'unable');
       else if (i < pieces.length && !job.take(peer, index, pieces[i]!)) job.abandon(this.peers);
     }
     return true;

@@ -10,7 +10,7 @@ import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
-import { PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
+import { LAST_COPY_LEVEL, PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
 import { wordsFor } from '../../machine/paged-parts.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -43,6 +43,7 @@ export type PageRepairDeps = OfParts &
     readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage'>;
     readonly receiver: { readonly isReceiving: boolean };
     readonly lastCopy: { findings(): Finding[] };
+    readonly undoneCommands: { findings(): Finding[] };
     readonly reads: Queries;
     readonly waiting: Queries;
   };
@@ -100,7 +101,7 @@ export class PageRepair {
   /** The last entry that may be applied. */
   get limit(): Index {
     if (!this.#isActive) return Infinity;
-    if (this.#isSurveying) return 0;
+    if (this.#isSurveying || this.rewind.kept.isBusy) return 0;
     const own = this.#isBlocked ? this.#obstacle!.index - 1 : Infinity;
     return Math.min(own, this.#supply.limit, this.#notices.unsavedIndex);
   }
@@ -113,7 +114,11 @@ export class PageRepair {
     if (!this.#fetch.isDone) return true;
     if (!this.#isActive) return false;
     const { receiver, repair } = this.#deps;
-    const isNeeded = this.rewind.isWanted || this.#supply.limit < Infinity || this.#notices.keepsSnapshot;
+    const isNeeded =
+      this.rewind.isWanted ||
+      this.rewind.kept.isBusy ||
+      this.#supply.limit < Infinity ||
+      this.#notices.keepsSnapshot;
     return isNeeded || (repair.isForPage && receiver.isReceiving);
   }
 
@@ -126,6 +131,20 @@ export class PageRepair {
   hasRunBeyond({ index, offset }: LoggedCommand): boolean {
     const furthest = this.#furthest;
     return index <= this.#servedIndex || (index === furthest.index && offset < furthest.offset);
+  }
+
+  /** The entry that waits for a page; `Infinity` if none does. */
+  get blockedIndex(): Index {
+    return (this.#isBlocked ? this.#obstacle?.index : null) ?? Infinity;
+  }
+
+  get cannotRewind(): boolean {
+    return this.rewind.reach === Infinity || (this.#obstacle?.times ?? 0) > MAX_REWINDS;
+  }
+
+  /** See `RepairNotices.undoneIndex`. */
+  get undoneIndex(): Index {
+    return this.#notices.undoneIndex;
   }
 
   /** See `OwnRepair`. */
@@ -168,11 +187,19 @@ export class PageRepair {
 
   /**
    * Returns the damaged files that may be sent to a peer as they are: nothing is wrong with them but pages that no node
-   * has supplied. A peer that `hasState` would give up its own for them, so it must have said that it lacks these.
+   * has supplied. A peer that `hasState` would give up its own for them, so it must have said that it lacks these. One that is
+   * held up before this node's snapshot can never say so, and saves its state instead (`LastCopy`).
    */
   filesToSendDamaged(peer: NodeId, hasState: boolean): number[] {
-    const pages = [...this.#deps.state.pager.bad.all()];
-    const mayReplace = (page: BadPage): boolean => !hasState || this.#fetch.isLackedBy(page, [peer]);
+    const { core, log, options, state } = this.#deps;
+    const pages = [...state.pager.bad.all()];
+    const isBehind = (id: NodeId): boolean =>
+      (this.#notices.indexOf(id) || Infinity) <= (log.snapshots.latest?.meta.index ?? 0);
+    const witnesses =
+      isBehind(peer) && state.engineLevel >= LAST_COPY_LEVEL
+        ? core.config.members.map(({ id }) => id).filter((id) => id !== options.id && !isBehind(id))
+        : [peer];
+    const mayReplace = (page: BadPage): boolean => !hasState || this.#fetch.isLackedBy(page, witnesses);
     return this.#fetch.isDone && pages.every(mayReplace)
       ? [...new Set(pages.map(({ file }) => file.number))]
       : [];
@@ -212,7 +239,11 @@ export class PageRepair {
         const text = `the timers of the lost keys of ${wordsFor(part)} wait until you remove those keys, or run cordwood discard`;
         findings.push(warning('disk', 'DATA_LOST', text));
       }
-    findings.push(...this.#faults.findings(), ...this.#deps.lastCopy.findings());
+    findings.push(
+      ...this.#faults.findings(),
+      ...this.#deps.lastCopy.findings(),
+      ...this.#deps.undoneCommands.findings(),
+    );
     if (!this.isOutOfService) return findings;
     const text = this.isStuck
       ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied, and nothing after it is applied${this.#wayOut}`
@@ -320,10 +351,10 @@ export class PageRepair {
         REPAIRING,
       );
     }
-    const { index, sinceMs, times } = this.#obstacle!;
+    const { index, sinceMs } = this.#obstacle!;
     this.#isBlocked = true;
     this.#notices.turn(now, index, null);
-    if (this.rewind.reach === Infinity || times > MAX_REWINDS) this.#fetchSnapshot(page);
+    if (this.cannotRewind) this.#fetchSnapshot(page);
     else if (page.isCorrupt || now - sinceMs >= PASSING * options.electionTimeoutMs) this.rewind.begin();
     else if (now >= this.#rereadMs) {
       this.#rereadMs = now + options.heartbeatMs;
@@ -350,7 +381,8 @@ export class PageRepair {
     }
 
     const isLeftBehind = this.isStuck && !notices.isRefused(obstacle!) && this.#hasGoneOn(obstacle!.index);
-    if (fetch.needsRewind && this.rewind.reach < Infinity) this.rewind.begin();
+    if (this.isStuck && this.#hasKept(obstacle!) && fetch.isLackedBy(this.#culprit!, [])) this.rewind.undo();
+    else if (fetch.needsRewind && this.rewind.reach < Infinity) this.rewind.begin();
     else if (fetch.needsRewind) this.#fetchSnapshot([...state.pager.bad.all()][0]);
     else if (fetch.needsTransfer || isLeftBehind) repair.beginForPage(null);
     else if (repair.isForPage) repair.end();
@@ -359,10 +391,16 @@ export class PageRepair {
   /** Returns the offset of the command that this node stands before, if no member can read its data. */
   #lostAt(): number | null {
     const obstacle = this.#obstacle;
-    if (obstacle === null || !this.#isBlocked || obstacle.offset < 0) return null;
+    if (obstacle === null || !this.#isBlocked || obstacle.offset < 0 || this.#hasKept(obstacle)) return null;
     const page = this.#culprit;
     const isBefore = this.#deps.applier.applied === obstacle.index - 1;
     return page !== null && isBefore && this.#fetch.isLackedBy(page) ? obstacle.offset : null;
+  }
+
+  /** Whether this node can get to a state in which that entry has run. */
+  #hasKept({ index }: Obstacle): boolean {
+    const { kept, reach } = this.rewind;
+    return reach < Infinity && index <= Math.max(kept.index, reach);
   }
 
   /** Whether a leader does not stand before this entry, so that its snapshot would help. */

@@ -13,6 +13,8 @@ import type { LostCommands } from './lost-commands.ts';
 
 /** In election timeouts: for so long a node keeps its snapshot for a peer that cannot apply an entry. */
 const KEEPS_SNAPSHOT = 30;
+/** In heartbeats: and for so long after the peer has gone on, because its next entry may need another bad page. */
+const KEEPS_AFTERWARDS = 2;
 /** Repeats fill the list up to this length: half of what the state remembers for a continuous backup. */
 const MAX_WITH_REPEATS = 512;
 
@@ -30,6 +32,8 @@ export type RepairNoticesDeps = Pick<
 export class RepairNotices {
   /** The commands of the latest entry that were refused, and their repeats in later ones. The first is of that entry. */
   refused: readonly LoggedCommand[] = [];
+  /** The last entry with a refused command that may have been answered before its data was lost; else 0. */
+  undoneIndex: Index = 0;
   readonly #deps: RepairNoticesDeps;
   readonly #heard = new Map<
     NodeId,
@@ -37,13 +41,15 @@ export class RepairNotices {
   >();
   #own: Pick<RepairNotice, 'index' | 'lostAt'> = { index: 0, lostAt: null };
   #repeatMs = 0;
+  /** The end of `KEEPS_AFTERWARDS`; 0 once it has passed. */
+  #keepsUntilMs = 0;
 
   constructor(deps: RepairNoticesDeps) {
     this.#deps = deps;
   }
 
   get isQuiet(): boolean {
-    return this.#heard.size === 0 && this.#own.index === 0;
+    return this.#heard.size === 0 && this.#own.index === 0 && this.#keepsUntilMs === 0;
   }
 
   /** The entry with refused commands, until a snapshot has it: a restart would not know of the refusal. Else `Infinity`. */
@@ -54,6 +60,7 @@ export class RepairNotices {
 
   /** Whether a peer may need a state that this node could not get back to after another snapshot. */
   get keepsSnapshot(): boolean {
+    if (this.#keepsUntilMs > 0 && this.unsavedIndex === Infinity) return true;
     if (this.#heard.size === 0) return false;
     const { electionTimeoutMs, runtime } = this.#deps.options;
     return [...this.#heard.values()].some(
@@ -74,6 +81,8 @@ export class RepairNotices {
   handle(peer: NodeId, notice: RepairNotice): void {
     const atMs = this.#deps.options.runtime.now();
     const before = this.#heard.get(peer);
+    if (notice.index === 0 && (before?.notice.index ?? 0) > this.#storedIndex)
+      this.#keepsUntilMs = atMs + KEEPS_AFTERWARDS * this.#deps.options.heartbeatMs;
     if (notice.index === 0) this.#heard.delete(peer);
     else
       this.#heard.set(peer, {
@@ -93,6 +102,7 @@ export class RepairNotices {
     const { connected, core, options } = this.#deps;
     for (const [peer, { atMs }] of this.#heard)
       if (!connected.has(peer) || now - atMs > options.electionTimeoutMs) this.#heard.delete(peer);
+    if (now >= this.#keepsUntilMs) this.#keepsUntilMs = 0;
     const isNews = index !== this.#own.index || lostAt !== this.#own.lostAt;
     this.#own = { index, lostAt };
     const { members } = core.config;
@@ -165,10 +175,24 @@ export class RepairNotices {
     const room = Math.max(0, MAX_WITH_REPEATS - before.length);
     const refused = unionOf(before, [...commands, ...repeats.slice(0, room)]);
     if (refused.length === before.length) return;
+    const added = commands.filter((command) => command.index === index && !this.isRefused(command));
+    if (added.some((command) => this.#mayBeAnswered(command))) this.undoneIndex = index;
     state.refused = this.refused = refused;
     options.logger.error(
       { ...commands[0], commands: refused.length },
       'a command or timer needs data that no node can read, so all of them refuse it',
+    );
+  }
+
+  #mayBeAnswered(command: LoggedCommand): boolean {
+    const { core, lostCommands } = this.#deps;
+    // The member that has answered it may have been removed since.
+    if (core.configIndex > command.index || lostCommands?.unansweredThrough(command) === 0) return true;
+    return [...this.#heard.values()].some(
+      ({ notice }) =>
+        notice.index === command.index &&
+        notice.lostAt === command.offset &&
+        notice.unansweredThrough === undefined,
     );
   }
 

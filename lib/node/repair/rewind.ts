@@ -1,12 +1,10 @@
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import type { Index } from '../../core/types.ts';
 import type { StoredSnapshot } from '../../log/log-store.ts';
-import type { CommonDeps } from '../common-deps.ts';
+import { KeptState, type KeptStateDeps } from './kept-state.ts';
 import { UnchangedSlabs } from './unchanged-slabs.ts';
 
-export interface RewindDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'state' | 'wake'> {
-  readonly applier: { readonly applied: Index };
-  readonly snapshots: { readonly counts: { readonly running: boolean } };
+export interface RewindDeps extends KeptStateDeps {
   /** Replaces the state with that of a snapshot, even if it is older. */
   readonly reinstall: (snapshot: StoredSnapshot) => Promise<unknown>;
 }
@@ -18,6 +16,7 @@ export interface RewindDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' 
  */
 export class Rewind {
   readonly unchanged: UnchangedSlabs = new UnchangedSlabs();
+  readonly kept: KeptState;
   readonly #deps: RewindDeps;
   #wantedSinceMs = Infinity;
   #retryMs = 0;
@@ -25,6 +24,7 @@ export class Rewind {
 
   constructor(deps: RewindDeps) {
     this.#deps = deps;
+    this.kept = new KeptState(deps);
   }
 
   get isWanted(): boolean {
@@ -44,6 +44,18 @@ export class Rewind {
     this.#deps.wake();
   }
 
+  /** Goes forward again to the state that was kept, because the log does not lead there any more. */
+  undo(): void {
+    if (this.isWanted) return;
+    const restore = (): void => {
+      this.unchanged.clear();
+      this.begin();
+    };
+    // A leader's snapshot may have arrived while this node did not want it.
+    if (this.reach > this.#deps.applier.applied) restore();
+    else this.kept.commit(restore);
+  }
+
   /** Called when any snapshot has been installed. */
   end(): void {
     this.#wantedSinceMs = Infinity;
@@ -52,7 +64,15 @@ export class Rewind {
   /** `hasSuccessor`: another voter could lead, so a leader first has some time to hand over. */
   turn(now: number, hasSuccessor: boolean): void {
     const { applier, core, log, options, reinstall, snapshots, state, wake } = this.#deps;
-    if (!this.isWanted || this.#isRunning || now < this.#retryMs || snapshots.counts.running) return;
+    this.kept.turn(this.isWanted);
+    if (
+      !this.isWanted ||
+      this.#isRunning ||
+      this.kept.isCommitting ||
+      now < this.#retryMs ||
+      snapshots.counts.running
+    )
+      return;
     if (this.reach === Infinity) this.end();
     else if (core.role === 'leader') {
       // If all nodes have damage, none is fit to take over, and each wait would add to the outage.
@@ -65,7 +85,9 @@ export class Rewind {
       const snapshot = log.snapshots.latest!;
       if (!core.installing && applier.applied > snapshot.meta.index)
         this.unchanged.record(applier.applied, poolsOf(state.machine), snapshot.pages ?? []);
-      reinstall(snapshot)
+      this.kept
+        .save()
+        .then(() => reinstall(snapshot))
         .catch((err: unknown) => {
           options.logger.warn({ err }, 'the snapshot cannot be opened; this is tried again');
           this.#retryMs = options.runtime.now() + options.electionTimeoutMs;

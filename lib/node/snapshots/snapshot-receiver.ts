@@ -24,7 +24,7 @@ export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transp
   readonly answers?: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
   readonly repair?: Pick<StateRepair, 'wants'>;
-  readonly lastCopy?: { release(incomingBytes: number): boolean };
+  readonly lastCopy?: { release(index: Index, incomingBytes: number, isLogCurrent: boolean): boolean };
 }
 
 /** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
@@ -213,10 +213,9 @@ export class SnapshotReceiver {
       if (theirs === null) throw new RangeError('the list of page files is malformed');
       const totalBytes = sizeBytes + pageBytesOf({ pages: theirs });
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
-      // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or lacks the log as well.
       const isCurrent = repair?.wants(meta.index) === true && core.termAt(meta.index) === meta.term;
-      const mayLose = (damagedSlots?.length ?? 0) > 0 && !isCurrent;
-      if (mayLose && lastCopy?.release(totalBytes) === false)
+      const mayLose = (damagedSlots?.length ?? 0) > 0;
+      if (mayLose && lastCopy?.release(meta.index, totalBytes, isCurrent) === false)
         throw new CordwoodError('BUSY', 'the state has not been saved yet');
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
       const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });

@@ -15,7 +15,7 @@ import { type CompactionDeps, LogCompaction } from './log-compaction.ts';
 import { type LastAttempt, LowDiskTimer } from './low-disk-timer.ts';
 import { ParityWatch } from './parity-watch.ts';
 import { Renewal } from './renewal.ts';
-import { writeSnapshot } from './snapshot-content.ts';
+import { type DraftSnapshot, draftSnapshot, writeSnapshot } from './snapshot-content.ts';
 import { codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
 import {
   freesPages,
@@ -156,6 +156,23 @@ export class Snapshots {
         this.ask('disk nearly full');
         return true;
       });
+  }
+
+  /** Writes a snapshot by reference, and leaves the last one in force. No other may be running. */
+  async draft(): Promise<DraftSnapshot | null> {
+    const { applier, core, log, options, state } = this.#deps;
+    this.#checkRoom();
+    const meta = core.snapshotMetaAt(applier.applied);
+    const checkpoint = state.pager.checkpoint((file, from) => log.snapshots.syncPages(file, from));
+    checkpoint.isDraft = true;
+    const writing = draftSnapshot(log.snapshots, meta, state.snapshotByReference(checkpoint), {
+      runtime: options.runtime,
+      checkpoint,
+      isCancelled: () => this.#isClosed,
+    });
+    const end = (): void => void (this.#running = null);
+    this.#running = writing.then(end, end);
+    return writing;
   }
 
   /** Cancels a running snapshot and waits for its end. */

@@ -119,7 +119,7 @@ export async function openSystemEnvironment(
         inherited: () => inheritedJournal(new NodeDisk(), directory.path, identity.clusterId),
       },
       answers: new AnswerFiles(new NodeDisk(), `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
-      savedStates: new SavedStates(new NodeDisk(), directory.path),
+      savedStates: new SavedStates(new NodeDisk(), directory.path, directory.owner),
       lagFile: new LagFile(new NodeDisk(), directory.path),
       repairedFiles: () => repairedFiles,
       findings: () => [

@@ -78,7 +78,10 @@ function aboutNode({
   if (eviction !== null) return [problem('node', eviction.code, eviction.message)];
   return quarantine.reason === null
     ? pageRepair.findings()
-    : [problem('node', 'QUARANTINED', quarantine.reason)];
+    : [
+        problem('node', 'QUARANTINED', quarantine.reason),
+        ...pageRepair.findings().filter(({ code }) => code === 'LAST_COPY'),
+      ];
 }
 
 function aboutMembers({ core, membership }: DescribedNode): Finding[] {

@@ -19,16 +19,25 @@ export async function leaveBehind(cluster: DamagedCluster): Promise<SimNode> {
   await simulation.run(500);
   const away = cluster.nodes[cluster.leader.id % 3]!;
   away.crash(true);
+  await loseValue(
+    cluster,
+    cluster.nodes.filter((node) => node !== away),
+  );
+  return away;
+}
+
+/** These nodes drop their logs, and then lose `VALUE`. */
+export async function loseValue(cluster: DamagedCluster, nodes: readonly SimNode[]): Promise<void> {
+  const { client } = cluster;
   await cluster.one(client.push('s', 1));
   await cluster.one(client.admin.vacuum());
-  for (const node of cluster.nodes) if (node !== away) assert.ok(rotValue(node, 7));
+  for (const node of nodes) assert.ok(rotValue(node, 7));
   // Otherwise the page may still be in memory.
-  for (const node of cluster.nodes.filter((each) => each !== away)) {
+  for (const node of nodes) {
     node.crash(false);
     node.start();
   }
   await assert.rejects(cluster.one(client.map('v').get(keyOf(7))), { code: 'DATA_LOST' });
-  return away;
 }
 
 export const caughtUp = ({ simulation }: DamagedCluster, node: SimNode): Promise<void> =>

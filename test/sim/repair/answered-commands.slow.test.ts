@@ -1,0 +1,122 @@
+// A command has been answered, and then a page that it has read rots in the snapshots of all nodes.
+import assert from 'node:assert/strict';
+import t from 'tap';
+import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { caughtUp } from '../support/left-behind.ts';
+import { pageFilesOf } from '../support/paged-cluster.ts';
+
+const OLD = 'in a page of keys';
+
+/** Runs a transaction that reads a key, perhaps `changes` it, and writes far away from it. The first node misses it. */
+async function answerThenRot(nodes: number, changes: boolean): Promise<DamagedCluster> {
+  const cluster = new DamagedCluster(nodes);
+  const { client } = cluster;
+  const map = client.map('v');
+  await cluster.done(upTo(100).map((n) => map.put(keyOf(n), n === 50 ? OLD : 'x'.repeat(300))));
+  await cluster.saveAll();
+  const places = cluster.nodes.flatMap((node) =>
+    pageFilesOf(node).flatMap((path) => {
+      const text = Buffer.from(node.storage.disk.content(path)).toString('latin1');
+      return Array.from(text.matchAll(new RegExp(OLD, 'g')), ({ index }) => ({ node, path, index }));
+    }),
+  );
+  assert.ok(places.length >= nodes);
+  if (nodes > 1) cluster.nodes[0]!.crash(false);
+  await cluster.one(
+    client.transaction(async (tx) => {
+      await tx.map('v').get(keyOf(50));
+      if (changes) tx.map('v').put(keyOf(50), 'new');
+      tx.map('v').put(keyOf(99), 'acknowledged');
+    }),
+  );
+  for (const { node, path, index } of places) {
+    for (const i of upTo(OLD.length)) node.storage.disk.corrupt(path, index + i, 0x55);
+    node.storage.tainted = true;
+    node.storage.damages++;
+  }
+  // What was read ahead would still be a good copy.
+  for (const files of cluster.nodes.map(({ raft }) => raft?.state.pager.files))
+    if (files) Object.assign(files, { readAhead: new ReadAhead(files.device) });
+  return cluster;
+}
+
+const undoneOn = ({ raft }: SimNode): string | undefined =>
+  /\S+undone-\S+\.txt/.exec(
+    raft!
+      .explain()
+      .findings.map(({ message }) => message)
+      .join(' '),
+  )?.[0];
+
+for (const changes of [true, false])
+  t.test(`members that go back for a peer keep its effects, the page was changed: ${changes}`, async (t) => {
+    const cluster = await answerThenRot(3, changes);
+    const { client, nodes, simulation } = cluster;
+    nodes[0]!.start();
+    await simulation.until('a rewind', () => nodes[1]!.raft!.isRewinding, 10_000);
+    for (const node of nodes) await caughtUp(cluster, node);
+    t.equal(await cluster.one(client.map('v').get(keyOf(99))), 'acknowledged');
+    t.strictSame(
+      nodes.flatMap(({ raft }) => raft!.state.refusals.commands),
+      [],
+    );
+    if (changes) t.equal(await cluster.one(client.map('v').get(keyOf(50))), 'new');
+    else {
+      await t.rejects(cluster.one(client.map('v').get(keyOf(50))), { code: 'DATA_LOST' });
+      await simulation.run(10_000);
+      await cluster.one(client.admin.discardLost());
+    }
+    await cluster.healed();
+  });
+
+// With the first, two members with the same loss kept fetching each other's snapshots. With the second, one came unasked.
+for (const [changes, upMs, downMs] of [
+  [false, 255, 265],
+  [true, 666, 78],
+] as const)
+  t.test(`all catch up although the one that is behind crashes after ${upMs} ms`, async (t) => {
+    const cluster = await answerThenRot(3, changes);
+    const { client, nodes, simulation } = cluster;
+    nodes[0]!.start();
+    await cluster.done([]);
+    const untilMs = simulation.nowMs + upMs;
+    void (async () => {
+      while (simulation.nowMs < untilMs) await client.push('z', 1);
+    })();
+    await simulation.run(upMs);
+    nodes[0]!.crash(false);
+    await simulation.run(downMs);
+    nodes[0]!.start();
+    for (const node of nodes) await caughtUp(cluster, node);
+    t.equal(await cluster.one(client.map('v').get(keyOf(99))), 'acknowledged');
+  });
+
+t.test('a node that goes back for a lost page of its own keeps them, too', async (t) => {
+  const cluster = await answerThenRot(1, false);
+  const map = cluster.client.map('v');
+  await t.rejects(cluster.one(map.get(keyOf(50))), { code: 'DATA_LOST' });
+  t.equal(await cluster.one(map.get(keyOf(99))), 'acknowledged');
+  const { leader } = cluster;
+  leader.crash(true);
+  leader.start();
+  t.equal(await cluster.one(map.get(keyOf(99))), 'acknowledged');
+});
+
+for (const size of [1, 3])
+  t.test(`after a crash of all ${size} nodes, it is named until its file is deleted`, async (t) => {
+    const cluster = await answerThenRot(size, true);
+    const { client, nodes } = cluster;
+    for (let round = 0; round < 2; round++) {
+      for (const node of nodes) node.crash(true);
+      for (const node of nodes) node.start();
+      await cluster.one(client.push('s', 1));
+      for (const node of nodes) await caughtUp(cluster, node);
+    }
+    const node = nodes.at(-1)!;
+    const path = undoneOn(node)!;
+    t.match(Buffer.from(node.storage.disk.content(path)).toString(), /key 0099[^]*acknowledged/);
+    node.storage.disk.unlink(path);
+    t.equal(undoneOn(node), undefined);
+  });
