@@ -2,7 +2,8 @@
 //
 // Node needs 0.4 s to load the 300 files of tap and 0.7 s for those of lib/, which is longer than most tests take. So each
 // of the two becomes one script with V8's compiled code beside it, and the tests import them from build/bundled/. As
-// before, a module runs only when something imports it. Programs that tests start use the plain files, like users do.
+// before, a module runs only when something imports it. A third script is the command, for the tests that start it
+// by the dozen: see test/support/run-program.ts.
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -10,6 +11,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 import { asAscii } from './bundle.mjs';
 import { openBundle } from './open-bundle.mjs';
+import { COMPUTING_FLAGS } from './v8-flags.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const at = (...names) => path.join(root, 'build', ...names);
@@ -17,6 +19,17 @@ const relative = (from, to) => path.relative(from, to).replaceAll(path.sep, '/')
 const urlOf = (file) => JSON.stringify(pathToFileURL(file).href);
 /** What is written names no absolute path, because under Wine the same files have other paths. */
 const fromFile = (file, target) => JSON.stringify(`./${relative(path.dirname(file), target)}`);
+
+const project = at('bundled/project.cjs');
+const command = at('bundled/command.cjs');
+// tap leaves what is in such a folder out of its stack traces.
+const tap = at('bundled/node_modules/@tapjs/all.cjs');
+const manifest = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'));
+
+/** Modules are strict, and a script only if it says so. */
+const OWN_CODE = { banner: { js: "'use strict';" } };
+/** What nearly each start of the command loads, and what needs no files of its own. */
+const IN_COMMAND = ['commander', 'pino', 'hono', 'cli-table3'];
 
 const IMPORT = /(^(?:import|export) (?:[^\n=]* from )?["']|\bimport\(["'])(tap|\.[^"'\n]+\.js)(?=["'])/gm;
 
@@ -44,6 +57,12 @@ const places = (script) => ({
     bundler.onLoad({ filter: /\.js$/ }, ({ path: file }) => {
       const place = path.dirname(file) === at('lib/log/thread') ? at('bin/parts', path.basename(file)) : file;
       const contents = readFileSync(file, 'utf8')
+        // A user's module, which `require` could not load.
+        .replaceAll('import(__rewriteRelativeImportExtension(', '__import(__rewriteRelativeImportExtension(')
+        // The nodes of `local up`.
+        .replace('`../cordwood.${extension}`', (own) =>
+          script === command ? "'../../bundled/bin/cordwood.js'" : own,
+        )
         .replaceAll('import.meta.url', () => `__urlOf(${fromFile(script, place)})`)
         .replaceAll('import.meta.dirname', () => `__pathOf(${fromFile(script, path.dirname(place))})`);
       return { contents };
@@ -51,7 +70,7 @@ const places = (script) => ({
 });
 
 /** Writes a script that exports a function for each of `modules`, which runs that module and returns its exports. */
-async function writeScript(script, modules, packages) {
+async function writeScript(script, modules, options = {}) {
   const loaders = modules.map(
     ([name, from]) => `${JSON.stringify(name)}: () => require(${JSON.stringify(from)})`,
   );
@@ -59,17 +78,18 @@ async function writeScript(script, modules, packages) {
     stdin: { contents: `module.exports = { ${loaders.join(', ')} };`, resolveDir: at() },
     outfile: script,
     bundle: true,
-    packages,
     platform: 'node',
     format: 'cjs',
     keepNames: true,
     supported: { 'dynamic-import': false },
     plugins: [places(script)],
+    ...options,
   });
   if (warnings.length > 0) throw new Error(`${script} would not do what its modules do`);
+  const code = readFileSync(script, 'utf8');
   writeFileSync(
     script,
-    asAscii(`(function (module, exports, require, __pathOf, __urlOf) {${readFileSync(script, 'utf8')}\n})`),
+    asAscii(`(function (module, exports, require, __pathOf, __urlOf, __import) {${code}\n})`),
   );
 }
 
@@ -84,20 +104,36 @@ ${names.map((name, i) => `let _${i} = all.${name}; export { _${i} as ${name} };`
   writeFileSync(file, code);
 }
 
-const modules = redirectImports();
-const project = at('bundled/project.cjs');
+/** Writes the command as it is shipped, but with its parts in one script. */
+async function writeCommand() {
+  const parts = readdirSync(at('bin/parts')).filter(
+    (name) => name.endsWith('.js') && name !== 'log-worker.js',
+  );
+  const packages = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
+  await writeScript(
+    command,
+    [['bin/cordwood.js', './bin/cordwood.js'], ...parts.map((name) => [name, `./bin/parts/${name}`])],
+    { ...OWN_CODE, external: packages.filter((name) => !IN_COMMAND.includes(name)), ignoreAnnotations: true },
+  );
+  for (const name of parts) openBundle(command).modules[name]();
+  openBundle(command).saveCode();
+  writeStandIn(command, 'bin/cordwood.js', []);
+}
+
+const entryPoints = Object.values(manifest.exports).flatMap(
+  (entry) => entry.default?.replace('./dist/', '') ?? [],
+);
+const modules = [...new Set([...redirectImports(), ...entryPoints])];
 await writeScript(
   project,
   modules.map((module) => [module, `./${module}`]),
-  'external',
+  { ...OWN_CODE, packages: 'external' },
 );
 for (const [module, load] of Object.entries(openBundle(project).modules))
   writeStandIn(project, module, Object.keys(load()));
-openBundle(project).saveCode();
+await writeCommand();
 
-// tap leaves what is in such a folder out of its stack traces.
-const tap = at('bundled/node_modules/@tapjs/all.cjs');
-await writeScript(tap, [['tap.js', fileURLToPath(import.meta.resolve('tap'))]], 'bundle');
+await writeScript(tap, [['tap.js', fileURLToPath(import.meta.resolve('tap'))]]);
 writeStandIn(tap, 'tap.js', ['default'], {
   preload: ['without-async-hooks.mjs'],
   // For together.mjs.
@@ -107,5 +143,9 @@ writeStandIn(tap, 'tap.js', ['default'], {
 const warmUp = `import t from ${urlOf(at('bundled/tap.js'))};
 import { openBundle } from ${urlOf(path.join(root, 'tools/open-bundle.mjs'))};
 await t.test('warm up', async (t) => t.match({ a: [1] }, { a: [1] }));
-openBundle(${JSON.stringify(tap)}).saveCode();`;
-execFileSync(process.execPath, ['--input-type=module', '--eval', warmUp]);
+openBundle(${JSON.stringify(tap)}).saveCode();
+const project = openBundle(${JSON.stringify(project)});
+for (const load of Object.values(project.modules)) load();
+project.saveCode();`;
+for (const flags of [[], COMPUTING_FLAGS])
+  execFileSync(process.execPath, [...flags, '--input-type=module', '--eval', warmUp]);

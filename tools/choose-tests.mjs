@@ -55,13 +55,25 @@ export function chooseTests(root, [mode, ...names]) {
 /** The simulator's stories wait for nothing, and much of their time passes until V8 has optimised the simulator. */
 const mayShare = (file) => isQuick(file) || path.posix.dirname(file) === 'sim';
 
+const codeOf = (root, file) => readFileSync(path.join(root, `build/test/${file}.test.js`), 'utf8');
+
+/** Whether bundle-tests.mjs has run since a test was compiled. Otherwise its scripts are missing or out of date. */
+export const isBundled = (root, file) => codeOf(root, file).includes('/bundled/tap.js');
+
+/** Whether a test runs the simulator, and does not measure its process. */
+export function simulates(root, file) {
+  const code = codeOf(root, file);
+  return (
+    file.startsWith('sim/') || (/\bSimCluster\b|\bsimulate\(|\/sim\//.test(code) && !USES_PROCESS.test(code))
+  );
+}
+
 /** Puts tests of the same top folder together. */
 function grouped(root, files) {
   const groups = [];
   const open = new Map();
   for (const file of files) {
-    const code = readFileSync(path.join(root, `build/test/${file}.test.js`), 'utf8');
-    if (!mayShare(file) || !code.includes('/bundled/tap.js') || USES_PROCESS.test(code)) {
+    if (!mayShare(file) || !isBundled(root, file) || USES_PROCESS.test(codeOf(root, file))) {
       groups.push([file]);
       continue;
     }

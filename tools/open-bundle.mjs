@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import path from 'node:path';
 import * as timers from 'node:timers';
 import { fileURLToPath, pathToFileURL } from 'node:url';
+import { cachedDataVersionTag } from 'node:v8';
 import { Script } from 'node:vm';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -13,11 +14,11 @@ const opened = new Map();
 export function openBundle(name) {
   const file = path.resolve(root, name);
   if (!opened.has(file)) {
-    const cache = `${file}.v8`;
+    // V8 ignores what another version or other flags have made.
+    const cache = `${file}.${cachedDataVersionTag()}.v8`;
     // The script is ASCII, and decoding it as UTF-8 would take a tenth of a test's start.
     const script = new Script(readFileSync(file).toString('latin1'), {
       filename: file,
-      // V8 ignores what another version or other flags have made.
       cachedData: existsSync(cache) ? readFileSync(cache) : undefined,
     });
     const module = { exports: {} };
@@ -26,7 +27,7 @@ export function openBundle(name) {
     const load = (id) => (id === 'node:timers' ? timers : require(id));
     const pathOf = (relative) => path.resolve(file, '..', relative);
     const urlOf = (relative) => pathToFileURL(pathOf(relative)).href;
-    script.runInThisContext()(module, module.exports, load, pathOf, urlOf);
+    script.runInThisContext()(module, module.exports, load, pathOf, urlOf, (url) => import(url));
     opened.set(file, {
       modules: module.exports,
       saveCode: () => writeFileSync(cache, script.createCachedData()),

@@ -9,15 +9,18 @@ import { spawn } from 'node:child_process';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
-import { chooseTests } from './choose-tests.mjs';
+import { chooseTests, isBundled, simulates } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
+import { COMPUTING_FLAGS } from './v8-flags.mjs';
 
 /**
- * One process runs for each core, and further ones while a core is idle: some tests only compute, and others wait for
+ * One process more than there are cores runs, and further ones while time is left: some tests only compute, and others wait for
  * elections and leases most of the time, so no fixed number suits them all.
  */
-const MIN_JOBS = Math.max(2, availableParallelism());
-const MAX_JOBS = 3 * MIN_JOBS;
+const CORES = Math.max(2, availableParallelism());
+const MIN_JOBS = CORES + 1;
+const MAX_JOBS = 3 * CORES;
+const MAX_IDLE_CORES = 0.25;
 const LOOK_MS = 400;
 /** Only what hangs is ended: on a busy computer, five nodes take several times as long. */
 const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 480);
@@ -35,15 +38,22 @@ delete env.TAP_FILE;
 // No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
 delete env.NODE_EXTRA_CA_CERTS;
 
-/** The simulator makes much short-lived garbage: with more room for it, it needs a sixth less time. */
-const YOUNG = '--min-semi-space-size=32';
+/** See `QUICK_BUILD` in test/support/run-program.ts. Soaks measure nodes, so theirs are those of users. */
+const envFor = ([file]) => ({
+  TEST_QUICK_START: isBundled(root, file) && !file.endsWith('.soak') ? '1' : '0',
+  ...env,
+});
 
 const running = new Set();
 
 function argumentsFor(files) {
-  if (files.length > 1) return ['tools/together.mjs', ...files];
-  const preload = files[0].startsWith('sim/') ? [YOUNG, '--import', './tools/without-async-hooks.mjs'] : [];
-  return [...preload, `build/test/${files[0]}.test.js`];
+  if (files.length > 1) return [...COMPUTING_FLAGS, 'tools/together.mjs', ...files];
+  const preload = files[0].startsWith('sim/') ? ['--import', './tools/without-async-hooks.mjs'] : [];
+  return [
+    ...(simulates(root, files[0]) ? COMPUTING_FLAGS : []),
+    ...preload,
+    `build/test/${files[0]}.test.js`,
+  ];
 }
 
 /** Runs files in one process. Resolves to what it printed, and how it ended. */
@@ -51,7 +61,7 @@ function run(files) {
   return new Promise((resolve) => {
     const child = spawn(process.execPath, argumentsFor(files), {
       cwd: root,
-      env,
+      env: envFor(files),
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     running.add(child);
@@ -138,7 +148,7 @@ function runAll(groups) {
       last = { atMs: performance.now(), idleMs: idleMs() };
       // Time that the host takes from a virtual machine looks idle. Measured against LOOK_MS, each late look would add a job.
       const idleCores = (last.idleMs - before.idleMs) / (last.atMs - before.atMs);
-      if (idleCores > 0.6) fillUpTo(Math.min(jobs + 1, MAX_JOBS));
+      if (idleCores > MAX_IDLE_CORES) fillUpTo(Math.min(jobs + 1, MAX_JOBS));
     }, LOOK_MS);
     function fillUpTo(wanted) {
       for (; jobs < wanted && groups.length > 0; jobs++)

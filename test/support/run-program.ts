@@ -1,8 +1,18 @@
 import { spawn, type ChildProcess } from 'node:child_process';
+import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /** The compiled `cordwood` command beside this compiled file. */
 export const PROGRAM: string = fileURLToPath(new URL('../../bin/cordwood.js', import.meta.url));
+
+/**
+ * The compiled package, for tests that are not about how it is loaded. If the runner says so, it is the same code in
+ * the scripts of tools/bundle-tests.mjs, which start much sooner.
+ */
+export const QUICK_BUILD: string = fileURLToPath(
+  new URL(process.env['TEST_QUICK_START'] === '1' ? '../../bundled' : '../..', import.meta.url),
+);
+export const QUICK_PROGRAM: string = path.join(QUICK_BUILD, 'bin/cordwood.js');
 
 export interface Finished {
   readonly code: number | null;
@@ -61,7 +71,7 @@ export function cordwood(
   input: string | Uint8Array = '',
   place: Place = {},
 ): Promise<Finished> {
-  const { child, finished } = start(process.execPath, [PROGRAM, ...args], place);
+  const { child, finished } = start(process.execPath, [QUICK_PROGRAM, ...args], place);
   child.stdin!.end(input);
   return finished;
 }

@@ -2,11 +2,9 @@ import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, w
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Test } from 'tap';
-import { PROGRAM, run, start } from '../../support/run-program.ts';
+import { QUICK_BUILD, QUICK_PROGRAM, run, start } from '../../support/run-program.ts';
 import type { Finished, Running } from '../../support/run-program.ts';
 import { root } from '../../support/root.ts';
-
-const BUILD = path.resolve(import.meta.dirname, '../../..');
 
 /**
  * An empty directory with the compiled package installed in it, as a reader of the documents has after
@@ -30,11 +28,11 @@ export class Workplace {
     const modules = path.join(dir, 'node_modules', 'cordwood');
     mkdirSync(modules, { recursive: true });
     copyFileSync(path.join(root, 'package.json'), path.join(modules, 'package.json'));
-    symlinkSync(BUILD, path.join(modules, 'dist'));
+    symlinkSync(QUICK_BUILD, path.join(modules, 'dist'));
 
     const bin = path.join(base, 'bin');
     mkdirSync(bin);
-    const self = `exec '${process.execPath}' '${PROGRAM}' "$@"`;
+    const self = `exec '${process.execPath}' '${QUICK_PROGRAM}' "$@"`;
     writeScript(path.join(bin, 'cordwood'), self);
     writeScript(
       path.join(bin, 'npx'),

@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { type ClientRequest, get } from 'node:http';
 import path from 'node:path';
 import { SUPERVISED } from '../../../bin/node/environment.ts';
-import { killAtExit, PROGRAM } from '../run-program.ts';
+import { killAtExit, QUICK_PROGRAM } from '../run-program.ts';
 import type { NodeStatus } from '../../../lib/node/status/status.ts';
 
 /** Tests rely on the answer of a node that runs, and on a busy computer it may take seconds. */
@@ -87,7 +87,7 @@ export class TestNode {
     const own = ['--id', String(id), '--cluster', cluster, '--port', String(clientPort)];
     const log = openSync(this.logFile, 'a');
     // The channel is a lifeline: a node whose test process is gone stops by itself.
-    const child = spawn(process.execPath, [PROGRAM, ...own, '--data', this.dataDir, ...args], {
+    const child = spawn(process.execPath, [QUICK_PROGRAM, ...own, '--data', this.dataDir, ...args], {
       stdio: ['ignore', log, log, 'ipc'],
       env: { ...process.env, [SUPERVISED]: '1' },
     });
