@@ -146,6 +146,11 @@ export function restartLog(s: CoreState): void {
   if (s.log.prevIndex === q.base) s.resetTo = s.snapshotMetaAt(q.base);
 }
 
+/** See `RaftCore.dropDamagedLog`. */
+export function dropDamagedLog(s: CoreState, leaderTerm: Term): void {
+  if (leaderTerm === s.term && s.quarantine?.agreedTerm === s.term && s.installing === null) restartLog(s);
+}
+
 /** Whether everything that was lost is durable again on this node. */
 export function isHealed(s: CoreState): boolean {
   const q = s.quarantine;

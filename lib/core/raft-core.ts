@@ -16,7 +16,7 @@ import {
 } from './membership.ts';
 import { durable, markUnwritten, releaseMessages, takePersist } from './persistence.ts';
 import { justVoted, settlePreVotes } from './elections/pre-vote.ts';
-import { enterQuarantine, keepDamagedLog, regainLog } from './quarantine.ts';
+import { dropDamagedLog, enterQuarantine, keepDamagedLog, regainLog } from './quarantine.ts';
 import { answersLost, askingLost, readIndex, readLost, startReadRound } from './reads.ts';
 import {
   adopt,
@@ -226,6 +226,11 @@ export class RaftCore extends CoreView {
   /** Sets whether a leader must wait before it replaces the damaged log. Returns false if one has begun to. */
   keepDamagedLog(keeps: boolean): boolean {
     return keepDamagedLog(this.state, keeps);
+  }
+
+  /** @internal Gives up a damaged log early, because there is no space for what the leader of `leaderTerm` offers in its place. */
+  dropDamagedLog(leaderTerm: Term): void {
+    dropDamagedLog(this.state, leaderTerm);
   }
 
   /** Called when the damaged log, which was kept, is whole again on disk. `leaveQuarantine` is due then. */

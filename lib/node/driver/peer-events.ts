@@ -19,6 +19,7 @@ import {
   FORWARD_HEADER_BYTES,
   moreReplies,
 } from '../../../protocol/peer/peer-transfer.ts';
+import { hasDamagedLog } from '../../core/quarantine.ts';
 import type { AppendAck, Message, NodeId } from '../../core/types.ts';
 import { isReceipt } from '../../machine/sessions/receipt.ts';
 import type { TransportEvents } from '../../transport/transport.ts';
@@ -226,7 +227,15 @@ export class PeerEvents implements TransportEvents {
     // lost.
     if (message.kind === 'refetch') log.poll();
     if (message.kind === 'append') catchUp.hearOf(message.commit);
-    if (space.refuses(message) || lastEntries.refuses(message)) return;
+    if (message.kind === 'append' && space.refuses(message)) {
+      const isProbe = hasDamagedLog(core.state) && message.prevIndex > core.lastIndex;
+      // The core rejects a probe, so that the leader shows whether it has the entries which the damaged log makes way for.
+      if (!isProbe) {
+        core.dropDamagedLog(message.term);
+        return;
+      }
+    }
+    if (lastEntries.refuses(message)) return;
     // A voter's lease promise counts from the core's clock, so that clock must not be behind the arrival of the
     // message.
     if (options.leaseReads && message.kind === 'heartbeat') core.clock(loop.now);

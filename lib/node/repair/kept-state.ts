@@ -60,9 +60,15 @@ export class KeptState {
   /** `isRewinding`: the state is about to go back. */
   turn(isRewinding: boolean): void {
     if (this.#draft === null || this.isBusy) return;
-    const { answers, applier, state } = this.#deps;
-    const isBack = applier.applied >= this.index && state.pager.failure === null && !isRewinding;
+    const { answers, applier, options, state } = this.#deps;
+    const { pager } = state;
+    const isBack = applier.applied >= this.index && pager.failure === null && !isRewinding;
     if (isBack || answers.isWrong) this.#replace(null);
+    // The log writes the same data again, and would wait forever for the space that the kept files take.
+    else if (pager.isBehind && (pager.isFull || pager.room.level === 'full')) {
+      options.logger.warn({ code: 'DISK_FULL' }, NOT_KEPT);
+      this.#replace(null);
+    }
   }
 
   /** Makes the kept state the node's snapshot, as soon as that is allowed. Call it until `onDone` is called. */

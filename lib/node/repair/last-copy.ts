@@ -62,6 +62,9 @@ export class LastCopy {
       return false;
     }
     if (options.runtime.now() < this.#dueMs) return false;
+    // Without the snapshot that it follows, a log makes no backup. An empty one would only raise hopes.
+    const hasNoTail = (): boolean => files.damagedTail(core.snapshotMetaAt(0), core.term) === null;
+    if (core.lastIndex === 0 && attempt(hasNoTail) === true) return true;
     void this.#save(files, incomingBytes);
     return false;
   }

@@ -94,6 +94,8 @@ export class Rewind {
         })
         .finally(() => {
           this.#isRunning = false;
+          // A leader's snapshot may have ended the repair meanwhile. No further turn would then release the files.
+          this.kept.turn(this.isWanted);
           core.campaignSoon();
           wake();
         });

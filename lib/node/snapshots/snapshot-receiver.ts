@@ -22,7 +22,7 @@ import { readAll } from './snapshot-content.ts';
 
 export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
   readonly answers?: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
-  readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
+  readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
   readonly repair?: Pick<StateRepair, 'wants'>;
   readonly lastCopy?: { release(index: Index, incomingBytes: number, isLogCurrent: boolean): boolean };
 }
@@ -206,15 +206,17 @@ export class SnapshotReceiver {
   }
 
   async #create(from: NodeId, manifest: SnapshotManifest): Promise<Staging> {
-    const { core, lastCopy, log, repair, state } = this.#deps;
+    const { core, lastCopy, log, repair, space, state } = this.#deps;
     const { meta, sizeBytes, pageList = NO_PAGES, damagedSlots } = manifest;
     try {
       const theirs = decodePageList(pageList);
       if (theirs === null) throw new RangeError('the list of page files is malformed');
       const totalBytes = sizeBytes + pageBytesOf({ pages: theirs });
+      const mayLose = (damagedSlots?.length ?? 0) > 0;
+      if (!mayLose && space.known && totalBytes + space.markBytes > space.freeBytes)
+        core.dropDamagedLog(manifest.leaderTerm);
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
       const isCurrent = repair?.wants(meta.index) === true && core.termAt(meta.index) === meta.term;
-      const mayLose = (damagedSlots?.length ?? 0) > 0;
       if (mayLose && lastCopy?.release(meta.index, totalBytes, isCurrent) === false)
         throw new CordwoodError('BUSY', 'the state has not been saved yet');
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));

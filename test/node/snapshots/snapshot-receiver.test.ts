@@ -45,7 +45,7 @@ function receiving() {
   const disk = new MemoryDisk();
   const core = { term: 3, snapshotTraffic: () => undefined };
   const receiver = new SnapshotReceiver(
-    { core, log: openLog(disk), transport } as unknown as ReceivingDeps,
+    { core, log: openLog(disk), space: { known: false }, transport } as unknown as ReceivingDeps,
     received,
   );
   const begin = async (digest: string): Promise<SnapshotAck> => {

@@ -114,7 +114,12 @@ export class SnapshotRig {
       const disk = new MemoryDisk();
       const log = openLog(disk);
       const core = { term: 3, commitIndex: 0, snapshotTraffic: () => undefined };
-      const parts = { core, log, transport: this.#transport(id) } as unknown as ReceivingDeps;
+      const parts = {
+        core,
+        log,
+        space: { known: false },
+        transport: this.#transport(id),
+      } as unknown as ReceivingDeps;
       const receiver = new SnapshotReceiver(parts, () => this.install());
       this.followers.set(id, {
         core,
