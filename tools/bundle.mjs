@@ -28,6 +28,32 @@ export const asAscii = (code) =>
   code.replace(/[^\0-\x7f]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
 const ascii = { name: 'ascii', renderChunk: (code) => ({ code: asAscii(code), map: null }) };
 
+/**
+ * Turns what a chunk imports from the others, and what it exports, into plain constants. V8 keeps each such name in a cell,
+ * which even optimized code loads and checks at every use: `PAGE_BYTES` is then no number that it can compute with. The
+ * linter rules out circles of imports, in which a name could be read too early.
+ */
+function withConstantBindings(code) {
+  const pairsOf = (list) => list.split(', ').map((one) => [one.split(' ')[0], one.split(' ').at(-1)]);
+  const each = (list, text) => pairsOf(list).map(text).join(', ');
+  return code
+    .replace(/^import \{ (.+) \} from ('\..+');$/gm, (_, list, file) => {
+      const cells = each(list, ([outer, inner]) => `${outer} as in$${inner}`);
+      return `import { ${cells} } from ${file}; const ${each(list, ([, inner]) => `${inner} = in$${inner}`)};`;
+    })
+    .replace(/^export \{ (.+) \};$/gm, (_, list) => {
+      const cells = each(list, ([inner, outer]) => `out$${outer} = ${inner}`);
+      return `const ${cells}; export { ${each(list, ([, outer]) => `out$${outer} as ${outer}`)} };`;
+    });
+}
+const constants = {
+  name: 'constants',
+  transform(code) {
+    if (/^export let /m.test(code)) this.error('other chunks would not see changes of an exported variable');
+  },
+  renderChunk: (code) => ({ code: withConstantBindings(code), map: null }),
+};
+
 /** Circles of imports are the lint's business; everything else that the bundler remarks would be a fault of the package. */
 function refuse(level, log) {
   // The compiler's helper for `import(variable)` looks for a copy of itself in `this`, and does without.
@@ -115,7 +141,7 @@ parentPort.once('message', (task) => serve(task).then(() => parentPort.postMessa
   const bundled = await rollup({
     // The second is named so that nothing that it needs ends up in the first, which waits for it.
     input: { cordwood: at('bin/cordwood.js'), 'parts/main': at('bin/main.js') },
-    plugins: [compiledMaps, packed, ascii],
+    plugins: [compiledMaps, packed, ascii, constants],
     external: (id) => id !== PACKED && !id.startsWith('.') && !path.isAbsolute(id),
     onLog: refuse,
   });
