@@ -2,10 +2,10 @@ import { copyBytes, viewOf } from '../../protocol/byte-writer.ts';
 
 /**
  * Copies between these sizes go word by word. Shorter ones use a byte loop. Longer ones use a call into the runtime,
- * which costs the same for any length.
+ * which needs two new views.
  */
 const MIN_WORDS_BYTES = 16;
-const MAX_WORDS_BYTES = 320;
+const MAX_WORDS_BYTES = 2048;
 
 /**
  * Copies `from[start, end)` to `to` at `at`; if they overlap, `at` must be the lower. A call into the runtime costs about 90 ns whatever
@@ -13,7 +13,7 @@ const MAX_WORDS_BYTES = 320;
  */
 export function copyWords(from: DataView, start: number, end: number, to: DataView, at: number): void {
   if (end - start > MAX_WORDS_BYTES) {
-    bytesOf(to, at, at + end - start).set(bytesOf(from, start, end));
+    copyLong(bytesOf(from, start, end), bytesOf(to, at, at + end - start));
     return;
   }
   for (; start + 16 <= end; start += 16, at += 16) {
@@ -26,6 +26,12 @@ export function copyWords(from: DataView, start: number, end: number, to: DataVi
   }
   for (; start + 4 <= end; start += 4, at += 4) to.setInt32(at, from.getInt32(start, true), true);
   for (; start < end; start++, at++) to.setUint8(at, from.getUint8(start));
+}
+
+/** Commands are in shared memory, from which `set` copies byte by byte. But only `set` allows an overlap. */
+function copyLong(source: Uint8Array, target: Uint8Array): void {
+  if (source.buffer === target.buffer) target.set(source);
+  else copyBytes(source, 0, source.length, target, 0);
 }
 
 /** Returns the bytes `[start, end)` that `view` shows, without copying them. */

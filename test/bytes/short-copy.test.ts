@@ -24,3 +24,16 @@ t.test('copyWords keeps the bits of words that are special as floats', async () 
           assert.ok(to.equals(Buffer.concat([Buffer.alloc(3), from.subarray(0, end)], 410)));
         }
 });
+
+t.test('copyWords copies any length, from shared memory and within one buffer', async (t) => {
+  for (const length of [321, 2048, 2049, 9000]) {
+    const shared = Buffer.from(new SharedArrayBuffer(length + 9));
+    for (let i = 0; i < shared.length; i++) shared[i] = (i * 31) % 251;
+    const wanted = Buffer.from(shared.subarray(5, 5 + length));
+    const to = Buffer.alloc(length + 4);
+    copyWords(viewOf(shared), 5, 5 + length, viewOf(to), 2);
+    t.ok(to.equals(Buffer.concat([Buffer.alloc(2), wanted], length + 4)));
+    copyWords(viewOf(shared), 5, 5 + length, viewOf(shared), 1);
+    t.ok(shared.subarray(1, 1 + length).equals(wanted));
+  }
+});
