@@ -3,7 +3,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
-import { dedicateProcess } from '../../lib/node/guards/process-memory.ts';
+import { dedicateProcess, processMemory } from '../../lib/node/guards/process-memory.ts';
+import { throwIfAborted } from '../../lib/util/runtime.ts';
 import { shellCommand } from '../../lib/util/text.ts';
 import type { Server } from '../../lib/server/index.ts';
 import { dataDirOf, AUTO, type NumberedOptions, type StartOptions } from './start-options.ts';
@@ -17,6 +18,9 @@ import { StopSignals } from '../../lib/command-line/stop-signals.ts';
 import { Supervisor } from './supervisor.ts';
 
 const UNUSED = 'these environment variables are not settings of a node';
+
+/** With less, what a warm-up leaves to the garbage collector would take the room of a node's data. */
+const WARM_UP_MIB = 512;
 
 /** Placeholders for options that a node learns only later. */
 const BEFORE_ITS_NUMBER = { id: 1, join: false, peerAddress: undefined };
@@ -54,6 +58,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       settings = nodeSettings(options);
     }
     dedicateProcess();
+    if (options.warmUp === true) await tryWarmUp(log, settings.maxMemoryBytes, joining.signal);
     const opening = RaftNode.start({
       ...settings,
       machine,
@@ -115,6 +120,27 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     supervisor.detach();
     await drained();
   }
+}
+
+/** A node that cannot warm up starts cold. */
+async function tryWarmUp(
+  { logger }: NodeLog,
+  maxMemoryBytes: number | undefined,
+  signal: AbortSignal,
+): Promise<void> {
+  if ((maxMemoryBytes ?? processMemory().limitBytes()) < WARM_UP_MIB * 2 ** 20) {
+    logger.warn(`--warm-up needs a memory limit of at least ${WARM_UP_MIB} MiB: starting without it`);
+    return;
+  }
+  const sinceMs = performance.now();
+  try {
+    const { warmUp } = await import('../../lib/built-in/warm-up/warm-up.ts');
+    const commands = await warmUp(signal);
+    logger.info({ commands, ms: Math.round(performance.now() - sinceMs) }, 'warmed up');
+  } catch (err) {
+    if (!signal.aborted) logger.warn({ err }, 'the warm-up failed: starting without it');
+  }
+  throwIfAborted(signal);
 }
 
 /** A node that cannot serve clients must not take part in the cluster first. */

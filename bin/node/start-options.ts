@@ -245,6 +245,9 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: 'answer reads of level "lease" without contacting other nodes; set it on all nodes or on none',
     sets: 'node.leaseReads',
   },
+  '--warm-up': {
+    help: 'compile the code for common commands first: the start takes seconds longer, but heavy load right after it does not stall',
+  },
 };
 
 /** The values of the flags, by their names in camel case. Only those are listed that the command reads itself. */
@@ -264,6 +267,7 @@ export interface StartOptions {
   readonly logFormat: 'human' | 'json';
   readonly join?: boolean | undefined;
   readonly backupKeep?: number;
+  readonly warmUp?: boolean;
 }
 
 /** The options after the node's id is known. */

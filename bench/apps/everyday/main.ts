@@ -14,11 +14,12 @@ import { coldStart, rollingRestart } from './restarts.ts';
 const USAGE = `
 npm run bench -- everyday [options]
 
-  --parts=jobs,puts,tail,cold,rolling,peak,bullmq
+  --parts=jobs,puts,tail,cold,warmed,rolling,peak,bullmq
       jobs      200 jobs a second: CPU, syncs and latency, beside RabbitMQ
       puts      10,000 puts of 1 kB a second: CPU and latency
       tail      the same beside a Redis that syncs, while another process takes half a core
       cold      the same on nodes that have just become ready
+      warmed    the same with --warm-up (only this checkout)
       rolling   a rolling restart under 2,000 jobs a second
       peak      jobs a second with 1, 100 and 1,000 in flight, beside RabbitMQ
       bullmq    BullMQ with one job at a time, beside Redis (only this checkout)
@@ -32,7 +33,7 @@ redis-server), and their clients: npm ci --prefix bench/peers
 `;
 
 const args = new Arguments(USAGE, {
-  parts: 'jobs,puts,tail,cold,rolling,peak,bullmq',
+  parts: 'jobs,puts,tail,cold,warmed,rolling,peak,bullmq',
   beside: '',
   rounds: '5',
   scale: '1',
@@ -49,7 +50,8 @@ const PARTS: Readonly<Record<string, () => Promise<void>>> = {
   jobs,
   puts,
   tail,
-  cold,
+  cold: () => cold('new nodes', [], others),
+  warmed: () => cold('nodes with --warm-up', ['--warm-up'], []),
   rolling,
   peak,
   bullmq,
@@ -130,9 +132,9 @@ async function tail(): Promise<void> {
   }
 }
 
-async function cold(): Promise<void> {
-  const turns = await inTurns((checkout, data) => coldStart(checkout, data, scale));
-  const what = '10,000 puts/s on new nodes: longest wait';
+async function cold(nodes: string, flags: readonly string[], beside: readonly string[]): Promise<void> {
+  const turns = await inTurns(beside, (checkout, data) => coldStart(checkout, data, scale, flags));
+  const what = `10,000 puts/s on ${nodes}: longest wait`;
   addRow(`${what} in 3 s, ms`, (name) => medianOf(turns.get(name), ({ coldMs }) => coldMs));
   addRow(`${what} against a warm second`, (name) =>
     medianOf(turns.get(name), ({ coldMs, warmMs }) => coldMs / warmMs),
@@ -140,7 +142,7 @@ async function cold(): Promise<void> {
 }
 
 async function rolling(): Promise<void> {
-  const turns = await inTurns((checkout, data) => rollingRestart(checkout, data, scale));
+  const turns = await inTurns(others, (checkout, data) => rollingRestart(checkout, data, scale));
   addRow('rolling restart, 2,000 jobs/s: longest wait, ms', (name) => medianOf(turns.get(name), (ms) => ms));
 }
 
@@ -199,9 +201,10 @@ async function linesOf<Line>(program: string, flags: readonly string[]): Promise
 
 /** Measures each checkout once in each round. Returns the results by name. */
 async function inTurns<T>(
+  beside: readonly string[],
   measure: (checkout: Checkout, data: string) => Promise<T>,
 ): Promise<Map<string, T[]>> {
-  const checkouts = [...(await Promise.all([null, ...others].map(loadCheckout))).entries()];
+  const checkouts = [...(await Promise.all([null, ...beside].map(loadCheckout))).entries()];
   const turns = new Map(names.map((name): [string, T[]] => [name, []]));
   for (let round = 0; round < rounds; round++)
     for (const [at, checkout] of round % 2 === 0 ? checkouts : checkouts.toReversed())

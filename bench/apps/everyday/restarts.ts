@@ -27,8 +27,9 @@ export async function coldStart(
   checkout: Checkout,
   directory: string,
   scale: Scale,
+  flags: readonly string[],
 ): Promise<{ coldMs: number; warmMs: number }> {
-  return withCluster(checkout, directory, async (cluster) => {
+  return withCluster(checkout, directory, flags, async (cluster) => {
     await using client = await checkout.connect(cluster.addresses);
     const map = client.map('bench');
     const value = Buffer.alloc(1000, 'x');
@@ -51,7 +52,7 @@ export async function coldStart(
 
 /** Stops and starts each node, beginning with the leader. Returns the longest time from a push to its handler. */
 export async function rollingRestart(checkout: Checkout, directory: string, scale: Scale): Promise<number> {
-  return withCluster(checkout, directory, async (cluster) => {
+  return withCluster(checkout, directory, [], async (cluster) => {
     await using client = await checkout.connect(cluster.addresses);
     const queue = client.queue<Buffer>('bench');
     const stop = new AbortController();
@@ -93,9 +94,10 @@ export async function rollingRestart(checkout: Checkout, directory: string, scal
 async function withCluster<T>(
   { command }: Checkout,
   directory: string,
+  args: readonly string[],
   measure: (cluster: Cluster) => Promise<T>,
 ): Promise<T> {
-  const cluster = await Cluster.start({ nodes: 3, directory, command });
+  const cluster = await Cluster.start({ nodes: 3, directory, command, args });
   try {
     return await measure(cluster);
   } finally {

@@ -50,10 +50,13 @@ const TELL_MS = 1000;
 
 /** Whether the process exists only to run one node. */
 let isDedicated = false;
+/** What it held then. The garbage of a warm-up would otherwise count as a program's memory for good. */
+let heldWhenDedicated: HeldMemory | undefined;
 
 /** Lets the cache of a node take all memory that is free. */
 export function dedicateProcess(): void {
   isDedicated = true;
+  heldWhenDedicated = held();
 }
 
 /** Counts a node among those that share the memory, until the returned function is called. */
@@ -86,7 +89,7 @@ type Collect = (options?: { type: 'minor' }) => void;
 export function processMemory(): ProcessMemory {
   let gc: Collect | undefined;
   return {
-    atStart: held(),
+    atStart: heldWhenDedicated ?? held(),
     limitBytes,
     heapLimitBytes: heapLimitBytes(),
     get cacheShare() {
