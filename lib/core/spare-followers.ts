@@ -10,7 +10,7 @@ import type { Progress } from './progress.ts';
 import type { CoreState } from './state.ts';
 import type { NodeId } from './types.ts';
 
-/** This many commits that are less than a hold apart are a stream. A burst would save little. */
+/** This many commits that are less than half a hold apart are a stream. A burst would save little. */
 const STREAM_COMMITS = 128;
 /** An interruption counts against this many of them. */
 const INTERRUPTION_COST = 4;
@@ -43,7 +43,7 @@ export function chooseSpares(s: CoreState): void {
   // One stall of a second must not make the next hundred commits wait for a follower that has just died.
   if (pace.awaitedMs <= nowMs)
     pace.usualMs += WEIGHT * (Math.min(nowMs, lateAtMs(pace)) - pace.awaitedMs - pace.usualMs);
-  const goesOn = nowMs - pace.lastMs < spareHoldMs && s.log.sizeAt(commitIndex) <= MAX_STREAM_ENTRY_BYTES;
+  const goesOn = nowMs - pace.lastMs < spareHoldMs / 2 && s.log.sizeAt(commitIndex) <= MAX_STREAM_ENTRY_BYTES;
   pace.streak = goesOn
     ? Math.min(pace.streak + 1, 2 * STREAM_COMMITS)
     : Math.max(pace.streak - INTERRUPTION_COST, 0);
@@ -76,7 +76,7 @@ export function spareDeadlineMs(s: CoreState): number {
   for (const { heldUntilMs, next } of s.progress.values())
     if (heldUntilMs !== null && next <= s.log.lastIndex)
       // With some slack, they leave with the next entry of the stream, and need no turn of their own.
-      dueMs = Math.min(dueMs, heldUntilMs + s.options.spareHoldMs! / 2, lateAtMs(s.commitPace));
+      dueMs = Math.min(dueMs, heldUntilMs + s.options.spareHoldMs! / 4, lateAtMs(s.commitPace));
   return dueMs;
 }
 

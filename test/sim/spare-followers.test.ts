@@ -116,3 +116,31 @@ t.test('a leader that hands over prefers it to a follower that has just restarte
   await simulation.run(20);
   t.equal(simulation.leader, warm);
 });
+
+t.test('the needed follower applies in batches, unless somebody reads from it', async (t) => {
+  const { leader, sent, simulation, stream } = await start(t, 2);
+  const follower = simulation.nodes.find((node) => node !== leader)!;
+  const longestLag = async (): Promise<number> => {
+    let lag = 0;
+    for (let i = 0; i < 30; i++) {
+      await stream(1);
+      lag = Math.max(lag, follower.core.commitIndex - follower.raft!.state.appliedIndex);
+    }
+    return lag;
+  };
+  const lag = await longestLag();
+  t.ok(lag >= 4 && lag < 12, `${lag} entries have waited`);
+
+  const reader = simulation.client({ addresses: [clientAddressOf(follower.id)], preferLeader: false });
+  let size: number | undefined;
+  await stream(3);
+  void reader.size('s').then((answer) => (size = answer));
+  await Promise.resolve();
+  await simulation.run(3);
+  t.equal(size, sent());
+  t.equal(await longestLag(), 0);
+
+  await stream(135);
+  await simulation.run(110);
+  t.equal(follower.raft!.state.appliedIndex, leader.core.lastIndex, 'nothing is left when the stream ends');
+});

@@ -2,6 +2,7 @@ import { encodeResponse, frameKind, frameRequestId } from '../../../protocol/cli
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { ApplyBatching } from '../loop/apply-batching.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import { dismiss, type Sink } from '../loop/replies.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
@@ -24,6 +25,7 @@ export interface ClientRequestsDeps extends Pick<
   readonly reads: PendingReads;
   readonly waiting: WaitingQueries;
   readonly giveWay: Pick<GiveWay, 'end'>;
+  readonly applyBatching: Pick<ApplyBatching, 'interrupt'>;
   readonly admin: Admin;
   readonly view: NodeView;
   readonly services: Pick<Services, 'handleClientFrame'>;
@@ -79,6 +81,7 @@ export class ClientRequests {
         if (kind !== Kind.query && this.#deps.services.handleClientFrame(kind, bytes, start, end, sink))
           return;
         this.#deps.giveWay.end();
+        this.#deps.applyBatching.interrupt();
         if (this.#closing) {
           replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, STOPPING);
         } else if (core.quarantined) {

@@ -32,6 +32,7 @@ import { PeerSender } from '../loop/append-outbox.ts';
 import { Applier } from '../loop/applier.ts';
 import { BatchSize } from '../loop/batcher.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
+import { ApplyBatching } from '../loop/apply-batching.ts';
 import { GiveWay } from '../loop/give-way.ts';
 import { Pipeline, type Proposals, type Submit } from '../loop/pipeline.ts';
 import { RecordBuffer } from '../loop/record-buffer.ts';
@@ -209,6 +210,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly reads: PendingReads = new PendingReads(this);
   readonly levels: ReadLevels = new ReadLevels(this);
   readonly waiting: WaitingQueries = new WaitingQueries(this);
+  readonly applyBatching: ApplyBatching = new ApplyBatching(this);
   readonly waiters: Waiters = new Waiters(this);
   readonly earlyCalls: EarlyCalls = new EarlyCalls(this);
   readonly activation: Activation = new Activation(this);

@@ -58,7 +58,7 @@ export class Turn implements TurnSteps {
     for (const peer of effects.snapshots) driver.transfers.send(peer);
 
     pipeline.committed(core.commitIndex, now);
-    const unserved = this.#apply();
+    const unserved = this.#apply(now);
     this.#page();
     roleWatcher.followRole();
     driver.levelWatch.follow();
@@ -140,23 +140,25 @@ export class Turn implements TurnSteps {
     const hasMore = pager.work();
     const { isBehind } = pager;
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
-    pageRepair.turn(loop.now);
-    this.#driver.lostJobs.turn(loop.now);
-    this.#driver.lostTimers.turn(loop.now);
+    const { now } = loop;
+    pageRepair.turn(now);
+    this.#driver.lostJobs.turn(now);
+    this.#driver.lostTimers.turn(now);
     if (this.#driver.space.review()) this.#driver.onLowChanged();
-    this.#driver.reclaimer.turn(loop.now);
+    this.#driver.reclaimer.turn(now);
     health.paging(isBehind, pager.slowReadMs);
-    health.applying(applier.applied, core.commitIndex, loop.now);
+    health.applying(applier.applied, core.commitIndex, now);
     health.wantsSuccessor = pageRepair.wantsSuccessor || this.#driver.answers.isWrong;
     health.isRepairing = pageRepair.isOutOfService || health.wantsSuccessor;
   }
 
   /** Applies what is committed, and answers the reads that waited for it. */
-  #apply(): Unserved {
+  #apply(now: number): Unserved {
     const { core, applier, giveWay, loop, reads, state, waiters, waiting } = this.#driver;
-    const { answers, pageRepair } = this.#driver;
+    const { answers, applyBatching, pageRepair } = this.#driver;
     if (core.installing || answers.holdsState) return 'nothing';
-    if (!giveWay.pauses(applier.applied, core.commitIndex, loop.now))
+    const { applied } = applier;
+    if (!giveWay.pauses(applied, core.commitIndex, now) && !applyBatching.holds(applied, now))
       applier.advance(Math.min(core.commitIndex, pageRepair.limit, this.#driver.reclaimer.limit));
     // The entries just applied may have shown a difference.
     if ((answers.holdsState as boolean) || pageRepair.isOutOfService) return 'nothing';

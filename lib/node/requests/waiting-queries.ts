@@ -49,6 +49,10 @@ export class WaitingQueries {
     this.#queries = new Watchlist(deps.state);
   }
 
+  get count(): number {
+    return this.#queries.size;
+  }
+
   /**
    * When a waiting query needs the next turn. None is answered while a snapshot is installed, so one that is overdue
    * would cause turn after turn, and each would look like a stall. A turn follows the installation anyway.

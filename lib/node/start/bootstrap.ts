@@ -296,8 +296,8 @@ function introductionOf(options: ResolvedOptions, environment: Environment, core
 
 /** Longest delay before the first pre-vote once the leader's process is known to be gone. */
 const LOST_LEADER_DELAY_MS = 8;
-/** At 200 entries a second, a spare follower then syncs once for five of them. */
-const SPARE_HOLD_MS = 20;
+/** At 200 entries a second, a spare follower then syncs once for ten of them. */
+const SPARE_HOLD_MS = 48;
 
 /**
  * Time between two heartbeats of an idle leader, as a share of the election timeout. A node asks for votes when a

@@ -76,7 +76,7 @@ class Scenario {
       maxInflightMessages: pick(rng, [1, 2, 4, 16]),
       maxInflightBytes: pick(rng, [100, 1000, 100_000]),
       // Short enough for the highest load to become a stream.
-      spareHoldMs: seed % 8 === 4 ? 10 : 0,
+      spareHoldMs: seed % 8 === 4 ? 20 : 0,
       emptyEntryBytes: 40,
       leases: pick(rng, [false, false, true]),
     };
