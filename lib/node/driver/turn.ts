@@ -185,6 +185,7 @@ export class Turn implements TurnSteps {
     deadConnections.check(now);
     records.trim();
     this.#driver.state.pager.retry();
+    this.#driver.undoneCommands.write();
     reapSessions(this.#driver);
   }
 

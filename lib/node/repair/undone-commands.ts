@@ -37,15 +37,16 @@ export class UndoneCommands {
   /** Called with each command that the entry which is being applied refuses. */
   refused(command: Uint8Array): void {
     const { options, pageRepair, state } = this.#deps;
-    const { appliedIndex: index, timeMs } = state;
+    const { appliedIndex: index, revision, timeMs } = state;
     if (index !== pageRepair.undoneIndex) return;
-    const about = `A command of entry ${index} (${new Date(timeMs).toISOString()}) ${UNDONE}.`;
+    // Without the revision, two equal commands of one entry would share a file.
+    const about = `A command of entry ${index} (revision ${revision}, ${new Date(timeMs).toISOString()}) ${UNDONE}.`;
     const shown = inspect(readable(command, 0), { depth: null, maxArrayLength: null });
     this.#unwritten.set(
       `${about}\n\n${shown}\n\nIn base64: ${Buffer.from(command).toString('base64')}\n`,
       index,
     );
-    this.#write();
+    this.write();
     options.logger.error(
       { code: 'DATA_LOST', index },
       `${about} \`cordwood explain\` names the file that has it`,
@@ -54,7 +55,7 @@ export class UndoneCommands {
 
   findings(): Finding[] {
     const files = this.#deps.environment.savedStates;
-    this.#write();
+    this.write();
     // An operator may have deleted one.
     if (this.#paths?.length !== 0) this.#paths = attempt(() => files?.undonePaths() ?? []) ?? this.#paths;
     const unwritten = Array.from(
@@ -67,7 +68,8 @@ export class UndoneCommands {
     return [problem('disk', 'DATA_LOST', text)];
   }
 
-  #write(): void {
+  /** Writes the files that the disk has not taken yet. */
+  write(): void {
     for (const [text, index] of this.#unwritten) {
       if (attempt(() => this.#deps.environment.savedStates?.writeUndone(index, text)) === null) return;
       this.#unwritten.delete(text);
