@@ -377,7 +377,7 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#views.slabsMoved?.();
   }
 
-  /** Makes a slab unreadable for good, because the backup that is being restored lacks it. */
+  /** Makes a slab unreadable for good, because a backup or a repair lacks it. All open views may refer to it. */
   lose(slab: Slab): void {
     const files = this.#pager?.files ?? null;
     if (files === null)
@@ -386,6 +386,7 @@ export class SlabPool implements PagedPool, TabledPool {
     const frame = this.#places.frame(slab);
     this.#vacate(this.#chunks[frame >>> CHUNK_SHIFT]!, placeOf(frame));
     this.#places.setFrame(slab, 0);
+    this.#spilledAges.set(slab, 0);
     this.#places.setAddress(slab, files.addVoid(this.bytes(slab)));
     this.allocatedBytes += this.bytes(slab);
     this.hasSpilled = true;
@@ -453,7 +454,7 @@ export class SlabPool implements PagedPool, TabledPool {
     const bytes = SLAB_BYTES[sizeClass]!;
     const units = recordBytes(bytes) / UNIT_BYTES;
     const files = this.#pager!.files!;
-    files.claim(files.fileOf(address), bytes, count);
+    files.claimRun(address, bytes, count);
     this.#count(count * bytes);
     this.allocatedBytes += count * bytes;
     this.#slabCount += count;

@@ -42,6 +42,13 @@ export interface RepairPiece {
   readonly rest: ContentRange | null;
   /** After `unreadable`: the page at which the content ends, as it is on the sender's disk. */
   readonly damaged?: DamagedCopy;
+  /** After `unreadable`, if only the value of the entry at `rest` is: what its leaf says about that entry. */
+  readonly stub?: EntryStub;
+}
+
+export interface EntryStub {
+  readonly head: Uint8Array;
+  readonly valueBytes: number;
 }
 
 export interface DamagedCopy {
@@ -112,7 +119,11 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
     const copy = damaged && {
       damaged: { offset: damaged.integer('offset'), bytes: bytesOf(damaged, 'bytes') },
     };
-    return { content: bytesOf(piece, 'content'), end: why, rest: rest && rangeOf(rest), ...copy };
+    const stub = piece.fields('stub');
+    const entry = stub && {
+      stub: { head: bytesOf(stub, 'head'), valueBytes: stub.integer('valueBytes', 1 << 30) },
+    };
+    return { content: bytesOf(piece, 'content'), end: why, rest: rest && rangeOf(rest), ...copy, ...entry };
   });
   return {
     token: fields.integer('token'),

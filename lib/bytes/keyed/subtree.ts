@@ -1,4 +1,5 @@
-import { readU32, viewOf } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, readU32, viewOf } from '../../../protocol/byte-writer.ts';
+import type { EntryStub } from '../../../protocol/peer/peer-repair.ts';
 import { LONG_VALUE_BYTES } from './keyed-entry.ts';
 import {
   CELL_HEADER_BYTES,
@@ -17,6 +18,8 @@ import type { Place } from '../paging/pool-content.ts';
 
 const ENTRY_HEADER_BYTES = 8;
 const CHILD_BYTES = 4;
+/** Added to the `valueBytes` of an entry whose value is left out. */
+const LOST = 2 ** 31;
 
 interface Target {
   readonly pool: SlabPool;
@@ -29,8 +32,8 @@ class Draft {
   readonly bytes = new Uint8Array(PAGE_BYTES);
   readonly page = viewOf(this.bytes);
   readonly children: Draft[] = [];
-  /** By the index of their cells. */
-  readonly longValues = new Map<number, Uint8Array>();
+  /** By the index of their cells. Of a lost one, only the length is known. */
+  readonly longValues = new Map<number, Uint8Array | number>();
   /** The shortest key that separates it from the page before. */
   readonly from: Uint8Array;
 
@@ -59,6 +62,16 @@ export function rebuildSubtree(target: Target, slab: Slab, place: Place, content
   return true;
 }
 
+/** Returns an entry for `rebuildSubtree`, whose value gets slabs that cannot be read. */
+export function entryWithoutValue(key: Uint8Array, { head, valueBytes }: EntryStub): Uint8Array {
+  return new ByteWriter(64)
+    .u32(key.length)
+    .u32(LOST + valueBytes)
+    .bytes(key)
+    .bytes(head)
+    .take();
+}
+
 function leavesOf(content: Uint8Array, headBytes: number, { key: from, before }: Place): Draft[] | null {
   const leaves = [new Draft(from)];
   let last: Uint8Array | null = null;
@@ -67,12 +80,15 @@ function leavesOf(content: Uint8Array, headBytes: number, { key: from, before }:
     if (keyAt > content.length) return null;
     const headAt = keyAt + readU32(content, at);
     const valueAt = headAt + headBytes;
-    at = valueAt + readU32(content, at + 4);
+    const isLost = readU32(content, at + 4) >= LOST;
+    const valueBytes = readU32(content, at + 4) % LOST;
+    at = valueAt + (isLost ? 0 : valueBytes);
     const [key, value] = [content.subarray(keyAt, headAt), content.subarray(valueAt, at)];
     const isInOrder = last === null ? Buffer.compare(from, key) <= 0 : Buffer.compare(last, key) < 0;
     if (at > content.length || !isInOrder || (before !== null && Buffer.compare(key, before) >= 0))
       return null;
-    const isLong = isLongValue(key.length, headBytes, value.length);
+    const isLong = isLongValue(key.length, headBytes, valueBytes);
+    if (isLost && !isLong) return null;
     const tailBytes = headBytes + (isLong ? LONG_VALUE_BYTES : value.length);
     let tailAt = leaves.at(-1)!.append(key, tailBytes);
     if (tailAt < 0 && last !== null) {
@@ -82,7 +98,7 @@ function leavesOf(content: Uint8Array, headBytes: number, { key: from, before }:
     if (tailAt < 0) return null;
     const leaf = leaves.at(-1)!;
     leaf.bytes.set(content.subarray(headAt, isLong ? valueAt : at), tailAt);
-    if (isLong) leaf.longValues.set(countOf(leaf.page, 0) - 1, value);
+    if (isLong) leaf.longValues.set(countOf(leaf.page, 0) - 1, isLost ? valueBytes : value);
     last = key;
   }
   // Only the root of a tree can be empty.
@@ -112,11 +128,15 @@ function finish(target: Target, { bytes, page, children, longValues: values }: D
     pool.refill(slab, finish(target, child));
     setChild(page, 0, i - 1, slab);
   }
-  for (const [index, value] of values) {
+  for (const [index, known] of values) {
+    const value = typeof known === 'number' ? new Uint8Array(known) : known;
     const cell = cellAt(page, 0, index);
     const at = cell + CELL_HEADER_BYTES + page.getUint16(cell, true) + headBytes;
     const first = longValues.write(viewOf(value), 0, value.length);
-    for (const slab of longValues.slabsOf(first, value.length)) pool.backdate(slab);
+    for (const slab of longValues.slabsOf(first, value.length)) {
+      pool.backdate(slab);
+      if (typeof known === 'number') pool.lose(slab);
+    }
     page.setUint32(at, value.length, true);
     page.setUint32(at + 4, first, true);
     markCell(page, cell);

@@ -9,6 +9,7 @@ import { type BadPage, UnreadablePage } from '../paging/bad-pages.ts';
 import { UNUSED_NUMBER } from '../paging/slab-sizes.ts';
 import { MAX_SLAB_BYTES, type Slab, type SlabPool } from '../slab-pool.ts';
 import { type Copied, type Place, type PoolContent, quoted } from '../paging/pool-content.ts';
+import { bytesOf } from '../short-copy.ts';
 import type { SlabWiper } from '../slab-wiper.ts';
 import { rebuildSubtree } from './subtree.ts';
 
@@ -228,7 +229,9 @@ export class TreeContent implements PoolContent {
         } catch (error) {
           if (!(error instanceof UnreadablePage)) throw error;
           out.position = start;
-          return { end: 'unreadable', rest: restFrom(key), page: error.page };
+          const head = copyOf(bytesOf(page, entry.headAt, entry.headAt + headBytes));
+          const stub = { head, valueBytes: entry.valueBytes };
+          return { end: 'unreadable', rest: restFrom(key), page: error.page, stub };
         }
       }
     }

@@ -38,7 +38,7 @@ export class UnreadablePage extends CordwoodError {
     const { file, missing, position } = page;
     if (missing?.isLost === true) super('DATA_LOST', missing.text);
     else if (file.number === 0)
-      super('DATA_LOST', 'It needs data that was already lost when the backup was made.');
+      super('DATA_LOST', 'It needs data that was already lost when its key was restored.');
     else super('LOG_DAMAGED', missing?.text ?? `Page file ${file.number} is damaged at byte ${position}.`);
     // Loggers must not follow it into the pool.
     Object.defineProperty(this, 'page', { value: page });

@@ -77,6 +77,8 @@ export class Corrector {
   /** How many records it has corrected. */
   count = 0;
   readonly #device: PageDevice;
+  /** Records for which no parity was found. The search reads half a MiB, and a backup meets each of them again. */
+  readonly #withoutParity = new WeakMap<NamedPageFile, Set<number>>();
   /** A record is corrected at each read, until a snapshot has moved it. */
   readonly #counted = new WeakMap<NamedPageFile, Set<number>>();
   /** All records of a ruined block would each read the whole of it. */
@@ -93,6 +95,7 @@ export class Corrector {
     bytes: number,
     isReadable: boolean,
   ): Uint8Array | null {
+    if (this.#withoutParity.get(file)?.has(position) === true) return null;
     let block = this.#last;
     let isSure = true;
     if (block?.file !== file || position < block.start || position >= block.end) {
@@ -105,6 +108,8 @@ export class Corrector {
     const record = block.bytes?.subarray(position - block.start);
     const isRight = record !== undefined && isIntact(record, 0, bytes, seedAt(file, position));
     if (isRight || isSure) this.#last = block;
+    if (isSure && block.bytes === null)
+      this.#withoutParity.set(file, (this.#withoutParity.get(file) ?? new Set<number>()).add(position));
     if (!isRight) return null;
     const counted = this.#counted.get(file) ?? new Set();
     if (!counted.has(position)) this.count++;

@@ -102,7 +102,7 @@ export class PageFiles {
   readonly corrector: Corrector;
   /** Oldest first. */
   readonly byNumber: Map<number, PageFile> = new Map();
-  /** No file, but the slot 0. It has the slabs that a backup lacked, so that they stay lost, and fail as they did before. */
+  /** No file, but the slot 0. It has the slabs that a backup or a repair lacked, so that they stay lost, and fail as they did before. */
   readonly void: PageFile = {
     ...{
       number: 0,
@@ -116,7 +116,7 @@ export class PageFiles {
     },
     ...{ exists: false, use: 'loading', isDamaged: true, isRestored: true },
   };
-  /** How many of them this restore has made. Each restore of a snapshot gives them the same addresses. */
+  /** The last address among them. Each restore of a snapshot gives them the same addresses. */
   voids = 0;
   readonly #events: PageFileEvents;
   readonly #bySlot: (PageFile | undefined)[] = [this.void];
@@ -252,6 +252,13 @@ export class PageFiles {
     file.liveBytes += count * recordBytes(bytes);
     this.liveBytes += count * recordBytes(bytes);
     this.liveSlabBytes += count * bytes;
+  }
+
+  /** Like `claim`, for records of a snapshot that follow each other from `address` on. */
+  claimRun(address: Address, bytes: number, count: number): void {
+    this.claim(this.fileOf(address), bytes, count);
+    if (slotOf(address) === 0)
+      this.voids = Math.max(this.voids, address + addressOf(0, (count - 1) * recordBytes(bytes)));
   }
 
   /** Called when the record of a slab of `bytes` is no longer in use. */

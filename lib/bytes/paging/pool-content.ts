@@ -1,5 +1,5 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
+import type { ContentRange, EntryStub } from '../../../protocol/peer/peer-repair.ts';
 import type { BadPage } from './bad-pages.ts';
 import type { Slab } from './slab-sizes.ts';
 
@@ -16,7 +16,12 @@ export type Copied =
   | { readonly end: 'all' }
   /** `rest` is the part of the range that is left. */
   | { readonly end: 'limit'; readonly rest: ContentRange }
-  | { readonly end: 'unreadable'; readonly rest: ContentRange; readonly page: BadPage };
+  | {
+      readonly end: 'unreadable';
+      readonly rest: ContentRange;
+      readonly page: BadPage;
+      readonly stub?: EntryStub;
+    };
 
 /**
  * The owner of a pool's slabs, as far as a repair needs it. Slabs differ from node to node, so one node says in terms of

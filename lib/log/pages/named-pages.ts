@@ -39,17 +39,27 @@ export function pageBytesOf({ pages = [] }: { readonly pages?: readonly NamedPag
   return pages.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
-/** Throws `SNAPSHOT_DAMAGED` if more than `tolerated` files are missing or too short. Reads none of them. */
+/**
+ * Throws `SNAPSHOT_DAMAGED` if more than `tolerated` files are missing or too short. Reads none of them. Files that cannot be
+ * opened count, too, but then the system's error is thrown: a wrong permission is no reason to give up a snapshot.
+ */
 export function checkPageSizes(
   disk: Disk,
   dataPath: string,
   files: readonly NamedPageFile[],
   tolerated = 0,
 ): void {
+  let refusal: Error | undefined;
   for (const file of files) {
     const path = pageFilePath(dataPath, file.number);
-    if ((!disk.exists(path) || sizeOfFile(disk, path) < file.bytes) && tolerated-- === 0)
-      throw new CordwoodError('SNAPSHOT_DAMAGED', `${path} is missing or cut short`);
+    try {
+      if (disk.exists(path) && sizeOfFile(disk, path) >= file.bytes) continue;
+    } catch (error) {
+      if (!isLoss(error)) throw error;
+      refusal ??= error as Error;
+    }
+    if (tolerated-- === 0)
+      throw refusal ?? new CordwoodError('SNAPSHOT_DAMAGED', `${path} is missing or cut short`);
   }
 }
 

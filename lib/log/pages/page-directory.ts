@@ -1,6 +1,6 @@
-import { type JobState, MAX_READS, type PageJob } from '../../bytes/paging/page-device.ts';
+import { type JobState, MAX_READS, type PageJob, type PageRange } from '../../bytes/paging/page-device.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
-import { type Disk, readFully, removeForRoom, writeFully } from '../disk/disk.ts';
+import { type Disk, readFully, removeForRoom, sizeOfFile, writeFully } from '../disk/disk.ts';
 import { attempt, diskErrorCode, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
 import { isSharingViolation } from '../disk/sharing.ts';
 
@@ -12,6 +12,18 @@ export const RETRY_MS = 20;
 const MAX_RETRIES = 250;
 /** Errors of a disk or a network file system that are often gone a moment later. */
 const PASSING: readonly unknown[] = ['EIO', 'EAGAIN', 'EINTR', 'ENOMEM', 'ETIMEDOUT', 'ESTALE'];
+/** Errors about one file: it is gone, its sectors or its inode are damaged, something else has its name, or it is forbidden. */
+const OF_ONE_FILE: readonly unknown[] = [
+  'ENOENT',
+  'EIO',
+  'ENODATA',
+  'EISDIR',
+  'ELOOP',
+  'ENOTDIR',
+  'ENXIO',
+  'EACCES',
+  'EPERM',
+];
 
 const NAME = /^([1-9]\d*)\.pages$/;
 
@@ -37,7 +49,7 @@ export function removePageFiles(disk: Disk, dataPath: string, numbers: readonly 
     try {
       removeForRoom(disk, pageFilePath(dataPath, number));
     } catch (error) {
-      if (!mayPass(error)) throw error;
+      if (!mayPass(error) && !isLoss(error)) throw error;
     }
 }
 
@@ -45,9 +57,18 @@ function mayPass(error: unknown): boolean {
   return PASSING.includes(diskErrorCode(error)) || isOutOfFiles(error) || isSharingViolation(error);
 }
 
-/** Whether an error says that a file's bytes are gone, and not that the disk refuses to work. */
+/** Whether an error says that one file's bytes are out of reach, and not that the disk refuses to work. */
 export function isLoss(error: unknown): boolean {
-  return diskErrorCode(error) === 'EIO' || diskErrorCode(error) === 'ENOENT';
+  return OF_ONE_FILE.includes(diskErrorCode(error));
+}
+
+/** See `PageDevice.isGone`. */
+export function isGone(disk: Disk, dataPath: string, { file, position, length }: PageRange): boolean {
+  try {
+    return sizeOfFile(disk, pageFilePath(dataPath, file)) < position + length;
+  } catch (error) {
+    return diskErrorCode(error) === 'ENOENT';
+  }
 }
 
 /** A descriptor is closed when its last user has given it back. */
@@ -103,7 +124,7 @@ export class PageDirectory {
     for (const file of [...this.#leftovers]) attempt(() => this.#remove(file));
   }
 
-  /** Returns how many bytes were read: none from a bad sector, from a file that is missing, or while the disk has a fault. */
+  /** Returns how many bytes were read: none from a bad sector, from a file that cannot be opened, or while the disk has a fault. */
   read(file: number, position: number, into: Uint8Array, length: number): number {
     try {
       return readFully(this.#disk, this.#descriptorOf(file, false).fd, into, 0, length, position);
@@ -138,7 +159,7 @@ export class PageDirectory {
       this.#close(file);
       return !this.#disk.exists(path) || removeForRoom(this.#disk, path);
     } catch (error) {
-      if (!mayPass(error)) throw error;
+      if (!mayPass(error) && !isLoss(error)) throw error;
       this.#leftovers.add(file);
       return true;
     }

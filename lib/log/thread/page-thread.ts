@@ -7,7 +7,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
 import { diskError, lackedDescriptors, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
-import { pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
+import { isGone, pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
 import { readLater } from '../pages/read-later.ts';
 import { JOB_RANGE, PageChannel, Stage, Word } from './page-channel.ts';
 import { fromPlainError, type PlainError } from './thread-messages.ts';
@@ -83,6 +83,10 @@ export class PageThread implements PageDevice {
       if (bytes.length === length || !insists || waitedMs >= INSIST_MS) return bytes;
       this.#channel().waitWhile(Word.read, Stage.done, RETRY_MS);
     }
+  }
+
+  isGone(range: PageRange): boolean {
+    return onDisk((disk) => isGone(disk, this.#path, range));
   }
 
   readMany(ranges: readonly PageRange[]): Uint8Array[] {

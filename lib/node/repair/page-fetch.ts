@@ -1,9 +1,11 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import type { DamagedCopy, RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageFilePath } from '../../log/pages/page-directory.ts';
+import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { combinePage, isSamePage } from './damaged-copies.ts';
 import { PageJob } from './page-job.ts';
@@ -27,6 +29,8 @@ const MAX_REMEMBERED_BYTES = 32 << 20;
 const TOLD_ONE_BY_ONE = 10;
 const NAMES_IN_A_LINE = 100;
 
+const CHECK_FILE =
+  'check the disk, and that this is a file which the node may read and write: it is tried again';
 const COMBINED = 'a page is damaged on all nodes, and has been put together from their copies';
 
 export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'state'> {
@@ -254,8 +258,9 @@ export class PageFetch {
   #recall({ page }: PageJob, store: Store): boolean {
     const known = this.#remembered.get(recordOf(page));
     if (known === undefined || this.#deps.snapshots.counts.running) return false;
-    // More of a stack's slab may have been in use at the time of the snapshot.
-    if (known.place.span !== null && holds(store, page, known.place) !== true) return false;
+    // More of a stack's slab may have been in use at the time of the snapshot. An address without a file may be another slab's now.
+    if ((known.place.span !== null || page.file.number === 0) && holds(store, page, known.place) !== true)
+      return false;
     return this.#replace(store, page, known);
   }
 
@@ -284,8 +289,11 @@ export class PageFetch {
   }
 
   #replace(store: Store, page: BadPage, { place, content, isSlab }: Replacement): boolean {
+    const { bad, files } = this.#deps.state.pager;
+    const { voids } = files!;
     if (isSlab) store.pool.refill(page.slab, content);
     else if (!store.content.refill(page.slab, place, content)) return false;
+    if (files!.voids > voids) bad.check(files!.void);
     if (place.span === null) {
       this.#unswept.set(store.pool, store);
       // The search would take the new slabs for unknown ones, and has missed the old ones.
@@ -355,7 +363,7 @@ export class PageFetch {
         job.locate(null, 0);
         return;
       }
-      if (this.#combine(job, now)) return;
+      if (this.#combine(job, now) || this.#skipValue(job, now)) return;
     }
     const silent = peers.filter((peer) => denials.get(peer) === 'silent');
     const mayWait = silent.length > 0 && this.#ageOf(page) < PATIENCE;
@@ -384,6 +392,24 @@ export class PageFetch {
       !copies.every((copy) => isSamePage(state.pager, page, place!, copy));
     if (mayWait) job.roundMs = now + 2 * options.heartbeatMs;
     return mayWait;
+  }
+
+  /**
+   * Lets a page of keys be rebuilt without a value that no peer can read, which becomes a bad page of its own. Returns whether
+   * it does, or is about to. This node may still have that value, and only the old page says where. So that must be gone for good.
+   */
+  #skipValue(job: PageJob, now: number): boolean {
+    const { options, state } = this.#deps;
+    const { bytes, file, isCorrupt, position } = job.page;
+    // Earlier releases cannot read a snapshot with such a value.
+    if (job.stub === null || !file.isRestored || state.engineLevel < LAST_COPY_LEVEL) return false;
+    if (this.#questions.peers.some((peer) => job.denials.get(peer) !== 'lacks')) return false;
+    const record = { file: file.number, position, length: RECORD_HEADER_BYTES + bytes };
+    if (!isCorrupt && !state.pager.files!.device.isGone(record)) return false;
+    // The peers may be about to repair that value, and a missing file does not count as lost yet.
+    if (this.#ageOf(job.page) < PATIENCE) job.roundMs = now + options.electionTimeoutMs;
+    else job.skipValue();
+    return true;
   }
 
   /** A file that is cut short loses thousands of pages at once. That is one error, with a list. */
@@ -439,10 +465,13 @@ export class PageFetch {
     const said = [...denials.values()];
     const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));
     const what = store ? describePlace(store, place) : 'a page of the machine';
+    const file = `${pageFilePath('.', page.file.number).slice(2)} of node ${id}`;
     const where =
       page.file.number === 0
-        ? 'the backup from which the cluster was restored lacked it'
-        : `${pageFilePath('.', page.file.number).slice(2)} of node ${id} is damaged at byte ${page.position}`;
+        ? 'the backup or the node from which its key was restored lacked it'
+        : page.isCorrupt
+          ? `${file} is damaged at byte ${page.position}`
+          : `${file} cannot be read at byte ${page.position} (${CHECK_FILE})`;
     const others =
       silent.length > 0
         ? `Node ${silent.join(', ')} may have a copy, but does not answer`
@@ -450,7 +479,7 @@ export class PageFetch {
           ? 'No other node has a copy'
           : "It is waiting for the leader's snapshot";
     const text = mayPass
-      ? `Cannot read ${what}: the disk of node ${id} does not deliver it. That is tried again: check the disk.`
+      ? `Cannot read ${what}: the disk of node ${id} does not deliver it. That is tried again: check the disk, and the permissions of ${file}.`
       : `Cannot read ${what}: ${where}. ${others}.`;
     if (text !== page.missing?.text) this.#untold.push({ page, what, text });
     page.missing = { text, isLost: isLost && !mayPass };

@@ -1,4 +1,10 @@
-import type { ContentRange, DamagedCopy, RepairPiece } from '../../../protocol/peer/peer-repair.ts';
+import type {
+  ContentRange,
+  DamagedCopy,
+  EntryStub,
+  RepairPiece,
+} from '../../../protocol/peer/peer-repair.ts';
+import { entryWithoutValue } from '../../bytes/keyed/subtree.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
@@ -45,6 +51,8 @@ export class PageJob {
   combining: Generator<void, void> | null = null;
   /** The whole slab, once it has been put together from those. */
   slab: Uint8Array | null = null;
+  /** The first entry of `rest`, if a peer has all of it but its value. */
+  stub: EntryStub | null = null;
   #pieces: Uint8Array[] = [];
   #bytes = 0;
 
@@ -75,7 +83,7 @@ export class PageJob {
     this.#pieces = [];
     this.#bytes = 0;
     this.copies.clear();
-    this.slab = this.combining = null;
+    this.slab = this.combining = this.stub = null;
     this.denials.clear();
     this.asked.clear();
   }
@@ -92,8 +100,19 @@ export class PageJob {
     for (const peer of peers) this.deny(peer, 'unable');
   }
 
+  /** Takes the `stub` for its entry, and goes on with the next key. */
+  skipValue(): void {
+    const rest = this.rest!;
+    this.#pieces.push(entryWithoutValue(rest.key, this.stub!));
+    this.#bytes += this.stub!.valueBytes;
+    this.rest = { ...rest, key: Buffer.concat([rest.key, Uint8Array.of(0)]) };
+    this.stub = null;
+    this.denials.clear();
+    this.asked.clear();
+  }
+
   /** Takes what `peer` has copied after the entry `index`. Returns false if it is too much. */
-  take(peer: NodeId, index: Index, { content, end, rest, damaged }: RepairPiece): boolean {
+  take(peer: NodeId, index: Index, { content, end, rest, damaged, stub }: RepairPiece): boolean {
     this.readAt = Math.max(this.readAt, index);
     if (end === 'absent') {
       this.deny(peer, 'unable');
@@ -103,7 +122,9 @@ export class PageJob {
     if (content.length > 0 || rest === null || Buffer.compare(rest.key, this.rest!.key) > 0) {
       this.denials.clear();
       this.asked.clear();
+      this.stub = null;
     }
+    this.stub = stub ?? this.stub;
     this.#pieces.push(content);
     this.rest = rest;
     if (damaged !== undefined) this.copies.set(peer, damaged);

@@ -267,7 +267,7 @@ export class PageRepair {
 
   /** Called when a snapshot has replaced the state, which had reached the entry `before`. */
   installed(before: Index, isOwn: boolean): void {
-    if (!isOwn) this.rewind.unchanged.clear();
+    if (!isOwn) this.saved();
     if (this.rewind.isWanted) this.#rewinds++;
     this.rewind.end();
     this.#fetch.reset();
@@ -276,7 +276,7 @@ export class PageRepair {
     this.#isSurveying = this.#isActive ||= this.isOutOfService || !this.#deps.state.pager.bad.isEmpty;
   }
 
-  /** Called when this node has taken a snapshot. */
+  /** Called when this node has taken a snapshot, or got that of another. */
   saved(): void {
     this.#fetch.saved();
     this.rewind.unchanged.clear();

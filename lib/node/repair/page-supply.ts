@@ -119,7 +119,8 @@ export class PageSupply {
         const damaged = copied.end === 'unreadable' ? this.#damagedCopy(stores.get(store)!, copied) : null;
         damagedBytes += damaged?.bytes.length ?? 0;
         const rest = copied.end === 'all' ? null : copied.rest;
-        pieces.push({ content, end: copied.end, rest, ...(damaged && { damaged }) });
+        const stub = copied.end === 'unreadable' ? copied.stub : undefined;
+        pieces.push({ content, end: copied.end, rest, ...(damaged && { damaged }), ...(stub && { stub }) });
       }
       if (isEnough()) break;
     }

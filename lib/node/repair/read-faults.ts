@@ -4,7 +4,8 @@ import type { CommonDeps } from '../common-deps.ts';
 
 /** An operator looks some minutes after the calls were slow, when the fault has long passed. */
 const REMEMBERED_MS = 600_000;
-const NEXT_STEP = "check this node's disk, the kernel log and the limit of open files";
+const NEXT_STEP =
+  "check this node's disk, the kernel log, the permissions of the files in pages/ and the limit of open files";
 
 /** Reports reads of page files that have failed, also after the disk has recovered. */
 export class ReadFaults {

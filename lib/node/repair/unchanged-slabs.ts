@@ -36,6 +36,8 @@ export class UnchangedSlabs {
 
   /** Returns the last entry up to which a page is known to keep its content; 0 if nothing is known. */
   until({ file, pool, slab }: BadPage): Index {
+    // A repair may have made this slab since, under a number that another had.
+    if (file.number === 0) return 0;
     const has = (bits: Uint8Array | undefined): boolean =>
       ((bits?.[slab >>> 3] ?? 0) & (1 << (slab & 7))) !== 0;
     return (file.isRestored ? this.#states.find(({ pools }) => has(pools.get(pool.number)))?.index : 0) ?? 0;

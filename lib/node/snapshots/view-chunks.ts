@@ -1,5 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { PageRange } from '../../bytes/paging/page-device.ts';
+import type { PageFile } from '../../bytes/paging/page-files.ts';
+import type { Pager } from '../../bytes/paging/pager.ts';
 import { ViewReader } from '../../bytes/paging/view-reader.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { pause, yieldToIo } from '../../util/runtime.ts';
@@ -27,6 +30,7 @@ export async function* viewChunks(
   if (reader && isBehind) reader.givesUp = 'corrupt';
   let chunks: Iterator<Uint8Array> | undefined;
   let waiting = { address: 0, sinceMs: 0 };
+  let hasLookedAround = false;
   try {
     for (;;) {
       check();
@@ -47,7 +51,16 @@ export async function* viewChunks(
       const obstacle = reader?.obstacle ?? null;
       if (obstacle === null) await (fetched ?? yieldToIo(runtime));
       else {
-        const { address } = obstacle.page;
+        const { address, file, isCorrupt } = obstacle.page;
+        if (
+          !hasLookedAround &&
+          !isCorrupt &&
+          waiting.address !== address &&
+          pager.files!.device.isGone(lastByteOf(file))
+        ) {
+          hasLookedAround = true;
+          await findShortFiles(pager);
+        }
         if (waiting.address !== address) waiting = { address, sinceMs: runtime.now() };
         if (runtime.now() - waiting.sinceMs > PATIENCE * electionTimeoutMs) {
           if (reader!.givesUp !== 'corrupt') throw obstacle;
@@ -63,4 +76,19 @@ export async function* viewChunks(
   } finally {
     chunks?.return?.();
   }
+}
+
+/** A missing file counts as lost only after ten election timeouts. For several, these should pass at the same time. */
+async function findShortFiles(pager: Pager): Promise<void> {
+  const { byNumber, device } = pager.files!;
+  const files = [...byNumber.values()].filter(
+    ({ isDamaged, writtenBytes }) => !isDamaged && writtenBytes > 0,
+  );
+  const found = await device.readLater(files.map(lastByteOf));
+  for (const [i, file] of files.entries()) if (found[i]!.length === 0) pager.bad.check(file);
+  pager.onWork();
+}
+
+function lastByteOf({ number, writtenBytes }: PageFile): PageRange {
+  return { file: number, position: writtenBytes - 1, length: 1 };
 }

@@ -56,7 +56,9 @@ t.test('an error of the disk reaches the command that waits', async (t) => {
   await perform(thread, { file: 1, position: 0, bytes });
   t.equal(thread.read(8, 0, 10).length, 0, 'a missing file is damage, which a peer can repair');
   fs.mkdirSync(`${path}/pages/7.pages`);
-  t.throws(() => thread.read(7, 0, 10), { code: 'LOG_FAILED', message: /EISDIR|EPERM/ });
+  t.equal(thread.read(7, 0, 10).length, 0, 'so is one that cannot be opened');
+  // An error that says nothing about one file.
+  t.throws(() => thread.read(1, -2, 10), { code: 'LOG_FAILED', message: /position/ });
   t.throws(() => thread.read(1, 0, 1), { code: 'LOG_FAILED' });
 });
 
