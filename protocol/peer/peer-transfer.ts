@@ -110,7 +110,7 @@ export interface SnapshotManifest {
   readonly digest: string;
   /** The list of the page files that follow the content. Absent if there are none, as before the engine's level 3. */
   readonly pageList?: Uint8Array;
-  /** The slots of the page files with records that do not verify, and that no node could supply. Absent if there are none. */
+  /** The slots of the page files with records that do not verify, and that no node could supply; 0 for gaps. Absent if there are none. */
   readonly damagedSlots?: readonly number[];
   /** What the sender has done with entries that a former leader may have answered unchecked. Absent if there are none. */
   readonly tails?: readonly TermTail[];

@@ -44,10 +44,13 @@ export interface PageDevice {
    * `insists`: a read that fails is repeated for a moment, if the device can wait.
    */
   read(file: number, position: number, length: number, insists?: boolean): Uint8Array;
-  /** Whether the file is missing, or too short for this range. Bytes that are merely refused may come back. */
-  isGone(range: PageRange): boolean;
+  /** Returns null if the file is long enough for this range, or if the disk does not say. */
+  absenceOf(range: PageRange): Absence | null;
   /** Like `read`, for several ranges at once. Those that would take long come back empty. */
   readMany(ranges: readonly PageRange[]): Uint8Array[];
   /** Reads without making the node wait. Never rejects: what cannot be read comes back short. The caller owns the bytes. */
   readLater(ranges: readonly PageRange[]): Promise<Uint8Array[]>;
 }
+
+/** Why bytes are out of reach: their file is missing, may not be opened, or ends before them. */
+export type Absence = 'missing' | 'forbidden' | 'cut';

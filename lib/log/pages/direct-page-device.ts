@@ -1,7 +1,7 @@
 import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
 import type { Disk } from '../disk/disk.ts';
 import { attempt, diskError } from '../disk/disk-error.ts';
-import { isGone, PageDirectory, pageFilesIn, RETRY_MS } from './page-directory.ts';
+import { absenceOf, PageDirectory, pageFilesIn, RETRY_MS } from './page-directory.ts';
 
 const MAX_WAITS = 3;
 
@@ -14,7 +14,7 @@ export class DirectPageDevice implements PageDevice {
   readonly slowReadMs: number = 0;
   readonly waitedMs: number = 0;
   readonly newSeed: () => number;
-  readonly isGone: (range: PageRange) => boolean;
+  readonly absenceOf: PageDevice['absenceOf'];
   readonly #directory: PageDirectory;
   readonly #schedule: Schedule;
   #job: PageJob | null = null;
@@ -24,7 +24,7 @@ export class DirectPageDevice implements PageDevice {
   constructor(disk: Disk, dataPath: string, schedule: Schedule, newSeed: () => number) {
     this.lastFile = Math.max(0, ...pageFilesIn(disk, dataPath));
     this.newSeed = newSeed;
-    this.isGone = (range) => isGone(disk, dataPath, range);
+    this.absenceOf = (range) => absenceOf(disk, dataPath, range);
     this.#directory = new PageDirectory(disk, dataPath);
     this.#schedule = schedule;
   }

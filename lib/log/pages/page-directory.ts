@@ -1,4 +1,10 @@
-import { type JobState, MAX_READS, type PageJob, type PageRange } from '../../bytes/paging/page-device.ts';
+import {
+  type Absence,
+  type JobState,
+  MAX_READS,
+  type PageJob,
+  type PageRange,
+} from '../../bytes/paging/page-device.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import { type Disk, readFully, removeForRoom, sizeOfFile, writeFully } from '../disk/disk.ts';
 import { attempt, diskErrorCode, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
@@ -62,12 +68,17 @@ export function isLoss(error: unknown): boolean {
   return OF_ONE_FILE.includes(diskErrorCode(error));
 }
 
-/** See `PageDevice.isGone`. */
-export function isGone(disk: Disk, dataPath: string, { file, position, length }: PageRange): boolean {
+/** See `PageDevice.absenceOf`. */
+export function absenceOf(
+  disk: Disk,
+  dataPath: string,
+  { file, position, length }: PageRange,
+): Absence | null {
   try {
-    return sizeOfFile(disk, pageFilePath(dataPath, file)) < position + length;
+    return sizeOfFile(disk, pageFilePath(dataPath, file)) < position + length ? 'cut' : null;
   } catch (error) {
-    return diskErrorCode(error) === 'ENOENT';
+    if (diskErrorCode(error) === 'ENOENT') return 'missing';
+    return isLoss(error) && !mayPass(error) ? 'forbidden' : null;
   }
 }
 

@@ -4,10 +4,10 @@ import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { receiveMessageOnPort } from 'node:worker_threads';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
+import type { Absence, JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
 import { diskError, lackedDescriptors, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
-import { isGone, pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
+import { absenceOf, pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
 import { readLater } from '../pages/read-later.ts';
 import { JOB_RANGE, PageChannel, Stage, Word } from './page-channel.ts';
 import { fromPlainError, type PlainError } from './thread-messages.ts';
@@ -85,8 +85,8 @@ export class PageThread implements PageDevice {
     }
   }
 
-  isGone(range: PageRange): boolean {
-    return onDisk((disk) => isGone(disk, this.#path, range));
+  absenceOf(range: PageRange): Absence | null {
+    return onDisk((disk) => absenceOf(disk, this.#path, range));
   }
 
   readMany(ranges: readonly PageRange[]): Uint8Array[] {

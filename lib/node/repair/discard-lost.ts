@@ -33,7 +33,7 @@ export interface DiscardDeps extends Pick<
 }
 
 const PARTLY_READABLE =
-  'other members may be able to read some of them: transfer the leadership to each in turn and try again, or restore a backup';
+  'other members may be able to read some of them: transfer the leadership to each in turn and try again, or restore a backup. If a page file is missing for good, put an empty file in its place';
 
 /** On the leader: gives up the pages of keys that no member can read, so that these keys can be used again. */
 export async function discardLost(

@@ -5,6 +5,7 @@ import type { SavedStates } from '../../log/directory/saved-states.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import { fullMark } from '../../log/disk/disk.ts';
 import { pageBytesOf } from '../../log/pages/named-pages.ts';
+import { pageFilePath } from '../../log/pages/page-directory.ts';
 import type { LogTail } from '../../log/snapshots/backup-file.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -41,6 +42,7 @@ export class LastCopy {
   #dueMs = 0;
   /** Whether the log leads up to the snapshot. It then keeps growing, and has nothing that the leader has not applied. */
   #isLogCurrent = false;
+  #awaited = { text: '', untilMs: -Infinity };
 
   constructor(deps: LastCopyDeps) {
     this.#deps = deps;
@@ -51,6 +53,7 @@ export class LastCopy {
     const { core, environment, failed, options, pageRepair, state } = this.#deps;
     const files = environment.savedStates;
     if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
+    if (this.#awaitsFile()) return false;
     // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or is held up before it.
     if (isLogCurrent && index < pageRepair.blockedIndex) return true;
     if (this.#dueMs === Infinity || core.installing) return false;
@@ -75,9 +78,30 @@ export class LastCopy {
     // An operator may have deleted one.
     if (this.#paths?.length !== 0) this.#paths = attempt(() => files.savedPaths());
     const saved = (this.#paths ?? []).map((path) => warning('disk', 'LAST_COPY', adviceFor(path)));
+    if (this.#deps.options.runtime.now() < this.#awaited.untilMs)
+      saved.unshift(problem('disk', 'LAST_COPY', this.#awaited.text));
     return this.#failure !== null && this.#failure.path === this.#pathIn(files)
       ? [problem('disk', 'LAST_COPY', this.#failure.text), ...saved]
       : saved;
+  }
+
+  /** What a file holds that cannot be opened cannot be saved, and is of no use once the rest of the state has gone. */
+  #awaitsFile(): boolean {
+    const { options, state } = this.#deps;
+    const { files } = state.pager;
+    const nowMs = options.runtime.now();
+    for (const { number, liveBytes, writtenBytes } of files?.byNumber.values() ?? []) {
+      if (liveBytes === 0 || writtenBytes === 0) continue;
+      if (files!.device.absenceOf({ file: number, position: 0, length: 0 }) === null) continue;
+      const text =
+        `this node may have the last copy of damaged data, and does not catch up while it cannot open ${pageFilePath('.', number).slice(2)}. ` +
+        'Move that file back, or correct its permissions. If it is gone for good, put an empty file in its place';
+      if (text !== this.#awaited.text) options.logger.error({ code: 'LAST_COPY' }, text);
+      // Once it is back, its pages need time to be read again. The node may then do without the snapshot.
+      this.#awaited = { text, untilMs: nowMs + 2 * RETRY * options.electionTimeoutMs };
+      break;
+    }
+    return nowMs < this.#awaited.untilMs;
   }
 
   #pathIn(files: SavedStates): string {

@@ -405,8 +405,9 @@ export class PageFetch {
     if (job.stub === null || !file.isRestored || state.engineLevel < LAST_COPY_LEVEL) return false;
     if (this.#questions.peers.some((peer) => job.denials.get(peer) !== 'lacks')) return false;
     const record = { file: file.number, position, length: RECORD_HEADER_BYTES + bytes };
-    if (!isCorrupt && !state.pager.files!.device.isGone(record)) return false;
-    // The peers may be about to repair that value, and a missing file does not count as lost yet.
+    // A missing file may have been moved by mistake. An operator gives it up with an empty one.
+    if (!isCorrupt && state.pager.files!.device.absenceOf(record) !== 'cut') return false;
+    // The peers may be about to repair that value, and a short file does not count as lost yet.
     if (this.#ageOf(job.page) < PATIENCE) job.roundMs = now + options.electionTimeoutMs;
     else job.skipValue();
     return true;

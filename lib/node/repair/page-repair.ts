@@ -163,9 +163,12 @@ export class PageRepair {
   /** Whether a member that has not said so yet may have what a bad page held. */
   get awaitsCopy(): boolean {
     const { bad } = this.#deps.state.pager;
-    return (
-      bad.count > 0 && [...bad.all()].some((page) => page.file.number > 0 && !this.#fetch.isLackedBy(page))
-    );
+    return bad.count > 0 && [...bad.all()].some((page) => !this.#fetch.isLackedBy(page));
+  }
+
+  /** Whether the state has lost slabs that are in no file (`PageFiles.void`). */
+  get hasGaps(): boolean {
+    return (this.#deps.state.pager.files?.void.liveBytes ?? 0) > 0;
   }
 
   /** Whether each bad page has been found and asked for. */

@@ -30,7 +30,10 @@ export type SendingDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'transport' | 'runtime' | 'electionTimeoutMs' | 'wake'
 > & {
-  readonly pageRepair?: { filesToSendDamaged(peer: NodeId, hasState: boolean): number[] };
+  readonly pageRepair?: {
+    readonly hasGaps: boolean;
+    filesToSendDamaged(peer: NodeId, hasState: boolean): number[];
+  };
   readonly transferNotices?: Pick<TransferNotices, 'isServed' | 'pinned'>;
   readonly answers?: { readonly mayDiffer: boolean; tailsThrough?(index: Index): TermTail[] };
 };
@@ -216,6 +219,8 @@ export class SnapshotTransfers {
     transfer.damagedSlots = (latest?.pages ?? []).flatMap(({ number, slot }) =>
       damaged.includes(number) ? slot : [],
     );
+    // The peer may be able to read a value again that a repair has left out here.
+    if (this.#deps.pageRepair?.hasGaps === true) transfer.damagedSlots.push(0);
     transfer.reader = latest && (await snapshots.open(latest, transfer.damagedSlots).catch(() => null));
     transfer.progressMs = this.#deps.runtime.now();
     if (this.#transfers.get(peer) !== transfer) release(transfer);

@@ -56,7 +56,7 @@ export async function* viewChunks(
           !hasLookedAround &&
           !isCorrupt &&
           waiting.address !== address &&
-          pager.files!.device.isGone(lastByteOf(file))
+          pager.files!.device.absenceOf(lastByteOf(file)) !== null
         ) {
           hasLookedAround = true;
           await findShortFiles(pager);

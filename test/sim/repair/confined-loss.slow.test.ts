@@ -2,8 +2,9 @@
 import t from 'tap';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
+import { adviceOf, caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
-import { isValueOf, rot } from '../support/rot.ts';
+import { isValueOf, recordsOf, rot } from '../support/rot.ts';
 
 for (const isWritten of [false, true])
   t.test(`a leaf is rebuilt around lost values, for a ${isWritten ? 'command' : 'query'}`, async (t) => {
@@ -46,6 +47,64 @@ t.test('a leaf that may come back is not given up, since it leads to the last co
   await simulation.run(10_000);
   t.strictSame(await cluster.unread(20), []);
 });
+
+for (const isPutBack of [true, false])
+  t.test(
+    `a leaf's missing file is awaited until ${isPutBack ? 'it' : 'an empty one'} is there`,
+    async (t) => {
+      const cluster = await new DamagedCluster(2).withValues(60);
+      const { leader, nodes, simulation } = cluster;
+      rot(nodes[leader.id % 2]!, (place) => isValueOf(place, keyOf(7)));
+      const { disk } = leader.storage;
+      const leaves = recordsOf(leader, ({ span, height }) => span === null && height === 0);
+      const paths = [...new Set(leaves.map(([path]) => path))];
+      leader.crash(false);
+      leader.storage.tainted = true;
+      for (const path of paths) disk.rename(path, `${path}.away`);
+      await cluster.put(1);
+      await cluster.unread(60);
+      await simulation.run(10_000);
+      t.match(adviceOf(leader), /cannot open pages/);
+      for (const path of paths)
+        if (isPutBack) disk.rename(`${path}.away`, path);
+        else disk.close(disk.open(path, 'create'));
+      await simulation.run(10_000);
+      t.strictSame(await cluster.unread(60), isPutBack ? [] : [7]);
+      await caughtUp(cluster, leader);
+    },
+  );
+
+for (const isLogKept of [true, false])
+  t.test(
+    `a gap does not replace a value that is back, ${isLogKept ? 'with' : 'without'} a log`,
+    async (t) => {
+      const cluster = await new DamagedCluster(3, { options: { snapshotLogBytes: 200_000 } }).withValues(20);
+      const { leader, nodes, simulation } = cluster;
+      const keeper = nodes[leader.id % 3]!;
+      const others = nodes.filter((node) => node !== keeper);
+      const flip = (): number => rot(keeper, (place) => isValueOf(place, keyOf(7)));
+      flip();
+      for (const node of others) rot(node, ({ span }) => span === null);
+      await cluster.unread(20);
+      await simulation.run(10_000);
+      flip();
+      keeper.crash(false);
+      // They forget that it has lacked the value.
+      for (const node of isLogKept ? others : []) {
+        node.crash(false);
+        node.start();
+      }
+      await simulation.run(3000);
+      await cluster.churn(20);
+      for (const node of others) await cluster.save(node);
+      keeper.start();
+      await caughtUp(cluster, keeper);
+      await simulation.run(5000);
+      t.equal(cluster.count('snapshots installed'), isLogKept ? 0 : 1);
+      if (isLogKept) t.strictSame(await cluster.unread(20), []);
+      else t.match(adviceOf(keeper), /replaced-/);
+    },
+  );
 
 for (const [nodes, code] of [
   [1, 'EACCES'],

@@ -8,14 +8,11 @@ import { type Store, storesOf } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
 
-/** Flips bits of `count` bytes from this `byte` on in each slab on a node's disk whose place `isHit`. Returns how many there were. */
-export function rot(
-  { raft, storage }: SimNode,
+/** Returns where the slabs whose place `isHit` begin on a node's disk. */
+export function recordsOf(
+  { raft }: SimNode,
   isHit: (place: Place, store: Store) => boolean,
-  byte = 20,
-  mask = 3,
-  count = 1,
-): number {
+): [path: string, offset: number][] {
   const { machine, pager } = raft!.state;
   const hits: [path: string, offset: number][] = [];
   for (const store of storesOf(machine)) {
@@ -25,12 +22,25 @@ export function rot(
       if (address === 0 || !isHit(place, store)) return;
       const file = pager.files!.fileOf(address);
       if (positionOf(address) < file.writtenBytes)
-        hits.push([pageFilePath(DATA_PATH, file.number), positionOf(address) + RECORD_HEADER_BYTES + byte]);
+        hits.push([pageFilePath(DATA_PATH, file.number), positionOf(address) + RECORD_HEADER_BYTES]);
     };
     Array.from(content.search(new Set(Array(pool.numbers).keys()), found, false));
   }
+  return hits;
+}
+
+/** Flips bits of `count` bytes from this `byte` on in each slab on a node's disk whose place `isHit`. Returns how many there were. */
+export function rot(
+  node: SimNode,
+  isHit: (place: Place, store: Store) => boolean,
+  byte = 20,
+  mask = 3,
+  count = 1,
+): number {
+  const { storage } = node;
+  const hits = recordsOf(node, isHit);
   for (const [path, offset] of hits)
-    for (let i = 0; i < count; i++) storage.disk.corrupt(path, offset + i, mask);
+    for (let i = 0; i < count; i++) storage.disk.corrupt(path, offset + byte + i, mask);
   storage.tainted = true;
   storage.damages++;
   return hits.length;
