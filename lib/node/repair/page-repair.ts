@@ -117,7 +117,7 @@ export class PageRepair {
     const isNeeded =
       this.rewind.isWanted ||
       this.rewind.kept.isBusy ||
-      this.#supply.limit < Infinity ||
+      this.#supply.limit < this.#notices.unsavedIndex ||
       this.#notices.keepsSnapshot;
     return isNeeded || (repair.isForPage && receiver.isReceiving);
   }

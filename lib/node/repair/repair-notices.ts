@@ -58,14 +58,19 @@ export class RepairNotices {
     return index !== undefined && index > this.#storedIndex ? index : Infinity;
   }
 
-  /** Whether a peer may need a state that this node could not get back to after another snapshot. */
+  /**
+   * Whether a peer may need a state that this node could not get back to after another snapshot. One that stands beyond
+   * `unsavedIndex` waits for this node, which cannot follow it without that snapshot.
+   */
   get keepsSnapshot(): boolean {
     if (this.#keepsUntilMs > 0 && this.unsavedIndex === Infinity) return true;
     if (this.#heard.size === 0) return false;
     const { electionTimeoutMs, runtime } = this.#deps.options;
     return [...this.#heard.values()].some(
       ({ notice, sinceMs }) =>
-        notice.index > this.#storedIndex && runtime.now() - sinceMs < KEEPS_SNAPSHOT * electionTimeoutMs,
+        notice.index > this.#storedIndex &&
+        notice.index <= this.unsavedIndex &&
+        runtime.now() - sinceMs < KEEPS_SNAPSHOT * electionTimeoutMs,
     );
   }
 
