@@ -15,6 +15,7 @@ import { wordsFor } from '../../machine/paged-parts.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
+import { AwaitedFile } from './awaited-file.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
 import { ReadFaults } from './read-faults.ts';
@@ -75,6 +76,7 @@ export class PageRepair {
   readonly #supply: PageSupply;
   readonly #notices: RepairNotices;
   readonly #faults: ReadFaults;
+  readonly #awaited: AwaitedFile;
   #obstacle: Obstacle | null = null;
   /** Whether the obstacle's entry must still wait. */
   #isBlocked = false;
@@ -96,6 +98,7 @@ export class PageRepair {
     this.#supply = new PageSupply(deps, this);
     this.#notices = new RepairNotices(deps);
     this.#faults = new ReadFaults(deps);
+    this.#awaited = new AwaitedFile(deps);
   }
 
   /** The last entry that may be applied. */
@@ -324,6 +327,8 @@ export class PageRepair {
   }
 
   get #wayOut(): string {
+    const advice = this.#awaited.advice(this.#culprit);
+    if (advice !== null) return `: ${advice}`;
     const { connected, core, options } = this.#deps;
     const down = core.config.members.filter(({ id }) => id !== options.id && !connected.has(id));
     if (down.length === 0) return ' until all members agree to refuse it';
@@ -397,7 +402,9 @@ export class PageRepair {
     if (obstacle === null || !this.#isBlocked || obstacle.offset < 0 || this.#hasKept(obstacle)) return null;
     const page = this.#culprit;
     const isBefore = this.#deps.applier.applied === obstacle.index - 1;
-    return page !== null && isBefore && this.#fetch.isLackedBy(page) ? obstacle.offset : null;
+    if (page === null || !isBefore || !this.#fetch.isLackedBy(page)) return null;
+    const mayBeAnswered = this.#deps.lostCommands?.unansweredThrough(obstacle) === 0;
+    return mayBeAnswered && this.#awaited.mayReturn(page) ? null : obstacle.offset;
   }
 
   /** Whether this node can get to a state in which that entry has run. */

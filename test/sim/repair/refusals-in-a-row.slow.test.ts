@@ -1,5 +1,6 @@
-// After a crash of all nodes, several commands in their logs need the same lost job.
+// After a crash of all nodes, acknowledged commands in their logs need a job that none can read.
 import t from 'tap';
+import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { Snapshots } from '../../../lib/node/snapshots/snapshots.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, upTo } from '../support/damaged-cluster.ts';
@@ -46,3 +47,49 @@ t.test('a slow node saves a refusal while the others stand before the next', asy
   const tookMs = simulation.nowMs - sinceMs;
   t.ok(tookMs < 2000, `after ${tookMs} simulated ms`);
 });
+
+for (const [size, end] of [
+  [1, 'allowed'],
+  [3, 'moved back'],
+  [1, 'given up'],
+] as const)
+  t.test(`an acknowledged take waits until its file is ${end}, nodes: ${size}`, async (t) => {
+    const cluster = new DamagedCluster(size);
+    const { client, nodes, simulation } = cluster;
+    await cluster.one(client.queue('q').push(LOST));
+    await cluster.withValues(60);
+    const job = (await cluster.one(client.queue('q').take()))!;
+    await cluster.one(
+      client.transaction((tx) => {
+        tx.ack(job);
+        tx.map('done').put('k', 'acknowledged');
+      }),
+    );
+    for (const node of nodes) node.crash(false);
+    const files = nodes.flatMap((node) => {
+      const { disk } = node.storage;
+      node.storage.tainted = true;
+      return pageFilesOf(node)
+        .filter((path) => Buffer.from(disk.content(path)).includes(LOST))
+        .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+        .slice(0, 1)
+        .map((path) => ({ disk, path }));
+    });
+    for (const { disk, path } of files)
+      if (end !== 'allowed') disk.rename(path, `${path}.away`);
+      else
+        disk.onCall = (call) => {
+          if (call.path === path && call.operation === 'open') throw systemError('EACCES', 'EACCES');
+          return undefined;
+        };
+    for (const node of nodes) node.start();
+    await simulation.run(6000);
+    t.match(JSON.stringify(nodes[0]!.raft!.explain().findings), /Move that file back/);
+    for (const { disk, path } of files)
+      if (end === 'allowed') disk.onCall = () => undefined;
+      else if (end === 'moved back') disk.rename(`${path}.away`, path);
+      else disk.close(disk.open(path, 'create'));
+    if (end !== 'given up') t.equal(await cluster.one(client.map('done').get('k')), 'acknowledged');
+    await cluster.one(client.push('s', 1));
+    t.equal(cluster.leader.raft!.state.refusals.commands.length > 0, end === 'given up');
+  });
