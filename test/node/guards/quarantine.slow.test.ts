@@ -71,7 +71,8 @@ t.test('a node is repaired through a snapshot, and again from the start after a 
   await half.closed;
   disk.onCall = null;
   const node = await cluster.boot(victim);
-  t.match(node.status().quarantine, 'fetched again', 'it remembers that something is missing');
+  // The crash came before the damaged log was replaced, so the start finds the same damage.
+  t.match(node.status().quarantine, 'was durable once', 'it remembers that something is missing');
   await until('the end of the quarantine', () => node.status().quarantine === null);
   await cluster.push(200, 210);
   await until(
