@@ -91,7 +91,7 @@ export interface StorageAbilities {
   [PREFETCH]?(bytes: Uint8Array, start: number, end: number): void;
 
   /**
-   * @internal For a part without `PREFETCH`: reads what the command would certainly read, and so throws if that is lost. It
+   * @internal For what `PREFETCH` does not cover: reads what the command would certainly read, and so throws if that is lost. It
    * must not change anything. The bytes may be anything.
    */
   [READS]?(bytes: Uint8Array, start: number, end: number): void;

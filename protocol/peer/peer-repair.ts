@@ -81,6 +81,10 @@ export interface RepairNotice {
   readonly lostAt: number | null;
   /** The last committed entry in the node's log. Absent if it may ever have run a command after that of `lostAt`. */
   readonly unansweredThrough?: number;
+  /** With `lostAt`: the last committed entry in the node's log that has the same term. */
+  readonly termEnd?: number;
+  /** With `lostAt`: set if the lost data is a value that the entry has not yet tried to do without. */
+  readonly canSkip?: boolean;
   /** The commands of the latest such entry that all members have agreed to refuse. */
   readonly refused: readonly LoggedCommand[];
 }
@@ -144,6 +148,8 @@ export function decodeRepairNotice(bytes: Uint8Array, start: number, end: number
     index: fields.integer('index'),
     lostAt: fields.has('lostAt') ? fields.integer('lostAt') : null,
     ...(fields.has('unansweredThrough') && { unansweredThrough: fields.integer('unansweredThrough') }),
+    ...(fields.has('termEnd') && { termEnd: fields.integer('termEnd') }),
+    ...(fields.get('canSkip') === true && { canSkip: true }),
     refused: fields
       .list('refused', MAX_REFUSED_COMMANDS)
       .map((command) => ({ index: command.integer('index'), offset: command.integer('offset') })),

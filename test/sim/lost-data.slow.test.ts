@@ -368,7 +368,12 @@ t.test('members that stand before different commands of an entry refuse both', (
     const send = (peer: number, _: number, [frame]: [Uint8Array]): void =>
       all[peer - 1]!.handle(id, decodeRepairNotice(frame, 0, frame.length));
     return new RepairNotices({
-      core: { config: { members: ids.map((each) => ({ id: each })) }, configIndex: 1, commitIndex: 9 },
+      core: {
+        config: { members: ids.map((each) => ({ id: each })) },
+        configIndex: 1,
+        commitIndex: 9,
+        termAt: () => 1,
+      },
       options: {
         id,
         electionTimeoutMs: 100,

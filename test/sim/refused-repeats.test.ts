@@ -1,5 +1,6 @@
 // The repeats of a lost command are refused along with it, and that must hit no other command.
 import t from 'tap';
+import { skipsLostValues } from '../../lib/machine/sessions/refusals.ts';
 import { describePlace } from '../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, upTo } from './support/damaged-cluster.ts';
@@ -43,8 +44,10 @@ for (const restarts of [false, true])
       if (restarts) for (const node of others) node.crash(false);
       for (const node of cluster.nodes) node.start();
       await caughtUp(cluster, decider);
-      // Only a crash of all that have run the first take loses its effects.
-      t.equal(decider.raft!.state.refusals.commands.length, restarts ? 1 : 0);
+      // After a crash of all that have run the first take, it runs without its job's value.
+      const { commands } = decider.raft!.state.refusals;
+      t.equal(commands.length > 0, restarts);
+      t.ok(commands.every(skipsLostValues));
       t.match(await cluster.one(queue.stats()), { waiting: 0 });
     },
   );

@@ -30,7 +30,13 @@ import { TimerPauses } from '../timer-pauses.ts';
 import { Topics } from '../topics.ts';
 import { NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
 import { WriteHolds } from '../write-holds.ts';
-import { checksumOf, isMachineStatus, unorderedChecksumOf, refuseLost } from './response-frame.ts';
+import {
+  checksumOf,
+  isMachineStatus,
+  unorderedChecksumOf,
+  refuseLost,
+  writeLostAnswer,
+} from './response-frame.ts';
 import { pagedPartsOf } from '../paged-parts.ts';
 import type { Discard } from './discard-frame.ts';
 
@@ -41,6 +47,9 @@ export interface ChangeObserver {
   /** The state has been replaced by that of a snapshot. */
   onRestore(): void;
 }
+
+/** Is told of a command whose status is neither `ok` nor `empty`. Its bytes are valid during the call. */
+export type FailureListener = (status: number, bytes: Uint8Array, start: number, end: number) => void;
 
 /** Makes all calls that change the machine. Numbers the changes once the cluster has activated that feature. */
 export class MachineChanges implements MachineContext {
@@ -53,7 +62,8 @@ export class MachineChanges implements MachineContext {
   sessionId = 0;
   /** Whether the present command is one of `ReplicatedState.refused`. */
   refuses = false;
-  onRefused: (command: Uint8Array) => void = () => undefined;
+  skipsLostValues = false;
+  onFailed: FailureListener = () => undefined;
   /** How often lost values have been set aside or brought back since the start. */
   setAside = 0;
   readonly pauses: TimerPauses;
@@ -70,6 +80,7 @@ export class MachineChanges implements MachineContext {
   readonly #failure: StateFailure;
   #features: readonly string[] = [];
   #countsChanges = false;
+  #isWithheld = false;
   #hasTimers = false;
   /** What the machine's `dueMs` returned, and after which change. */
   #dueMs: number | null = null;
@@ -110,6 +121,7 @@ export class MachineChanges implements MachineContext {
   /** Continues from a snapshot. */
   restore(revision: number, features: readonly string[], restored: Restored = NEVER_RESTORED): void {
     this.revision = revision;
+    this.skipsLostValues = this.#isWithheld = false;
     this.idFloor = restored.idFloor;
     this.restoredRevision = restored.restoredRevision;
     this.pendingRestoration = restored.pending;
@@ -132,7 +144,7 @@ export class MachineChanges implements MachineContext {
       : meta;
     if (this.#hasEarlyOps && this.#isEarly(bytes, start, end)) return unknownOperation(out);
     if (this.refuses) {
-      this.onRefused(bytes.subarray(start, end));
+      this.onFailed(Status.refused, bytes, start, end);
       return refuseLost(out);
     }
     const { effects } = this;
@@ -141,6 +153,7 @@ export class MachineChanges implements MachineContext {
     let status: number;
     try {
       status = this.#machine.apply(bytes, start, end, out, change);
+      if (this.#isWithheld) return this.#withhold(out, body);
       this.observer?.onCommand(
         bytes.subarray(start, end),
         status,
@@ -151,11 +164,16 @@ export class MachineChanges implements MachineContext {
       throw this.#threw('apply', error);
     }
     if (!isMachineStatus(status)) throw this.#fail(`answered with status ${status}`);
+    if (status > Status.empty) this.onFailed(status, bytes, start, end);
     effects?.endCommand(
       (effects.ignoresOrder ? unorderedChecksumOf : checksumOf)(status, out.buffer, body, out.position),
       status === Status.ok,
     );
     return status;
+  }
+
+  withholdAnswer(): void {
+    this.#isWithheld = true;
   }
 
   /** Gives up lost keys. The answer is nil, and `conflict` if the part is gone or objects. */
@@ -227,6 +245,14 @@ export class MachineChanges implements MachineContext {
     this.#follow([...kept, ...added]);
     if (added.some(isVersion)) this.versionIndex = index;
     for (const feature of added) if (!isOfEngine(feature)) this.#tellMachine(feature);
+  }
+
+  #withhold(out: ByteWriter, body: number): number {
+    this.#isWithheld = false;
+    out.position = body;
+    const status = writeLostAnswer(out);
+    this.effects?.endCommand(checksumOf(status, out.buffer, body, out.position), true);
+    return status;
   }
 
   #endRestoration(meta: ApplyMeta): void {

@@ -14,6 +14,16 @@ export interface Refusals {
 
 export const NO_REFUSALS: Refusals = { commands: [], forgottenIndex: 0 };
 
+/**
+ * An offset at which no frame begins. It refuses nothing: its entry runs without the values that cannot be read, as far as
+ * their part can do that (`MachineContext.skipsLostValues`).
+ */
+export const SKIPS_LOST_VALUES = 2;
+
+export function skipsLostValues({ offset }: LoggedCommand): boolean {
+  return offset === SKIPS_LOST_VALUES;
+}
+
 /** It affects the state, so it must never change. */
 const REMEMBERED = 1024;
 

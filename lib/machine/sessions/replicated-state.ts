@@ -33,7 +33,7 @@ import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
 import { BatchRunner } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import { PlainBytes } from './plain-bytes.ts';
-import { afterRefusal, NO_REFUSALS, type Refusals, unionOf } from './refusals.ts';
+import { afterRefusal, NO_REFUSALS, type Refusals, skipsLostValues, unionOf } from './refusals.ts';
 import { answerRest, type ReplyRun } from './response-frame.ts';
 import { runQuery } from './run-query.ts';
 import { ReadViews } from '../read-views.ts';
@@ -41,7 +41,12 @@ import { isOfTick, type TimerPauses } from '../timer-pauses.ts';
 import type { Topics } from '../topics.ts';
 import type { WriteHolds } from '../write-holds.ts';
 import { CommandRunner } from './command-runner.ts';
-import { type ChangeObserver, MachineChanges, StateFailure } from './machine-changes.ts';
+import {
+  type ChangeObserver,
+  type FailureListener,
+  MachineChanges,
+  StateFailure,
+} from './machine-changes.ts';
 import { prefetchFrames } from './prefetch-frames.ts';
 import { ABSENT } from './session.ts';
 import { defaultSessionLimits, type SessionLimits, SessionTable } from './session-table.ts';
@@ -102,12 +107,14 @@ export class ReplicatedState {
     this.#changes.observer = observer;
   }
 
-  /** @internal Calls `listener` with each command that is `refused`. The bytes are valid during the call. */
-  whenRefused(listener: (command: Uint8Array) => void): void {
-    // A restored cluster repeats old refusals, although it may have the data.
-    this.#changes.onRefused = (command) => {
-      if (this.refused[0]?.index === this.#appliedIndex) listener(command);
-    };
+  /** @internal */
+  whenFailed(listener: FailureListener): void {
+    this.#changes.onFailed = listener;
+  }
+
+  /** @internal Whether the entry that is being applied, or has failed, is marked with `SKIPS_LOST_VALUES`. */
+  get skipsLostValues(): boolean {
+    return this.#changes.skipsLostValues;
   }
 
   /** @internal */
@@ -538,6 +545,7 @@ export class ReplicatedState {
     this.pager.isChanging = true;
     this.#changes.refuses = false;
     this.#refusedNow = this.#refusedIn(meta.index);
+    if (this.#refusedNow !== null) this.#changes.skipsLostValues = this.#refusedNow.some(skipsLostValues);
     this.#batches.failedOffset = -1;
     this.#runner.enter(meta.timeMs, renewsSessions);
     this.effects?.beginEntry(meta.index);
@@ -560,6 +568,7 @@ export class ReplicatedState {
 
   #leave(isAnswered: boolean): void {
     if (this.#refusedNow !== null) {
+      this.#changes.skipsLostValues = false;
       const keeps = this.engineLevel >= REFUSALS_LEVEL;
       // With those of later entries, which the snapshot of this one must have.
       const agreed = this.refused[0]?.index === this.#appliedIndex ? this.refused : [];

@@ -70,6 +70,14 @@ export function refuseLost(out: ByteWriter): number {
   return Status.refused;
 }
 
+/** The same for a command that has run without its data: see `MachineContext.withholdAnswer`. */
+export function writeLostAnswer(out: ByteWriter): number {
+  const message =
+    'the answer was lost while the nodes recovered from damage, so nothing was handed over. What was taken returns when its lease ends';
+  writeValue(out, { code: 'DATA_LOST', message });
+  return Status.refused;
+}
+
 /** Maximum number of bytes of an answer that are hashed. */
 const MAX_FOLDED_BYTES = 24;
 

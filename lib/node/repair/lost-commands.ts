@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
-import { recordBodyBytes, recordKind } from '../../../protocol/record.ts';
+import { recordBodyBytes, recordBytes, recordKind } from '../../../protocol/record.ts';
 import { EntryKind, type Index } from '../../core/types.ts';
 import { REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
@@ -10,6 +10,7 @@ import { commandStart } from '../loop/command-start.ts';
 import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import { PREFETCH, READS, TOPIC_OF } from '../../machine/abilities.ts';
 import { ask, descend } from '../../machine/router.ts';
+import type { FailureListener } from '../../machine/sessions/machine-changes.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 
@@ -18,12 +19,26 @@ const KEPT_OUT = 20;
 const MAX_KINDS = 1000;
 /** The most commands that are compared with a refused one, in one turn. */
 const MAX_COMPARED = 20_000;
+const MAX_LOADED_BYTES = 4 << 20;
+/**
+ * Only after so many commands have been undone one by one, others are undone on a forecast. That may be wrong, as for a pop after
+ * a push. But thousands of takes from a blocked queue, or of puts on a lost page, would stop the cluster for hours.
+ */
+const UNDONE_ONE_BY_ONE = 3;
 
 type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options' | 'state'> & {
-  readonly cache: Pick<EntryCache, 'get'>;
-  readonly undoneCommands: { refused(command: Uint8Array): void };
-  readonly pageRepair: { readonly isOutOfService: boolean; hasRunBeyond(command: LoggedCommand): boolean };
+  readonly cache: Pick<EntryCache, 'first' | 'get'>;
+  readonly undoneCommands: { readonly failed: FailureListener };
+  readonly pageRepair: {
+    readonly isOutOfService: boolean;
+    hasRunBeyond(command: LoggedCommand): boolean;
+    isOfJob(page: BadPage): boolean;
+  };
 };
+
+interface Command extends LoggedCommand {
+  readonly bytes: Uint8Array;
+}
 
 interface Objection {
   readonly status: Status;
@@ -51,6 +66,10 @@ export class LostCommands {
   readonly #deps: LostCommandsDeps;
   /** Until when each kind is kept out, the earliest first. */
   readonly #kinds = new Map<string, number>();
+  /** How many commands have been refused in the entries of one term. */
+  #refusals = { term: 0, count: 0 };
+  /** Records from the entry `first` on, which the cache lacks after a restart. Null while they are being read. */
+  #loaded: { readonly first: Index; bytes: Uint8Array | null } | undefined;
   /** How many pages were bad at the last refusal. If one has gone since, the commands may run now. */
   #badPages = 0;
   /** The same for `ReplicatedState.setAside`. */
@@ -59,9 +78,14 @@ export class LostCommands {
   constructor(deps: LostCommandsDeps) {
     this.#deps = deps;
     const { options, state } = deps;
-    state.whenRefused((command) => {
-      deps.undoneCommands.refused(command);
-      const kind = this.#kindOf(command, 0, command.length);
+    state.whenFailed((status, bytes, start, end) => {
+      deps.undoneCommands.failed(status, bytes, start, end);
+      // A restored cluster repeats old refusals, although it may have the data.
+      if (status !== Status.refused || state.refused[0]?.index !== state.appliedIndex) return;
+      const kind = this.#kindOf(bytes, start, end);
+      const term = deps.core.termAt(state.appliedIndex);
+      this.#refusals = { term, count: term === this.#refusals.term ? this.#refusals.count + 1 : 1 };
+      this.#loaded = undefined;
       this.#kinds.delete(kind);
       if (this.#kinds.size < MAX_KINDS)
         this.#kinds.set(kind, options.runtime.now() + KEPT_OUT * options.electionTimeoutMs);
@@ -82,8 +106,9 @@ export class LostCommands {
   }
 
   objectionTo(bytes: Uint8Array, start: number, end: number): Objection | null {
-    const { connected, core, options } = this.#deps;
-    const page = this.#badPageOf(bytes, start, end);
+    const { connected, core, options, pageRepair } = this.#deps;
+    // The entry that cannot be applied may have this very command.
+    const page = pageRepair.isOutOfService ? null : this.#badPageOf(bytes, start, end);
     if (page?.missing?.isLost === true) return { ...REFUSAL, message: page.missing.text };
     if (page !== null && core.config.members.some(({ id }) => id !== options.id && !connected.has(id)))
       return NOT_REPAIRED;
@@ -100,51 +125,114 @@ export class LostCommands {
     return Math.min(core.commitIndex, core.lastIndex);
   }
 
+  /** See `RepairNotice.termEnd`. A leader that restarts or rewinds ends its term, so later entries have not been answered. */
+  termEnd(index: Index): Index {
+    const { core } = this.#deps;
+    const term = core.termAt(index);
+    for (let last = Math.min(core.commitIndex, core.lastIndex); index < last;) {
+      const middle = Math.ceil((index + last) / 2);
+      if (core.termAt(middle) === term) index = middle;
+      else last = middle - 1;
+    }
+    return index;
+  }
+
+  /**
+   * Like `repeatsOf`, for commands that may have been answered: up to `most` that will probably fail, too. Being of one kind is
+   * not enough here, or a lost page of a queue's keys would undo all its pushes. Null: ask again.
+   */
+  doomedAfter(
+    index: Index,
+    offsets: readonly number[],
+    through: Index,
+    most: number,
+  ): LoggedCommand[] | null {
+    const { cache, core, pageRepair, state } = this.#deps;
+    const { term, count } = this.#refusals;
+    if (term !== core.termAt(index) || count < UNDONE_ONE_BY_ONE) return [];
+    if (cache.get(index) === undefined && !this.#load(index)) return null;
+    /** The topics with a command that may run, and make way for later ones. */
+    const changed = new Set<number | null>();
+    const doomed: LoggedCommand[] = [];
+    for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
+      const topic = state.topicOf(bytes, 0, bytes.length);
+      const page = changed.has(topic) ? null : this.#badPageOf(bytes, 0, bytes.length);
+      const needsLost = page?.missing?.isLost === true && !pageRepair.isOfJob(page);
+      if (needsLost || (isRepeat && (topic === null || state.stock(bytes) !== null))) doomed.push(command);
+      else if (topic !== null) changed.add(topic);
+      if (doomed.length === most) break;
+    }
+    return doomed;
+  }
+
   /**
    * Returns the committed commands that follow those at `offsets` of the entry `index`, and are of their kinds. They were in the
    * log before anybody knew of the loss, such as a take of each worker. All members have the entries up to `through`: in a
    * cluster that is recovered from a shorter log, the refusals would hit other commands.
    */
   repeatsOf(index: Index, offsets: readonly number[], through: Index): LoggedCommand[] {
-    if (this.#deps.state.engineLevel < REFUSALS_LEVEL) return [];
+    const repeats = [...this.#following(index, offsets, through)].filter(({ isRepeat }) => isRepeat);
+    return repeats.map((repeat) => ({ index: repeat.index, offset: repeat.offset }));
+  }
+
+  *#following(
+    index: Index,
+    offsets: readonly number[],
+    through: Index,
+  ): Generator<Command & { isRepeat: boolean }, void> {
+    if (this.#deps.state.engineLevel < REFUSALS_LEVEL) return;
     // A member has answered the commands before the one at which it stands.
     const lastOffset = Math.max(...offsets);
     const kinds = new Set<string>();
-    const repeats: LoggedCommand[] = [];
     let compared = 0;
-    for (const { kind, ...command } of this.#commandsIn(index, through)) {
+    for (const command of this.#commandsIn(index, through)) {
+      if (compared++ === MAX_COMPARED || (command.index > index && kinds.size === 0)) return;
+      const kind = this.#kindOf(command.bytes, 0, command.bytes.length);
       if (command.index === index && offsets.includes(command.offset)) kinds.add(kind);
-      else if (kinds.has(kind) && (command.index > index || command.offset > lastOffset))
-        repeats.push(command);
-      if (++compared === MAX_COMPARED || (command.index > index && kinds.size === 0)) break;
+      else if (command.index > index || command.offset > lastOffset)
+        yield { ...command, isRepeat: kinds.has(kind) };
     }
-    return repeats;
   }
 
-  *#commandsIn(first: Index, last: Index): Generator<LoggedCommand & { kind: string }, void> {
-    const { cache } = this.#deps;
-    for (let index = first; index <= last; index++) {
-      const record = cache.get(index);
-      if (record === undefined) return;
-      const { bytes } = record.slab;
-      if (recordKind(bytes, record.offset) !== EntryKind.batch) continue;
-      const body = record.offset + RECORD_HEADER_BYTES;
-      const end = body + recordBodyBytes(bytes, record.offset);
+  /** Returns whether the records from the entry `first` on have been read. Without them, each repeat is refused by itself. */
+  #load(first: Index): boolean {
+    if (this.#loaded?.first === first) return this.#loaded.bytes !== null;
+    const { cache, log } = this.#deps;
+    const loaded = (this.#loaded = { first, bytes: null as Uint8Array | null });
+    log.read(first, Math.min(this.termEnd(first), cache.first - 1), MAX_LOADED_BYTES).then(
+      ({ bytes }) => (loaded.bytes = bytes),
+      () => (loaded.bytes = new Uint8Array(0)),
+    );
+    return false;
+  }
+
+  *#recordsFrom(index: Index): Generator<{ index: Index; bytes: Uint8Array; offset: number }, void> {
+    const bytes = (this.#loaded?.first === index ? this.#loaded.bytes : null) ?? new Uint8Array(0);
+    for (let offset = 0; offset < bytes.length; offset += recordBytes(recordBodyBytes(bytes, offset)))
+      yield { index: index++, bytes, offset };
+    for (let record; (record = this.#deps.cache.get(index)) !== undefined; index++)
+      yield { index, bytes: record.slab.bytes, offset: record.offset };
+  }
+
+  *#commandsIn(first: Index, last: Index): Generator<Command, void> {
+    for (const { index, bytes, offset } of this.#recordsFrom(first)) {
+      if (index > last) return;
+      if (recordKind(bytes, offset) !== EntryKind.batch) continue;
+      const body = offset + RECORD_HEADER_BYTES;
+      const end = body + recordBodyBytes(bytes, offset);
       for (let at = body, next: number; at < end; at = next) {
         next = at + 4 + readU32(bytes, at);
         const start = commandStart(bytes, at, next);
-        if (start >= 0) yield { index, offset: at - body, kind: this.#kindOf(bytes, start, next) };
+        if (start >= 0) yield { index, offset: at - body, bytes: bytes.subarray(start, next) };
       }
     }
   }
 
   /** Returns a bad page that the command would need if it ran now; null if there is none, or its part cannot tell. */
   #badPageOf(bytes: Uint8Array, start: number, end: number): BadPage | null {
-    const { core, pageRepair, state } = this.#deps;
+    const { core, state } = this.#deps;
     const { machine, pager } = state;
     if (pager.bad.count === 0 || pager.failure !== null || core.installing) return null;
-    // The entry that cannot be applied may have this very command.
-    if (pageRepair.isOutOfService) return null;
     let page: BadPage | undefined;
     try {
       ask(machine, READS, bytes, start, end);

@@ -5,6 +5,7 @@ import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageFilePath } from '../../log/pages/page-directory.ts';
+import { SET_ASIDE } from '../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { combinePage, isSamePage } from './damaged-copies.ts';
@@ -112,6 +113,12 @@ export class PageFetch {
     const denials = this.#jobs.get(page)?.denials;
     const isLasting = page.missing !== null && (page.isCorrupt || this.#ageOf(page) >= PATIENCE);
     return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
+  }
+
+  /** Whether a page holds a value of a part that can do without it. */
+  isOfJob(page: BadPage): boolean {
+    const job = this.#jobs.get(page);
+    return Boolean(job?.place?.span && job.store?.part.machine[SET_ASIDE]);
   }
 
   /** Returns the pages whose place is known, and that no other member can supply in full. */

@@ -10,7 +10,7 @@ import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
-import { LAST_COPY_LEVEL, PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
+import { LAST_COPY_LEVEL, PAGE_FILES_LEVEL, REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
 import { wordsFor } from '../../machine/paged-parts.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -58,6 +58,8 @@ interface Obstacle {
   readonly sinceMs: number;
   /** How often in a row this command has failed although the rewind should have helped. */
   readonly times: number;
+  /** See `RepairNotice.canSkip`. Undefined until the page's place is known. */
+  canSkip: boolean | undefined;
 }
 
 /**
@@ -150,6 +152,10 @@ export class PageRepair {
     return this.#notices.undoneIndex;
   }
 
+  get undoneTerm(): number {
+    return this.#notices.undoneTerm;
+  }
+
   /** See `OwnRepair`. */
   get isStuck(): boolean {
     return this.#isBlocked && (this.#culprit?.missing ?? null) !== null;
@@ -185,6 +191,10 @@ export class PageRepair {
 
   missing(): ReturnType<PageFetch['missing']> {
     return this.#fetch.missing();
+  }
+
+  isOfJob(page: BadPage): boolean {
+    return this.#fetch.isOfJob(page);
   }
 
   isSettled(page: BadPage): boolean {
@@ -353,7 +363,8 @@ export class PageRepair {
       const times =
         before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
       if (!this.hasRunBeyond(place)) this.#furthest = place;
-      this.#obstacle = { ...place, page, sinceMs: now, times };
+      const canSkip = state.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
+      this.#obstacle = { ...place, page, sinceMs: now, times, canSkip };
       options.logger.error(
         { file: page.file.number, position: page.position, index: place.index },
         REPAIRING,
@@ -379,16 +390,17 @@ export class PageRepair {
     fetch.turn(now, last, lostAt === null ? null : this.#culprit);
     this.#isSurveying &&= state.pager.bad.isSearching && !state.pager.bad.isFull;
     lostAt = this.#lostAt();
-    if (lostAt !== null) notices.turn(now, obstacle!.index, lostAt);
+    if (obstacle !== null && this.isStuck) obstacle.canSkip ??= fetch.isOfJob(this.#culprit!);
+    if (lostAt !== null) notices.turn(now, obstacle!.index, lostAt, obstacle!.canSkip);
     this.#isBlocked &&=
-      obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !notices.isRefused(obstacle)));
+      obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !notices.isDecided(obstacle)));
     if (lostAt === null || !this.#isBlocked) notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null);
     if (applier.applied === notices.unsavedIndex && this.#savingIndex !== applier.applied) {
       this.#savingIndex = applier.applied;
       snapshots.renewPages(applier.applied);
     }
 
-    const isLeftBehind = this.isStuck && !notices.isRefused(obstacle!) && this.#hasGoneOn(obstacle!.index);
+    const isLeftBehind = this.isStuck && !notices.isDecided(obstacle!) && this.#hasGoneOn(obstacle!.index);
     if (this.isStuck && this.#hasKept(obstacle!) && fetch.isLackedBy(this.#culprit!, [])) this.rewind.undo();
     else if (fetch.needsRewind && this.rewind.reach < Infinity) this.rewind.begin();
     else if (fetch.needsRewind) this.#fetchSnapshot([...state.pager.bad.all()][0]);

@@ -7,7 +7,7 @@ import {
   type RepairNotice,
 } from '../../../protocol/peer/peer-repair.ts';
 import type { Index, NodeId } from '../../core/types.ts';
-import { unionOf } from '../../machine/sessions/refusals.ts';
+import { SKIPS_LOST_VALUES, skipsLostValues, unionOf } from '../../machine/sessions/refusals.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { LostCommands } from './lost-commands.ts';
 
@@ -15,14 +15,14 @@ import type { LostCommands } from './lost-commands.ts';
 const KEEPS_SNAPSHOT = 30;
 /** In heartbeats: and for so long after the peer has gone on, because its next entry may need another bad page. */
 const KEEPS_AFTERWARDS = 2;
-/** Repeats fill the list up to this length: half of what the state remembers for a continuous backup. */
-const MAX_WITH_REPEATS = 512;
+/** The most repeats in one decision: half of what the state remembers for a continuous backup. */
+const MAX_REPEATS = 512;
 
 export type RepairNoticesDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'options' | 'state' | 'transport' | 'connected' | 'registry'
 > & {
-  readonly lostCommands?: Pick<LostCommands, 'repeatsOf' | 'unansweredThrough'>;
+  readonly lostCommands?: Pick<LostCommands, 'doomedAfter' | 'repeatsOf' | 'termEnd' | 'unansweredThrough'>;
 };
 
 /**
@@ -34,12 +34,13 @@ export class RepairNotices {
   refused: readonly LoggedCommand[] = [];
   /** The last entry with a refused command that may have been answered before its data was lost; else 0. */
   undoneIndex: Index = 0;
+  undoneTerm = 0;
   readonly #deps: RepairNoticesDeps;
   readonly #heard = new Map<
     NodeId,
     { readonly notice: RepairNotice; readonly sinceMs: number; readonly atMs: number }
   >();
-  #own: Pick<RepairNotice, 'index' | 'lostAt'> = { index: 0, lostAt: null };
+  #own: Pick<RepairNotice, 'index' | 'lostAt' | 'canSkip'> = { index: 0, lostAt: null };
   #repeatMs = 0;
   /** The end of `KEEPS_AFTERWARDS`; 0 once it has passed. */
   #keepsUntilMs = 0;
@@ -79,8 +80,12 @@ export class RepairNotices {
     return this.#heard.get(peer)?.notice.index ?? 0;
   }
 
-  isRefused({ index, offset }: LoggedCommand): boolean {
-    return this.refused.some((command) => command.index === index && command.offset === offset);
+  /** Whether the members have agreed on a way past this command. */
+  isDecided({ index, offset, canSkip }: LoggedCommand & { readonly canSkip?: boolean | undefined }): boolean {
+    return this.refused.some(
+      (listed) =>
+        listed.index === index && (listed.offset === offset || (canSkip && skipsLostValues(listed))),
+    );
   }
 
   handle(peer: NodeId, notice: RepairNotice): void {
@@ -102,20 +107,19 @@ export class RepairNotices {
     else this.#remind(peer, notice.index);
   }
 
-  /** See `RepairNotice` for `index` and `lostAt`. */
-  turn(now: number, index: Index, lostAt: number | null): void {
+  /** See `RepairNotice` for `index`, `lostAt` and `canSkip`. */
+  turn(now: number, index: Index, lostAt: number | null, canSkip = false): void {
     const { connected, core, options } = this.#deps;
     for (const [peer, { atMs }] of this.#heard)
       if (!connected.has(peer) || now - atMs > options.electionTimeoutMs) this.#heard.delete(peer);
     if (now >= this.#keepsUntilMs) this.#keepsUntilMs = 0;
     const isNews = index !== this.#own.index || lostAt !== this.#own.lostAt;
-    this.#own = { index, lostAt };
+    this.#own = { index, lostAt, ...(canSkip && { canSkip }) };
     const { members } = core.config;
     const peers = members.map(({ id }) => id).filter((id) => id !== options.id);
     // A node that is joining knows no members yet, and a member whose removal is not committed may return.
     const decides = members.length > peers.length && core.configIndex <= core.commitIndex;
-    if (lostAt !== null && decides && peers.every((peer) => peer > options.id))
-      this.#decide(index, lostAt, peers);
+    if (lostAt !== null && decides && peers.every((peer) => peer > options.id)) this.#decide(index, peers);
     if (!isNews && (index === 0 || now < this.#repeatMs)) return;
     this.#repeatMs = now + options.heartbeatMs;
     this.#send(peers);
@@ -137,9 +141,13 @@ export class RepairNotices {
     if (refused[0]?.index === index && refused.length <= MAX_REFUSED_COMMANDS) this.#send([peer], refused);
   }
 
-  get #unansweredThrough(): Index {
+  get #notice(): Omit<RepairNotice, 'refused'> {
+    const { lostCommands } = this.#deps;
     const { index, lostAt } = this.#own;
-    return lostAt === null ? 0 : (this.#deps.lostCommands?.unansweredThrough({ index, offset: lostAt }) ?? 0);
+    if (lostAt === null || lostCommands === undefined) return this.#own;
+    const unansweredThrough = lostCommands.unansweredThrough({ index, offset: lostAt });
+    const termEnd = lostCommands.termEnd(index);
+    return { ...this.#own, termEnd, ...(unansweredThrough > 0 && { unansweredThrough }) };
   }
 
   get #storedIndex(): Index {
@@ -150,42 +158,53 @@ export class RepairNotices {
    * Members whose pages end at other keys may stand before different commands of the entry, and all of these are refused. Only
    * the member with the lowest id decides, or two could do so on different notices of one that has restarted.
    */
-  #decide(index: Index, lostAt: number, peers: readonly NodeId[]): void {
-    const offsets = [lostAt];
-    for (const peer of peers) {
-      const offset = this.indexOf(peer) === index ? this.#heard.get(peer)!.notice.lostAt : null;
-      if (offset === null) return;
-      offsets.push(offset);
+  #decide(index: Index, peers: readonly NodeId[]): void {
+    const { lostCommands } = this.#deps;
+    if (peers.some((peer) => this.indexOf(peer) !== index)) return;
+    const notices = [this.#notice, ...peers.map((peer) => this.#heard.get(peer)!.notice)];
+    const offsets = notices.flatMap(({ lostAt }) => lostAt ?? []);
+    // A member for which something has been decided may have gone on since its notice.
+    if (
+      offsets.length < notices.length ||
+      notices.some(({ lostAt, canSkip }) => this.isDecided({ index, offset: lostAt!, canSkip }))
+    )
+      return;
+    // Any member may have answered commands while this one was behind.
+    const unanswered = Math.min(...notices.map((notice) => notice.unansweredThrough ?? 0));
+    const termEnd = Math.min(...notices.map((notice) => notice.termEnd ?? index));
+    if (unanswered === 0 && notices.every(({ canSkip }) => canSkip)) {
+      const length = Math.min(termEnd - index + 1, MAX_REPEATS);
+      const marks = Array.from({ length }, (_, i) => ({ index: index + i, offset: SKIPS_LOST_VALUES }));
+      this.#refuse(marks.slice(0, 1), marks.slice(1));
+      return;
     }
-    // A member whose command has been refused may have gone on since its notice.
-    if (offsets.some((offset) => this.isRefused({ index, offset }))) return;
-    // Any member may have answered the repeats while this one was behind.
-    const through = Math.min(
-      this.#unansweredThrough,
-      ...peers.map((peer) => this.#heard.get(peer)!.notice.unansweredThrough ?? 0),
-    );
-    this.#refuse(
-      [...new Set(offsets)].map((offset) => ({ index, offset })),
-      this.#deps.lostCommands?.repeatsOf(index, offsets, through),
-    );
+    const repeats =
+      unanswered > 0
+        ? lostCommands?.repeatsOf(index, offsets, unanswered)
+        : lostCommands?.doomedAfter(index, offsets, termEnd, MAX_REPEATS);
+    const commands = [...new Set(offsets)].map((offset) => ({ index, offset }));
+    if (repeats !== null) this.#refuse(commands, repeats);
   }
 
   #refuse(commands: readonly LoggedCommand[], repeats: readonly LoggedCommand[] = []): void {
-    const { options, state } = this.#deps;
+    const { core, options, state } = this.#deps;
     const latest = this.refused[0]?.index ?? 0;
     const index = commands[0]?.index ?? 0;
     if (index <= this.#storedIndex || index < latest) return;
     // The state remembers the repeats that were refused with an earlier entry.
     const before = index === latest ? this.refused : [];
-    const room = Math.max(0, MAX_WITH_REPEATS - before.length);
+    const room = Math.max(0, Math.min(MAX_REPEATS, MAX_REFUSED_COMMANDS / 2 - before.length));
     const refused = unionOf(before, [...commands, ...repeats.slice(0, room)]);
     if (refused.length === before.length) return;
-    const added = commands.filter((command) => command.index === index && !this.isRefused(command));
-    if (added.some((command) => this.#mayBeAnswered(command))) this.undoneIndex = index;
+    const added = commands.filter(
+      (command) => command.index === index && !skipsLostValues(command) && !this.isDecided(command),
+    );
+    if (added.some((command) => this.#mayBeAnswered(command)))
+      [this.undoneIndex, this.undoneTerm] = [index, core.termAt(index)];
     state.refused = this.refused = refused;
     options.logger.error(
       { ...commands[0], commands: refused.length },
-      'a command or timer needs data that no node can read, so all of them refuse it',
+      `a command or timer needs data that no node can read, so all of them ${refused.every(skipsLostValues) ? 'run it without that' : 'refuse it'}`,
     );
   }
 
@@ -203,12 +222,7 @@ export class RepairNotices {
 
   #send(peers: readonly NodeId[], refused = this.refused): void {
     const { registry, transport } = this.#deps;
-    const unansweredThrough = this.#unansweredThrough;
-    const frame = encodeRepairNotice({
-      ...this.#own,
-      ...(unansweredThrough > 0 && { unansweredThrough }),
-      refused,
-    });
+    const frame = encodeRepairNotice({ ...this.#notice, refused });
     for (const peer of peers)
       if (registry.supports(peer, PeerFeature.repair)) transport.send(peer, Lane.data, [frame]);
     transport.flush();

@@ -49,6 +49,7 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
   readonly applier: Applier;
   readonly space: SpaceGuard;
   readonly pageRepair: { readonly awaitsCopy: boolean; readonly holdsSnapshots: boolean; saved(): void };
+  readonly undoneCommands?: { write(): void };
 }
 
 /** Takes the snapshots of one node, one at a time. `snapshotReason` says when. */
@@ -282,6 +283,7 @@ export class Snapshots {
       const forMs = Math.round(runtime.now() - startedMs);
       logger.warn({ machine: state.machine.name, bytes, forMs }, TOO_LARGE);
     }
+    this.#deps.undoneCommands?.write();
     const isWritten = await writeSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,

@@ -2,33 +2,21 @@
 import t from 'tap';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { Snapshots } from '../../../lib/node/snapshots/snapshots.ts';
-import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { DamagedCluster, upTo } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster } from '../support/damaged-cluster.ts';
 import { pageFilesOf } from '../support/paged-cluster.ts';
 
 const LOST = Buffer.alloc(3000, 'lost ');
-
-/** The state has moved the job since the snapshot, so it is found by its bytes. */
-function crashAndRot(node: SimNode): void {
-  const { storage } = node;
-  node.crash(true);
-  for (const path of pageFilesOf(node)) {
-    const at = Buffer.from(storage.disk.content(path)).indexOf(LOST);
-    if (at >= 0) for (const i of upTo(20)) storage.disk.corrupt(path, at + i, 0x55);
-  }
-  storage.tainted = true;
-  storage.damages++;
-}
+const IN_A_LEAF = LOST.subarray(0, 100);
 
 t.test('a slow node saves a refusal while the others stand before the next', async (t) => {
   const cluster = new DamagedCluster(3);
   const { client, nodes, simulation } = cluster;
   const queue = client.queue('q');
-  await cluster.one(queue.pushMany([LOST, 1, 2]));
+  await cluster.one(queue.pushMany([IN_A_LEAF, 1, 2]));
   await cluster.saveAll();
   for (let i = 0; i < 3; i++) await cluster.one(queue.take());
   await cluster.one(client.map('v').put('k', 'acknowledged'));
-  for (const node of nodes) crashAndRot(node);
+  for (const node of nodes) crashAndRot(node, IN_A_LEAF);
 
   const maybeTake = Reflect.get(Snapshots.prototype, 'maybeTake');
   const slow = new Set<Snapshots>();

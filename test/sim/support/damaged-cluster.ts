@@ -2,7 +2,7 @@
 import type { Client } from '../../../lib/built-in/client.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import type { SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
-import { PagedCluster, valueOf } from './paged-cluster.ts';
+import { PagedCluster, pageFilesOf, valueOf } from './paged-cluster.ts';
 
 export const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
 export const upTo = (count: number): number[] => [...Array(count).keys()];
@@ -11,6 +11,19 @@ export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const found: T[] = [];
   for await (const item of items) found.push(item);
   return found;
+}
+
+/** Damages each copy of `bytes` in a node's page files, wherever its state has moved them since the snapshot. */
+export function crashAndRot(node: SimNode, bytes: Buffer): void {
+  const { storage } = node;
+  node.crash(true);
+  for (const path of pageFilesOf(node)) {
+    const content = Buffer.from(storage.disk.content(path));
+    for (let at = content.indexOf(bytes); at >= 0; at = content.indexOf(bytes, at + bytes.length))
+      for (const i of upTo(20)) storage.disk.corrupt(path, at + i, 0x55);
+  }
+  storage.tainted = true;
+  storage.damages++;
 }
 
 export class DamagedCluster extends PagedCluster {

@@ -96,6 +96,15 @@ export class NameIndex {
     return map.find(this.#bytes, 0, this.#write(queue, name)) ? get48(map.entry.page, map.entry.headAt) : 0;
   }
 
+  /** Returns the name that has this id. It goes through all names of the queue. */
+  nameOf({ id, queue }: JobKey): Uint8Array {
+    const cursor = this.map.cursor({ from: this.keyOf(queue, textOf(new Uint8Array(0))) });
+    while (cursor.next())
+      if (get48(cursor.entry.page, cursor.entry.headAt) === id)
+        return Buffer.from(cursor.key.buffer.subarray(TEXT_AT, cursor.key.position));
+    throw new Error(`job ${id} has a key, but not in the index`);
+  }
+
   set(name: Text, key: JobKey): void {
     this.map.set(this.#bytes, 0, this.#write(key.queue, name), key.bytes, ID_AT, KEY_END);
   }

@@ -310,7 +310,7 @@ export class JobMoves {
       return;
     }
     // Without its key, the next debounced push would not find the running job, and would overlap with it.
-    jobs.readBody(job);
+    jobs.readBodyOrBlank(job);
     const { prefix } = job;
     jobs.move(job, null);
     jobs.setKey(predecessor, prefix);
@@ -448,7 +448,7 @@ export class JobMoves {
   #recordEnd(job: JobCursor, outcome: (typeof RUN_OUTCOMES)[number], nowMs: number): void {
     const jobs = this.#jobs;
     if (!jobs.runs.mayHaveAdded(job)) return;
-    jobs.readBody(job);
+    jobs.readBodyOrBlank(job);
     jobs.runs.recordEnd(job, outcome, nowMs);
   }
 }

@@ -17,6 +17,7 @@ import { type GroupCursor, Rule } from './groups/group-cursor.ts';
 import { JobGroups, readyOf } from './groups/job-groups.ts';
 import { cleared, JobCursor } from './job-cursor.ts';
 import { createTables, type JobTables, sectionsAt, timedMapsOf } from './job-tables.ts';
+import { LostBodies } from './mending/lost-bodies.ts';
 import { QueuePolicies } from './queue-policies.ts';
 import { ID_AT, JOB_AT, JobKey, KEY_END, NameIndex, type Text } from './job-key.ts';
 import { DEFAULTS, Head, QueueHead, Stat, State, STATES, STATS_BYTES } from './queue-head.ts';
@@ -108,6 +109,7 @@ export class JobStore {
   readonly formerKeys: FormerKeys = new FormerKeys(this.tables);
   readonly notices: FailureNotices = new FailureNotices(this.tables, this.timers);
   readonly bounds: FailedBounds = new FailedBounds(this.tables, this.policies, this.timers);
+  readonly lostBodies: LostBodies = new LostBodies(this.keys);
   /** Buffer in which bodies are assembled. */
   readonly #scratch = new ByteWriter(4096);
 
@@ -302,7 +304,7 @@ export class JobStore {
   /** Returns a copy of the key that a job was pushed with, also if it has passed the key on; empty if there is none. */
   keyOf(job: JobCursor): Uint8Array {
     if (job.isKeyed) {
-      this.readBody(job);
+      this.readBodyOrBlank(job);
       return Buffer.from(job.body.buffer.subarray(job.prefix.start, job.valueAt));
     }
     const successorId = job.state === State.taken ? this.successors.partnerOf(job.key) : 0;
@@ -335,15 +337,24 @@ export class JobStore {
   readNext(job: JobCursor, state: State): boolean {
     const map = this.mapOf(state);
     if (!job.key.seekIn(map)) return false;
-    map.entry.copyValue(cleared(job.body));
+    const withBody = state === State.failed || !this.lostBodies.areSkipped;
+    if (withBody) map.entry.copyValue(cleared(job.body));
     readEntry(job, map, state);
-    job.hasBody = true;
+    job.hasBody = withBody;
     return true;
   }
 
   /** Copies the body of a job that was read to `job.body`. */
   readBody(job: JobCursor): void {
     job.hasBody ||= this.#mapOfJob(job, job.state!).get(cleared(job.body), job.key.bytes, JOB_AT, KEY_END);
+  }
+
+  /** Like `readBody`, for those who can do without the value. Returns false if that is blank: see `LostBodies`. */
+  readBodyOrBlank(job: JobCursor): boolean {
+    const { lostBodies } = this;
+    if (!job.hasBody && lostBodies.areSkipped) return lostBodies.read(job, this.#mapOfJob(job, job.state!));
+    this.readBody(job);
+    return true;
   }
 
   /** Adds the job `job.key`, with `job.extras` and the value `source[start, end)`. Its key, if it has one, must be free. */
@@ -373,7 +384,14 @@ export class JobStore {
     const { body } = job;
     this.touchJob(job.key);
     if (job.state === State.taken) this.#release(job.token);
-    if (to !== null || job.isKeyed) this.readBody(job);
+    if ((to !== null || job.isKeyed) && !this.readBodyOrBlank(job) && to !== null) {
+      if (to !== job.state && to !== State.failed && job.state !== State.failed) {
+        this.moveUnread(job, to, timeMs);
+        return;
+      }
+      this.#giveUpBody(job);
+    }
+    const isBlank = to !== null && !job.hasBody;
     const group = this.#leave(job);
     if (to === null) this.#forget(job, group);
     else if (to === State.failed) {
@@ -384,10 +402,11 @@ export class JobStore {
       this.#enter(job, to, timeMs, failed.buffer, 0, failed.position);
     } else
       this.#enter(job, to, timeMs, body.buffer, job.state === State.failed ? job.valueAt : 0, body.position);
+    if (isBlank) this.lostBodies.lose(job, this.#mapOfJob(job, to));
   }
 
-  /** Like `move`, between waiting and delayed. It does not read the body, which may be lost. */
-  moveUnread(job: JobCursor, to: typeof State.waiting | typeof State.delayed, timeMs: number): void {
+  /** Like `move`, for a job that has not failed and does not now. It does not read the body, which may be lost. */
+  moveUnread(job: JobCursor, to: State, timeMs: number): void {
     const map = this.#mapOfJob(job, to);
     this.touchJob(job.key);
     this.#mapOfJob(job, job.state!).moveTo(map, job.key.bytes, JOB_AT, KEY_END);
@@ -400,11 +419,12 @@ export class JobStore {
   setKey(job: JobCursor, key: Text | null, timeMs: number = job.timeMs): void {
     const to = job.state === State.taken ? State.taken : State.waiting;
     if (to !== job.state) this.touchJob(job.key);
-    this.readBody(job);
-    const { body, valueAt } = job;
+    if (!this.readBodyOrBlank(job)) this.#giveUpBody(job);
+    const { body, hasBody, valueAt } = job;
     this.#leave(job);
     this.#freeKey(job);
     this.#enterWithKey(job, to, timeMs, key, body.buffer, valueAt, body.position);
+    if (!hasBody) this.lostBodies.lose(job, this.#mapOfJob(job, to));
   }
 
   /** Changes when the lease of a taken job ends. Unlike `move`, it does not copy the value. */
@@ -451,6 +471,11 @@ export class JobStore {
 
   #mapOfJob({ extras }: JobCursor, state: State): KeyedMap {
     return state === State.waiting && extras.isRanked ? this.ranked : this.mapOf(state);
+  }
+
+  /** The size of a failed job's value is lost with the length of its reason. */
+  #giveUpBody(job: JobCursor): void {
+    if (job.state === State.failed || !this.lostBodies.isGone(job)) this.readBody(job);
   }
 
   #release(token: number): void {

@@ -143,10 +143,17 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   [READS](bytes: Uint8Array, start: number, end: number): void {
     const [command, jobs] = [this.#command, this.#jobs];
     const op = command.command(bytes, start, end);
-    if (op !== QueueOp.take && (op !== QueueOp.takeMany || command.ofFailed.number === 1)) return;
+    const isTake = op === QueueOp.take || (op === QueueOp.takeMany && command.ofFailed.number !== 1);
+    if (!isTake && op !== QueueOp.ack) return;
     const job = jobs.cursor();
+    if (!jobs.findQueue(job, command.name)) return;
+    if (!isTake) {
+      job.key.id = command.id.number;
+      if (!jobs.read(job, State.taken)) jobs.readAny(job);
+      return;
+    }
     // Groups decide the next job only while they are changed.
-    if (!jobs.findQueue(job, command.name) || job.queue.hasRules || job.queue.ready === 0) return;
+    if (job.queue.hasRules || job.queue.ready === 0) return;
     job.key.id = job.queue.get(Head.first);
     jobs.readNext(job, State.waiting);
   }
@@ -274,6 +281,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   [ATTACH](context: MachineContext): void {
     this.#jobs.topics = context.topics;
     this.#jobs.holders.context = context;
+    this.#jobs.lostBodies.context = context;
   }
 
   /** @internal */
@@ -366,6 +374,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     jobs.store.pageLike(this.#jobs.store);
     jobs.topics = this.#jobs.topics;
     jobs.holders.context = this.#jobs.holders.context;
+    jobs.lostBodies.context = this.#jobs.lostBodies.context;
     const changes = new QueueChanges(jobs);
     await readSnapshot(chunks, 'queues', this.level.newest, async (reader, format) => {
       changes.moves.lastId = await reader.u64();

@@ -68,6 +68,7 @@ export class WorkerCommands {
     writeUint(out, job.tries);
     writeUint(out, job.timeMs - timeMs);
     const { valueAt } = job;
+    jobs.lostBodies.answer(job);
     out.ensure(body.position - valueAt);
     copyWords(body.view, valueAt, body.position, out.view, out.position);
     out.position += body.position - valueAt;
@@ -130,7 +131,8 @@ export class WorkerCommands {
     do {
       jobs.notices.claim(key, meta.timeMs + (leaseMs.number || DEFAULTS.leaseMs), meta.revision);
       jobs.read(job, State.failed);
-      jobs.readBody(job);
+      jobs.readBodyOrBlank(job);
+      jobs.lostBodies.answer(job);
       writeArrayHeader(out, 10);
       for (const number of [key.id, meta.revision, job.tries, job.timeMs]) writeUint(out, number);
       writeStrBytes(out, body.buffer, job.prefix.start, job.valueAt);

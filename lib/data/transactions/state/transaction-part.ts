@@ -12,7 +12,7 @@ import {
   writeNil,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
-import { ATTACH, CLASSIFY, FOOTPRINT, PREFETCH, type SpaceUse } from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, FOOTPRINT, PREFETCH, READS, type SpaceUse } from '../../../machine/abilities.ts';
 import { ask } from '../../../machine/router.ts';
 import type { MachinePart, Siblings } from '../../../machine/combined/combine.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -139,6 +139,18 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     for (let i = 0; i < bounds.length; i += 2) {
       const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
       if (owner?.dryRun !== undefined) ask(owner, PREFETCH, bytes, bounds[i]!, bounds[i + 1]!);
+    }
+  }
+
+  /** @internal Only for the first step of each part, since that may make way for its others. */
+  [READS](bytes: Uint8Array, start: number, end: number): void {
+    const bounds = this.stepsOf(bytes, start, end);
+    const asked = new Set<object>();
+    for (let i = 0; i < bounds.length; i += 2) {
+      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
+      if (owner?.dryRun === undefined || asked.has(owner)) continue;
+      asked.add(owner);
+      ask(owner, READS, bytes, bounds[i]!, bounds[i + 1]!);
     }
   }
 

@@ -211,7 +211,7 @@ export class Schedules {
     );
     key.id = id;
     if (nowMs - usedMs < maxIdleMs || !jobs.read(job, State.waiting)) return;
-    jobs.readBody(job);
+    jobs.readBodyOrBlank(job);
     const name = job.prefix;
     this.#moves.cancel(job, nowMs);
     this.remove(job, name);

@@ -1,0 +1,82 @@
+import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
+import { isLongValue } from '../../../../bytes/keyed/page.ts';
+import { type BadPage, UnreadablePage } from '../../../../bytes/paging/bad-pages.ts';
+import type { MachineContext } from '../../../../machine/state-machine.ts';
+import { cleared, type JobCursor } from '../job-cursor.ts';
+import { JOB_AT, KEY_END, type NameIndex } from '../job-key.ts';
+import { State } from '../queue-head.ts';
+
+/**
+ * Lets an entry run without the bodies that cannot be read (`MachineContext.skipsLostValues`). What happens to a job depends
+ * only on its key and its size, so a replica that has the body gets to the same state.
+ */
+export class LostBodies {
+  context: Pick<MachineContext, 'skipsLostValues' | 'withholdAnswer'> | null = null;
+  readonly #keys: NameIndex;
+  /** What the last `read` has failed for. */
+  #page: BadPage | null = null;
+
+  constructor(keys: NameIndex) {
+    this.#keys = keys;
+  }
+
+  get areSkipped(): boolean {
+    return this.context?.skipsLostValues === true;
+  }
+
+  /** Reads the body of a job in `map`. If that fails, it writes a blank one with the same key and size, and returns false. */
+  read(job: JobCursor, map: KeyedMap): boolean {
+    map.find(job.key.bytes, JOB_AT, KEY_END);
+    const { valueBytes } = map.entry;
+    this.#page = copyValue(map, job);
+    if (this.#page === null) return (job.hasBody = true);
+    const body = cleared(job.body);
+    // The length of its reason decides how many notices fit into an answer, so no replica may know it.
+    if (job.state === State.failed && !isGoneForGood(this.#page))
+      return (job.hasBody = map.get(body, job.key.bytes, JOB_AT, KEY_END));
+    if (job.isKeyed) {
+      const key = this.#keys.nameOf(job.key);
+      body.u8(key.length).bytes(key);
+    }
+    body.bytes(new Uint8Array(valueBytes - body.position));
+    return false;
+  }
+
+  /** Called for a body that goes into an answer. Replicas must answer alike, so it does not matter whether this one has it. */
+  answer({ body }: JobCursor): void {
+    if (this.areSkipped && isLongValue(KEY_END, 0, body.position)) this.context!.withholdAnswer!();
+  }
+
+  /** Whether the blank body of the last `read` may replace the stored one. */
+  isGone(job: JobCursor): boolean {
+    return isGoneForGood(this.#page!) && isLongValue(KEY_END, 0, job.body.position - job.valueAt);
+  }
+
+  /** Makes the blank body that a job has got in `map` unreadable, like the one that it has replaced. */
+  lose({ key }: JobCursor, map: KeyedMap): void {
+    const { longValues, pool } = map.memory;
+    map.find(key.bytes, JOB_AT, KEY_END);
+    for (const slab of longValues.slabsOf(map.entry.valueSlab, map.entry.valueBytes)) pool.lose(slab);
+    pool.pager!.bad.check(pool.pager!.files!.void);
+  }
+}
+
+/** A disk that only fails to read may recover. */
+function isGoneForGood({ file, isCorrupt, missing }: BadPage): boolean {
+  return file.number === 0 || (isCorrupt && missing?.isLost === true);
+}
+
+/** Reads as a query does, so that a bad page does not fail the entry. Returns that page. */
+function copyValue(map: KeyedMap, { body }: JobCursor): BadPage | null {
+  const { pager } = map.memory.pool;
+  try {
+    if (pager) pager.isChanging = false;
+    map.entry.copyValue(cleared(body));
+    return null;
+  } catch (error) {
+    if (error instanceof UnreadablePage) return error.page;
+    throw error;
+  } finally {
+    if (pager) pager.isChanging = true;
+  }
+}
