@@ -16,6 +16,7 @@ import { toStderr } from '../../lib/command-line/numbers.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { renameWhenUnshared } from '../../lib/log/disk/sharing.ts';
 import { endBySignal, SIGNALS } from '../../lib/command-line/stop-signals.ts';
+import { describeGaps } from './backup-gaps.ts';
 import { ProgressDisk, StepProgress } from './progress-disk.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
@@ -248,14 +249,16 @@ function printFacts(
   json: boolean,
   lost: readonly string[] = [],
 ): void {
-  const { meta, origin, fileBytes: bytes, digest, journalBytes: mergedBytes } = source;
+  const { meta, origin, fileBytes: bytes, digest, journalBytes: mergedBytes, gaps, lostEntries } = source;
+  const lacks = describeGaps(source);
   const { clusterId, nodeId, createdMs, namespace } = origin;
   const { index, term } = meta;
   const { machine, version: machineVersion, sessions, keys } = state;
   if (json) {
     const content = { index, term, machine, machineVersion, sessions, keys, bytes, digest, mergedBytes };
-    const about = { file, whole: true, clusterId, nodeId, createdMs, namespace };
-    printLine(JSON.stringify({ ...about, ...content, ...(lost.length > 0 && { lost }) }));
+    const about = { file, whole: lacks === null, clusterId, nodeId, createdMs, namespace };
+    const missing = lacks !== null && { problem: `it lacks ${lacks}`, gaps, lostEntries };
+    printLine(JSON.stringify({ ...about, ...content, ...missing, ...(lost.length > 0 && { lost }) }));
     return;
   }
   printLine(`backup      ${oneLine(file)}, ${bytes} bytes`);
@@ -269,6 +272,6 @@ function printFacts(
     printLine(`log         up to entry ${source.end.index}; the last entries may never have been committed`);
   if (mergedBytes > 0) printLine(`merged data ${mergedBytes} bytes, as node ${nodeId} had it`);
   printLine(`digest      ${digest}, of the state`);
-  if (lost.length === 0) printLine('whole       every checksum is correct');
-  else printLine('WITH GAPS   every checksum is correct, but it lacks data that no node can read');
+  if (lacks === null) printLine('whole       every checksum is correct');
+  else printLine(`WITH GAPS   every checksum is correct, but it lacks ${lacks}`);
 }

@@ -26,6 +26,7 @@ import { counted, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
 import { openBackup, removeOnSignal } from './backup.ts';
+import { describeLostEntries, WITHOUT_ENTRIES } from './backup-gaps.ts';
 import {
   describePoint,
   isContinuous,
@@ -186,6 +187,9 @@ async function withContent(
       );
     const { clusterId } = origin;
     const index = lastIndexIn(backup, given, options);
+    const entries = describeLostEntries(backup, index);
+    if (entries !== null)
+      toStderr(`this backup lacks ${entries}: ${WITHOUT_ENTRIES}. --to can stop before them`);
     await use({
       machine: origin.machine,
       features: backup.end.config.features ?? [],

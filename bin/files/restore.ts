@@ -21,6 +21,7 @@ import {
 } from '../../lib/node/backup/restored-log.ts';
 import { recordTimeMs } from '../../protocol/record.ts';
 import { openBackup } from './backup.ts';
+import { describeLostEntries, WITHOUT_ENTRIES } from './backup-gaps.ts';
 import {
   describePoint,
   isContinuous,
@@ -43,6 +44,9 @@ import { ProgressDisk } from './progress-disk.ts';
 
 export type RestoreOptions = NewClusterOptions & SourceOptions;
 
+const LACKS_DATA =
+  'this state lacks data that the old cluster had lost: the new one will name it in cordwood explain';
+
 /** `cordwood restore SOURCE`, which makes a new cluster. Resolves to the exit status. */
 export async function restore(given: string, options: RestoreOptions): Promise<number> {
   await (isContinuous(given) ? restoreContinuous(given, options) : restoreFile(given, options));
@@ -59,12 +63,16 @@ async function restoreFile(given: string, options: RestoreOptions): Promise<void
     const only = namespace === undefined ? '' : `only the namespace ${namespace} in `;
     if (namespace !== undefined)
       toStderr(`this backup is partial: the new cluster gets the namespace ${namespace}, and no other data`);
+    const { gaps, lostEntries } = source;
+    if (gaps > 0) toStderr(LACKS_DATA);
+    const entries = describeLostEntries(source);
+    if (entries !== null) toStderr(`this backup lacks ${entries}: ${WITHOUT_ENTRIES}`);
     const cluster = planCluster(options, ['restore', clusterId, String(index), source.digest]);
     checkPausable(cluster, config);
     const beginning = beginningOf(source, cluster, state.timeMs);
     await writeCluster(cluster, options, {
       origin: `${only}a backup of cluster ${clusterId} at entry ${index}`,
-      facts: { namespace },
+      facts: { namespace, ...(gaps > 0 && { gaps }), lostEntries },
       parent: clusterId,
       machine,
       features: firstConfig(cluster, config).features,
@@ -115,10 +123,7 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
   warnOfOthers(point);
   const shortfall = shortfallOf(point, target);
   if (shortfall !== null) toStderr(shortfall);
-  if (point.gaps > 0)
-    toStderr(
-      'this state lacks data that the old cluster had lost: the new one will name it in cordwood explain',
-    );
+  if (point.gaps > 0) toStderr(LACKS_DATA);
   const { base, end, history } = point;
   const { clusterId, machine, meta } = base.about;
   const cluster = planCluster(options, ['restore', history.name, String(end.index), String(end.crc)]);

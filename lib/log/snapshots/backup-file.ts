@@ -1,6 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
 import { crcOf } from '../../../protocol/crc.ts';
+import type { EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
 import { type Disk, readAt, withFile } from '../disk/disk.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import type { LogSlice } from '../log-store.ts';
@@ -12,6 +13,26 @@ import type { SnapshotOrigin } from './snapshot-format.ts';
 export interface LogTail {
   readonly end: SnapshotMeta;
   readonly records: AsyncGenerator<Uint8Array, void, undefined>;
+  /** Damaged entries, for which `records` has stand-ins. */
+  readonly lost?: readonly EntryRange[];
+}
+
+/** The damaged entries that a tail lacks. */
+export interface OmittedEntries {
+  readonly count: number;
+  /** Only the first ones, because the size of a manifest is limited. */
+  readonly ranges: readonly EntryRange[];
+}
+const MAX_RANGES = 20;
+
+type TailOrigin = SnapshotOrigin & { readonly lostEntries?: OmittedEntries };
+
+/** Returns the origin for the manifest of a tail. */
+export function originOfTail(origin: SnapshotOrigin, { lost = [] }: LogTail): TailOrigin {
+  if (lost.length === 0) return origin;
+  const count = lost.reduce((sum, { first, last }) => sum + last - first + 1, 0);
+  const ranges = lost.slice(0, MAX_RANGES).map(({ first, last }) => ({ first, last }));
+  return { ...origin, lostEntries: { count, ranges } };
 }
 
 /** An open backup file that has been verified. */
@@ -25,6 +46,9 @@ export class BackupFile {
   readonly journalBytes: number;
   /** Describes the last of `entries`. It is `meta` if there are none. */
   readonly end: SnapshotMeta;
+  /** In how many places the state lacks data that could not be read when it was saved. */
+  readonly gaps: number;
+  readonly lostEntries: OmittedEntries | undefined;
   readonly #reader: SnapshotFileReader;
   readonly #journal: SnapshotFileReader | null;
   readonly #tail: SnapshotFileReader | null;
@@ -40,17 +64,17 @@ export class BackupFile {
     );
     if (other !== null) throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: ${other}`);
     const parts = partsOf(disk, path);
-    const reader = new SnapshotFileReader(disk, path, false, parts?.state);
+    const reader = new SnapshotFileReader(disk, path, false, parts.state);
     let second: SnapshotFileReader | null = null;
     try {
       if (reader.origin === undefined)
         throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: a node's own snapshot, not a backup`);
       reader.verify(true);
-      if (parts !== null) second = new SnapshotFileReader(disk, path, false, parts.second);
+      if (parts.second !== undefined) second = new SnapshotFileReader(disk, path, false, parts.second);
       second?.verify(true);
-      return parts?.kind === 'tail'
-        ? new BackupFile(reader, null, second, reader.origin)
-        : new BackupFile(reader, second, null, reader.origin);
+      return parts.kind === 'tail'
+        ? new BackupFile(reader, null, second, reader.origin, parts.gaps)
+        : new BackupFile(reader, second, null, reader.origin, parts.gaps);
     } catch (error) {
       reader.close();
       second?.close();
@@ -63,6 +87,7 @@ export class BackupFile {
     journal: SnapshotFileReader | null,
     tail: SnapshotFileReader | null,
     origin: SnapshotOrigin,
+    gaps: number,
   ) {
     const { meta, digest } = reader.snapshot;
     this.meta = meta;
@@ -74,6 +99,8 @@ export class BackupFile {
     this.#journal = journal;
     this.#tail = tail;
     this.end = tail?.snapshot.meta ?? meta;
+    this.gaps = gaps;
+    this.lostEntries = (tail?.origin as TailOrigin | undefined)?.lostEntries;
   }
 
   /** Yields the state piece by piece; the caller owns each piece. Throws `SNAPSHOT_DAMAGED`. */
@@ -145,32 +172,45 @@ function notABackup(head: Uint8Array): string | null {
  * A backup of a node with a journal consists of two snapshots: the state, then the journal's. It ends with
  * | start of the second u64 | "CWMB" | crc u32 |
  * With "CWLB", the content of the second is the tail of a log instead: the records that follow the state.
+ * Gaps are known only when the state has been sent, so their mark comes after all else: | gaps u64 | "CWGB" | crc u32 |
  */
-const MAGIC = { journal: 0x424d5743, tail: 0x424c5743 };
-type SectionKind = 'journal' | 'tail';
+const MAGIC = { journal: 0x424d5743, tail: 0x424c5743, gaps: 0x42475743 };
+type MarkKind = 'journal' | 'tail' | 'gaps';
 const END_BYTES = 16;
 
-/** Returns the end of a backup whose second snapshot begins at `start`. */
-export function encodeBackupEnd(start: number, kind: SectionKind): Uint8Array {
+/** Returns a mark for the end of a backup. `value` is where its second snapshot begins, or the number of its gaps. */
+export function encodeBackupEnd(value: number, kind: MarkKind): Uint8Array {
   const bytes = new Uint8Array(END_BYTES);
-  writeU64(bytes, 0, start);
+  writeU64(bytes, 0, value);
   writeU32(bytes, 8, MAGIC[kind]);
   writeU32(bytes, 12, crcOf(bytes, 0, 12));
   return bytes;
 }
 
-/** Returns the two parts of a backup; null: it has only the state. */
-function partsOf(
-  disk: Disk,
-  path: string,
-): { readonly state: FilePart; readonly second: FilePart; readonly kind: SectionKind } | null {
+interface Parts {
+  readonly state: FilePart;
+  readonly second?: FilePart;
+  readonly kind?: 'journal' | 'tail';
+  readonly gaps: number;
+}
+
+function partsOf(disk: Disk, path: string): Parts {
   return withFile(disk, disk.open(path, 'read'), (fd) => {
-    const end = disk.size(fd) - END_BYTES;
-    if (end < 0) return null;
-    const bytes = readAt(disk, fd, end, END_BYTES);
-    const start = readU64(bytes, 0);
-    const kind = readU32(bytes, 8) === MAGIC.tail ? 'tail' : 'journal';
-    if (start > end || Buffer.compare(bytes, encodeBackupEnd(start, kind)) !== 0) return null;
-    return { state: { start: 0, end: start }, second: { start, end }, kind };
+    let end = disk.size(fd);
+    const takeMark = (kind: MarkKind): number | null => {
+      if (end < END_BYTES) return null;
+      const bytes = readAt(disk, fd, end - END_BYTES, END_BYTES);
+      if (readU32(bytes, 8) !== MAGIC[kind] || readU32(bytes, 12) !== crcOf(bytes, 0, 12)) return null;
+      const value = readU64(bytes, 0);
+      if (kind !== 'gaps' && value > end - END_BYTES) return null;
+      end -= END_BYTES;
+      return value;
+    };
+    const gaps = takeMark('gaps') ?? 0;
+    for (const kind of ['journal', 'tail'] as const) {
+      const start = takeMark(kind);
+      if (start !== null) return { state: { start: 0, end: start }, second: { start, end }, kind, gaps };
+    }
+    return { state: { start: 0, end }, gaps };
   });
 }

@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { journalSnapshotMeta } from '../../log/journal-format.ts';
-import { encodeBackupEnd, type LogTail } from '../../log/snapshots/backup-file.ts';
+import { encodeBackupEnd, type LogTail, originOfTail } from '../../log/snapshots/backup-file.ts';
 import { SnapshotEncoder } from '../../log/snapshots/snapshot-file.ts';
 import type { SnapshotOrigin } from '../../log/snapshots/snapshot-format.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
@@ -180,12 +180,14 @@ export class Backups {
           yield piece;
         }
         if (tail !== null) {
-          yield* snapshotFile(new SnapshotEncoder(tail.end, NO_OWNER, origin), tail.records, check);
+          const encoder = new SnapshotEncoder(tail.end, NO_OWNER, originOfTail(origin, tail));
+          yield* snapshotFile(encoder, tail.records, check);
           yield encodeBackupEnd(secondAt, 'tail');
         } else if (journal !== null) {
           yield* file(journalSnapshotMeta(1), journal);
           yield encodeBackupEnd(secondAt, 'journal');
         }
+        if (lost.length > 0) yield encodeBackupEnd(lost.length, 'gaps');
       } finally {
         close();
       }
