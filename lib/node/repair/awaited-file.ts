@@ -1,6 +1,6 @@
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
-import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { cannotOpen, isAbsent } from '../snapshots/absent-files.ts';
 
 /** In election timeouts: a file that has appeared may still be being copied. */
 const COPYING = 10;
@@ -28,7 +28,7 @@ export class AwaitedFile {
     const nowMs = options.runtime.now();
     if (this.#isGivenUp || nowMs < this.#lookMs) return !this.#isGivenUp;
     this.#lookMs = nowMs + options.electionTimeoutMs;
-    if (state.pager.files!.device.absenceOf({ file: page.file.number, position: 0, length: 0 }) !== null) {
+    if (isAbsent(state.pager.files!, page.file)) {
       if (this.#absentMs === -Infinity) options.logger.error({ code: 'QUARANTINED' }, adviceFor(page));
       this.#absentMs = nowMs;
     } else if (!state.pager.reread(page))
@@ -45,8 +45,5 @@ export class AwaitedFile {
 }
 
 function adviceFor({ file }: BadPage): string {
-  return (
-    `a command that may have been acknowledged must run again, and waits because this node cannot open ${PAGE_DIRECTORY}/${file.number}.pages. ` +
-    'Move that file back, or correct its permissions. If it is gone for good, put an empty file in its place, which undoes the command'
-  );
+  return `a command that may have been acknowledged must run again, and waits because this node ${cannotOpen(file)}, which undoes the command`;
 }

@@ -5,10 +5,10 @@ import type { SavedStates } from '../../log/directory/saved-states.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import { fullMark } from '../../log/disk/disk.ts';
 import { pageBytesOf } from '../../log/pages/named-pages.ts';
-import { pageFilePath } from '../../log/pages/page-directory.ts';
 import type { LogTail } from '../../log/snapshots/backup-file.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { AbsentFiles, cannotOpen } from '../snapshots/absent-files.ts';
 
 /** In election timeouts: the pause after a failure. Each attempt reads all data. */
 const RETRY = 10;
@@ -35,6 +35,7 @@ export interface LastCopyDeps extends Pick<
  */
 export class LastCopy {
   readonly #deps: LastCopyDeps;
+  readonly #absent: AbsentFiles;
   /** Null until the directory has been read. */
   #paths: string[] | null = null;
   #failure: { readonly path: string; readonly text: string } | null = null;
@@ -46,6 +47,7 @@ export class LastCopy {
 
   constructor(deps: LastCopyDeps) {
     this.#deps = deps;
+    this.#absent = new AbsentFiles(deps);
   }
 
   /** Returns whether a damaged snapshot of the entry `index` may replace the state. If not, it begins to save that. */
@@ -87,19 +89,15 @@ export class LastCopy {
 
   /** What a file holds that cannot be opened cannot be saved, and is of no use once the rest of the state has gone. */
   #awaitsFile(): boolean {
-    const { options, state } = this.#deps;
-    const { files } = state.pager;
+    const { options } = this.#deps;
     const nowMs = options.runtime.now();
-    for (const { number, liveBytes, writtenBytes } of files?.byNumber.values() ?? []) {
-      if (liveBytes === 0 || writtenBytes === 0) continue;
-      if (files!.device.absenceOf({ file: number, position: 0, length: 0 }) === null) continue;
-      const text =
-        `this node may have the last copy of damaged data, and does not catch up while it cannot open ${pageFilePath('.', number).slice(2)}. ` +
-        'Move that file back, or correct its permissions. If it is gone for good, put an empty file in its place';
+    const file = this.#absent.find();
+    if (file === 'unknown') return true;
+    if (file !== 'none') {
+      const text = `this node may have the last copy of damaged data, and does not catch up while it ${cannotOpen(file)}`;
       if (text !== this.#awaited.text) options.logger.error({ code: 'LAST_COPY' }, text);
       // Once it is back, its pages need time to be read again. The node may then do without the snapshot.
       this.#awaited = { text, untilMs: nowMs + 2 * RETRY * options.electionTimeoutMs };
-      break;
     }
     return nowMs < this.#awaited.untilMs;
   }
@@ -154,7 +152,7 @@ export class LastCopy {
     async function* records(): LogTail['records'] {
       for (const { bytes } of slices) yield bytes;
     }
-    return { end: salvaged.end, records: records() };
+    return { end: salvaged.end, records: records(), lost };
   }
 
   async *#records(first: Index, end: EntryId): LogTail['records'] {

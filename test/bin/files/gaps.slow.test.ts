@@ -4,6 +4,9 @@ import t from 'tap';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
+import { DamagedCluster } from '../../sim/support/damaged-cluster.ts';
+import { adviceOf, caughtUp, leaveBehind, rotValue } from '../../sim/support/left-behind.ts';
+import { changeBytes, entriesOnDisk } from '../../sim/support/log-rot.ts';
 import { PagedCluster, valueOf } from '../../sim/support/paged-cluster.ts';
 import { isValueOf, rot } from '../../sim/support/rot.ts';
 import { freePorts } from '../../support/free-ports.ts';
@@ -47,12 +50,38 @@ await damaged.simulation.run(1000);
 await damaged.done([saved()], false);
 
 const cluster = [`127.0.0.1:${(await freePorts(1))[0]!}`];
-await host.run(['restore', file, '--cluster', cluster[0]!, '--data', `${dir}/new`]);
+const restored = await host.run(['restore', file, '--cluster', cluster[0]!, '--data', `${dir}/new`]);
 const node = await RaftNode.start({ id: 1, cluster, dataDir: `${dir}/new/1` });
 const server = await startServer({ node, listen: { port: 0 } });
 const client = Client.local(node, { namespace: 'copy' });
 t.teardown(async () => {
   for (const each of [client, server, node]) await each.close();
+});
+
+await t.test('inspect and a full restore say that data is missing', async (t) => {
+  t.match(restored, { code: 0, stderr: /lacks data/ });
+  t.match(await host.run(['inspect', file]), { code: 0, stdout: /^WITH GAPS .* \(\d+ gaps\)$/m });
+  t.match(JSON.parse((await host.run(['inspect', file, '--json'])).stdout), { whole: false, gaps: Number });
+});
+
+await t.test('they name the damaged entries that a last copy lacks', async (t) => {
+  const three = await new DamagedCluster(3).withValues(20);
+  t.ok(rotValue(three.nodes[three.leader.id % 3]!, 3));
+  const away = await leaveBehind(three);
+  const [index, hit] = [...entriesOnDisk(away)].filter(([, { bodyBytes }]) => bodyBytes > 30_000).at(-2)!;
+  changeBytes(away, hit.file, hit.offset + 500, hit.offset + 600, (byte) => ~byte);
+  away.start();
+  await caughtUp(three, away);
+  const copy = `${dir}/replaced.backup`;
+  writeFileSync(copy, away.storage.disk.content(adviceOf(away)!.split(' ')[0]!));
+
+  const named = `1 damaged entry of its log (${index})`;
+  t.match(await host.run(['inspect', copy]), { code: 0, stdout: `(1 gap), and ${named}` });
+  const part = ['--addr', server.address, '--map', 'v', '--replace'];
+  for (const args of [['--cluster', cluster[0]!, '--data', `${dir}/copy`], part])
+    t.match(await host.run(['restore', copy, ...args]), { code: 0, stderr: named });
+  const before = await host.run(['restore', copy, ...part, '--to', String(index - 1)]);
+  t.strictSame([before.code, before.stderr.includes(named)], [0, false]);
 });
 
 await t.test('a restore of a part lists the gaps, and copies all around them', async (t) => {

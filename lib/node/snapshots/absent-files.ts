@@ -1,0 +1,72 @@
+import type { PageFile, PageFiles } from '../../bytes/paging/page-files.ts';
+import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
+import { yieldToIo } from '../../util/runtime.ts';
+import type { CommonDeps } from '../common-deps.ts';
+
+/** The node's own thread opens them, and a state may have 60,000. */
+const FILES_PER_TURN = 32;
+/**
+ * In election timeouts: how long it holds that a search of several turns has found nothing. A leader offers its snapshot again
+ * sooner than that, and a backup gives up on a file later.
+ */
+const VALID = 10;
+
+/** Whether a page file is missing or may not be opened, so that its data may yet come back. */
+export function isAbsent({ device }: PageFiles, { number }: PageFile): boolean {
+  return device.absenceOf({ file: number, position: 0, length: 0 }) !== null;
+}
+
+/** Ends a sentence about a node, and says what its operator should do. */
+export function cannotOpen({ number }: PageFile): string {
+  return (
+    `cannot open ${PAGE_DIRECTORY}/${number}.pages. ` +
+    'Move that file back, or correct its permissions. If it is gone for good, put an empty file in its place'
+  );
+}
+
+type AbsentFilesDeps = Pick<CommonDeps, 'loop' | 'options' | 'state'>;
+
+/** Looks for absent page files among those that the state needs, a few in each turn. */
+export class AbsentFiles {
+  readonly #deps: AbsentFilesDeps;
+  #found: PageFile | null = null;
+  #isSearching = false;
+  #noneUntilMs = -Infinity;
+
+  constructor(deps: AbsentFilesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns one such file. After `unknown`, the search goes on: ask again. */
+  find(): PageFile | 'none' | 'unknown' {
+    const { options, state } = this.#deps;
+    const { files } = state.pager;
+    if (files === null || options.runtime.now() < this.#noneUntilMs) return 'none';
+    if (!this.#isSearching && (this.#found === null || !isMissed(files, this.#found)))
+      void this.#search(files);
+    return this.#isSearching ? 'unknown' : (this.#found ?? 'none');
+  }
+
+  /** With few files, this is done when it returns. */
+  async #search(files: PageFiles): Promise<void> {
+    const { loop, options } = this.#deps;
+    this.#isSearching = true;
+    this.#found = null;
+    let count = 0;
+    for (const file of files.byNumber.values()) {
+      if (++count % FILES_PER_TURN === 0) await yieldToIo(options.runtime);
+      if (loop.stopped) return;
+      if (!isMissed(files, file)) continue;
+      this.#found = file;
+      break;
+    }
+    this.#isSearching = false;
+    if (this.#found === null && count >= FILES_PER_TURN)
+      this.#noneUntilMs = options.runtime.now() + VALID * options.electionTimeoutMs;
+  }
+}
+
+function isMissed(files: PageFiles, file: PageFile): boolean {
+  const isNeeded = file.liveBytes > 0 && file.writtenBytes > 0 && files.byNumber.has(file.number);
+  return isNeeded && isAbsent(files, file);
+}
