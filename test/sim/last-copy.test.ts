@@ -6,6 +6,7 @@ import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf } from './support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, loseValue, rotValue, VALUE } from './support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from './support/log-rot.ts';
+import { pageFilesOf, valueOf } from './support/paged-cluster.ts';
 import { rot } from './support/rot.ts';
 
 for (const isDamaged of [false, true])
@@ -135,4 +136,25 @@ for (const wayOut of ['space', 'an empty file'])
     }
     await cluster.one(client.push('s', 2));
     t.ok(wayOut === 'space' ? hasSavedValue(away) : adviceOf(away) === undefined);
+  });
+
+for (const why of ['is in quarantine', 'has not caught up'])
+  t.test(`a member that ${why} is not said to be silent`, async (t) => {
+    const cluster = await new DamagedCluster(3).withValues(20);
+    const away = await leaveBehind(cluster);
+    const said = (): string => JSON.stringify(cluster.leader.raft!.explain());
+    t.match(said(), 'may have a copy, but does not answer');
+    const { file, offset } = [...entriesOnDisk(away).values()]
+      .filter(({ bodyBytes }) => bodyBytes > 30_000)
+      .at(-2)!;
+    if (why === 'is in quarantine') changeBytes(away, file, offset + 500, offset + 600, (byte) => ~byte);
+    // That keeps it from catching up.
+    const path = pageFilesOf(away).find((file) =>
+      Buffer.from(away.storage.disk.content(file)).includes(valueOf(3)),
+    )!;
+    away.storage.tainted = true;
+    away.storage.disk.rename(path, `${path}.away`);
+    away.start();
+    await cluster.simulation.run(5000);
+    t.match(said(), `Node ${away.id} may have a copy, but ${why}`);
   });

@@ -482,7 +482,7 @@ export class PageFetch {
           : `${file} cannot be read at byte ${page.position} (${CHECK_FILE})`;
     const others =
       silent.length > 0
-        ? `Node ${silent.join(', ')} may have a copy, but does not answer`
+        ? this.#questions.describeSilence(silent)
         : isLost
           ? 'No other node has a copy'
           : "It is waiting for the leader's snapshot";

@@ -15,7 +15,7 @@ const REWINDING = 20;
 
 export type PageQuestionsDeps = Pick<
   CommonDeps,
-  'core' | 'options' | 'transport' | 'connected' | 'registry' | 'wake'
+  'core' | 'options' | 'transport' | 'connected' | 'registry' | 'reports' | 'wake'
 >;
 
 interface Question {
@@ -36,6 +36,8 @@ export class PageQuestions {
   #open: Question | null = null;
   /** The answer to a question of an earlier process must not be taken for one of this. */
   #token: number | undefined;
+  /** The peers that have answered their last question, if only to say that they are behind. */
+  readonly #answering = new Set<NodeId>();
 
   constructor(deps: PageQuestionsDeps) {
     this.#deps = deps;
@@ -50,6 +52,20 @@ export class PageQuestions {
     const { core, options } = this.#deps;
     const others = core.config.members.map(({ id }) => id).filter((id) => id !== options.id);
     return [...others.filter((id) => id !== core.leader), ...others.filter((id) => id === core.leader)];
+  }
+
+  /** Says why these peers, which count as `silent`, have neither supplied a page nor denied it. */
+  describeSilence(peers: readonly NodeId[]): string {
+    const { connected, reports } = this.#deps;
+    const whyOf = (peer: NodeId): string => {
+      if (!connected.has(peer) || !this.#answering.has(peer)) return 'does not answer';
+      return reports.of(peer)?.quarantined === true ? 'is in quarantine' : 'has not caught up';
+    };
+    return [...new Set(peers.map(whyOf))]
+      .map(
+        (why) => `Node ${peers.filter((peer) => whyOf(peer) === why).join(', ')} may have a copy, but ${why}`,
+      )
+      .join('. ');
   }
 
   cancel(): void {
@@ -69,6 +85,7 @@ export class PageQuestions {
         if (now >= open.repeatMs) this.#send(open, now);
         return;
       }
+      if (timeouts(open.heardMs) >= SILENCE) this.#answering.delete(open.peer);
       for (const job of open.jobs) job.deny(open.peer, 'silent');
     }
     this.#open = null;
@@ -105,6 +122,7 @@ export class PageQuestions {
     if (open?.token !== token || open.peer !== peer) return false;
     const { heartbeatMs, runtime } = this.#deps.options;
     this.#deps.wake();
+    this.#answering.add(peer);
     if (state === 'later') {
       open.heardMs = runtime.now();
       open.repeatMs = open.heardMs + heartbeatMs / 4;

@@ -12,7 +12,10 @@ import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 /** Entries by which a node that keeps up may lag: several times what a leader has in flight. */
 const MAX_LAG = 32;
 
-type CatchUpDeps = BarrierDeps & Pick<CommonDeps, 'core' | 'state' | 'electionTimeoutMs'>;
+interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'state' | 'electionTimeoutMs'> {
+  readonly answers: { readonly holdsState: boolean };
+  readonly pageRepair: { readonly isOutOfService: boolean; readonly limit: Index };
+}
 
 /**
  * Knows whether this node has caught up with the cluster. Knowing the leader is not enough: a rolling restart would stop
@@ -45,10 +48,13 @@ export class CatchUp {
    * end within half an election timeout. It does not always ask, because probes would keep an idle cluster awake.
    */
   check(): Promise<boolean> {
-    const { core, electionTimeoutMs, loop } = this.#deps;
-    if (loop.stopped) return Promise.resolve(false);
+    const { answers, core, electionTimeoutMs, loop, pageRepair } = this.#deps;
+    if (loop.stopped || pageRepair.isOutOfService) return Promise.resolve(false);
+    // A node that applies nothing answers no read, however few entries it lacks.
+    const isHeld = core.installing || answers.holdsState || pageRepair.limit < core.commitIndex;
     // A leader quiesces only while all members have every entry.
-    if (this.#lag <= MAX_LAG && (this.#isConfirmed || core.quiescent)) return Promise.resolve(true);
+    if (!isHeld && this.#lag <= MAX_LAG && (this.#isConfirmed || core.quiescent))
+      return Promise.resolve(true);
     this.#asking ??= readBarrier(this.#deps, { deadlineMs: loop.now + electionTimeoutMs / 2 })
       .then(
         () => (this.#isConfirmed = true),

@@ -42,7 +42,8 @@ for (const [size, end] of [
   [1, 'given up'],
 ] as const)
   t.test(`an acknowledged take waits until its file is ${end}, nodes: ${size}`, async (t) => {
-    const cluster = new DamagedCluster(size);
+    // A cluster at rest does not test its readiness with a read.
+    const cluster = new DamagedCluster(size, { options: { snapshotLogBytes: 1 << 30, restMs: 300 } });
     const { client, nodes, simulation } = cluster;
     await cluster.one(client.queue('q').push(LOST));
     await cluster.withValues(60);
@@ -73,6 +74,7 @@ for (const [size, end] of [
     for (const node of nodes) node.start();
     await simulation.run(6000);
     t.match(JSON.stringify(nodes[0]!.raft!.explain().findings), /Move that file back/);
+    for (const { raft } of nodes) t.equal(await cluster.one(raft!.isCaughtUp()), false);
     for (const { disk, path } of files)
       if (end === 'allowed') disk.onCall = () => undefined;
       else if (end === 'moved back') disk.rename(`${path}.away`, path);

@@ -72,7 +72,10 @@ export function nodeRoutes(
 
 const notYet = (code: string, why: string): Reply => errorReply(503, code, why, RETRY);
 const NOT_READY = notYet('NOT_READY', 'this node is not ready');
-const BEHIND = notYet('NOT_READY', 'this node has not caught up yet');
+const BEHIND = notYet(
+  'NOT_READY',
+  'this node has not caught up yet, or is repairing its data: see cordwood explain',
+);
 
 /** Returns the reply that says why the node is not ready; null if it is ready. */
 async function faultOf(node: Requests): Promise<Reply | null> {
