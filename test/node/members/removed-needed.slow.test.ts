@@ -10,6 +10,15 @@ import { MemoryCluster, putBack, replacing } from '../support/memory-cluster.ts'
 
 const ELECTION_TIMEOUT_MS = 500;
 
+/** A new cluster may elect a second leader right after the first, but not once all nodes follow one. */
+async function leaderAfter(cluster: MemoryCluster, pushes: number): Promise<RaftNode> {
+  await cluster.push(0, pushes);
+  const nodes = [...cluster.nodes.values()];
+  return until('all to follow one leader', () =>
+    nodes.find((one) => nodes.every(({ core }) => core.leader === one.id && core.term === one.core.term)),
+  );
+}
+
 t.test('a node whose removal is not committed still votes for those who need its vote', async (t) => {
   let cut = false;
   let healed = false;
@@ -26,9 +35,8 @@ t.test('a node whose removal is not committed still votes for those who need its
         },
       }),
   });
-  const leader = await cluster.leader();
+  const leader = await leaderAfter(cluster, 1);
   const other = cluster.nodes.get(3 - leader.id)!;
-  await cluster.push(0, 1);
   removed = leader.id;
 
   const change = leader.reconfigure({ voters: [other.id] });
@@ -73,12 +81,11 @@ t.test('a removed voter still gets votes while its removal is uncommitted', asyn
       }),
   });
   const ids = [...cluster.nodes.keys()];
-  const leader = await cluster.leader();
+  const leader = await leaderAfter(cluster, 2);
   first = leader.id;
   removed = ids.findLast((id) => id !== first)!;
-  await cluster.push(0, 2);
   const change = leader.reconfigure({ voters: ids.filter((id) => id !== removed) });
-  change.catch(() => undefined);
+  await Promise.race([change, until('the joint phase to end', () => cut)]);
   const others = (): RaftNode[] => [...cluster.nodes.values()].filter((node) => node !== leader);
   await until('the next leader', () => cut && others().some(({ core }) => core.role === 'leader'));
   const next = others().find(({ core }) => core.role === 'leader')!;
@@ -119,13 +126,12 @@ t.test('a node in quarantine tells no voter of a removal that may never have bee
       }),
   });
   const ids = [...cluster.nodes.keys()];
-  const leader = await cluster.leader();
+  const leader = await leaderAfter(cluster, 3);
   const [second, removed] = ids.filter((id) => id !== leader.id) as [number, number];
   witness = second;
-  await cluster.push(0, 3);
   first = leader.id;
-  leader.reconfigure({ voters: ids.filter((id) => id !== removed) }).catch(() => undefined);
-  await until('the joint phase to end', () => cut);
+  const change = leader.reconfigure({ voters: ids.filter((id) => id !== removed) });
+  await Promise.race([change, until('the joint phase to end', () => cut)]);
   const disk = cluster.disks[witness - 1]!;
   const placeOf = (text: string): { path: string; offset: number } | undefined =>
     disk
