@@ -54,6 +54,23 @@ const constants = {
   renderChunk: (code) => ({ code: withConstantBindings(code), map: null }),
 };
 
+/** The modules whose `import()` runs when the node is up already. */
+const LOADS_LATE = /[\\/](load-protocols|protocol-imports|node-routes|live-stream)\.js$/;
+
+/**
+ * Loads their imports with `require`. Node remembers a failed `import()` until the process ends, so a moment of EIO or EMFILE
+ * would cost a node HTTP or RESP. It forgets a failed `require`. The library cannot do this: bundlers would not find the files.
+ */
+const repeatable = {
+  name: 'repeatable',
+  renderDynamicImport({ moduleId }) {
+    if (!LOADS_LATE.test(moduleId)) return null;
+    const canRequire = 'process.features.require_module && !process.versions.bun && !process.versions.deno';
+    const load = "process.getBuiltinModule('node:module').createRequire(import.meta.url)";
+    return { left: `(async (file) => ${canRequire} ? ${load}(file) : import(file))(`, right: ')' };
+  },
+};
+
 /** Circles of imports are the lint's business; everything else that the bundler remarks would be a fault of the package. */
 function refuse(level, log) {
   // The compiler's helper for `import(variable)` looks for a copy of itself in `this`, and does without.
@@ -141,7 +158,7 @@ parentPort.once('message', (task) => serve(task).then(() => parentPort.postMessa
   const bundled = await rollup({
     // The second is named so that nothing that it needs ends up in the first, which waits for it.
     input: { cordwood: at('bin/cordwood.js'), 'parts/main': at('bin/main.js') },
-    plugins: [compiledMaps, packed, ascii, constants],
+    plugins: [compiledMaps, packed, ascii, constants, repeatable],
     external: (id) => id !== PACKED && !id.startsWith('.') && !path.isAbsolute(id),
     onLog: refuse,
   });

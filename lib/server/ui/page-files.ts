@@ -31,6 +31,7 @@ export class PageFile {
 }
 
 const FOLDER = 'lib/server/ui/page';
+const PASSING: readonly unknown[] = ['EMFILE', 'ENFILE', 'EIO', 'EAGAIN', 'ENOMEM', 'ETIMEDOUT', 'ESTALE'];
 const TYPES: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
   '.css': 'text/css; charset=utf-8',
@@ -87,7 +88,11 @@ async function findRoot(): Promise<string | null> {
   const here = import.meta.url as string | undefined;
   if (here?.startsWith('file:') !== true) return null;
   for (let at = path.dirname(fileURLToPath(here)); ; at = path.dirname(at)) {
-    const found: string[] = await readdir(path.join(at, FOLDER)).catch(() => []);
+    const found: string[] = await readdir(path.join(at, FOLDER)).catch((error: unknown) => {
+      // Null is remembered, so a fault that passes would cost the dashboard for good.
+      if (PASSING.includes((error as NodeJS.ErrnoException).code)) throw error;
+      return [];
+    });
     if (found.includes('index.html')) return at;
     if (path.dirname(at) === at) return null;
   }

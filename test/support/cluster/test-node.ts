@@ -20,6 +20,8 @@ export interface NodeSpec {
   /** Directory of the cluster: data and log of each node are in it. */
   readonly dir: string;
   readonly args: readonly string[];
+  /** Default: `QUICK_PROGRAM`. */
+  readonly program?: string;
 }
 
 export interface Exit {
@@ -83,11 +85,11 @@ export class TestNode {
   /** Starts the process, with other further arguments if they are given; `status` tells when it serves. */
   start(args: readonly string[] = this.args): void {
     if (this.#child !== null) throw new Error(`node ${this.id} runs already`);
-    const { id, cluster, clientPort } = this.#spec;
+    const { id, cluster, clientPort, program = QUICK_PROGRAM } = this.#spec;
     const own = ['--id', String(id), '--cluster', cluster, '--port', String(clientPort)];
     const log = openSync(this.logFile, 'a');
     // The channel is a lifeline: a node whose test process is gone stops by itself.
-    const child = spawn(process.execPath, [QUICK_PROGRAM, ...own, '--data', this.dataDir, ...args], {
+    const child = spawn(process.execPath, [program, ...own, '--data', this.dataDir, ...args], {
       stdio: ['ignore', log, log, 'ipc'],
       env: { ...process.env, [SUPERVISED]: '1' },
     });

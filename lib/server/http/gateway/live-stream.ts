@@ -177,17 +177,23 @@ export class LiveStream {
   }
 
   #open(): Promise<WebSocketServer> {
-    this.#webSockets ??= loadWebSockets().then(({ WebSocketServer: Server }) => {
-      const server = new Server({
-        noServer: true,
-        maxPayload: MAX_MESSAGE_BYTES,
-        perMessageDeflate: false,
-      });
-      server.on('wsClientError', (error, socket) => {
-        connectionOf(socket).fail(errorReply(400, 'MALFORMED', error.message, VERSIONS));
-      });
-      return server;
-    });
+    this.#webSockets ??= loadWebSockets().then(
+      ({ WebSocketServer: Server }) => {
+        const server = new Server({
+          noServer: true,
+          maxPayload: MAX_MESSAGE_BYTES,
+          perMessageDeflate: false,
+        });
+        server.on('wsClientError', (error, socket) => {
+          connectionOf(socket).fail(errorReply(400, 'MALFORMED', error.message, VERSIONS));
+        });
+        return server;
+      },
+      (error: unknown) => {
+        this.#webSockets = null;
+        throw error;
+      },
+    );
     return this.#webSockets;
   }
 
