@@ -34,10 +34,10 @@ export const Namespaces: Operations<keyof typeof NamespaceOp> = operations(
     }),
     drop: write([text('name', { max: MAX_NAMESPACE_BYTES, help: 'name of the namespace' })], {
       summary: 'delete a namespace with all its data',
-      help: 'Deletes a namespace with all its data. Stop its clients first: their next command makes it again.',
+      help: 'Deletes a namespace other than default, with all its data. Stop its clients first: their next command makes it again.',
       makesRoom: true,
       confirms: 'dropped',
-      notFound: 'there is no namespace {name}; default cannot be dropped',
+      notFound: 'there is no namespace {name} to drop',
       http: 'DELETE /v1/namespaces/:name',
       command: 'namespace drop <name>',
     }),
