@@ -30,6 +30,19 @@ export interface BadPage {
   missing: { readonly text: string; readonly isLost: boolean } | null;
 }
 
+const gonePositions = new WeakMap<PageFile, Set<number>>();
+
+/**
+ * Whether nothing can be won from a page's record any more. A disk that only fails to read may recover. Once true, it stays so
+ * after a rewind, or the entries that have given up the record would fail again.
+ */
+export function isGoneForGood({ file, isCorrupt, missing, position }: BadPage): boolean {
+  if (file.number === 0) return true;
+  if (isCorrupt && missing?.isLost === true)
+    gonePositions.set(file, (gonePositions.get(file) ?? new Set<number>()).add(position));
+  return gonePositions.get(file)?.has(position) === true;
+}
+
 /** Thrown by whatever reads a bad page. */
 export class UnreadablePage extends CordwoodError {
   declare readonly page: BadPage;

@@ -240,6 +240,7 @@ export class PageFetch {
       job.roundMs = Infinity;
       job.isMoving = true;
     }
+    if (last !== null && !job.isCheckable(Math.max(last, applier.applied))) job.locate(null, 0);
     if (job.store === undefined) {
       state.pager.markDamaged(page.file.number, page.position);
       job.store = this.#storeOf(page);

@@ -6,7 +6,7 @@ import {
   decodeRepairQuestion,
   type LoggedCommand,
 } from '../../../protocol/peer/peer-repair.ts';
-import type { BadPage } from '../../bytes/paging/bad-pages.ts';
+import { type BadPage, isGoneForGood } from '../../bytes/paging/bad-pages.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
@@ -60,6 +60,8 @@ interface Obstacle {
   readonly times: number;
   /** See `RepairNotice.canSkip`. Undefined until the page's place is known. */
   canSkip: boolean | undefined;
+  /** Whether the entry skips lost values, and has met the page before it counted as lost. */
+  readonly isEarly: boolean;
 }
 
 /**
@@ -364,7 +366,8 @@ export class PageRepair {
         before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
       if (!this.hasRunBeyond(place)) this.#furthest = place;
       const canSkip = state.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
-      this.#obstacle = { ...place, page, sinceMs: now, times, canSkip };
+      const isEarly = state.skipsLostValues && !isGoneForGood(page);
+      this.#obstacle = { ...place, page, sinceMs: now, times, canSkip, isEarly };
       options.logger.error(
         { file: page.file.number, position: page.position, index: place.index },
         REPAIRING,
@@ -384,7 +387,9 @@ export class PageRepair {
   #repair(now: number): void {
     const { applier, repair, snapshots, state } = this.#deps;
     const [fetch, notices, obstacle] = [this.#fetch, this.#notices, this.#obstacle];
-    const last = obstacle !== null && this.#isBlocked ? obstacle.index - 1 : null;
+    // The snapshot of a decision waits for the peers' answers, so these must not be for a later entry.
+    const limit = Math.min(this.blockedIndex - 1, notices.unsavedIndex);
+    const last = limit < Infinity ? limit : null;
     let lostAt = this.#lostAt();
     // Having said that a page is lost, the node must not run the command after all: the others may be refusing it.
     fetch.turn(now, last, lostAt === null ? null : this.#culprit);
@@ -393,14 +398,14 @@ export class PageRepair {
     if (obstacle !== null && this.isStuck) obstacle.canSkip ??= fetch.isOfJob(this.#culprit!);
     if (lostAt !== null) notices.turn(now, obstacle!.index, lostAt, obstacle!.canSkip);
     this.#isBlocked &&=
-      obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !notices.isDecided(obstacle)));
+      obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !this.#mayPass(obstacle)));
     if (lostAt === null || !this.#isBlocked) notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null);
     if (applier.applied === notices.unsavedIndex && this.#savingIndex !== applier.applied) {
       this.#savingIndex = applier.applied;
       snapshots.renewPages(applier.applied);
     }
 
-    const isLeftBehind = this.isStuck && !notices.isDecided(obstacle!) && this.#hasGoneOn(obstacle!.index);
+    const isLeftBehind = this.isStuck && !this.#mayPass(obstacle!) && this.#hasGoneOn(obstacle!.index);
     if (this.isStuck && this.#hasKept(obstacle!) && fetch.isLackedBy(this.#culprit!, [])) this.rewind.undo();
     else if (fetch.needsRewind && this.rewind.reach < Infinity) this.rewind.begin();
     else if (fetch.needsRewind) this.#fetchSnapshot([...state.pager.bad.all()][0]);
@@ -415,8 +420,21 @@ export class PageRepair {
     const page = this.#culprit;
     const isBefore = this.#deps.applier.applied === obstacle.index - 1;
     if (page === null || !isBefore || !this.#fetch.isLackedBy(page)) return null;
+    if (this.#deservesRetry(obstacle)) return null;
     const mayBeAnswered = this.#deps.lostCommands?.unansweredThrough(obstacle) === 0;
     return mayBeAnswered && this.#awaited.mayReturn(page) ? null : obstacle.offset;
+  }
+
+  /** Whether the entry may run although its page is still bad. */
+  #mayPass(obstacle: Obstacle): boolean {
+    return (
+      this.#notices.isDecided(obstacle) || (this.#deservesRetry(obstacle) && isGoneForGood(this.#culprit!))
+    );
+  }
+
+  /** A job that fails gets a new body, and may give up the old one only once that counts as lost. */
+  #deservesRetry({ isEarly, page }: Obstacle): boolean {
+    return isEarly && page.isCorrupt && this.#fetch.isOfJob(this.#culprit!);
   }
 
   /** Whether this node can get to a state in which that entry has run. */

@@ -1,5 +1,7 @@
 // All nodes crash, and a job that their logs have worked on is lost on all of them.
 import t from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { wrapMachine } from '../../../lib/machine/combined/wrap-machine.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { valueOf } from '../support/paged-cluster.ts';
@@ -86,6 +88,67 @@ for (const end of ['taken', 'delayed', 'failed', 'debounced'] as const)
     t.equal((await cluster.one(queue.take()))!.value, 3);
     await cluster.verify();
   });
+
+/** Returns a cluster that has just begun to replay the take and the failure of a lost job. */
+async function replayingFailure(size: number, maxTries: number): Promise<DamagedCluster> {
+  const cluster = new DamagedCluster(size);
+  const queue = cluster.client.queue('q');
+  await cluster.one(queue.push(LOST, { maxTries, backoffMs: 600_000 }));
+  await cluster.saveAll();
+  await cluster.one((await cluster.one(queue.take()))!.fail('why'));
+  for (const node of cluster.nodes) crashAndRot(node, LOST);
+  for (const node of cluster.nodes) node.start();
+  return cluster;
+}
+
+t.test('a node that saves the decision after the others have gone on catches up', async () => {
+  const { nodes, simulation } = await replayingFailure(3, 2);
+  const [first, , late] = nodes as [SimNode, SimNode, SimNode];
+  await simulation.until('the decision', () => Boolean(first.raft?.state.refused.length), 10_000);
+  const { index } = first.raft!.state.refused[0]!;
+  late.crash(true);
+  await simulation.until('the others', () => first.raft!.state.appliedIndex > index, 10_000);
+  late.start();
+  await simulation.until('the late node', () => (late.raft?.state.appliedIndex ?? 0) > index, 10_000);
+});
+
+t.test('a job may fail before the node knows that its value is lost', async (t) => {
+  const cluster = await replayingFailure(1, 1);
+  const node = cluster.nodes[0]!;
+  const isSaved = (): boolean =>
+    (node.raft?.status().snapshotIndex ?? 0) >= (node.raft?.state.refused[0]?.index ?? Infinity);
+  await cluster.simulation.until('the snapshot of the take', isSaved, 10_000);
+  await restart(cluster, Buffer.from('nowhere on the disk'));
+  t.match(await cluster.one(cluster.client.queue('q').status()), { taken: 0, failed: 1 });
+  t.equal(undoneOn(node), '');
+});
+
+t.test('lost jobs stay promoted and discarded, and a wrapper sees no blank value', async (t) => {
+  let blanks = 0;
+  const cluster = new DamagedCluster(1, {
+    machine() {
+      const inner = builtInMachine();
+      return wrapMachine(inner, {
+        apply(bytes, start, end, out, meta) {
+          const at = out.position;
+          const status = inner.apply(bytes, start, end, out, meta);
+          if (out.buffer.subarray(at, out.position).includes(Buffer.alloc(100))) blanks++;
+          return status;
+        },
+      });
+    },
+  });
+  const queue = cluster.client.queue('q');
+  await cluster.one(queue.push(LOST, { delayMs: 600_000, maxTries: 1 }));
+  await cluster.saveAll();
+  await cluster.one(queue.promote());
+  await cluster.one((await cluster.one(queue.take()))!.fail('why'));
+  await cluster.one(queue.discard());
+  await restart(cluster);
+  t.equal(undoneOn(cluster.leader), '');
+  t.equal(blanks, 0);
+  await cluster.verify();
+});
 
 for (const size of [1, 3])
   t.test(

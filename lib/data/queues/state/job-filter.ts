@@ -57,9 +57,10 @@ export class JobFilter {
   }
 
   /** Reads the body of a job, which may be large. */
-  readBody(job: JobCursor): void {
+  readBody(job: JobCursor, mayBeBlank = false): void {
     if (job.hasBody) return;
-    this.#jobs.readBody(job);
+    if (mayBeBlank) this.#jobs.readBodyOrBlank(job);
+    else this.#jobs.readBody(job);
     this.#seenBytes += job.body.position;
   }
 }

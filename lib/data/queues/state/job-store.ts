@@ -337,7 +337,7 @@ export class JobStore {
   readNext(job: JobCursor, state: State): boolean {
     const map = this.mapOf(state);
     if (!job.key.seekIn(map)) return false;
-    const withBody = state === State.failed || !this.lostBodies.areSkipped;
+    const withBody = !this.lostBodies.areSkipped;
     if (withBody) map.entry.copyValue(cleared(job.body));
     readEntry(job, map, state);
     job.hasBody = withBody;

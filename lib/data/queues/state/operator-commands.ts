@@ -145,7 +145,7 @@ export class OperatorCommands {
       jobs.read(job, state);
       // A job that cannot be read must not fail the step for the others.
       if (job.timeMs === ASIDE_MS || !filter.matches(job)) continue;
-      filter.readBody(job);
+      filter.readBody(job, true);
       if (move()) moved++;
     }
     return [moved, null];

@@ -52,16 +52,19 @@ export class QueueChanges {
   apply(op: number, command: QueueCommand, bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
     const job = this.cursor;
     const isThere = this.#jobs.openQueue(job, command.name);
+    const answerAt = out.position;
     switch (op) {
       case QueueOp.push:
       case QueueOp.pushMany:
         return this.#pushes.apply(job, op, command, bytes, isThere, out, meta.timeMs);
       case QueueOp.take:
-        if (isThere && this.#workers.leaseOne(job, command, out, meta)) return Status.ok;
+        if (isThere && this.#workers.leaseOne(job, command, out, meta))
+          return this.#jobs.lostBodies.endAnswer(out, answerAt);
         writeNil(out);
         return Status.empty;
       case QueueOp.takeMany:
-        if (isThere && this.#takeMany(job, command, out, meta)) return Status.ok;
+        if (isThere && this.#takeMany(job, command, out, meta))
+          return this.#jobs.lostBodies.endAnswer(out, answerAt);
         writeNil(out);
         return Status.empty;
       case QueueOp.pause:

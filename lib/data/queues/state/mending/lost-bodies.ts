@@ -1,6 +1,9 @@
+import type { ByteWriter } from '../../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../../protocol/constants.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { isLongValue } from '../../../../bytes/keyed/page.ts';
-import { type BadPage, UnreadablePage } from '../../../../bytes/paging/bad-pages.ts';
+import { writeNil } from '../../../../bytes/msgpack-in-place.ts';
+import { type BadPage, isGoneForGood, UnreadablePage } from '../../../../bytes/paging/bad-pages.ts';
 import type { MachineContext } from '../../../../machine/state-machine.ts';
 import { cleared, type JobCursor } from '../job-cursor.ts';
 import { JOB_AT, KEY_END, type NameIndex } from '../job-key.ts';
@@ -15,6 +18,7 @@ export class LostBodies {
   readonly #keys: NameIndex;
   /** What the last `read` has failed for. */
   #page: BadPage | null = null;
+  #isWithheld = false;
 
   constructor(keys: NameIndex) {
     this.#keys = keys;
@@ -44,7 +48,17 @@ export class LostBodies {
 
   /** Called for a body that goes into an answer. Replicas must answer alike, so it does not matter whether this one has it. */
   answer({ body }: JobCursor): void {
-    if (this.areSkipped && isLongValue(KEY_END, 0, body.position)) this.context!.withholdAnswer!();
+    if (this.areSkipped && isLongValue(KEY_END, 0, body.position)) this.#isWithheld = true;
+  }
+
+  /** Returns the status of the take whose answer begins at `start`. A wrapper of the machine must not see blank values either. */
+  endAnswer(out: ByteWriter, start: number): number {
+    if (!this.#isWithheld) return Status.ok;
+    this.#isWithheld = false;
+    this.context!.withholdAnswer!();
+    out.position = start;
+    writeNil(out);
+    return Status.empty;
   }
 
   /** Whether the blank body of the last `read` may replace the stored one. */
@@ -59,11 +73,6 @@ export class LostBodies {
     for (const slab of longValues.slabsOf(map.entry.valueSlab, map.entry.valueBytes)) pool.lose(slab);
     pool.pager!.bad.check(pool.pager!.files!.void);
   }
-}
-
-/** A disk that only fails to read may recover. */
-function isGoneForGood({ file, isCorrupt, missing }: BadPage): boolean {
-  return file.number === 0 || (isCorrupt && missing?.isLost === true);
 }
 
 /** Reads as a query does, so that a bad page does not fail the entry. Returns that page. */
