@@ -1,4 +1,5 @@
 import { crc32 } from '../../../protocol/crc.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { extentOf } from '../../backup/choose-history.ts';
 import {
   Bases,
@@ -7,13 +8,18 @@ import {
   listHistories,
   type Mark,
   newHistory,
+  Pieces,
   Sources,
   writeSign,
 } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
+import { skipsLostValues, unionOf } from '../../machine/sessions/refusals.ts';
+import { pause } from '../../util/runtime.ts';
 import type { ServiceDeps } from '../services/node-service.ts';
 import { checkKeys } from './key-check.ts';
 import type { LeaderTerm } from './leader-term.ts';
+
+const POLL_MS = 10;
 
 /** Where a leader ships to. */
 export interface Destination {
@@ -49,7 +55,8 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
     const standing = bases.length === 0 ? null : await log.compare(pieces, bases, claim);
     if (standing?.is === 'foreign') continue;
     const isCopy = twins.some(({ place }) => place !== own.place);
-    if (standing?.is === 'own' && !isCopy && history.isEncrypted === (repository.keyId !== null)) {
+    const isAlike = !isCopy && history.isEncrypted === (repository.keyId !== null);
+    if (standing?.is === 'own' && isAlike && !(await hasUndone(leader, history, standing.head))) {
       if (twins.length === 0) await markSource(leader, history);
       return { history, head: standing.head, claim: standing.claim };
     }
@@ -69,6 +76,32 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
     earlier === undefined ? null : all.findLast(({ line }) => line === earlier.line)!,
     claim,
   );
+}
+
+/**
+ * Whether a history has a command as done that the cluster has since undone for lost data. A restore would run all later entries
+ * on another state than they have met, and acknowledgements of jobs, for example, would fail.
+ */
+async function hasUndone(
+  { ended, node, repository }: LeaderTerm,
+  history: History,
+  head: Mark,
+): Promise<boolean> {
+  while (node.applier.applied < head.index) {
+    if (ended.aborted) throw new CordwoodError('NOT_LEADER', 'this node no longer leads');
+    await pause(node.runtime, POLL_MS, ended);
+  }
+  const { refusals, unsavedRefusals } = node.state;
+  const last = unionOf(refusals.commands, unsavedRefusals.commands).findLast(
+    (command) => command.index <= head.index && !skipsLostValues(command),
+  );
+  if (last === undefined) return false;
+  for await (const piece of Pieces.list(repository, history, last.index)) {
+    if (piece.first > last.index) break;
+    if (piece.index >= last.index) return !piece.refusals;
+  }
+  // The first base has it. A refusal ends its leader's term.
+  return head.term === node.core.termAt(last.index);
 }
 
 /** Returns the histories of the cluster from which the node's was restored, and then its own. */

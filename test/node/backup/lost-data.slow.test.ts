@@ -12,6 +12,7 @@ import { encoded } from '../../../lib/operations/data-copy.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { MemoryStore, stateAt } from '../../backup/support/memory-store.ts';
+import { crashAndRot } from '../../sim/support/damaged-cluster.ts';
 import { PagedCluster, valueOf } from '../../sim/support/paged-cluster.ts';
 import { rot } from '../../sim/support/rot.ts';
 
@@ -85,6 +86,27 @@ for (const restarts of [false, true])
     const point = await findRestorePoint(store.repository(), { index: await shipped() });
     t.equal(point.history.generation, restarts ? 2 : 1, 'entries whose refusals are unknown are not shipped');
     if (!restarts) t.equal((await stateAt(point)).answersHash, cluster.leader.raft!.state.answersHash);
+  });
+
+for (const bytes of [100, 3000])
+  await t.test(`a shipped take of a job of ${bytes} bytes, which is lost in a crash`, async (t) => {
+    const { client, cluster, shipped, store } = await rotten(1, 86_400_000);
+    const [queue, lost] = [client.queue('q'), Buffer.alloc(bytes, 'lost ')];
+    await cluster.done<unknown>([client.drop('bad'), queue.push(lost)]);
+    await cluster.save(cluster.leader);
+    const [job] = await cluster.done([queue.take()]);
+    await cluster.done([job!.ack()]);
+    await shipped();
+    crashAndRot(cluster.leader, lost);
+    await cluster.done([client.push('good', 9)]);
+    const point = await findRestorePoint(store.repository(), { index: await shipped() });
+    t.equal(point.history.generation, bytes > 512 ? 1 : 2, 'only an undone take ends the history');
+    if (bytes > 512) t.equal((await stateAt(point)).revision, cluster.leader.raft!.state.revision);
+
+    cluster.leader.crash(true);
+    await cluster.done([client.push('good', 10)]);
+    const later = await findRestorePoint(store.repository(), { index: await shipped() });
+    t.equal(later.history.name, point.history.name);
   });
 
 await t.test('a restore does not run the timers that the cluster could not', async (t) => {
