@@ -1,9 +1,11 @@
 import type { EntryRange } from '../../protocol/peer/peer-log-repair.ts';
 import { isoTime } from '../../lib/command-line/print.ts';
+import { EntryKind } from '../../lib/core/types.ts';
 import type { DoubtfulEntry, SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
 import { type LostEntries, type StandIn, standInsOf } from '../../lib/log/repair/stand-ins.ts';
 import { describeChance } from '../../lib/log/segments/correct-record.ts';
 import { covers } from '../../lib/machine/features.ts';
+import { encodeRestoration, Restoration } from '../../lib/machine/sessions/restoration.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
 
 export function nameEntries({ first, last }: EntryRange): string {
@@ -24,11 +26,16 @@ export function describeDoubt({ index, size, why }: DoubtfulEntry): string {
     : `UNCERTAIN: entry ${index} and some before it may never have been committed.`;
 }
 
-/** See `standInsOf`. */
+/** See `standInsOf`. The last place of each range, if it is free, tells the new cluster of the loss. */
 export function standInsFor(log: SalvagedLog): Map<number, StandIn> {
   const features = log.lost.length === 0 ? null : lostFeatures(log);
   const config = features && { ...(log.config ?? bootstrapOf(log.identity.members)), features };
-  return standInsOf(log.lost, log.salvagedRecords(), config);
+  const standIns = standInsOf(log.lost, log.salvagedRecords(), config);
+  const body = encodeRestoration(Restoration.afterLoss);
+  for (const { afterMs, beginsTerm, first, last } of log.lost)
+    if (!standIns.has(last) && (last > first || !beginsTerm) && last < log.lastIndex)
+      standIns.set(last, { kind: EntryKind.noop, timeMs: afterMs, body });
+  return standIns;
 }
 
 /** Returns the features that the node has used, if no entry that is left activates them. */

@@ -208,7 +208,8 @@ function show(
   if (best.lost.length > 0)
     printLine(
       'All other entries are kept. Later commands run without the lost ones, so those that depended on them may have ' +
-        'other results than their clients were told.',
+        'other results than their clients were told. MAY BE LOST: all later acknowledgements of jobs, and transactions that read ' +
+        'later writes. The new nodes list the commands that fail: see `cordwood explain`. A continuous backup may lose less.',
     );
   if (plan.healsItself && !plan.quorumLeft) printLine('No recovery is needed: a start repairs these logs.');
   if (plan.mayLose || isWhole)

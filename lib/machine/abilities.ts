@@ -61,6 +61,7 @@ export interface Siding {
 }
 
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
+export const NEW_IDS: unique symbol = Symbol.for('cordwood.newIds');
 export const READS: unique symbol = Symbol.for('cordwood.reads');
 export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
 export const DISCARDS_VALUES: unique symbol = Symbol.for('cordwood.discardsValues');
@@ -167,11 +168,19 @@ export interface CountedIds {
   last(): number;
   /** Makes it give only higher ids. The caller stores this, and repeats the call after `restore`. */
   setFloor(id: number): void;
+  /** Leaves `count` ids unused; with `Infinity`, all that may have been handed out by `timeMs`. */
+  skip?(count: number, timeMs: number): void;
 }
 
 export interface NamespaceAbilities {
   /** @internal Lets a namespace that was dropped continue its ids: a stale id must not mean another job. */
   readonly [IDS]?: CountedIds;
+
+  /**
+   * @internal Returns how many ids of `CountedIds.skip` a command takes; `Infinity` if that depends on the state. It reads no
+   * data, and affects results.
+   */
+  [NEW_IDS]?(bytes: Uint8Array, start: number, end: number): number;
 }
 
 export interface Abilities

@@ -3,9 +3,9 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
-import { UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
+import { REFUSALS_LEVEL, UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
 import { attach } from '../questions.ts';
-import { DISCARD, PAUSE_COMMANDS, SET_ASIDE } from '../abilities.ts';
+import { DISCARD, IDS, NEW_IDS, PAUSE_COMMANDS, SET_ASIDE } from '../abilities.ts';
 import { Effects } from '../effects.ts';
 import {
   covers,
@@ -25,7 +25,7 @@ import {
   thrownText,
   type TickMeta,
 } from '../state-machine.ts';
-import { endsOf } from '../router.ts';
+import { endsOf, route } from '../router.ts';
 import { TimerPauses } from '../timer-pauses.ts';
 import { Topics } from '../topics.ts';
 import { NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
@@ -63,6 +63,8 @@ export class MachineChanges implements MachineContext {
   /** Whether the present command is one of `ReplicatedState.refused`. */
   refuses = false;
   skipsLostValues = false;
+  /** Whether this process is applying what a recovered log has after lost entries. */
+  followsLostEntries = false;
   onFailed: FailureListener = () => undefined;
   /** How often lost values have been set aside or brought back since the start. */
   setAside = 0;
@@ -121,7 +123,7 @@ export class MachineChanges implements MachineContext {
   /** Continues from a snapshot. */
   restore(revision: number, features: readonly string[], restored: Restored = NEVER_RESTORED): void {
     this.revision = revision;
-    this.skipsLostValues = this.#isWithheld = false;
+    this.followsLostEntries = this.skipsLostValues = this.#isWithheld = false;
     this.idFloor = restored.idFloor;
     this.restoredRevision = restored.restoredRevision;
     this.pendingRestoration = restored.pending;
@@ -144,7 +146,8 @@ export class MachineChanges implements MachineContext {
       : meta;
     if (this.#hasEarlyOps && this.#isEarly(bytes, start, end)) return unknownOperation(out);
     if (this.refuses) {
-      this.onFailed(Status.refused, bytes, start, end);
+      if (this.engineLevel >= REFUSALS_LEVEL) this.pendingRestoration |= Restoration.afterLoss;
+      this.#failed(Status.refused, bytes, start, end, meta);
       return refuseLost(out);
     }
     const { effects } = this;
@@ -164,12 +167,20 @@ export class MachineChanges implements MachineContext {
       throw this.#threw('apply', error);
     }
     if (!isMachineStatus(status)) throw this.#fail(`answered with status ${status}`);
-    if (status > Status.empty) this.onFailed(status, bytes, start, end);
+    if (status > Status.empty) this.#failed(status, bytes, start, end, meta);
     effects?.endCommand(
       (effects.ignoresOrder ? unorderedChecksumOf : checksumOf)(status, out.buffer, body, out.position),
       status === Status.ok,
     );
     return status;
+  }
+
+  /** See `Restoration`. */
+  beginRestoration(flags: number, timeMs: number): void {
+    this.pendingRestoration |= flags;
+    this.followsLostEntries = flags === Restoration.afterLoss;
+    if (this.followsLostEntries)
+      for (const { machine } of endsOf(this.#machine, IDS, true)) machine[IDS]?.skip?.(Infinity, timeMs);
   }
 
   withholdAnswer(): void {
@@ -218,8 +229,8 @@ export class MachineChanges implements MachineContext {
   tick(index: number, timeMs: number, newLeader: boolean): void {
     if (this.pendingRestoration !== 0) {
       // Timers wait, too, or a schedule would add a job with an old id.
-      if (!newLeader) return;
-      this.#endRestoration({ index, timeMs, revision: 0 });
+      if (newLeader) this.#endRestoration({ index, timeMs, revision: 0 });
+      else if (this.pendingRestoration !== Restoration.afterLoss) return;
     }
     this.pauses.expire(timeMs);
     if (!this.#hasTimers || this.pauses.allUntilMs > 0) return;
@@ -245,6 +256,24 @@ export class MachineChanges implements MachineContext {
     this.#follow([...kept, ...added]);
     if (added.some(isVersion)) this.versionIndex = index;
     for (const feature of added) if (!isOfEngine(feature)) this.#tellMachine(feature);
+  }
+
+  /**
+   * A push that has succeeded before a loss and fails after it must not leave its id to the next job: a later `cancel` would
+   * remove the wrong one. If nobody knows whether it has taken one, no later job gets an id that the log may name.
+   */
+  #failed(status: number, bytes: Uint8Array, start: number, end: number, { timeMs }: ApplyMeta): void {
+    this.onFailed(status, bytes, start, end);
+    if ((this.pendingRestoration & Restoration.afterLoss) === 0) return;
+    // It has failed for that reason before the loss, too.
+    if (status === Status.badCommand || status === Status.limit) return;
+    const to = route(this.#machine, NEW_IDS, bytes, start, end, true);
+    if (to === null) return;
+    const { namespace } = to;
+    const count = to.machine[NEW_IDS](bytes, to.start, end);
+    if (count === 0) return;
+    for (const part of endsOf(this.#machine, IDS, true))
+      if (part.namespace === namespace) part.machine[IDS]?.skip?.(count, timeMs);
   }
 
   #withhold(out: ByteWriter, body: number): number {

@@ -112,9 +112,9 @@ export class ReplicatedState {
     this.#changes.onFailed = listener;
   }
 
-  /** @internal Whether the entry that is being applied, or has failed, is marked with `SKIPS_LOST_VALUES`. */
-  get skipsLostValues(): boolean {
-    return this.#changes.skipsLostValues;
+  /** @internal About the entry that is being applied, or has failed. */
+  get losses(): Readonly<Pick<MachineChanges, 'followsLostEntries' | 'skipsLostValues'>> {
+    return this.#changes;
   }
 
   /** @internal */
@@ -276,7 +276,7 @@ export class ReplicatedState {
 
   /** @internal Applies the entry with which a restored cluster begins: see `restoration.ts`. */
   applyRestoration(meta: ApplyMeta, flags: number): void {
-    this.#changes.pendingRestoration |= flags;
+    this.#changes.beginRestoration(flags, Math.max(meta.timeMs, this.timeMs));
     this.applyEmpty(meta);
   }
 

@@ -6,7 +6,15 @@
  */
 
 /** The flags of a restoration. */
-export const Restoration = { skipsIds: 1, pauses: 2 } as const;
+export const Restoration = {
+  skipsIds: 1,
+  pauses: 2,
+  /**
+   * Commands are missing, so later ones may have other results than they had. This takes effect at once, and holds until the next
+   * leader's first entry. It is set by an entry that stands in for lost ones, and by each refusal for lost data.
+   */
+  afterLoss: 4,
+} as const;
 
 const MARK = 2;
 

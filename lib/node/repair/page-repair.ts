@@ -365,8 +365,8 @@ export class PageRepair {
       const times =
         before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
       if (!this.hasRunBeyond(place)) this.#furthest = place;
-      const canSkip = state.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
-      const isEarly = state.skipsLostValues && !isGoneForGood(page);
+      const canSkip = state.losses.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
+      const isEarly = state.losses.skipsLostValues && !isGoneForGood(page);
       this.#obstacle = { ...place, page, sinceMs: now, times, canSkip, isEarly };
       options.logger.error(
         { file: page.file.number, position: page.position, index: place.index },

@@ -19,10 +19,11 @@ const UNDONE =
   'may have been acknowledged, but had to run again and needed data that no node can read any more. None of the changes ' +
   'are in force, also to undamaged keys, and later commands have run without them';
 const FAILED =
-  'had to run again after an earlier command or timer was undone, and has failed. If it was acknowledged the first time, its changes are gone';
+  'had to run again after an earlier command or timer was lost or undone, and has failed. If it was acknowledged the first time, its changes are gone';
 
 export interface UndoneCommandsDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'state'> {
   readonly environment: { readonly savedStates?: SavedStates };
+  readonly snapshots: { renewPages(): void };
   readonly pageRepair: {
     readonly undoneIndex: Index;
     readonly undoneTerm: number;
@@ -42,6 +43,8 @@ export class UndoneCommands {
   #later: { readonly index: Index; text: string } | null = null;
   /** A rewind runs them again. */
   #listedRevision = 0;
+  /** Without one, each start would write the files again that the operator has deleted. */
+  #needsSnapshot = false;
   /** Null until the directory has been read. */
   #paths: string[] | null = null;
 
@@ -69,6 +72,7 @@ export class UndoneCommands {
         `${about} \`cordwood explain\` names the file that has it`,
       );
     } else (this.#later ??= { index, text: '' }).text += `${text}\n`;
+    this.#needsSnapshot ||= !isFirst;
     if (isFirst || this.#later!.text.length >= FILE_CHARS) this.write();
   }
 
@@ -83,7 +87,7 @@ export class UndoneCommands {
     );
     const names = [...unwritten, ...(this.#paths ?? [])];
     if (names.length === 0) return [];
-    const text = `the commands in ${counted(names.length, 'file')} ${UNDONE}. Repeat what you need, then delete the files: ${names.slice(0, MAX_NAMED).join(', ')}`;
+    const text = `the commands in ${counted(names.length, 'file')} may have been acknowledged, but failed when they ran again after data was lost. None of their changes are in force, also to undamaged keys. Repeat what you need, then delete the files: ${names.slice(0, MAX_NAMED).join(', ')}`;
     return [problem('disk', 'DATA_LOST', text)];
   }
 
@@ -107,6 +111,10 @@ export class UndoneCommands {
       this.#unwritten.delete(text);
       this.#paths = null;
     }
+    const { log, snapshots, state } = this.#deps;
+    if (!this.#needsSnapshot || state.appliedIndex < log.recovery.lastIndex) return;
+    this.#needsSnapshot = false;
+    snapshots.renewPages();
   }
 
   /** Whether an entry may have been answered before an earlier command or timer was undone. */
@@ -114,6 +122,7 @@ export class UndoneCommands {
     const { core, log, pageRepair, state } = this.#deps;
     const { undoneIndex, undoneTerm } = pageRepair;
     const isOld = index <= log.recovery.lastIndex;
+    if (isOld && state.losses.followsLostEntries) return true;
     if (undoneIndex > 0 && index >= undoneIndex)
       return isOld || core.termAt(index) === undoneTerm || pageRepair.hasRunBeyond({ index, offset: 0 });
     // The node may have been restarted since, from the snapshot that has made the refusal final.

@@ -20,10 +20,16 @@ t.test('recover keeps what follows lost entries, also if they opened the session
   };
   await use(old, async (client) => {
     for (let n = 0; n < 6; n++) await client.map('m').put(`${n}`, valueOf(n));
+    const queue = client.queue('q');
+    await queue.push(valueOf(6));
+    const id = await queue.push('cancel me');
+    await queue.push('keep me');
+    await queue.cancel(id);
   });
   const file = path.join(old, 'log', '0000000000000001.log');
   const bytes = fs.readFileSync(file);
   const [first, fourth] = [bytes.indexOf(valueOf(0)), bytes.indexOf(valueOf(3))];
+  bytes.fill(0, bytes.indexOf(valueOf(6)), bytes.indexOf(valueOf(6)) + 9);
   fs.writeFileSync(file, bytes.fill(0, 0, first + 9).fill(0, fourth, fourth + 9));
 
   await t.rejects(RaftNode.start({ id: 1, cluster, dataDir: old }), {
@@ -32,7 +38,7 @@ t.test('recover keeps what follows lost entries, also if they opened the session
   });
   t.match(await run(['inspect', old]), {
     code: 1,
-    stdout: /repair +the log lacks entries 1 to \d+, entry \d+\./,
+    stdout: /repair +the log lacks entries 1 to \d+, entry \d+, entry \d+\./,
   });
   t.match(await run(['recover', old, '--cluster', cluster[0]!, '--id', '1', '--data', recovered, '--yes']), {
     code: 0,
@@ -42,5 +48,12 @@ t.test('recover keeps what follows lost entries, also if they opened the session
   await use(recovered, async (client) => {
     const values = await Promise.all([0, 1, 2, 3, 4, 5].map((n) => client.map('m').get(`${n}`)));
     t.strictSame(values, [undefined, valueOf(1), valueOf(2), undefined, valueOf(4), valueOf(5)]);
+    const jobs = [await client.queue('q').take(), await client.queue('q').take()];
+    t.strictSame(
+      jobs.map((job) => job?.value),
+      ['cancel me', 'keep me'],
+      'no job has taken over the id of another',
+    );
+    t.match(JSON.stringify(await client.admin.explain()), /undone-/, 'the cancel that has failed is listed');
   });
 });

@@ -187,3 +187,30 @@ t.test('many puts on a lost page of keys are undone together, and no others', as
   t.strictSame(await cluster.done(upTo(30).map((n) => map.get(keyOf(70 + n)))), upTo(30));
   t.ok(cluster.leader.raft!.metrics().integrity!.rewinds <= 10);
 });
+
+for (const reads of [false, true])
+  t.test(`an undone push leaves its id to no other job, its transaction reads: ${reads}`, async (t) => {
+    const cluster = new DamagedCluster(1);
+    const { client } = cluster;
+    const [queue, short] = [client.queue('q'), LOST.subarray(0, 100)];
+    await cluster.one(client.map('v').put('k', short));
+    await cluster.saveAll();
+    await cluster.one(
+      client.transaction(async (tx) => {
+        if (reads) await tx.map('v').get('k');
+        tx.map('v').put('k', 1);
+        tx.queue('mail').push(1);
+      }),
+    );
+    const id = await cluster.one(queue.push('cancel me'));
+    await cluster.one(queue.push('keep me'));
+    await cluster.one(queue.cancel(id));
+    await restart(cluster, short);
+
+    const jobs = await cluster.done([queue.take(), queue.take()]);
+    t.strictSame(
+      jobs.flatMap((job) => job?.value ?? []),
+      reads ? ['cancel me', 'keep me'] : ['keep me'],
+    );
+    t.equal(undoneOn(cluster.leader).includes("'q'"), reads, 'a cancel that has failed is listed');
+  });

@@ -1,4 +1,5 @@
 import type { RUN_OUTCOMES } from '../schedule-operations.ts';
+import { skippedAhead } from '../../../machine/sessions/restoration.ts';
 import { QueueLevel } from '../levels.ts';
 import { type Backoff, pauseMs } from './attempts/backoff.ts';
 import { isToBlame, nextAtOnce, smaller } from './attempts/blame.ts';
@@ -53,6 +54,12 @@ export class JobMoves {
 
   set lastId(id: number) {
     this.#lastId = id;
+  }
+
+  /** See `CountedIds.skip`. */
+  skipIds(count: number, nowMs: number): void {
+    if (count < Infinity) this.lastId += count;
+    else this.lastId = Math.max(this.lastId, skippedAhead(0, 0, nowMs).idFloor);
   }
 
   /** Adds a job to the cursor's queue, with the cursor's extras and the value `source[start, end)`. */

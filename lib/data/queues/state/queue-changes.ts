@@ -3,7 +3,6 @@ import { Status } from '../../../../protocol/constants.ts';
 import { QueueLevel } from '../levels.ts';
 import { QueueOp } from '../operations.ts';
 import { writeNil } from '../../../bytes/msgpack-in-place.ts';
-import { skippedAhead } from '../../../machine/sessions/restoration.ts';
 import type { ChangeMeta, TickMeta } from '../../../machine/state-machine.ts';
 import type { JobCursor } from './job-cursor.ts';
 import { Group, Rule } from './groups/group-cursor.ts';
@@ -73,8 +72,7 @@ export class QueueChanges {
         writeNil(out);
         return Status.ok;
       case QueueOp.set:
-        if (command.skipsIds.number === 1)
-          this.moves.lastId = Math.max(this.moves.lastId, skippedAhead(0, 0, meta.timeMs).idFloor);
+        if (command.skipsIds.number === 1) this.moves.skipIds(Infinity, meta.timeMs);
         return this.#set(job, command, bytes, isThere, out);
       case QueueOp.setGroup:
         return this.#setGroup(job, command, isThere, out);

@@ -15,6 +15,7 @@ import {
   DISCARDS_VALUES,
   EFFECT_OF_LOSS,
   NAME_KEYS,
+  NEW_IDS,
   READS,
   SET_ASIDE,
   type Siding,
@@ -216,7 +217,20 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   /** @internal */
   get [IDS](): CountedIds {
     const { moves } = this.#changes;
-    return { last: () => moves.lastId, setFloor: (id) => void (moves.idFloor = id) };
+    return {
+      last: () => moves.lastId,
+      setFloor: (id) => void (moves.idFloor = id),
+      skip: (count, timeMs) => moves.skipIds(count, timeMs),
+    };
+  }
+
+  /** @internal */
+  [NEW_IDS](bytes: Uint8Array, start: number, end: number): number {
+    const command = this.#command;
+    const op = command.command(bytes, start, end);
+    if (op === QueueOp.pushMany) return command.values.number;
+    if (op === QueueOp.push) return command.key.isGiven ? Infinity : 1;
+    return op === QueueOp.schedule ? Infinity : 0;
   }
 
   /** @internal */

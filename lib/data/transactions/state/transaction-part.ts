@@ -12,7 +12,15 @@ import {
   writeNil,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
-import { ATTACH, CLASSIFY, FOOTPRINT, PREFETCH, READS, type SpaceUse } from '../../../machine/abilities.ts';
+import {
+  ATTACH,
+  CLASSIFY,
+  FOOTPRINT,
+  NEW_IDS,
+  PREFETCH,
+  READS,
+  type SpaceUse,
+} from '../../../machine/abilities.ts';
 import { ask } from '../../../machine/router.ts';
 import type { MachinePart, Siblings } from '../../../machine/combined/combine.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -152,6 +160,18 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       asked.add(owner);
       ask(owner, READS, bytes, bounds[i]!, bounds[i + 1]!);
     }
+  }
+
+  /** @internal Without conditions, it is taken to succeed. */
+  [NEW_IDS](bytes: Uint8Array, start: number, end: number): number {
+    const bounds = this.stepsOf(bytes, start, end);
+    let count = 0;
+    for (let i = 0; i < bounds.length; i += 2) {
+      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
+      if (owner?.dryRun !== undefined) count += ask(owner, NEW_IDS, bytes, bounds[i]!, bounds[i + 1]!) ?? 0;
+    }
+    if (count === 0 || this.#isDryRun.number !== 0) return 0;
+    return arrayLength(bytes, this.#conditions.start, this.#conditions.end) > 0 ? Infinity : count;
   }
 
   /** @internal */
