@@ -133,10 +133,12 @@ async function tryWarmUp(
     return;
   }
   const sinceMs = performance.now();
+  logger.info('warming up, for at most about 10 s');
   try {
     const { warmUp } = await import('../../lib/built-in/warm-up/warm-up.ts');
     const commands = await warmUp(signal);
-    logger.info({ commands, ms: Math.round(performance.now() - sinceMs) }, 'warmed up');
+    const ms = Math.round(performance.now() - sinceMs);
+    logger.info({ commands, ms }, signal.aborted ? 'stopping during the warm-up' : 'warmed up');
   } catch (err) {
     if (!signal.aborted) logger.warn({ err }, 'the warm-up failed: starting without it');
   }
@@ -151,10 +153,14 @@ async function checkAuthFile(file: string): Promise<void> {
 }
 
 /**
- * Adds advice to an error after a failed first start: that start has bound the directory to its `--cluster`, and the
+ * Adds advice to an error. A failed first start has bound the directory to its `--cluster`, and the
  * next one uses a corrected list.
  */
 function advised(error: unknown, { join }: StartOptions, dataDir: string): unknown {
+  if (CordwoodError.is(error) && error.code === 'DISK_FULL' && error.cause !== undefined)
+    return new CordwoodError(error.code, `${error.message}. Free up space, and start the node again`, {
+      cause: error,
+    });
   if (join === true || !CordwoodError.is(error) || error.code !== 'WRONG_CLUSTER') return error;
   const look = shellCommand('cordwood', 'inspect', dataDir);
   const message = `${error.message}. If nothing is in the directory yet (${look}), remove it`;

@@ -97,7 +97,10 @@ const RULES: Rules<NodeOptions> = {
   // Without its machine, a node would start and then answer nothing.
   machine: required(having('a state machine', 'apply', 'query', 'snapshot', 'restore')),
   // That class has taken `true` out of the options.
-  thread: { form: "false, or true with the RaftNode of 'cordwood'", fits: (value) => value === false },
+  thread: {
+    form: "a boolean, and true only with the RaftNode of 'cordwood'",
+    fits: (value) => value === false,
+  },
   clientAddress: text,
   peerListen: text,
   tls: object,

@@ -11,7 +11,7 @@ t.test('a warm-up runs before the node listens, and leaves nothing in its data',
   await cluster.leader();
 
   const log = readFileSync(node.logFile, 'utf8');
-  t.match(log, /warmed up +commands=[1-9][^]*listening for the other nodes/);
+  t.match(log, /warming up[^]*warmed up +commands=[1-9][^]*listening for the other nodes/);
   t.notMatch(log, /warm-up failed/);
   const client = await cluster.client();
   t.equal(await client.map('scratch').get('key-1'), 'mine');
