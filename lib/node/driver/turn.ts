@@ -4,6 +4,7 @@ import { reapSessions } from '../guards/session-reaper.ts';
 import { SendEpochs } from '../loop/record-buffer.ts';
 import { type TurnSteps, TurnTimer } from '../loop/turn-loop.ts';
 import type { Unserved } from '../requests/pending-reads.ts';
+import { votersWithState } from '../members/successors.ts';
 import type { Driver } from './driver.ts';
 
 /** Pause between two checks of clients that did not take their answers. */
@@ -148,8 +149,9 @@ export class Turn implements TurnSteps {
     this.#driver.reclaimer.turn(now);
     health.paging(isBehind, pager.slowReadMs);
     health.applying(applier.applied, core.commitIndex, now);
-    health.wantsSuccessor = pageRepair.wantsSuccessor || this.#driver.answers.isWrong;
-    health.isRepairing = pageRepair.isOutOfService || health.wantsSuccessor;
+    const { isWrong } = this.#driver.answers;
+    health.successors = isWrong ? votersWithState(this.#driver) : pageRepair.successors;
+    health.isRepairing = pageRepair.isOutOfService || isWrong || health.successors.length > 0;
   }
 
   /** Applies what is committed, and answers the reads that waited for it. */

@@ -1,3 +1,4 @@
+import type { NodeId } from '../../core/types.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { Latency } from '../loop/latency.ts';
@@ -17,9 +18,9 @@ export type HealthDeps = Pick<CommonDeps, 'core' | 'options'>;
 export class Health {
   /** How long writes took to become durable. */
   readonly sync: Latency = new Latency();
-  /** Whether the repair of a page keeps this node from serving, and whether another voter is better off. */
+  /** Whether the repair of a page keeps this node from serving, and which voters are better off. */
   isRepairing = false;
-  wantsSuccessor = false;
+  successors: readonly NodeId[] = [];
   readonly #deps: HealthDeps;
   readonly #electionTimeoutMs: number;
   /** Writes in flight with their start times, oldest first. */

@@ -35,7 +35,7 @@ export interface HandOverDeps extends Pick<
   CommonDeps,
   'core' | 'options' | 'registry' | 'reports' | 'liveness' | 'quiescence'
 > {
-  readonly health: Pick<Health, 'diskStalled' | 'readsSlowly' | 'stalls' | 'wantsSuccessor'>;
+  readonly health: Pick<Health, 'diskStalled' | 'readsSlowly' | 'stalls' | 'successors'>;
   readonly space: Pick<SpaceGuard, 'low'>;
   /** What the other nodes say about their connections. */
   readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
@@ -74,7 +74,7 @@ export class HandOver {
     const { core, liveness, options, reports, space } = this.#deps;
     // A leader without space refuses writes, so it does not wait for the next look.
     if (space.low) this.#forSpace(now);
-    if (this.#deps.health.wantsSuccessor) this.#forDamage(now);
+    if (this.#deps.health.successors.length > 0) this.#forDamage(now);
     if (now < this.#lookDueMs) return;
     this.#lookDueMs = now + this.#timeoutMs / 4;
     for (const id of core.config.voters) {
@@ -139,14 +139,11 @@ export class HandOver {
       options.logger.info({ target }, 'this leader hands over leadership to a node with more disk space');
   }
 
-  /** A leader that is busy with a repair answers nothing, so any other voter does better. */
+  /** A leader that is busy with a repair answers nothing. See `Successors` for who does better. */
   #forDamage(now: number): void {
-    const { options, reports } = this.#deps;
+    const { health, options, reports } = this.#deps;
     if (!this.#isDue('damage', now)) return;
-    // Two nodes that have both given up their states would pass leadership back and forth.
-    const hasState = (id: NodeId): boolean =>
-      reports.of(id)?.unwell !== true || reports.of(id)!.checkIndex > 0;
-    const target = this.#best(hasState, (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)));
+    const target = this.#best((id) => health.successors.includes(id), (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)));
     if (this.#transfer('damage', target, now))
       options.logger.warn({ target }, 'this leader hands over leadership: its data is being repaired');
   }

@@ -14,6 +14,7 @@ import { LAST_COPY_LEVEL, PAGE_FILES_LEVEL, REFUSALS_LEVEL } from '../../machine
 import { wordsFor } from '../../machine/paged-parts.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { Successors } from '../members/successors.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
 import { AwaitedFile } from './awaited-file.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
@@ -72,8 +73,8 @@ interface Obstacle {
 export class PageRepair {
   /** Whether the state is half changed, or older than what this node has shown to clients. */
   isOutOfService = false;
-  /** Whether another voter would do better as the leader. */
-  wantsSuccessor = false;
+  /** The voters that would do better as the leader. */
+  successors: readonly NodeId[] = [];
   readonly rewind: Rewind;
   readonly #deps: PageRepairDeps;
   readonly #fetch: PageFetch;
@@ -81,6 +82,7 @@ export class PageRepair {
   readonly #notices: RepairNotices;
   readonly #faults: ReadFaults;
   readonly #awaited: AwaitedFile;
+  readonly #successors: Successors;
   #obstacle: Obstacle | null = null;
   /** Whether the obstacle's entry must still wait. */
   #isBlocked = false;
@@ -103,6 +105,7 @@ export class PageRepair {
     this.#notices = new RepairNotices(deps);
     this.#faults = new ReadFaults(deps);
     this.#awaited = new AwaitedFile(deps);
+    this.#successors = new Successors(deps, this.#notices);
   }
 
   /** The last entry that may be applied. */
@@ -327,11 +330,10 @@ export class PageRepair {
     const isBehind = applier.applied < this.#servedIndex || this.#notices.unsavedIndex < Infinity;
     if (lost !== null || this.#isBlocked || rewind.isWanted || isBehind) this.#leaveService();
     else this.isOutOfService = false;
-    const hasSuccessor = core.config.voters.some(
-      (id) => this.#deps.connected.has(id) && this.#notices.indexOf(id) === 0,
-    );
-    this.wantsSuccessor = hasSuccessor && (this.isOutOfService || this.#deps.repair.isForPage);
-    rewind.turn(now, hasSuccessor);
+    const needs = this.#deps.repair.isForPage ? 'snapshot' : rewind.isWanted ? 'rewind' : 'time';
+    const isHeldUp = this.isOutOfService || needs === 'snapshot';
+    this.successors = this.#successors.find(now, isHeldUp ? { blockedIndex: this.blockedIndex, needs } : null);
+    rewind.turn(now, this.successors.length > 0);
     const isIdle =
       bad.isEmpty && this.#obstacle === null && this.#notices.isQuiet && this.#supply.limit === Infinity;
     this.#isActive = !isIdle || this.isOutOfService || !this.#fetch.isIdle;
@@ -443,10 +445,10 @@ export class PageRepair {
     return reach < Infinity && index <= Math.max(kept.index, reach);
   }
 
-  /** Whether a leader does not stand before this entry, so that its snapshot would help. */
+  /** Whether a leader stands neither before this entry nor an earlier one, so that its snapshot would help. */
   #hasGoneOn(index: Index): boolean {
     const { connected, core } = this.#deps;
-    return connected.has(core.leader) && this.#notices.indexOf(core.leader) !== index;
+    return connected.has(core.leader) && (this.#notices.indexOf(core.leader) || Infinity) > index;
   }
 
   /** Without a rewind, only the leader's snapshot helps, or a restart. */
