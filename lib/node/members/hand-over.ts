@@ -143,7 +143,10 @@ export class HandOver {
   #forDamage(now: number): void {
     const { health, options, reports } = this.#deps;
     if (!this.#isDue('damage', now)) return;
-    const target = this.#best((id) => health.successors.includes(id), (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)));
+    const target = this.#best(
+      (id) => health.successors.includes(id),
+      (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)),
+    );
     if (this.#transfer('damage', target, now))
       options.logger.warn({ target }, 'this leader hands over leadership: its data is being repaired');
   }

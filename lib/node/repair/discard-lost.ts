@@ -32,6 +32,8 @@ export interface DiscardDeps extends Pick<
   };
 }
 
+const NOT_ENDED = 'the repair of the damaged pages has not ended';
+const UNDECIDED = 'not all members have said that they lack it: see cordwood explain, and try again';
 const PARTLY_READABLE =
   'other members may be able to read some of them: transfer the leadership to each in turn and try again, or restore a backup. If a page file is missing for good, put an empty file in its place';
 
@@ -47,8 +49,7 @@ export async function discardLost(
     mustLead(core);
     return pageRepair.hasOutcomes;
   };
-  const known = (): Promise<void> =>
-    waitUntil(loop, isKnown, limits, 'the repair of the damaged pages has not ended');
+  const known = (): Promise<void> => waitUntil(loop, isKnown, limits, NOT_ENDED);
   await known();
   // A discard would fail at a lost page that this node has not come across since its start.
   const isSuspect = new Set(pageRepair.lost().map(({ store }) => store.pool));
@@ -60,7 +61,12 @@ export async function discardLost(
   const down = core.config.members.find(({ id }) => id !== deps.id && !connected.has(id));
   if (down !== undefined && state.pager.bad.count > 0)
     throw new CordwoodError('UNREACHABLE', `node ${down.id} may have a copy: start it, or remove it`);
-  const [discarded, left]: [string[], string[]] = [[], []];
+  // A member that was down or behind when it was asked is asked again only after a while.
+  const isAgreed = (): boolean =>
+    isKnown() && (undecidedOf(deps).length === 0 || loop.now >= limits.deadlineMs - timeoutMs / 2);
+  await waitUntil(loop, isAgreed, limits, NOT_ENDED);
+  const discarded: string[] = [];
+  const left = undecidedOf(deps).map(({ store, place }) => `${describePlace(store, place)}: ${UNDECIDED}`);
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
   for (const { store, place, mayBePartial } of pageRepair.lost()) {
     const isValue = place.span !== null;
@@ -91,6 +97,12 @@ export async function discardLost(
 /** Returns the keys of a page, or the one key of a value. */
 export function rangeOf({ owner, key, before, span }: Place): LostRange {
   return { owner, key, before: span === null ? before : Buffer.concat([key, Uint8Array.of(0)]) };
+}
+
+/** Returns the pages that no member has supplied, and that not all have denied. */
+function undecidedOf({ pageRepair }: DiscardDeps): ReturnType<PageRepair['missing']> {
+  const lost = new Set(pageRepair.lost().map(({ place }) => place));
+  return pageRepair.missing().filter(({ place }) => !lost.has(place));
 }
 
 /** Reads all pages of keys, as far as it gets until `untilMs`. */

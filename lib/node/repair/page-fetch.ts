@@ -115,6 +115,11 @@ export class PageFetch {
     return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
   }
 
+  /** Whether a page lies below another bad one. No peer can be asked for it, and what they say of that one counts. */
+  isHidden(page: BadPage): boolean {
+    return this.#jobs.get(page)?.isHidden === true;
+  }
+
   /** Whether a page holds a value of a part that can do without it. */
   isOfJob(page: BadPage): boolean {
     const job = this.#jobs.get(page);
@@ -149,6 +154,12 @@ export class PageFetch {
     for (const { copies } of this.#jobs.values())
       for (const [from, { bytes }] of copies)
         if ((keptBytes += bytes.length) > MAX_REMEMBERED_BYTES) copies.delete(from);
+  }
+
+  /** Called when a peer has caught up, so that it can answer now. */
+  askAgain(peer: NodeId): void {
+    for (const job of this.#jobs.values())
+      if (job.roundMs < Infinity && job.denials.get(peer) === 'silent') job.roundMs = this.#dueMs = 0;
   }
 
   /** Called when the state has been replaced. */

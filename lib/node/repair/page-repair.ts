@@ -152,6 +152,11 @@ export class PageRepair {
     return this.rewind.reach === Infinity || (this.#obstacle?.times ?? 0) > MAX_REWINDS;
   }
 
+  /** See `RepairNotices.unsavedIndex`. */
+  get unsavedIndex(): Index {
+    return this.#notices.unsavedIndex;
+  }
+
   /** See `RepairNotices.undoneIndex`. */
   get undoneIndex(): Index {
     return this.#notices.undoneIndex;
@@ -220,7 +225,8 @@ export class PageRepair {
       isBehind(peer) && state.engineLevel >= LAST_COPY_LEVEL
         ? core.config.members.map(({ id }) => id).filter((id) => id !== options.id && !isBehind(id))
         : [peer];
-    const mayReplace = (page: BadPage): boolean => !hasState || this.#fetch.isLackedBy(page, witnesses);
+    const mayReplace = (page: BadPage): boolean =>
+      !hasState || this.#fetch.isHidden(page) || this.#fetch.isLackedBy(page, witnesses);
     return this.#fetch.isDone && pages.every(mayReplace)
       ? [...new Set(pages.map(({ file }) => file.number))]
       : [];
@@ -278,6 +284,8 @@ export class PageRepair {
     else if (kind === PeerKind.repairAnswer) this.#fetch.handle(peer, decodeRepairAnswer(bytes, start, end));
     else if (kind === PeerKind.repairNotice) {
       const notice = decodeRepairNotice(bytes, start, end);
+      if (notice.index === this.blockedIndex && notice.index !== this.#notices.indexOf(peer))
+        this.#fetch.askAgain(peer);
       this.#notices.handle(peer, notice);
       if (notice.index === 0) this.#supply.release(peer);
     } else return false;
@@ -332,7 +340,10 @@ export class PageRepair {
     else this.isOutOfService = false;
     const needs = this.#deps.repair.isForPage ? 'snapshot' : rewind.isWanted ? 'rewind' : 'time';
     const isHeldUp = this.isOutOfService || needs === 'snapshot';
-    this.successors = this.#successors.find(now, isHeldUp ? { blockedIndex: this.blockedIndex, needs } : null);
+    this.successors = this.#successors.find(
+      now,
+      isHeldUp ? { blockedIndex: this.blockedIndex, needs } : null,
+    );
     rewind.turn(now, this.successors.length > 0);
     const isIdle =
       bad.isEmpty && this.#obstacle === null && this.#notices.isQuiet && this.#supply.limit === Infinity;

@@ -67,8 +67,13 @@ export class RepairNotices {
     if (this.#keepsUntilMs > 0 && this.unsavedIndex === Infinity) return true;
     if (this.#heard.size === 0) return false;
     const { electionTimeoutMs, runtime } = this.#deps.options;
-    return [...this.#heard.values()].some(
+    const heard = [...this.#heard.values()];
+    // All wait for a peer that needs the leader's next snapshot. That still has the state for those who stand where it does.
+    const isAwaited =
+      this.#deps.core.role === 'leader' && heard.some(({ notice }) => notice.index <= this.#storedIndex);
+    return heard.some(
       ({ notice, sinceMs }) =>
+        !(isAwaited && notice.index === this.#own.index) &&
         notice.index > this.#storedIndex &&
         notice.index <= this.unsavedIndex &&
         runtime.now() - sinceMs < KEEPS_SNAPSHOT * electionTimeoutMs,

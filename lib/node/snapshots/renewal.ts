@@ -47,9 +47,10 @@ export class Renewal {
     this.begunFor = reason;
   }
 
-  /** Called after any snapshot that has succeeded. */
-  succeeded(): void {
+  /** Called after any snapshot that has succeeded. A repair may have needed one before all the data could be replaced. */
+  succeeded(index: Index): void {
     this.close();
+    if (this.begunFor !== null && this.due === null && index < this.#through) this.need(this.begunFor);
     this.begunFor = null;
   }
 

@@ -48,7 +48,12 @@ export interface SnapshotCounts {
 export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' | 'wake'> {
   readonly applier: Applier;
   readonly space: SpaceGuard;
-  readonly pageRepair: { readonly awaitsCopy: boolean; readonly holdsSnapshots: boolean; saved(): void };
+  readonly pageRepair: {
+    readonly awaitsCopy: boolean;
+    readonly holdsSnapshots: boolean;
+    readonly unsavedIndex: Index;
+    saved(): void;
+  };
   readonly undoneCommands?: { write(): void };
 }
 
@@ -224,12 +229,15 @@ export class Snapshots {
   }
 
   #factsAt(index: Index): SnapshotFacts {
+    const { due } = this.#renewal;
+    // Without a snapshot of that entry, the node would never get to a later one.
+    const isHeldUp = index === this.#deps.pageRepair.unsavedIndex;
     return {
       index,
       storedIndex: this.#storedIndex,
       triedIndex: this.#triedIndex,
       hasFailed: this.#last.failure !== null,
-      renewal: this.#renewal.due,
+      renewal: due !== null && isHeldUp ? { ...due, through: index } : due,
       request: this.#request,
       costs: this.#schedule,
     };
@@ -336,11 +344,11 @@ export class Snapshots {
     logger.info({ index, reason }, 'snapshot taken');
     if (takenChannel.hasSubscribers) takenChannel.publish({ node: id, index, term });
     this.#compaction.compact(this.#renewal.begunFor === null ? 'old' : 'all');
+    this.#renewal.succeeded(index);
     if (this.#renewal.due === null) {
       this.#replacedFiles += this.#damagedFiles.size;
       this.#damagedFiles.clear();
     }
-    this.#renewal.succeeded();
     this.#deps.pageRepair.saved();
   }
 

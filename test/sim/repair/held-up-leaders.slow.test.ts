@@ -1,7 +1,8 @@
 // All nodes are under repair at once, and have come to different entries.
 import t from 'tap';
 import { Snapshots } from '../../../lib/node/snapshots/snapshots.ts';
-import { crashAndRot, DamagedCluster } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
+import { isValueOf, rot } from '../support/rot.ts';
 
 const valueIn = (stack: string): Buffer => Buffer.alloc(3000, `<${stack}>`);
 
@@ -17,7 +18,7 @@ function restartWithout({ nodes }: DamagedCluster, names: readonly string[]): vo
   for (const node of nodes) node.start();
 }
 
-t.test("a leader that is held up before the others' snapshots makes way", async () => {
+t.test("a leader that is held up before the others' snapshots makes way", async (t) => {
   const cluster = await withStacks(['a', 'b']);
   const { client, leader: behind, nodes, simulation } = cluster;
   await cluster.one(client.pop('a'));
@@ -31,7 +32,9 @@ t.test("a leader that is held up before the others' snapshots makes way", async 
     return leader === behind;
   };
   await simulation.until('the wrong leader', leadsAfterRewinds, 5000);
+  const sinceMs = simulation.nowMs;
   await cluster.one(client.drop('b'));
+  t.ok(simulation.nowMs - sinceMs < 3500, `${simulation.nowMs - sinceMs} simulated ms`);
   await cluster.verify();
 });
 
@@ -51,4 +54,82 @@ t.test('nodes that all wait for their snapshots do not keep swapping the leaders
   t.ok(term < 20, `term ${term}`);
   await cluster.one(client.drop('a'));
   await cluster.verify();
+});
+
+t.test('a lost value below a lost page does not keep the snapshot from a node that needs it', async () => {
+  const cluster = await withStacks(['a']);
+  const { client, leader, nodes } = cluster;
+  const map = client.map('v');
+  await cluster.done([map.put('long', valueIn('b')), map.put('short', valueIn('b').subarray(0, 100))]);
+  await cluster.saveAll();
+  await cluster.one(client.pop('a'));
+  for (const node of nodes) if (node !== leader) await cluster.save(node);
+  await cluster.one(map.put('next', 1));
+  restartWithout(cluster, ['a', 'b']);
+  await cluster.one(client.push('other', 1));
+});
+
+t.test('a refusal is saved although a damaged log asks for a later snapshot', async () => {
+  const cluster = await withStacks(['a']);
+  await cluster.one(cluster.client.pop('a'));
+  await cluster.put(1);
+  const { lastIndex } = cluster.leader.core;
+  const maybeTake = Reflect.get(Snapshots.prototype, 'maybeTake');
+  const asked = new Set<Snapshots>();
+  Snapshots.prototype.maybeTake = function (this: Snapshots): void {
+    if (!asked.has(this)) this.renewPages(lastIndex);
+    asked.add(this);
+    maybeTake.call(this);
+  };
+  restartWithout(cluster, ['a']);
+  const isRenewed = (): boolean =>
+    cluster.nodes.every(({ raft }) => (raft?.status().snapshotIndex ?? 0) >= lastIndex);
+  await cluster.simulation
+    .until('the later snapshot', isRenewed, 10_000)
+    .finally(() => (Snapshots.prototype.maybeTake = maybeTake));
+});
+
+t.test('nodes find more damage before they have saved a refusal, and a peer has gone on', async () => {
+  const cluster = await (await withStacks(['a'])).withValues(30);
+  const { client, nodes, simulation } = cluster;
+  await cluster.one(client.pop('a'));
+  await cluster.put(1);
+  const { lastIndex } = cluster.leader.core;
+  const maybeTake = Reflect.get(Snapshots.prototype, 'maybeTake');
+  const quick = new Set<Snapshots>();
+  Snapshots.prototype.maybeTake = function (this: Snapshots): void {
+    if (quick.size === 0) quick.add(this);
+    if (quick.has(this)) maybeTake.call(this);
+  };
+  restartWithout(cluster, ['a']);
+  await simulation.until(
+    'one to go on',
+    () => nodes.some(({ raft }) => (raft?.state.appliedIndex ?? 0) >= lastIndex),
+    10_000,
+  );
+  await simulation.run(500);
+  for (const node of nodes) {
+    rot(node, (place) => isValueOf(place, keyOf(20)));
+    const { bad, files } = node.raft!.state.pager;
+    for (const file of files!.byNumber.values()) bad.check(file);
+  }
+  await simulation.run(200);
+  Snapshots.prototype.maybeTake = maybeTake;
+  await simulation.until('all', () => nodes.every(({ raft }) => raft!.state.appliedIndex >= lastIndex), 5000);
+  await cluster.done<unknown>([client.drop('a'), client.map('v').put(keyOf(20), 1)]);
+  await cluster.verify();
+});
+
+t.test('a discard waits for the word of a member that has just come back', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client, nodes, simulation } = cluster;
+  const id = await cluster.one(client.queue('q').push(valueIn('q')));
+  await cluster.saveAll();
+  for (const node of nodes) crashAndRot(node, valueIn('q'));
+  for (const node of nodes.slice(1)) node.start();
+  await t.rejects(cluster.one(client.queue('q').job(id)), { code: 'DATA_LOST' });
+  await simulation.run(300);
+  nodes[0]!.start();
+  await simulation.run(600);
+  t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
 });
