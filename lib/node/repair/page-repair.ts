@@ -338,7 +338,9 @@ export class PageRepair {
     const isBehind = applier.applied < this.#servedIndex || this.#notices.unsavedIndex < Infinity;
     if (lost !== null || this.#isBlocked || rewind.isWanted || isBehind) this.#leaveService();
     else this.isOutOfService = false;
-    const needs = this.#deps.repair.isForPage ? 'snapshot' : rewind.isWanted ? 'rewind' : 'time';
+    // A peer that has denied the page may since have returned to a later state that it had kept.
+    const needs =
+      this.#deps.repair.isForPage || this.isStuck ? 'snapshot' : rewind.isWanted ? 'rewind' : 'time';
     const isHeldUp = this.isOutOfService || needs === 'snapshot';
     this.successors = this.#successors.find(
       now,

@@ -1,13 +1,14 @@
 // All nodes are under repair at once, and have come to different entries.
 import t from 'tap';
+import { HandOver } from '../../../lib/node/members/hand-over.ts';
 import { Snapshots } from '../../../lib/node/snapshots/snapshots.ts';
 import { crashAndRot, DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { isValueOf, rot } from '../support/rot.ts';
 
 const valueIn = (stack: string): Buffer => Buffer.alloc(3000, `<${stack}>`);
 
-async function withStacks(names: readonly string[]): Promise<DamagedCluster> {
-  const cluster = new DamagedCluster(3);
+async function withStacks(names: readonly string[], size = 3): Promise<DamagedCluster> {
+  const cluster = new DamagedCluster(size);
   for (const name of names) await cluster.one(cluster.client.push(name, valueIn(name)));
   await cluster.saveAll();
   return cluster;
@@ -132,4 +133,25 @@ t.test('a discard waits for the word of a member that has just come back', async
   nodes[0]!.start();
   await simulation.run(600);
   t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
+});
+
+t.test('a leader makes way for a peer that has denied a page, and returned to its kept state', async () => {
+  const cluster = await withStacks(['a', 'b'], 2);
+  const { client, leader: behind, nodes, simulation } = cluster;
+  await cluster.one(client.pop('a'));
+  await simulation.run(200);
+  const { storage } = nodes[behind.id % 2]!;
+  const running = { storage, crash: () => undefined } as unknown as typeof behind;
+  for (const node of [running, behind]) for (const name of ['a', 'b']) crashAndRot(node, valueIn(name));
+  behind.start();
+  const handOver = Reflect.get(HandOver.prototype, 'turn');
+  HandOver.prototype.turn = (): void => undefined;
+  client.pop('b').catch(() => undefined);
+  for (let i = 0; i < 100; i++) {
+    const { leader } = simulation;
+    if (leader !== behind && leader?.core.transferring === false) leader.core.transfer(behind.id);
+    await simulation.run(20);
+  }
+  HandOver.prototype.turn = handOver;
+  await cluster.one(client.push('other', 1));
 });
