@@ -12,6 +12,9 @@ const MAX_MOVED = 1000;
 const MAX_ASIDE = 1 << 16;
 /** An entry that has been proposed may be lost without a word. */
 const AGAIN_MS = 1000;
+const NEEDS_ACTIVATION =
+  'jobs that cannot be read hold up their queues. They are set aside once the upgrade is finalized, after which the nodes ' +
+  'cannot go back to the version before. When all members are up and upgraded, run: cordwood activate';
 
 /**
  * On the leader: sets aside the jobs that no member has supplied, so that their queues go on, and brings back those that can be
@@ -24,6 +27,7 @@ export class LostJobs {
   #changes = 0;
   #setAside = 0;
   #againMs = Infinity;
+  #hasAdvised = false;
 
   constructor(deps: DiscardDeps) {
     this.#deps = deps;
@@ -58,7 +62,7 @@ export class LostJobs {
       (state.engineLevel < DISCARD_LEVEL || [...bad.all()].some(({ isCorrupt }) => !isCorrupt))
     )
       this.#againMs = now + AGAIN_MS;
-    if (state.engineLevel < DISCARD_LEVEL) return;
+    if (state.engineLevel < DISCARD_LEVEL && (this.#hasAdvised || bad.count === 0)) return;
     const missing = pageRepair.missing().filter(({ place }) => place.span !== null);
     for (const part of pagedPartsOf(state.machine)) {
       const siding = part.machine[SET_ASIDE];
@@ -67,6 +71,12 @@ export class LostJobs {
         .filter(({ store }) => store.part.machine === part.machine)
         .map(({ place }) => place);
       const inTheWay = own.filter(({ owner, key }) => unlessBad(() => siding.isInTheWay(owner, key)));
+      if (state.engineLevel < DISCARD_LEVEL) {
+        if (inTheWay.length === 0) continue;
+        this.#hasAdvised = true;
+        this.#deps.logger.warn({ jobs: inTheWay.length, namespace: part.namespace }, NEEDS_ACTIVATION);
+        return;
+      }
       this.#propose(
         part,
         'aside',
