@@ -3,6 +3,7 @@ import type { ChangeMeta, MachineContext, MachineVersion, SnapshotView } from '.
 import type { QueueReport } from '../../protocol/client/work-list.ts';
 import type { WorkContext } from './work-context.ts';
 import type { Footprint } from './write-holds.ts';
+import type { Place } from '../bytes/paging/pool-content.ts';
 import type { LostRange } from '../bytes/keyed/discard.ts';
 
 /*
@@ -63,6 +64,8 @@ export interface Siding {
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
 export const NEW_IDS: unique symbol = Symbol.for('cordwood.newIds');
 export const READS: unique symbol = Symbol.for('cordwood.reads');
+export const TAKES_JOB: unique symbol = Symbol.for('cordwood.takesJob');
+export const SKIPS_VALUES: unique symbol = Symbol.for('cordwood.skipsValues');
 export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
 export const DISCARDS_VALUES: unique symbol = Symbol.for('cordwood.discardsValues');
 export const EFFECT_OF_LOSS: unique symbol = Symbol.for('cordwood.effectOfLoss');
@@ -94,8 +97,20 @@ export interface StorageAbilities {
   /**
    * @internal For what `PREFETCH` does not cover: reads what the command would certainly read, and so throws if that is lost. It
    * must not change anything. The bytes may be anything.
+   *
+   * For a command that is not in the log yet, `damage` has the places of this part that no member has supplied. Then it also
+   * reads those that commands in flight may bring within reach, or returns `alone` if it can tell only while there are none.
    */
-  [READS]?(bytes: Uint8Array, start: number, end: number): void;
+  [READS]?(bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): unknown;
+
+  /**
+   * @internal For a part whose commands may take a job besides their other work: whether this one takes any. If damage is in
+   * the way, its client is told at once, and sends the rest again.
+   */
+  [TAKES_JOB]?(bytes: Uint8Array, start: number, end: number): boolean;
+
+  /** @internal Whether it can do without the long values of this map (`MachineContext.skipsLostValues`). `SET_ASIDE` implies that. */
+  [SKIPS_VALUES]?(owner: number): boolean;
 
   /**
    * @internal Gives up these keys of its store with `KeyedStore.discard`, and removes what refers to them. Returns why it

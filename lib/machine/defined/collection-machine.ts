@@ -133,7 +133,13 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   /** The names of the collections, in an order that does not depend on the definition's. */
   readonly #names: readonly string[];
   readonly #isPart: boolean;
-  readonly #access: CollectionAccess = { mode: 'none', effects: null, interned: new Map(), onKey: null };
+  readonly #access: CollectionAccess = {
+    mode: 'none',
+    effects: null,
+    interned: new Map(),
+    onKey: null,
+    atCommit: undefined,
+  };
   /** The numbers that the effects have for the commands, and for `tick`. */
   readonly #interned = new Map<string, number>();
   #internedTick = 0;
@@ -208,6 +214,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     const { effects } = this.#access;
     const before = out.position;
     this.#access.mode = 'write';
+    this.#access.atCommit = null;
     store.begin();
     try {
       const [name, input] = this.#callOf(this.readCommand(bytes, start, end));
@@ -219,6 +226,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       const result = synchronous('a command', run(this.#state, input, new this.inForce.Facts(meta)));
       if (!writePlain(out, result)) out.bytes(encodeResult(result));
       store.commit();
+      (this.#access.atCommit as CollectionAccess['atCommit'])?.();
       this.changed();
       return Status.ok;
     } catch (error) {
@@ -233,6 +241,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     } finally {
       this.#access.mode = 'none';
       this.#access.onKey = null;
+      this.#access.atCommit = undefined;
     }
   }
 

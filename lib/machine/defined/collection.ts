@@ -85,6 +85,10 @@ export interface ByteCollection<Value> extends Collection<Value> {
   firstKey(prefix: string | KeyBytes): KeyBytes | undefined;
   /** Returns the value of that key. */
   firstValue(prefix: string | KeyBytes): Value | undefined;
+  /** Returns the size of a value that is stored apart from its key, without reading it; otherwise 0. */
+  longBytes(key: string | KeyBytes): number;
+  /** Makes a change once the command has succeeded. A deletion that may have to be undone reads its value. One per command. */
+  atCommit(change: () => void): void;
   /** See `KeyedMap.prefetch`. */
   prefetch(key: string | KeyBytes): void;
   readonly pager: Pager | null;
@@ -93,6 +97,8 @@ export interface ByteCollection<Value> extends Collection<Value> {
 /** What the machine is doing, which determines what is allowed on its collections. */
 export interface CollectionAccess {
   mode: 'none' | 'read' | 'write';
+  /** See `ByteCollection.atCommit`. Undefined outside commands. */
+  atCommit?: (() => void) | null | undefined;
   /** Is told of each write, so that replicas can compare them. */
   effects: Effects | null;
   /** The numbers that `effects` has for the names of the collections. */
@@ -139,6 +145,17 @@ export class KeyedCollection implements ByteCollection<unknown> {
     const out = emptied();
     this.#map.entry.copyValue(out);
     return out;
+  }
+
+  longBytes(key: string | KeyBytes): number {
+    this.#mayRead();
+    const map = this.#map;
+    return map.find(keyBytes, 0, writeKey(key)) && map.entry.valueSlab >= 0 ? map.entry.valueBytes : 0;
+  }
+
+  atCommit(change: () => void): void {
+    if (this.#access.atCommit === null) this.#access.atCommit = change;
+    else change();
   }
 
   get pager(): Pager | null {

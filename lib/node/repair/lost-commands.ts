@@ -8,11 +8,13 @@ import { REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import { commandStart } from '../loop/command-start.ts';
 import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
-import { PREFETCH, READS, TOPIC_OF } from '../../machine/abilities.ts';
-import { ask, descend } from '../../machine/router.ts';
+import { PREFETCH, READS, TAKES_JOB, TOPIC_OF } from '../../machine/abilities.ts';
+import { ask, type Askable, descend } from '../../machine/router.ts';
 import type { FailureListener } from '../../machine/sessions/machine-changes.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { Place } from '../../bytes/paging/pool-content.ts';
+import type { Store } from './stores.ts';
 
 /** In election timeouts: how long commands like one that was refused are kept out of the log. */
 const KEPT_OUT = 20;
@@ -28,11 +30,14 @@ const UNDONE_ONE_BY_ONE = 3;
 
 type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options' | 'state'> & {
   readonly cache: Pick<EntryCache, 'first' | 'get'>;
+  readonly loop: { readonly turns: number };
+  readonly pipeline: { readonly batcher: { readonly queuedCommands: number } };
   readonly undoneCommands: { readonly failed: FailureListener };
   readonly pageRepair: {
     readonly isOutOfService: boolean;
     hasRunBeyond(command: LoggedCommand): boolean;
     isOfJob(page: BadPage): boolean;
+    missing(): readonly { readonly store: Store; readonly place: Place }[];
   };
 };
 
@@ -50,6 +55,10 @@ const NOT_REPAIRED: Objection = {
   status: Status.busy,
   code: 'BUSY',
   message: 'the command needs a damaged page, and a member that may have a copy is down',
+};
+const NOT_ALONE: Objection = {
+  ...NOT_REPAIRED,
+  message: 'while a member is down, commands that may reach a damaged page run one at a time',
 };
 const REFUSAL: Objection = {
   status: Status.refused,
@@ -74,6 +83,9 @@ export class LostCommands {
   #badPages = 0;
   /** The same for `ReplicatedState.setAside`. */
   #setAside = 0;
+  #damage = { changes: -1, untilMs: 0, byPart: new Map<Askable, Place[]>() };
+  /** The command in flight that must run alone: the turn that admitted it, and an entry that is not before its own. */
+  #lone: { readonly turn: number; index: Index } | null = null;
 
   constructor(deps: LostCommandsDeps) {
     this.#deps = deps;
@@ -106,13 +118,46 @@ export class LostCommands {
   }
 
   objectionTo(bytes: Uint8Array, start: number, end: number): Objection | null {
-    const { connected, core, options, pageRepair } = this.#deps;
+    const { connected, core, loop, options, pageRepair, state } = this.#deps;
+    this.#followLone();
     // The entry that cannot be applied may have this very command.
-    const page = pageRepair.isOutOfService ? null : this.#badPageOf(bytes, start, end);
+    const forecast = pageRepair.isOutOfService ? null : this.#forecast(bytes, start, end, true);
+    const page = forecast === 'alone' ? null : forecast;
     if (page?.missing?.isLost === true) return { ...REFUSAL, message: page.missing.text };
-    if (page !== null && core.config.members.some(({ id }) => id !== options.id && !connected.has(id)))
-      return NOT_REPAIRED;
+    if (forecast !== null && core.config.members.some(({ id }) => id !== options.id && !connected.has(id))) {
+      // After the status `busy`, the client would repeat the whole command until the member is back.
+      if (page?.missing && ask(state.machine, TAKES_JOB, bytes, start, end) === true)
+        return { status: Status.refused, code: 'BUSY', message: page.missing.text };
+      if (page !== null) return NOT_REPAIRED;
+      if (this.#lone !== null || state.appliedIndex < core.termStartIndex) return NOT_ALONE;
+      this.#lone = { turn: loop.turns, index: Infinity };
+    }
     return this.#kinds.size > 0 && this.#kinds.has(this.#kindOf(bytes, start, end)) ? REFUSAL : null;
+  }
+
+  #followLone(): void {
+    const { core, loop, pipeline, state } = this.#deps;
+    const lone = this.#lone;
+    if (lone === null) return;
+    if (loop.turns > lone.turn && pipeline.batcher.queuedCommands === 0)
+      lone.index = Math.min(lone.index, core.lastIndex);
+    if (state.appliedIndex >= lone.index) this.#lone = null;
+  }
+
+  #damageOf(part: Askable): readonly Place[] {
+    const { options, pageRepair, state } = this.#deps;
+    const [{ changes }, now] = [state.pager.bad, options.runtime.now()];
+    // An error of the disk counts once it has lasted.
+    if (changes !== this.#damage.changes || now >= this.#damage.untilMs) {
+      const byPart = new Map<Askable, Place[]>();
+      for (const { store, place } of pageRepair.missing()) {
+        const { machine } = store.part;
+        if (!byPart.has(machine)) byPart.set(machine, []);
+        byPart.get(machine)!.push(place);
+      }
+      this.#damage = { changes, untilMs: now + options.heartbeatMs, byPart };
+    }
+    return this.#damage.byPart.get(part) ?? [];
   }
 
   /** Returns the last committed entry in this node's log; 0 if it may have answered a command after this one. */
@@ -156,8 +201,8 @@ export class LostCommands {
     const doomed: LoggedCommand[] = [];
     for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
       const topic = state.topicOf(bytes, 0, bytes.length);
-      const page = changed.has(topic) ? null : this.#badPageOf(bytes, 0, bytes.length);
-      const needsLost = page?.missing?.isLost === true && !pageRepair.isOfJob(page);
+      const page = changed.has(topic) ? null : this.#forecast(bytes, 0, bytes.length, false);
+      const needsLost = page !== 'alone' && page?.missing?.isLost === true && !pageRepair.isOfJob(page);
       if (needsLost || (isRepeat && (topic === null || state.stock(bytes) !== null))) doomed.push(command);
       else if (topic !== null) changed.add(topic);
       if (doomed.length === most) break;
@@ -228,14 +273,15 @@ export class LostCommands {
     }
   }
 
-  /** Returns a bad page that the command would need if it ran now; null if there is none, or its part cannot tell. */
-  #badPageOf(bytes: Uint8Array, start: number, end: number): BadPage | null {
+  /** Returns a bad page that the command would need if it ran now; null if there is none, or its part cannot tell. See `READS`. */
+  #forecast(bytes: Uint8Array, start: number, end: number, isNew: boolean): BadPage | 'alone' | null {
     const { core, state } = this.#deps;
     const { machine, pager } = state;
     if (pager.bad.count === 0 || pager.failure !== null || core.installing) return null;
     let page: BadPage | undefined;
     try {
-      ask(machine, READS, bytes, start, end);
+      const damage = isNew ? this.#damageOf(descend(machine, READS, bytes, start, end).machine) : undefined;
+      if (ask(machine, READS, bytes, start, end, damage) === 'alone') return 'alone';
       // For a user's commands, a prefetch only guesses the keys.
       if (descend(machine, PREFETCH, bytes, start, end).machine.isStable === true)
         pager.prefetch(
@@ -262,7 +308,8 @@ export class LostCommands {
     const first = own + headerBytes(bytes[own]!);
     const second = msgpackEnd(bytes, first, end, 0);
     const after = second < 0 ? first : Math.max(second, msgpackEnd(bytes, second, end, 0));
-    return `${topic} ${hashOf(bytes.subarray(first, after))}`;
+    const takes = ask(state.machine, TAKES_JOB, bytes, start, end) === true;
+    return `${topic} ${takes} ${hashOf(bytes.subarray(first, after))}`;
   }
 }
 

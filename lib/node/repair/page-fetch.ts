@@ -5,7 +5,7 @@ import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageFilePath } from '../../log/pages/page-directory.ts';
-import { SET_ASIDE } from '../../machine/abilities.ts';
+import { SET_ASIDE, SKIPS_VALUES } from '../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { combinePage, isSamePage } from './damaged-copies.ts';
@@ -123,7 +123,9 @@ export class PageFetch {
   /** Whether a page holds a value of a part that can do without it. */
   isOfJob(page: BadPage): boolean {
     const job = this.#jobs.get(page);
-    return Boolean(job?.place?.span && job.store?.part.machine[SET_ASIDE]);
+    if (!job?.place?.span || !job.store) return false;
+    const { machine } = job.store.part;
+    return machine[SET_ASIDE] !== undefined || machine[SKIPS_VALUES]?.(job.place.owner) === true;
   }
 
   /** Returns the pages whose place is known, and that no other member can supply in full. */

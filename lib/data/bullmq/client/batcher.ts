@@ -13,6 +13,8 @@ const OBJECT_SIZE = 128;
 /** After these, nothing of a batch has run, and its calls may fare differently one by one. */
 const OF_SOME_CALLS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'BAD_COMMAND',
+  'BUSY',
+  'DATA_LOST',
   'DISK_FULL',
   'MEMORY_FULL',
   'UNSUPPORTED',

@@ -70,6 +70,8 @@ const TIGHT_ERROR_BYTES = 100;
 
 /** The commands that end an attempt. Their first inputs are the job's id and the token of its lock. */
 const ENDS_ATTEMPT: ReadonlySet<keyof Commands> = new Set(['complete', 'fail', 'postpone', 'retry'] as const);
+/** The last input of these is the consumer of the next job, or null. */
+const TAKES_NEXT: ReadonlySet<keyof Commands> = new Set(['complete', 'fail', 'postpone'] as const);
 /** These also give up the lock, and begin with the same inputs. */
 const UNLOCKS: ReadonlySet<keyof Commands> = new Set([...ENDS_ATTEMPT, 'awaitChildren', 'giveBack'] as const);
 
@@ -362,6 +364,7 @@ export class WorkerCalls extends QueueReads {
       }
       return await this.send(name, ...given);
     } catch (first) {
+      if (mayBeOfNext(name, inputs, first)) return await this.#work(name, withoutNext(inputs));
       if (this.role !== 'worker') throw first;
       return await this.#repeat(name, inputs, first).catch((error: unknown) => {
         if (isClosed(error) || (isOfJob(error) && name !== 'take')) throw error;
@@ -415,10 +418,21 @@ export class WorkerCalls extends QueueReads {
           ...inputs(isFull && refusals >= REFUSALS.cutsErrors ? TIGHT_ERROR_BYTES : undefined),
         );
       } catch (next) {
+        if (mayBeOfNext(name, inputs, next)) return this.#work(name, withoutNext(inputs));
         error = next;
       }
     }
   }
+}
+
+/** Whether a job may have been kept from ending only because the next one is damaged. */
+function mayBeOfNext<Name extends keyof Commands>(name: Name, inputs: Inputs<Name>, error: unknown): boolean {
+  const isOfDamage = CordwoodError.is(error) && (error.code === 'DATA_LOST' || error.code === 'BUSY');
+  return isOfDamage && TAKES_NEXT.has(name) && (inputs() as unknown[]).at(-1) !== null;
+}
+
+function withoutNext<Name extends keyof Commands>(inputs: Inputs<Name>): Inputs<Name> {
+  return (errorBytes) => (inputs(errorBytes) as unknown[]).with(-1, null) as InputsOf<Commands[Name]>;
 }
 
 function isOfJob(error: unknown): error is Error {

@@ -49,7 +49,7 @@ export function batch(
     results.push(result);
     if (name !== 'add' && Array.isArray(result) && result.length > 2)
       size += moves.sizeOfTaken(result as unknown as StoredJob);
-    if (size > moves.MAX_TAKEN_SIZE || store.isPageFull) break;
+    if (results.length === calls.length || moves.isAnswerFull(store, size) || store.isPageFull) break;
   }
   return results;
 }

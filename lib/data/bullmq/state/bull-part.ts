@@ -9,10 +9,14 @@ import {
   DISCARDS_VALUES,
   FOOTPRINT,
   IDS,
+  NAME_KEYS,
   PAUSE_COMMANDS,
   PREFETCH,
+  READS,
+  SKIPS_VALUES,
   type SpaceUse,
   SUPPLIES,
+  TAKES_JOB,
   TOPIC_OF,
   WORK,
 } from '../../../machine/abilities.ts';
@@ -29,7 +33,12 @@ import { BULL_OP, type EventId, type Outlook } from './calls.ts';
 import { IdleWorkers, supplies, topicOfQueue } from './idle-workers.ts';
 import * as jobCommands from './job-commands.ts';
 import * as largeCalls from './large-calls.ts';
-import { mend } from './mending.ts';
+import type { Place } from '../../../bytes/paging/pool-content.ts';
+import { CommandError } from '../../../machine/defined/command-error.ts';
+import { callsIn, mayTake, readAhead } from './damage/forecast.ts';
+import { nameOfPlace } from './damage/lost-places.ts';
+import { mend } from './damage/mending.ts';
+import { SkippedContents } from './damage/skipped-contents.ts';
 import * as queries from './queries.ts';
 import * as queueCommands from './queue-commands.ts';
 import { keyPart, type QueueRecord } from './records.ts';
@@ -92,6 +101,8 @@ const TABLES: readonly (keyof Tables)[] = [
   'leaseEnds',
   'general',
 ];
+/** By `LostRange.owner`. */
+const OWNERS = TABLES.toSorted();
 
 const WAITS = {
   events(_store: Store, queue: QueueRecord, [ms, number]: EventId, waitMs: number): number {
@@ -188,6 +199,33 @@ export class RulesPart extends CollectionPart {
 
   /** @internal A take says nothing of the jobs that it will get. So `Store.prefetch` follows the list of waiting jobs instead. */
   override [PREFETCH](): void {}
+
+  /** @internal Limits and pauses decide whether a take reads a job, so nothing is certain of a command in the log. */
+  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
+    const name = queueIn(bytes, start, end);
+    if (name === null || damage === undefined) return;
+    const calls = callsIn(commandName(bytes, start, end), bytes, start, end);
+    try {
+      this.look(name, (store, queue) => readAhead(store, queue, calls, damage, OWNERS));
+    } catch (error) {
+      if (!CommandError.is(error)) throw error;
+    }
+  }
+
+  /** @internal */
+  [TAKES_JOB](bytes: Uint8Array, start: number, end: number): boolean {
+    return callsIn(commandName(bytes, start, end), bytes, start, end).some(mayTake);
+  }
+
+  /** @internal */
+  [SKIPS_VALUES](owner: number): boolean {
+    return OWNERS[owner] === 'contents';
+  }
+
+  /** @internal */
+  [NAME_KEYS](range: LostRange, isValue: boolean): string | null {
+    return nameOfPlace(OWNERS[range.owner]!, range, isValue);
+  }
 
   /** @internal */
   readonly [DISCARDS_VALUES] = true;
@@ -323,16 +361,22 @@ export const BullPart: new () => MachinePart = class BullPart extends RulesPart 
 };
 
 /** Makes functions for a definition, whose input is `[queue, …]`. */
-function callsOf(rules: Rules, level: Level, after?: (store: Store) => void, node = { idFloor: 0 }): object {
+function callsOf(
+  rules: Rules,
+  level: Level,
+  after?: (store: Store) => void,
+  node = { idFloor: 0, context: null as MachineContext | null },
+): object {
   const callOf =
-    (rule: Rule) =>
+    (call: string, rule: Rule) =>
     (tables: Tables, [name, ...inputs]: never[], meta: ApplyMeta = NO_TIME): unknown => {
       const store = new Store(tables, meta, level.inForce, node.idFloor);
+      if (node.context?.skipsLostValues === true) store.skipped = new SkippedContents(tables.contents);
       const result = rule(store, store.queue(keyPart(name)), ...inputs);
       after?.(store);
-      return result;
+      return store.skipped === null ? result : store.skipped.answer(call, result);
     };
-  return Object.fromEntries(Object.entries(rules).map(([name, rule]) => [name, callOf(rule)]));
+  return Object.fromEntries(Object.entries(rules).map(([name, rule]) => [name, callOf(name, rule)]));
 }
 
 /** Returns the queue that a command or query names; null if it makes no sense. What follows may be large, and is not read. */

@@ -1,6 +1,6 @@
 import { List, type NewJob, type NoJob, type StoredJob, type JobConsumer } from './calls.ts';
 import { type JobRecord, type QueueRecord, sortable, text, whole } from './records.ts';
-import { Lease, type Store, sweepPrefix } from './store.ts';
+import { Lease, slotKey, type Store, sweepPrefix } from './store.ts';
 
 /* How jobs get into the lists of a queue. */
 
@@ -118,13 +118,18 @@ export function take(
   // This worker may be the one that was waiting for the first delayed job.
   queue.knownDueMs = 0;
   queue.emit(['active', job.id, 'prev', 'waiting']);
-  const shown = store.show(job);
+  const shown = store.show(job, store.skipped?.read(slotKey(job)));
   if (store.reads !== reads) store.prefetch(queue, queue.count(List.wait) > 0 ? List.wait : List.prioritized);
   return shown;
 }
 
 /** A command takes no further job when those in its answer have this many characters. */
-export const MAX_TAKEN_SIZE: number = 1 << 20;
+const MAX_TAKEN_SIZE = 1 << 20;
+
+/** `size` is the sum of `sizeOfTaken`. */
+export function isAnswerFull({ skipped }: Store, size: number): boolean {
+  return size > MAX_TAKEN_SIZE || (skipped !== null && skipped.exceed(MAX_TAKEN_SIZE - size));
+}
 
 export function sizeOfTaken(job: StoredJob): number {
   const { progress = '', stacktrace = '' } = job[12] ?? {};

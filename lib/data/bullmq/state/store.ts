@@ -17,6 +17,7 @@ import {
   type Scheduler,
   type StoredJob,
 } from './calls.ts';
+import type { SkippedContents } from './damage/skipped-contents.ts';
 import {
   decodeQueue,
   encodeQueue,
@@ -133,6 +134,8 @@ export class Store {
   readonly idFloor: number;
   /** How many more entries this command may delete. What is left over is for later ticks. */
   budget: number;
+  /** Set for a command that runs without lost values. */
+  skipped: SkippedContents | null = null;
   readonly #revision: number;
   /** The queues that were looked at. */
   readonly queues: QueueRecord[] = [];
@@ -141,6 +144,8 @@ export class Store {
   /** The jobs whose keys begin with the name of the first queue, by the rest of the key; and the others, by key. */
   readonly #jobs = new Map<string, JobRecord>();
   #otherJobs: Map<string, JobRecord> | null = null;
+  /** Their contents are deleted last, which does not read them. So a lost one keeps no other job from ending. */
+  #erased: JobRecord[] | null = null;
 
   constructor(tables: Tables, { timeMs, revision = 0 }: ApplyMeta, rules: number, idFloor = 0) {
     this.idFloor = idFloor;
@@ -249,6 +254,10 @@ export class Store {
     );
     job.isNumbered =
       this.rules >= BullLevel.boundedSteps && job.slot === key && numberedKey(queue.name, id) !== null;
+    if (this.#erased !== null) {
+      const [known, at] = this.#placeOf(key);
+      if (known.has(at)) this.#deleteContents();
+    }
     this.#keep(job);
     this.tables.contents.set(slotKey(job), [text(name), text(data), text(options)]);
     return job;
@@ -268,11 +277,10 @@ export class Store {
    * children that `sweep` names.
    */
   erase(job: JobRecord, sweep: Sweep = 'none'): void {
-    const { jobs, contents, logs, children } = this.tables;
+    const { jobs, logs, children } = this.tables;
     this.#unlist(job);
-    const slot = slotKey(job);
-    jobs.delete(slot);
-    contents.delete(slot);
+    jobs.delete(slotKey(job));
+    (this.#erased ??= []).push(job);
     const { isParent, logs: lines } = job.details ?? {};
     if (!isParent && lines === undefined) return;
     const range = { prefix: job.shelf };
@@ -391,8 +399,8 @@ export class Store {
   }
 
   /** Returns a job as clients get it. */
-  show(job: JobRecord): StoredJob {
-    const [name, data, options] = this.tables.contents.get(slotKey(job))!;
+  show(job: JobRecord, content?: JobContent): StoredJob {
+    const [name, data, options] = content ?? this.tables.contents.get(slotKey(job))!;
     const { id, timestamp, delay, priority, attemptsStarted, attemptsMade, processedOn, finishedOn } = job;
     // prettier-ignore
     return [
@@ -479,6 +487,12 @@ export class Store {
       queue.revision = this.#revision;
       this.tables.queues.setEncoded(queueKey(queue.name), encodeQueue(queue), 0);
     }
+    if (this.#erased !== null) this.tables.contents.atCommit(() => this.#deleteContents());
+  }
+
+  #deleteContents(): void {
+    for (const job of this.#erased ?? []) this.tables.contents.delete(slotKey(job));
+    this.#erased = null;
   }
 
   #saveJobs(jobs: Map<string, JobRecord>): void {

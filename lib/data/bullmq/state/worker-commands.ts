@@ -70,7 +70,7 @@ function takeFurther(
     // After the job of a scheduler, the worker first adds the following one.
     if (
       !queue.hasWaiting ||
-      size > moves.MAX_TAKEN_SIZE ||
+      moves.isAnswerFull(store, size) ||
       store.isPageFull ||
       last[12]?.scheduler !== undefined
     )

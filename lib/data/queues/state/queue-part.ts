@@ -67,6 +67,8 @@ import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { nameOfJob, nameOfJobs } from './failed/lost-jobs.ts';
+import type { Place } from '../../../bytes/paging/pool-content.ts';
+import { readIfWaiting } from './mending/waiting-damage.ts';
 import { JobSiding } from './mending/job-siding.ts';
 import { effectOfLoss } from './mending/loss-effects.ts';
 import { discardAndMend } from './mending/mend-queues.ts';
@@ -141,7 +143,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  [READS](bytes: Uint8Array, start: number, end: number): void {
+  [READS](bytes: Uint8Array, start: number, end: number, damage: readonly Place[] = []): void {
     const [command, jobs] = [this.#command, this.#jobs];
     const op = command.command(bytes, start, end);
     const isTake = op === QueueOp.take || (op === QueueOp.takeMany && command.ofFailed.number !== 1);
@@ -153,6 +155,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
       if (!jobs.read(job, State.taken)) jobs.readAny(job);
       return;
     }
+    for (const place of damage) readIfWaiting(jobs, job, place);
     // Groups decide the next job only while they are changed.
     if (job.queue.hasRules || job.queue.ready === 0) return;
     job.key.id = job.queue.get(Head.first);

@@ -50,6 +50,7 @@ import type {
 import { topicOfName, type Topics } from '../../../machine/topics.ts';
 import { setNewest } from '../../../util/recently-used.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
+import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { cutStacks, describeCut, objectionToCuts } from './cut-stack.ts';
 import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
@@ -256,14 +257,19 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   }
 
   /** @internal */
-  [READS](bytes: Uint8Array, start: number, end: number): void {
+  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): 'alone' | undefined {
     const op = this.#reader.command(bytes, start, end);
     const isPop = op === StackOp.pop || op === StackOp.popMany;
     const stack =
       isPop || op === StackOp.push || op === StackOp.pushMany ? this.#find(this.#name) : undefined;
-    if (stack === undefined || stack.size === 0) return;
-    if (isPop) stack.fromTop().next();
-    else stack.topLength();
+    if (stack === undefined || stack.size === 0) return undefined;
+    if (!isPop) return void stack.topLength();
+    let left = op === StackOp.pop ? 1 : this.#reader.slot('count').number;
+    let answerBytes = 0;
+    for (const { length } of stack.fromTop())
+      if (--left <= 0 || (answerBytes += length) >= MAX_RESULT_BYTES) break;
+    // New values come on top, so a stack may never get down to its damage, and is not held up for it.
+    return damage?.some(({ owner }) => owner === stack.id) ? 'alone' : undefined;
   }
 
   /** @internal */

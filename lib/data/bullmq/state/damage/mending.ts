@@ -1,11 +1,11 @@
-import type { CollectionLoss } from '../../../machine/defined/collection-machine.ts';
-import { List, Standing } from './calls.ts';
-import { listPrefix } from './encoding.ts';
-import { abandon, childPrefix, hasChild, isLinked, link, readLink } from './flows.ts';
-import { configure } from './queue-commands.ts';
-import { type JobRecord, MIDDLE, numberAt, type QueueRecord, sortable, SORTABLE_LENGTH } from './records.ts';
-import { replaceNextJob } from './scheduling.ts';
-import { Lease, slotKey, type Store, type Tables } from './store.ts';
+import type { CollectionLoss } from '../../../../machine/defined/collection-machine.ts';
+import { List, Standing } from '../calls.ts';
+import { listPrefix } from '../encoding.ts';
+import { abandon, childPrefix, hasChild, isLinked, link, readLink } from '../flows.ts';
+import { configure } from '../queue-commands.ts';
+import { type JobRecord, MIDDLE, numberAt, type QueueRecord, sortable, SORTABLE_LENGTH } from '../records.ts';
+import { replaceNextJob } from '../scheduling.ts';
+import { Lease, slotKey, type Store, type Tables } from '../store.ts';
 
 /*
  * What follows a discard of lost keys. A job goes if its row or its content is among them. Lists, counts, links and timers

@@ -1,0 +1,132 @@
+import type { Place } from '../../../../bytes/paging/pool-content.ts';
+import { readInput } from '../../../../machine/defined/read-input.ts';
+import { piecePrefix } from '../adding.ts';
+import { List, PAGE_JOBS } from '../calls.ts';
+import { listKey } from '../encoding.ts';
+import { isKeyPart, type JobRow, numberAt, type QueueRecord } from '../records.ts';
+import { slotKey, type Store, type Tables } from '../store.ts';
+
+/* What a worker's command may read, so that the leader can keep it out of the log (`READS`). */
+
+export type Call = readonly [name: unknown, inputs: readonly unknown[]];
+
+/** Where the commands that can take a job have their time and their consumer. */
+const TAKING = new Map<unknown, readonly [atMs: number, consumer: number]>([
+  ['take', [0, 1]],
+  ['complete', [2, 6]],
+  ['fail', [2, 7]],
+  ['postpone', [2, 5]],
+]);
+/** A take in flight may come from a worker whose clock is ahead. */
+const SKEW_MS = 60_000;
+/** Without its row, nothing says where a job is. It is looked for among so many more than a command takes. */
+const IN_FLIGHT_JOBS = 256;
+
+/** Returns the calls in the command `bytes[start, end)` of this name; none if it cannot take a job, or makes no sense. */
+export function callsIn(name: string | null, bytes: Uint8Array, start: number, end: number): Call[] {
+  if (!TAKING.has(name) && name !== 'batch' && name !== 'runStaged') return [];
+  const input = listOf(listOf(decoded(bytes, start, end))[2]).slice(1);
+  return name === 'batch' ? listOf(input[0]).map(callOf) : [[name, input]];
+}
+
+/** The name of a staged call is in the state. */
+export function mayTake([name, inputs]: Call): boolean {
+  return name === 'runStaged' || Array.isArray(inputs[TAKING.get(name)?.[1] ?? -1]);
+}
+
+/** Throws if the calls may need a bad page. `tables` has the collection of each `owner`. */
+export function readAhead(
+  store: Store,
+  queue: QueueRecord,
+  given: readonly Call[],
+  damage: readonly Place[],
+  tables: readonly (keyof Tables)[],
+): void {
+  let [count, untilMs] = [0, 0];
+  for (const call of given.map((each) => unstaged(store, each))) {
+    const [name, inputs] = call;
+    if (!TAKING.has(name)) continue;
+    if (name !== 'take' && isId(inputs[0])) store.job(queue, inputs[0]);
+    if (name === 'complete') readRetired(store, queue, List.completed, inputs, inputs[4]);
+    if (name === 'fail') readRetired(store, queue, List.failed, inputs, inputs[5]);
+    const atMs = inputs[TAKING.get(name)![0]];
+    if (!mayTake(call) || typeof atMs !== 'number') continue;
+    count += 1 + (name === 'take' ? listOf(inputs[2]).length : 0);
+    untilMs = Math.max(untilMs, Math.floor(atMs) + SKEW_MS);
+  }
+  if (count === 0) return;
+  let lacksRows = false;
+  for (const place of damage) {
+    const table = tables[place.owner];
+    if (table === 'lists') lacksRows = true;
+    else if ((table !== 'jobs' && table !== 'contents') || !mayBeOf(queue, place)) continue;
+    else if (table === 'jobs') lacksRows = true;
+    else readUnfinished(store, queue, place, untilMs);
+  }
+  // This also finds the pages whose repair has no outcome yet.
+  const most = Math.min(count, PAGE_JOBS) + (lacksRows ? IN_FLIGHT_JOBS : 0);
+  for (const list of [List.wait, List.prioritized, List.delayed])
+    for (const job of store.jobs(queue, list, most, list === List.delayed ? { untilMs } : {}).slice(0, count))
+      store.tables.contents.getEncoded(slotKey(job));
+}
+
+/** Reads the keys of the first job that an end removes. */
+function readRetired(store: Store, queue: QueueRecord, list: List, [id]: Call[1], retention: unknown): void {
+  const [count] = listOf(retention);
+  if (typeof count !== 'number' || !isId(id)) return;
+  const isFull = count > 0 && queue.count(list) >= count;
+  const job = count === 0 ? store.job(queue, id) : isFull ? store.first(queue, list) : undefined;
+  if (job !== undefined) store.tables.contents.longBytes(slotKey(job));
+}
+
+/** A slot that is a hash begins with a zero byte, and all others with the name of their queue. */
+function mayBeOf({ name }: QueueRecord, { key, before, span }: Place): boolean {
+  const last = span === null ? before : key;
+  const isBelow = last !== null && Buffer.from(name).compare(last) > 0;
+  return (key[0] ?? 0) === 0 || (!isBelow && Buffer.from(`${name};`).compare(key) > 0);
+}
+
+/** Commands in flight may bring any job to the front that has not ended, and is not delayed for long. */
+function readUnfinished(store: Store, queue: QueueRecord, place: Place, untilMs: number): void {
+  const { contents, lists } = store.tables;
+  for (const [key, [, list, position]] of rowsAt(store.tables, place)) {
+    if (list === List.completed || list === List.failed) continue;
+    if (list === List.delayed && numberAt(position, 0) > untilMs) continue;
+    const id = lists.get(listKey(queue, list, position));
+    const isOwn =
+      id !== undefined && [key, key.replace(/\0./s, ':')].includes(store.slotOf(`${queue.name}:${id}`));
+    if (isOwn) contents.getEncoded(key);
+  }
+}
+
+function* rowsAt({ jobs }: Tables, { key, before, span }: Place): Generator<[string, JobRow]> {
+  const text = Buffer.from(key).toString();
+  const row = span === null ? undefined : jobs.get(text);
+  if (row !== undefined) yield [text, row];
+  if (span !== null) return;
+  // The bound of a page may end within a character.
+  for (const entry of jobs.entries({ from: text.replace(/\ufffd$/, '') })) {
+    if (before !== null && Buffer.from(entry[0]).compare(before) >= 0) return;
+    yield entry;
+  }
+}
+
+function unstaged({ tables }: Store, call: Call): Call {
+  const [name, [id]] = call;
+  if (name !== 'runStaged' || !isId(id)) return call;
+  const pieces = [...tables.successors.entries({ prefix: piecePrefix(id) })].map(([, piece]) => piece);
+  const bytes = Buffer.concat(pieces.filter((piece) => piece instanceof Uint8Array));
+  return callOf(decoded(bytes, 0, bytes.length));
+}
+
+function decoded(bytes: Uint8Array, start: number, end: number): unknown {
+  try {
+    return readInput(bytes, start, end);
+  } catch {
+    return null;
+  }
+}
+
+const isId = (given: unknown): given is string => typeof given === 'string' && isKeyPart(given);
+const listOf = (given: unknown): readonly unknown[] => (Array.isArray(given) ? given : []);
+const callOf = (given: unknown): Call => [listOf(given)[0], listOf(listOf(given)[1])];
