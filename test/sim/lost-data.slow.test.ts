@@ -10,17 +10,10 @@ import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { namespacePrefix } from '../../protocol/namespaces.ts';
 import { all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { valueOf } from './support/paged-cluster.ts';
-import { rot } from './support/rot.ts';
+import { isLeafOf, rot } from './support/rot.ts';
 
 function findingOf({ leader }: DamagedCluster, text: RegExp): string | undefined {
   return leader.raft!.explain().findings.find(({ message }) => text.test(message))?.message;
-}
-
-/** Whether a place is the leaf of the map at `owner` that has `key`. */
-function isLeafOf({ owner, key, before, span, height }: Place, table: number, wanted: string): boolean {
-  const bytes = Buffer.from(wanted, 'latin1');
-  const isBelow = before === null || bytes.compare(before) < 0;
-  return owner === table && span === null && height === 0 && bytes.compare(key) >= 0 && isBelow;
 }
 
 const IN_APP = namespacePrefix('app');

@@ -196,8 +196,10 @@ export class KeyedMap {
     markCell(page, cell);
     target.entry.moveTo(page, cell);
     const { longValues, pool } = this.memory;
-    for (const slab of longValues.slabsOf(valueSlab, valueBytes))
+    for (const slab of longValues.slabsOf(valueSlab, valueBytes)) {
       pool.pager?.bad.noteMove(pool.addressOf(slab));
+      pool.pager?.files?.noteMove(pool.addressOf(slab));
+    }
   }
 
   /** Copies the value of a key to `out`. Returns false and writes nothing if there is no such key. */

@@ -426,6 +426,10 @@ export class PageTree implements TreeRoot {
     if (countOf(page, base) > 0) {
       if (index < 0) setChild(page, base, -1, childAt(page, base, 0));
       removeCell(page, base, Math.max(index, 0));
+      // A neighbour inherits the range without being changed, and so do the pages along its edge.
+      const heir = childAt(page, base, Math.max(index, 0) - 1);
+      if (this.#pool.hasSpilled)
+        this.#pool.pager?.files?.noteMove(level === this.height - 1 ? this.#pool.addressOf(heir) : null);
       this.#shrink(level);
       return;
     }

@@ -76,6 +76,34 @@ interface Block {
   bytes: number;
 }
 
+/**
+ * Knows since which entry of the log the records of a file have had their content and their places. A peer that cannot get
+ * beyond an earlier entry than this node's may then still supply one. It is not saved, so a restart knows only its snapshot's entry.
+ */
+export class RecordAges {
+  /** The entry that is being applied, or was last; `Infinity` while a state is restored. */
+  index: number = Infinity;
+  readonly #byFile = new WeakMap<PageFile, number>();
+  #ofAll = 0;
+
+  since(file: PageFile): number {
+    return Math.max(this.#byFile.get(file) ?? Infinity, this.#ofAll);
+  }
+
+  /** Called when a record is added to a file, or one of its records stands for other keys from now on. Null: any file. */
+  noteChange(file: PageFile | null): void {
+    if (file === null) this.#ofAll = Math.max(this.#ofAll, this.index);
+    else this.#byFile.set(file, Math.max(this.#byFile.get(file) ?? 0, this.index));
+  }
+
+  /** Called when the state is that of a snapshot of the entry `index`. */
+  restored(index: number, files: Iterable<PageFile>): void {
+    this.index = index;
+    if (this.#ofAll === Infinity) this.#ofAll = index;
+    for (const file of files) if (this.since(file) === Infinity) this.#byFile.set(file, index);
+  }
+}
+
 /** Append-only files of checksummed slabs. A file is removed when none of its records is in use, and nothing pins it. */
 export class PageFiles {
   /** Size of all files, of those that only snapshots need, of the records in use, and of their slabs. */
@@ -100,6 +128,7 @@ export class PageFiles {
   readonly device: PageDevice;
   readonly readAhead: ReadAhead;
   readonly corrector: Corrector;
+  readonly ages: RecordAges = new RecordAges();
   /** Oldest first. */
   readonly byNumber: Map<number, PageFile> = new Map();
   /** No file, but the slot 0. It has the slabs that a backup or a repair lacked, so that they stay lost, and fail as they did before. */
@@ -209,7 +238,14 @@ export class PageFiles {
     file.bytes += length;
     this.bytes += length;
     this.claim(file, bytes, 1);
+    this.ages.noteChange(file);
     return address;
+  }
+
+  /** Called when a slab stands for other keys from now on. 0: it has no record. Null: it is not known which slabs do. */
+  noteMove(address: Address | null): void {
+    if (address === null) this.ages.noteChange(null);
+    else if (slotOf(address) > 0) this.ages.noteChange(this.fileOf(address));
   }
 
   /** Returns an address for a slab of `bytes` that can never be read. */

@@ -346,6 +346,7 @@ export class Pager {
     this.isChanging = true;
     this.#replaced = new Set(this.pools.all);
     files.voids = 0;
+    files.ages.index = Infinity;
     const loading = new Map<number, PageFile>();
     try {
       // The files of the old state, which may be damaged, can then be removed whole.

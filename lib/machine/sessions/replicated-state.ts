@@ -487,6 +487,7 @@ export class ReplicatedState {
     this.#runner.restore(sessions, keyed, head.timeMs);
     const isSkipped = head.appliedIndex > this.#appliedIndex;
     this.#appliedIndex = head.appliedIndex;
+    pager.files?.ages.restored(head.appliedIndex, pager.files.byNumber.values());
     this.#batches.answersHash = head.answersHash;
     this.refusals = head.refusals ?? NO_REFUSALS;
     this.#changes.restore(head.revision, head.features, head.restored);
@@ -542,6 +543,7 @@ export class ReplicatedState {
       throw this.#failure.record(`entry ${meta.index} came after entry ${this.#appliedIndex}`);
     }
     this.#appliedIndex = meta.index;
+    if (this.pager.files !== null) this.pager.files.ages.index = meta.index;
     this.pager.isChanging = true;
     this.#changes.refuses = false;
     this.#refusedNow = this.#refusedIn(meta.index);

@@ -35,6 +35,8 @@ export class PageJob {
    */
   placedAt: Index = 0;
   readAt: Index = 0;
+  /** The earliest entry for which peers are asked. It is before `placedAt` only for one that can get no further. */
+  askedFrom: Index = 0;
   /** What is still to be fetched; null if nothing is, or the place is unknown. */
   rest: ContentRange | null = null;
   readonly denials: Map<NodeId, Denial> = new Map();
@@ -78,7 +80,7 @@ export class PageJob {
   /** Begins again, with what is known as of the entry `index`. */
   locate(place: Place | null, index: Index): void {
     this.place = this.rest = place;
-    this.placedAt = this.readAt = index;
+    this.placedAt = this.readAt = this.askedFrom = index;
     this.isHidden = false;
     this.#pieces = [];
     this.#bytes = 0;

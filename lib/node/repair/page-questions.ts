@@ -15,7 +15,7 @@ const REWINDING = 20;
 
 export type PageQuestionsDeps = Pick<
   CommonDeps,
-  'core' | 'options' | 'transport' | 'connected' | 'registry' | 'reports' | 'wake'
+  'core' | 'options' | 'transport' | 'connected' | 'registry' | 'reports' | 'state' | 'wake'
 >;
 
 interface Question {
@@ -131,19 +131,28 @@ export class PageQuestions {
     this.#open = null;
     for (const [i, job] of open.jobs.entries()) {
       if (job.rest !== open.rests[i]) continue;
+      // The peer may be held up by a page of its own, and have the last copy of this one. It is asked again.
+      if (index < job.askedFrom && index >= this.#unchangedSince(job)) job.askedFrom = index;
       // The snapshot of a peer that is behind would not help. Those ahead would keep fetching each other's instead of serving it.
-      if (index < job.placedAt) job.deny(peer, 'silent');
+      else if (index < (state === 'unable' ? job.placedAt : job.askedFrom)) job.deny(peer, 'silent');
       else if (state === 'unable') job.deny(peer, 'unable');
       else if (i < pieces.length && !job.take(peer, index, pieces[i]!)) job.abandon(this.peers);
     }
     return true;
   }
 
+  /** Nothing records when a slab of a stack gets another offset. */
+  #unchangedSince({ page, store }: PageJob): Index {
+    return store!.content.layout === 'stacks'
+      ? Infinity
+      : this.#deps.state.pager.files!.ages.since(page.file);
+  }
+
   #send(question: Question, now: number): void {
     const { options, transport } = this.#deps;
     const { jobs, peer, rests, token } = question;
     const last = question.last && Math.max(question.last, jobs[0]!.unchangedUntil);
-    const first = Math.max(...jobs.map(({ placedAt }) => placedAt));
+    const first = Math.max(...jobs.map(({ askedFrom }) => askedFrom));
     const ranges = jobs.map(({ store }, i) => ({ ...rests[i]!, store: store!.name }));
     question.repeatMs = now + options.electionTimeoutMs / 2;
     transport.send(peer, Lane.data, [encodeRepairQuestion({ token, first, last, ranges })]);

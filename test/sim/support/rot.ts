@@ -59,3 +59,14 @@ export function rotSnapshot({ storage }: SimNode, share: number): void {
   const start = Math.floor(share * length);
   for (let at = start; at < Math.min(length, start + 4096); at++) disk.corrupt(path, at, 0x55);
 }
+
+/** Whether a place is the leaf of the map `table` that has the key `wanted`. */
+export function isLeafOf(
+  { owner, key, before, span, height }: Place,
+  table: number,
+  wanted: string,
+): boolean {
+  const bytes = Buffer.from(wanted, 'latin1');
+  const isBelow = before === null || bytes.compare(before) < 0;
+  return owner === table && span === null && height === 0 && bytes.compare(key) >= 0 && isBelow;
+}

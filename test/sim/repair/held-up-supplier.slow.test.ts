@@ -1,0 +1,50 @@
+// The only good copy of a page is on a node that is held up before the snapshots of the others.
+import t from 'tap';
+import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
+import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { caughtUp } from '../support/left-behind.ts';
+import { valueOf } from '../support/paged-cluster.ts';
+import { isLeafOf, recordsOf, rot } from '../support/rot.ts';
+
+for (const widens of [false, true])
+  t.test(`the page has inherited the range of a deleted neighbour: ${widens}`, async (t) => {
+    const cluster = new DamagedCluster(3);
+    const { client, nodes } = cluster;
+    const map = client.map('v');
+    await cluster.done(upTo(100).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
+    for (const n of upTo(40)) await cluster.one(client.push('filler', valueOf(n)));
+    await cluster.one(client.counter('c').add(1));
+    await cluster.saveAll();
+    const behind = nodes[cluster.leader.id % 3]!;
+    const others = nodes.filter((node) => node !== behind);
+    let secondLeaf = 0;
+    rot(others[0]!, (place, { owner }) => {
+      if (owner === '"map"' && isLeafOf(place, 0, ''))
+        secondLeaf = upTo(100).find(
+          (n) => keyOf(n) >= /key.*/.exec(Buffer.from(place.before!).toString())![0],
+        )!;
+      return false;
+    });
+    t.ok(secondLeaf > 0);
+    const counters = recordsOf(behind, (_, { owner }) => owner === '"counter"');
+    await cluster.one(client.counter('c').add(1));
+    if (widens) for (const n of upTo(secondLeaf)) await cluster.one(map.delete(keyOf(n)));
+    for (const node of others) await cluster.save(node);
+    for (const node of others)
+      t.ok(rot(node, (place, { owner }) => owner === '"map"' && isLeafOf(place, 0, '')));
+    // What was read ahead would still be a good copy.
+    for (const files of others.map(({ raft }) => raft!.state.pager.files!))
+      Object.assign(files, { readAhead: new ReadAhead(files.device) });
+    behind.crash(false);
+    behind.storage.tainted = true;
+    for (const [path, offset] of counters) behind.storage.disk.corrupt(path, offset + 20, 3);
+    behind.start();
+    await caughtUp(cluster, behind);
+
+    // The old copy would bring the deleted keys back.
+    if (widens) await t.rejects(cluster.one(map.get(keyOf(0))), { code: 'DATA_LOST' });
+    else {
+      t.equal(await cluster.one(map.get(keyOf(0))), 'x'.repeat(300));
+      await cluster.healed();
+    }
+  });
