@@ -110,7 +110,7 @@ export function findPackages(): void {
 }
 
 const LOAD_REST_MS = 2_000;
-/** Each step blocks the node for up to 20 ms. Without a pause to catch up in, a busy node would add them all up. */
+/** Each step blocks the node for tens of milliseconds. Without a pause to catch up in, a busy node would add them all up. */
 const STEP_PAUSE_MS = 60;
 
 /**
