@@ -270,8 +270,10 @@ export class MachineChanges implements MachineContext {
     const to = route(this.#machine, NEW_IDS, bytes, start, end, true);
     if (to === null) return;
     const { namespace } = to;
-    const count = to.machine[NEW_IDS](bytes, to.start, end);
-    if (count === 0) return;
+    const needed = to.machine[NEW_IDS](bytes, to.start, end);
+    if (needed === 0) return;
+    // What fails by itself, such as a transaction with a late ack, may have done so before the loss, too.
+    const count = status === Status.refused ? needed : Infinity;
     for (const part of endsOf(this.#machine, IDS, true))
       if (part.namespace === namespace) part.machine[IDS]?.skip?.(count, timeMs);
   }

@@ -214,3 +214,23 @@ for (const reads of [false, true])
     );
     t.equal(undoneOn(cluster.leader).includes("'q'"), reads, 'a cancel that has failed is listed');
   });
+
+t.test('a transaction that had failed before the loss, too, gives no job the id of another', async (t) => {
+  const cluster = new DamagedCluster(1);
+  const { client } = cluster;
+  const queue = client.queue('q');
+  await cluster.done<unknown>([client.push('a', LOST), queue.push(0)]);
+  const gone = (await cluster.one(queue.take()))!;
+  await cluster.one(queue.cancel(gone.id));
+  await cluster.saveAll();
+  await cluster.one(client.pop('a'));
+  const late = client.transaction((tx) => {
+    tx.queue('mail').push(1);
+    tx.ack(gone);
+  });
+  await t.rejects(cluster.one(late), { code: 'NOT_FOUND' });
+  await cluster.one(queue.push('keep me'));
+  await cluster.one(queue.cancel(await cluster.one(queue.push('cancel me'))));
+  await restart(cluster);
+  t.equal((await cluster.one(queue.take()))?.value, 'keep me');
+});
