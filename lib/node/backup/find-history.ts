@@ -92,13 +92,14 @@ async function hasUndone(
     await pause(node.runtime, POLL_MS, ended);
   }
   const { refusals, unsavedRefusals } = node.state;
-  const last = unionOf(refusals.commands, unsavedRefusals.commands).findLast(
-    (command) => command.index <= head.index && !skipsLostValues(command),
-  );
+  const known = unionOf(refusals.commands, unsavedRefusals.commands);
+  const last = known.findLast((command) => command.index <= head.index && !skipsLostValues(command));
   if (last === undefined) return false;
   for await (const piece of Pieces.list(repository, history, last.index)) {
     if (piece.first > last.index) break;
-    if (piece.index >= last.index) return !piece.refusals;
+    if (piece.index < last.index) continue;
+    const inPiece = known.filter(({ index }) => piece.first <= index && index <= piece.index);
+    return inPiece.length > (piece.refusals ?? 0);
   }
   // The first base has it. A refusal ends its leader's term.
   return head.term === node.core.termAt(last.index);

@@ -109,6 +109,25 @@ for (const bytes of [100, 3000])
     t.equal(later.history.name, point.history.name);
   });
 
+await t.test('an undone command ends the history, also if its piece has an earlier refusal', async (t) => {
+  const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000);
+  const lost = Buffer.alloc(100, 'lost ');
+  store.before = () => Promise.reject(new Error('it answers 503'));
+  await t.rejects(cluster.done([client.pop('bad')]), { code: 'DATA_LOST' });
+  await cluster.done([client.drop('bad')]);
+  await simulation.run(500);
+  await cluster.done([client.queue('q').push(lost)]);
+  await cluster.save(cluster.leader);
+  await cluster.done([client.queue('q').take()]);
+  store.before = () => undefined;
+  await shipped();
+  crashAndRot(cluster.leader, lost);
+  await cluster.done([client.push('good', 9)]);
+  const point = await findRestorePoint(store.repository(), { index: await shipped() });
+  t.equal(cluster.leader.raft!.state.refusals.commands.length, 2);
+  t.equal(point.history.generation, 2);
+});
+
 await t.test('a restore does not run the timers that the cluster could not', async (t) => {
   const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000);
   await cluster.done([client.map('v').put('soon gone', 1, { ttlMs: 2000 })]);
