@@ -13,12 +13,13 @@ const OBJECT_SIZE = 128;
 /** After these, nothing of a batch has run, and its calls may fare differently one by one. */
 const OF_SOME_CALLS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'BAD_COMMAND',
-  'BUSY',
   'DATA_LOST',
   'DISK_FULL',
   'MEMORY_FULL',
   'UNSUPPORTED',
 ]);
+/** The last input of these is the consumer of the next job, or null. */
+export const TAKES_NEXT: ReadonlySet<string> = new Set(['complete', 'fail', 'postpone']);
 
 type Send = (
   name: string,
@@ -106,8 +107,7 @@ export class Batcher {
         this.#sendBatch({ ...batch, calls: calls.slice(results.length) });
       },
       (error: unknown) => {
-        if (CordwoodError.is(error) && OF_SOME_CALLS.has(error.code) && error.outcome !== 'unknown')
-          oneByOne();
+        if (isOfSome(calls, error)) oneByOne();
         else for (const { reject } of calls) reject(error);
       },
     );
@@ -119,6 +119,13 @@ export class Batcher {
     answer.then(this.#onEnd, this.#onEnd);
     return answer;
   }
+}
+
+function isOfSome(calls: readonly Waiting[], error: unknown): boolean {
+  if (!CordwoodError.is(error) || error.outcome === 'unknown') return false;
+  if (error.code !== 'BUSY') return OF_SOME_CALLS.has(error.code);
+  // The next job may be damaged. Otherwise the time limit is over or the client is full, and the calls would follow later ones.
+  return calls.some(({ name, inputs }) => TAKES_NEXT.has(name) && inputs.at(-1) !== null);
 }
 
 /** Returns about how many characters a value has. */

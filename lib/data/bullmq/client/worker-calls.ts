@@ -12,6 +12,7 @@ import { isRetryable } from '../../../client/retry.ts';
 import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
 import type { JobConsumer, NoJob, StoredJob } from '../state/calls.ts';
+import { TAKES_NEXT } from './batcher.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
 import { FreeSlots, isLoopToken } from './free-slots.ts';
 import { HeldBackLocks } from './held-back-locks.ts';
@@ -70,8 +71,6 @@ const TIGHT_ERROR_BYTES = 100;
 
 /** The commands that end an attempt. Their first inputs are the job's id and the token of its lock. */
 const ENDS_ATTEMPT: ReadonlySet<keyof Commands> = new Set(['complete', 'fail', 'postpone', 'retry'] as const);
-/** The last input of these is the consumer of the next job, or null. */
-const TAKES_NEXT: ReadonlySet<keyof Commands> = new Set(['complete', 'fail', 'postpone'] as const);
 /** These also give up the lock, and begin with the same inputs. */
 const UNLOCKS: ReadonlySet<keyof Commands> = new Set([...ENDS_ATTEMPT, 'awaitChildren', 'giveBack'] as const);
 
