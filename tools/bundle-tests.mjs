@@ -9,7 +9,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
-import { asAscii } from './bundle.mjs';
+import { asAscii, REPEATABLE_IMPORT } from './bundle.mjs';
 import { openBundle } from './open-bundle.mjs';
 import { COMPUTING_FLAGS } from './v8-flags.mjs';
 
@@ -57,6 +57,8 @@ const places = (script) => ({
     bundler.onLoad({ filter: /\.js$/ }, ({ path: file }) => {
       const place = path.dirname(file) === at('lib/log/thread') ? at('bin/parts', path.basename(file)) : file;
       const contents = readFileSync(file, 'utf8')
+        // It would load a second copy of the parts, from outside the script.
+        .replaceAll(REPEATABLE_IMPORT, 'import(')
         // A user's module, which `require` could not load.
         .replaceAll('import(__rewriteRelativeImportExtension(', '__import(__rewriteRelativeImportExtension(')
         // The nodes of `local up`.

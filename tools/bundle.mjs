@@ -56,6 +56,10 @@ const constants = {
 
 /** The modules whose `import()` runs when the node is up already. */
 const LOADS_LATE = /[\\/](load-protocols|protocol-imports|node-routes|live-stream)\.js$/;
+const CAN_REQUIRE = 'process.features.require_module && !process.versions.bun && !process.versions.deno';
+const REQUIRE = "process.getBuiltinModule('node:module').createRequire(import.meta.url)";
+/** What takes the place of their `import(`. */
+export const REPEATABLE_IMPORT = `(async (file) => ${CAN_REQUIRE} ? ${REQUIRE}(file) : import(file))(`;
 
 /**
  * Loads their imports with `require`. Node remembers a failed `import()` until the process ends, so a moment of EIO or EMFILE
@@ -63,12 +67,8 @@ const LOADS_LATE = /[\\/](load-protocols|protocol-imports|node-routes|live-strea
  */
 const repeatable = {
   name: 'repeatable',
-  renderDynamicImport({ moduleId }) {
-    if (!LOADS_LATE.test(moduleId)) return null;
-    const canRequire = 'process.features.require_module && !process.versions.bun && !process.versions.deno';
-    const load = "process.getBuiltinModule('node:module').createRequire(import.meta.url)";
-    return { left: `(async (file) => ${canRequire} ? ${load}(file) : import(file))(`, right: ')' };
-  },
+  renderDynamicImport: ({ moduleId }) =>
+    LOADS_LATE.test(moduleId) ? { left: REPEATABLE_IMPORT, right: ')' } : null,
 };
 
 /** Circles of imports are the lint's business; everything else that the bundler remarks would be a fault of the package. */
