@@ -137,7 +137,8 @@ t.test('the log continues if it is still full after a write', async (t) => {
   log.record({ actor, action: 'backup', outcome: 'ok' });
   await until('the loss is recorded', () => linesOf(file).at(-1)?.action === 'audit.lost');
   t.match(linesOf(file), [{ action: 'start' }, { action: 'admin.add' }, { target: { lines: 1 } }]);
-  t.notOk(log.isClosed);
+  // The file has a line before its write has returned, and freed its room.
+  await until('room for further lines', () => !log.isClosed);
 });
 
 t.test('close waits for lines that came during a write', async (t) => {
