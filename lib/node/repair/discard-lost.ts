@@ -5,13 +5,14 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { LostRange } from '../../bytes/keyed/discard.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
-import { DISCARD, DISCARDS_VALUES, EFFECT_OF_LOSS } from '../../machine/abilities.ts';
+import { DISCARD, DISCARDS_VALUES, EFFECT_OF_LOSS, SET_ASIDE } from '../../machine/abilities.ts';
 import { DISCARD_LEVEL } from '../../machine/engine-levels.ts';
 import { encodeDiscard } from '../../machine/sessions/discard-frame.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Sink } from '../loop/replies.ts';
 import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import { mustLead } from '../members/config-change.ts';
+import type { LostPage } from './page-fetch.ts';
 import type { PageRepair } from './page-repair.ts';
 import { describePlace, type Store, storesOf } from './stores.ts';
 
@@ -32,6 +33,10 @@ export interface DiscardDeps extends Pick<
   };
 }
 
+/** How often a discard follows a job that has moved. */
+const MAX_REPEATS = 3;
+
+const UNCHECKED = 'jobs that have moved meanwhile may still be there: try again';
 const NOT_ENDED = 'the repair of the damaged pages has not ended';
 const UNDECIDED = 'not all members have said that they lack it: see cordwood explain, and try again';
 const PARTLY_READABLE =
@@ -65,10 +70,46 @@ export async function discardLost(
   const isAgreed = (): boolean =>
     isKnown() && (undecidedOf(deps).length === 0 || loop.now >= limits.deadlineMs - timeoutMs / 2);
   await waitUntil(loop, isAgreed, limits, NOT_ENDED);
+  let lost = pageRepair.lost();
+  const left = new Set(undecidedOf(deps));
+  const discarded = new Set<string>();
+  const tried = new Set<Place>();
+  for (let repeats = 0; lost.length > 0; repeats++) {
+    const result = await discardPages(deps, lost, dryRun, limits);
+    for (const name of result.discarded) discarded.add(name);
+    for (const text of result.left) left.add(text);
+    if (dryRun || result.discarded.length === 0 || !lost.some(isOfJob)) break;
+    // An entry just before the discard may have moved a job to another map, for example to set it aside.
+    for (const { place } of lost) tried.add(place);
+    const isChecked = await waitUntil(loop, isAgreed, limits, NOT_ENDED).then(
+      () => true,
+      () => false,
+    );
+    if (!isChecked || repeats === MAX_REPEATS) {
+      left.add(UNCHECKED);
+      break;
+    }
+    for (const text of undecidedOf(deps)) left.add(text);
+    // While a view holds a discarded page, it is still listed, and its keys may be in use again.
+    lost = pageRepair.lost().filter((page) => isOfJob(page) && !tried.has(page.place));
+  }
+  return { discarded: [...discarded], left: [...left] };
+}
+
+function isOfJob({ place, store }: LostPage): boolean {
+  return place.span !== null && store.part.machine[SET_ASIDE] !== undefined;
+}
+
+async function discardPages(
+  deps: DiscardDeps,
+  lost: readonly LostPage[],
+  dryRun: boolean,
+  limits: WaitLimits,
+): Promise<DiscardResult> {
   const discarded: string[] = [];
-  const left = undecidedOf(deps).map(({ store, place }) => `${describePlace(store, place)}: ${UNDECIDED}`);
+  const left: string[] = [];
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
-  for (const { store, place, mayBePartial } of pageRepair.lost()) {
+  for (const { store, place, mayBePartial } of lost) {
     const isValue = place.span !== null;
     if (isValue && store.part.machine[DISCARDS_VALUES] !== true)
       left.push(`${describePlace(store, place)}: overwrite or remove it`);
@@ -76,7 +117,7 @@ export async function discardLost(
     else if (byStore.has(store.name)) byStore.get(store.name)!.places.push(place);
     else byStore.set(store.name, { store, places: [place] });
   }
-  if (byStore.size > 0 && state.engineLevel < DISCARD_LEVEL)
+  if (byStore.size > 0 && deps.state.engineLevel < DISCARD_LEVEL)
     throw new CordwoodError('UNSUPPORTED', 'finalize the upgrade first: cordwood activate');
   for (const { store, places } of byStore.values()) {
     const ranges = places.map((place) => store.content.rangeOf?.(place) ?? rangeOf(place));
@@ -99,10 +140,13 @@ export function rangeOf({ owner, key, before, span }: Place): LostRange {
   return { owner, key, before: span === null ? before : Buffer.concat([key, Uint8Array.of(0)]) };
 }
 
-/** Returns the pages that no member has supplied, and that not all have denied. */
-function undecidedOf({ pageRepair }: DiscardDeps): ReturnType<PageRepair['missing']> {
+/** Names the pages that no member has supplied, and that not all have denied. */
+function undecidedOf({ pageRepair }: DiscardDeps): string[] {
   const lost = new Set(pageRepair.lost().map(({ place }) => place));
-  return pageRepair.missing().filter(({ place }) => !lost.has(place));
+  return pageRepair
+    .missing()
+    .filter(({ place }) => !lost.has(place))
+    .map(({ store, place }) => `${describePlace(store, place)}: ${UNDECIDED}`);
 }
 
 /** Reads all pages of keys, as far as it gets until `untilMs`. */

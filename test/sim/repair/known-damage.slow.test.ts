@@ -7,6 +7,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
 import { DISCARD_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { crashAndRot, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
+import { rot } from '../support/rot.ts';
 
 const LOST = 'lost '.repeat(600);
 const SHORT = LOST.slice(0, 200);
@@ -171,4 +172,20 @@ t.test('before an upgrade is finalized, the log says once what frees a queue', a
   await t.rejects(cluster.one(cluster.client.queue('q').job(id)));
   await cluster.simulation.run(3000);
   t.equal(lines.filter((line) => /hold up their queues.*cordwood activate/.test(line)).length, 1);
+});
+
+t.test('a discard removes a job that is set aside at the same moment', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client, nodes } = cluster;
+  const queue = client.queue('q');
+  await cluster.one(queue.push(Buffer.alloc(140_000)));
+  await cluster.withValues(20);
+  for (const node of nodes) rot(node, ({ span }, { part }) => span !== null && part.machine.name === 'queue');
+  t.throws(() => cluster.leader.raft!.state.hash());
+  t.strictSame(await cluster.one(client.admin.discardLost()), {
+    discarded: ['job 1 in the queue "q"'],
+    left: [],
+  });
+  t.equal(cluster.leader.raft!.state.setAside, 1);
+  t.match(await cluster.one(queue.status()), { waiting: 0, delayed: 0 });
 });
