@@ -11,6 +11,7 @@ import {
 import { writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
 import { SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
+import { Restoration } from '../../lib/machine/sessions/restoration.ts';
 import { firstConfig, firstEntries } from '../../lib/node/backup/restored-log.ts';
 import { combineLogs, planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
 import { SERVICES } from '../../lib/built-in/services.ts';
@@ -122,8 +123,10 @@ async function carryOut(
 ): Promise<void> {
   const best = plan.ranked[0]!;
   const { term, config } = plan;
+  const restoration = cluster.restoration | (best.lost.length > 0 ? Restoration.lostEntries : 0);
+  const successor = { ...cluster, restoration };
   // Everything in the log is kept, even entries that may not have been committed. These define the members from now on.
-  const added = firstEntries(cluster, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
+  const added = firstEntries(successor, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
   const beginning = {
     ...best.beginning({ term, vote: 0 }, added, standInsFor(best)),
     journal: await salvageJournals(withJournals, config),
@@ -132,7 +135,7 @@ async function carryOut(
     origin: `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`,
     parent: plan.clusterId,
     machine: best.identity.machine,
-    features: firstConfig(cluster, config).features,
+    features: firstConfig(successor, config).features,
     disk,
     bytes: 2 * inspectedBytes(best.report.path),
     write: (directory, whose) => writeNewDirectory(disk, directory, whose, beginning),

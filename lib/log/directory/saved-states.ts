@@ -5,10 +5,24 @@ import { type Disk, replaceSmallFile, sizeOfFile, writeFully } from '../disk/dis
 import { type SalvagedTail, salvageTail } from './salvage-log.ts';
 
 const NAME = /^replaced-\d+-\d+\.backup$/;
-const UNDONE = /^undone-\d+-\d+\.txt(\.tmp)?$/;
+const UNDONE = /^undone-\d+-\d+(-unlisted-\d+)?\.txt(\.tmp)?$/;
+const UNLISTED = /undone-(\d+)-(\d+)-unlisted-(\d+)\.txt$/;
 const UNFINISHED = 'replaced.unfinished';
 /** The node's own thread waits for each sync. */
 const SYNC_BYTES = 1 << 20;
+
+/** Undone commands that are in no file: their first and last entry, and their number. */
+export interface Unlisted {
+  readonly first: Index;
+  readonly last: Index;
+  readonly count: number;
+}
+
+/** Returns what one of the `undonePaths` stands for; null if it is a list. */
+export function unlistedIn(path: string): Unlisted | null {
+  const found = UNLISTED.exec(path);
+  return found && { first: Number(found[1]), last: Number(found[2]), count: Number(found[3]) };
+}
 
 /** What a data directory keeps for the operator: states that a damaged snapshot has replaced, and commands that were undone. */
 export class SavedStates {
@@ -34,7 +48,16 @@ export class SavedStates {
 
   /** Durable when this returns. A replay writes the same file again. */
   writeUndone(index: Index, text: string): void {
-    replaceSmallFile(this.#disk, this.#directory, `undone-${index}-${crc32(text)}.txt`, Buffer.from(text));
+    this.#writeText(`undone-${index}-${crc32(text)}.txt`, text);
+  }
+
+  /** Durable when this returns. */
+  writeUnlisted(unlisted: Unlisted, text: string): void {
+    this.#writeText(nameOf(unlisted), text);
+  }
+
+  removeUnlisted(unlisted: Unlisted): void {
+    this.#disk.unlink(`${this.#directory}/${nameOf(unlisted)}`);
   }
 
   undonePaths(): string[] {
@@ -95,4 +118,18 @@ export class SavedStates {
   get #unfinished(): string {
     return `${this.#directory}/${UNFINISHED}`;
   }
+
+  #writeText(name: string, text: string): void {
+    try {
+      replaceSmallFile(this.#disk, this.#directory, name, Buffer.from(text));
+    } catch (error) {
+      // Half a file would keep the last free bytes.
+      attempt(() => this.#disk.unlink(`${this.#directory}/${name}.tmp`));
+      throw error;
+    }
+  }
+}
+
+function nameOf({ first, last, count }: Unlisted): string {
+  return `undone-${first}-${last}-unlisted-${count}.txt`;
 }

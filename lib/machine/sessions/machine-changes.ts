@@ -63,8 +63,6 @@ export class MachineChanges implements MachineContext {
   /** Whether the present command is one of `ReplicatedState.refused`. */
   refuses = false;
   skipsLostValues = false;
-  /** Whether this process is applying what a recovered log has after lost entries. */
-  followsLostEntries = false;
   onFailed: FailureListener = () => undefined;
   /** How often lost values have been set aside or brought back since the start. */
   setAside = 0;
@@ -105,6 +103,11 @@ export class MachineChanges implements MachineContext {
     return this.#features;
   }
 
+  /** Whether the present entry follows lost ones in a recovered log. */
+  get followsLostEntries(): boolean {
+    return (this.pendingRestoration & Restoration.lostEntries) !== 0;
+  }
+
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
     if (!this.#hasTimers) return null;
@@ -123,7 +126,7 @@ export class MachineChanges implements MachineContext {
   /** Continues from a snapshot. */
   restore(revision: number, features: readonly string[], restored: Restored = NEVER_RESTORED): void {
     this.revision = revision;
-    this.followsLostEntries = this.skipsLostValues = this.#isWithheld = false;
+    this.skipsLostValues = this.#isWithheld = false;
     this.idFloor = restored.idFloor;
     this.restoredRevision = restored.restoredRevision;
     this.pendingRestoration = restored.pending;
@@ -177,10 +180,9 @@ export class MachineChanges implements MachineContext {
 
   /** See `Restoration`. */
   beginRestoration(flags: number, timeMs: number): void {
-    this.pendingRestoration |= flags;
-    this.followsLostEntries = flags === Restoration.afterLoss;
-    if (this.followsLostEntries)
-      for (const { machine } of endsOf(this.#machine, IDS, true)) machine[IDS]?.skip?.(Infinity, timeMs);
+    this.pendingRestoration |= flags | Restoration.lostEntries;
+    if (flags !== Restoration.afterLoss) this.pendingRestoration &= ~Restoration.lostEntries;
+    else for (const { machine } of endsOf(this.#machine, IDS, true)) machine[IDS]?.skip?.(Infinity, timeMs);
   }
 
   withholdAnswer(): void {
@@ -230,7 +232,7 @@ export class MachineChanges implements MachineContext {
     if (this.pendingRestoration !== 0) {
       // Timers wait, too, or a schedule would add a job with an old id.
       if (newLeader) this.#endRestoration({ index, timeMs, revision: 0 });
-      else if (this.pendingRestoration !== Restoration.afterLoss) return;
+      else if ((this.pendingRestoration & (Restoration.skipsIds | Restoration.pauses)) !== 0) return;
     }
     this.pauses.expire(timeMs);
     if (!this.#hasTimers || this.pauses.allUntilMs > 0) return;
@@ -288,7 +290,7 @@ export class MachineChanges implements MachineContext {
 
   #endRestoration(meta: ApplyMeta): void {
     const flags = this.pendingRestoration;
-    this.pendingRestoration = 0;
+    this.pendingRestoration &= Restoration.lostEntries;
     if ((flags & Restoration.skipsIds) !== 0) {
       ({ idFloor: this.idFloor, revision: this.revision } = skippedAhead(
         this.idFloor,

@@ -14,6 +14,11 @@ export const Restoration = {
    * leader's first entry. It is set by an entry that stands in for lost ones, and by each refusal for lost data.
    */
   afterLoss: 4,
+  /**
+   * The state has this flag from an entry that stands in for lost ones to the end of the recovered log, which may have several
+   * leaders. The entry at that end has it, too, so that there is one even if ids are reused.
+   */
+  lostEntries: 8,
 } as const;
 
 const MARK = 2;

@@ -1,10 +1,10 @@
 import { isUtf8 } from 'node:buffer';
-import { inspect } from 'node:util';
+import { inspect, isDeepStrictEqual } from 'node:util';
 import { Status } from '../../../protocol/constants.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import type { Index } from '../../core/types.ts';
-import type { SavedStates } from '../../log/directory/saved-states.ts';
+import { type SavedStates, type Unlisted, unlistedIn } from '../../log/directory/saved-states.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import { skipsLostValues } from '../../machine/sessions/refusals.ts';
 import { type Finding, problem } from '../../util/finding.ts';
@@ -14,7 +14,7 @@ import type { CommonDeps } from '../common-deps.ts';
 const MAX_NAMED = 10;
 const MAX_DEPTH = 16;
 const FILE_CHARS = 1 << 20;
-const MAX_UNWRITTEN = 16;
+const MAX_UNWRITTEN_CHARS = 16 << 20;
 const UNDONE =
   'may have been acknowledged, but had to run again and needed data that no node can read any more. None of the changes ' +
   'are in force, also to undamaged keys, and later commands have run without them';
@@ -33,14 +33,20 @@ export interface UndoneCommandsDeps extends Pick<CommonDeps, 'core' | 'log' | 'o
 
 /**
  * Tells the operator of refused commands whose clients may have been told that they were done, and of those that fail after
- * them. Each is written to a file before the snapshot that drops its entry. The logger gets no data of users.
+ * them. Each is written to a file before the snapshot that drops its entry, or at least counted in one. The logger gets no
+ * data of users.
  */
 export class UndoneCommands {
   readonly #deps: UndoneCommandsDeps;
-  /** The entry of each text that the disk has not taken yet. */
-  readonly #unwritten = new Map<string, Index>();
+  /** The texts that the disk has not taken yet. */
+  readonly #unwritten = new Map<string, Unlisted>();
+  /** The commands for which neither the disk nor `#unwritten` had room. */
+  #dropped: Unlisted | null = null;
+  /** What a file says of both, in case the process ends. */
+  #noted: Unlisted | null = null;
   /** Commands after the first share files: there may be thousands. */
-  #later: { readonly index: Index; text: string } | null = null;
+  #later: Unlisted | null = null;
+  #laterText = '';
   /** A rewind runs them again. */
   #listedRevision = 0;
   /** Without one, each start would write the files again that the operator has deleted. */
@@ -57,7 +63,10 @@ export class UndoneCommands {
     const { options, pageRepair, state } = this.#deps;
     const { appliedIndex: index, revision, timeMs } = state;
     const isFirst = index === pageRepair.undoneIndex && status === Status.refused;
-    if (!isFirst && (revision <= this.#listedRevision || !this.#followsUndone(index))) return;
+    const isRepeat = revision <= this.#listedRevision;
+    if (!isFirst && (isRepeat || !this.#followsUndone(index))) return;
+    const dropped = this.#dropped;
+    if (isRepeat && dropped !== null && dropped.first <= index && index <= dropped.last) return;
     // Without the revision, two equal commands of one entry would share a file.
     const which = `A command of entry ${index} (revision ${revision}, ${new Date(timeMs).toISOString()})`;
     const about = `${which} ${status === Status.refused ? UNDONE : FAILED}.`;
@@ -65,15 +74,19 @@ export class UndoneCommands {
     const shown = inspect(readable(command, 0), { depth: null, maxArrayLength: null });
     const text = `${about}\n\n${shown}\n\nIn base64: ${command.toString('base64')}\n`;
     this.#listedRevision = Math.max(this.#listedRevision, revision);
+    const one = { first: index, last: index, count: 1 };
     if (isFirst) {
-      this.#unwritten.set(text, index);
+      this.#unwritten.set(text, one);
       options.logger.error(
         { code: 'DATA_LOST', index },
         `${about} \`cordwood explain\` names the file that has it`,
       );
-    } else (this.#later ??= { index, text: '' }).text += `${text}\n`;
-    this.#needsSnapshot ||= !isFirst;
-    if (isFirst || this.#later!.text.length >= FILE_CHARS) this.write();
+    } else {
+      this.#later = joined(this.#later, one);
+      this.#laterText += `${text}\n`;
+      this.#needsSnapshot = true;
+    }
+    if (isFirst || this.#laterText.length >= FILE_CHARS) this.write();
   }
 
   findings(): Finding[] {
@@ -81,40 +94,75 @@ export class UndoneCommands {
     this.write();
     // An operator may have deleted one.
     if (this.#paths?.length !== 0) this.#paths = attempt(() => files?.undonePaths() ?? []) ?? this.#paths;
-    const unwritten = Array.from(
-      this.#unwritten.values(),
-      (index) => `entry ${index} (the disk does not take its file)`,
-    );
-    const names = [...unwritten, ...(this.#paths ?? [])];
-    if (names.length === 0) return [];
-    const text = `the commands in ${counted(names.length, 'file')} may have been acknowledged, but failed when they ran again after data was lost. None of their changes are in force, also to undamaged keys. Repeat what you need, then delete the files: ${names.slice(0, MAX_NAMED).join(', ')}`;
-    return [problem('disk', 'DATA_LOST', text)];
+    const texts: string[] = [];
+    const lists: string[] = [];
+    for (const path of this.#paths ?? []) {
+      const unlisted = unlistedIn(path);
+      if (unlisted === null) lists.push(path);
+      else if (texts.length < MAX_NAMED) texts.push(`${describe(unlisted)}. Then delete ${path}`);
+    }
+    if (!isDeepStrictEqual(this.#unlisted, this.#noted)) texts.push(describe(this.#unlisted!));
+    if (lists.length > 0)
+      texts.push(
+        `the commands in ${counted(lists.length, 'file')} may have been acknowledged, but failed when they ran again after data was lost. None of their changes are in force, also to undamaged keys. Repeat what you need, then delete the files: ${lists.slice(0, MAX_NAMED).join(', ')}`,
+      );
+    return texts.map((text) => problem('disk', 'DATA_LOST', text));
+  }
+
+  /** Throws if a command is neither listed nor counted on the disk. Only a replay of its entry could tell of it after a crash. */
+  beforeSnapshot(): void {
+    this.write();
+    this.#note();
   }
 
   /** Writes the files that the disk has not taken yet. */
   write(): void {
     if (this.#later !== null) {
-      const { index, text } = this.#later;
-      const hasRoom = this.#unwritten.size < MAX_UNWRITTEN;
-      if (hasRoom) this.#unwritten.set(text, index);
-      const where = hasRoom
-        ? '`cordwood explain` names the file that has them'
-        : 'the disk does not take their file';
+      this.#unwritten.set(this.#laterText, this.#later);
       this.#deps.options.logger.error(
-        { code: 'DATA_LOST', index },
-        `more commands may have been undone: ${where}`,
+        { code: 'DATA_LOST', index: this.#later.first },
+        'more commands may have been undone: see `cordwood explain`',
       );
-      this.#later = null;
+      [this.#later, this.#laterText] = [null, ''];
     }
-    for (const [text, index] of this.#unwritten) {
-      if (attempt(() => this.#deps.environment.savedStates?.writeUndone(index, text)) === null) return;
-      this.#unwritten.delete(text);
-      this.#paths = null;
+    if (this.#unwritten.size > 0 || this.#dropped !== null) {
+      this.#writeLists();
+      attempt(() => this.#note());
+      if (this.#unlisted !== null) return;
     }
     const { log, snapshots, state } = this.#deps;
     if (!this.#needsSnapshot || state.appliedIndex < log.recovery.lastIndex) return;
     this.#needsSnapshot = false;
     snapshots.renewPages();
+  }
+
+  get #unlisted(): Unlisted | null {
+    return [...this.#unwritten.values()].reduce<Unlisted | null>(joined, this.#dropped);
+  }
+
+  #writeLists(): void {
+    const files = this.#deps.environment.savedStates;
+    let keptChars = 0;
+    for (const [text, commands] of this.#unwritten) {
+      if (keptChars === 0 && attempt(() => files?.writeUndone(commands.first, text)) !== null)
+        this.#paths = null;
+      else if ((keptChars += text.length) <= MAX_UNWRITTEN_CHARS) continue;
+      else this.#dropped = joined(this.#dropped, commands);
+      this.#unwritten.delete(text);
+    }
+  }
+
+  /** Brings the file up to date that counts the unlisted commands. */
+  #note(): void {
+    const files = this.#deps.environment.savedStates;
+    const [unlisted, old] = [this.#unlisted, this.#noted];
+    if (!isDeepStrictEqual(unlisted, old)) {
+      if (unlisted !== null) files?.writeUnlisted(unlisted, `${describe(unlisted)}.\n`);
+      if (old !== null) attempt(() => files?.removeUnlisted(old));
+      [this.#noted, this.#paths] = [unlisted, null];
+    }
+    // The file is final, and the operator's to delete.
+    if (this.#unwritten.size === 0) this.#dropped = this.#noted = null;
   }
 
   /** Whether an entry may have been answered before an earlier command or timer was undone. */
@@ -131,6 +179,16 @@ export class UndoneCommands {
     this.#paths ??= attempt(() => this.#deps.environment.savedStates?.undonePaths() ?? []);
     return this.#paths?.length !== 0 && core.termAt(index) === core.termAt(last.index);
   }
+}
+
+function joined(a: Unlisted | null, b: Unlisted): Unlisted {
+  if (a === null) return b;
+  return { first: Math.min(a.first, b.first), last: Math.max(a.last, b.last), count: a.count + b.count };
+}
+
+function describe({ first, last, count }: Unlisted): string {
+  const entries = first === last ? `entry ${first}` : `entries ${first} to ${last}`;
+  return `${counted(count, 'command')} of ${entries} may have been acknowledged and then undone, and the disk did not take the list. Free up space before you restart this node, and look for what is still missing in the files undone-*.txt of the other members`;
 }
 
 /** Commands have keys, and other commands, as bytes. */

@@ -54,7 +54,7 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
     readonly unsavedIndex: Index;
     saved(): void;
   };
-  readonly undoneCommands?: { write(): void };
+  readonly undoneCommands?: { beforeSnapshot(): void };
 }
 
 /** Takes the snapshots of one node, one at a time. `snapshotReason` says when. */
@@ -279,6 +279,7 @@ export class Snapshots {
   async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<boolean> {
     const { log, pageRepair, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
+    this.#deps.undoneCommands?.beforeSnapshot();
     this.#checkRoom();
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
     const checkpoint = state.savesByReference
@@ -291,7 +292,6 @@ export class Snapshots {
       const forMs = Math.round(runtime.now() - startedMs);
       logger.warn({ machine: state.machine.name, bytes, forMs }, TOO_LARGE);
     }
-    this.#deps.undoneCommands?.write();
     const isWritten = await writeSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,
