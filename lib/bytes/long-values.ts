@@ -60,6 +60,11 @@ export class LongValues {
     return slabs;
   }
 
+  /** Makes a value unreadable. See `SlabPool.lose`. */
+  lose(first: Slab, bytes: number): void {
+    for (const slab of this.slabsOf(first, bytes)) this.#pool.lose(slab);
+  }
+
   /** For the `Survey` of a vacuum. */
   note(wiper: SlabWiper, slab: Slab, bytes: number): void {
     wiper.noteValue(this.slabsOf(slab, bytes).at(-1)!, bytes % MAX_SLAB_BYTES);

@@ -109,7 +109,7 @@ export interface StorageAbilities {
    */
   [TAKES_JOB]?(bytes: Uint8Array, start: number, end: number): boolean;
 
-  /** @internal Whether it can do without the long values of this map (`MachineContext.skipsLostValues`). `SET_ASIDE` implies that. */
+  /** @internal Whether it can do without the long values of this map (`MachineContext.skipsLostValues`). */
   [SKIPS_VALUES]?(owner: number): boolean;
 
   /**

@@ -40,7 +40,7 @@ export class Gaps {
     if (bytes > MAX_VALUE_BYTES) throw damaged('a lost value has no length');
     if (!this.#map.set(key, 0, key.length, new Uint8Array(bytes), 0, bytes)) return false;
     if (entry.valueSlab < 0) throw damaged('a lost value is too short');
-    for (const slab of memory.longValues.slabsOf(entry.valueSlab, bytes)) memory.pool.lose(slab);
+    memory.longValues.lose(entry.valueSlab, bytes);
     return true;
   }
 

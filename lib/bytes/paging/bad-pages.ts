@@ -58,6 +58,21 @@ export class UnreadablePage extends CordwoodError {
   }
 }
 
+/** Lets a command read as a query does, so that a bad page does not fail its entry. Returns that page, or null. */
+export function tryReading(pager: { isChanging: boolean } | null, read: () => void): BadPage | null {
+  const wasChanging = pager?.isChanging === true;
+  try {
+    if (wasChanging) pager.isChanging = false;
+    read();
+    return null;
+  } catch (error) {
+    if (error instanceof UnreadablePage) return error.page;
+    throw error;
+  } finally {
+    if (wasChanging) pager.isChanging = true;
+  }
+}
+
 /** The bad pages of a node's present state. Once a file is known to be damaged, all of its slabs are checked. */
 export class BadPages {
   /** The page that was last asked for in vain. A machine may have caught the error. */

@@ -18,6 +18,7 @@ import {
   NEW_IDS,
   READS,
   SET_ASIDE,
+  SKIPS_VALUES,
   type Siding,
   ATTACH,
   CLASSIFY,
@@ -176,6 +177,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   /** @internal */
   get [SET_ASIDE](): Siding {
     return new JobSiding(this.#jobs);
+  }
+
+  /** @internal */
+  [SKIPS_VALUES](): boolean {
+    return true;
   }
 
   /** @internal */

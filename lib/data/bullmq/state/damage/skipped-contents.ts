@@ -1,4 +1,4 @@
-import { UnreadablePage } from '../../../../bytes/paging/bad-pages.ts';
+import { tryReading } from '../../../../bytes/paging/bad-pages.ts';
 import type { ByteCollection, KeyBytes } from '../../../../machine/defined/collection.ts';
 import type { StoredJob } from '../calls.ts';
 import type { JobContent } from '../records.ts';
@@ -25,20 +25,14 @@ export class SkippedContents {
   /** Returns the content of a job that is taken, or a blank one. */
   read(slot: string | KeyBytes): JobContent {
     const key = typeof slot === 'string' ? slot : slot.buffer.toString('utf8', 0, slot.position);
-    const { pager } = this.#contents;
-    const bytes = this.#contents.longBytes(key);
-    if (bytes > 0) this.#isWithheld = true;
-    try {
-      // It reads as a query does, so that a bad page does not fail the entry.
-      if (pager && bytes > 0) pager.isChanging = false;
-      return this.#contents.get(key)!;
-    } catch (error) {
-      if (!(error instanceof UnreadablePage)) throw error;
+    const contents = this.#contents;
+    const bytes = contents.longBytes(key);
+    if (bytes === 0) return contents.get(key)!;
+    this.#isWithheld = true;
+    let content: JobContent = ['', '', ''];
+    if (tryReading(contents.pager, () => (content = contents.get(key)!)) !== null)
       this.#unread.push({ key, bytes });
-      return ['', '', ''];
-    } finally {
-      if (pager) pager.isChanging = true;
-    }
+    return content;
   }
 
   /**

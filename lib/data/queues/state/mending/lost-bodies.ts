@@ -3,7 +3,7 @@ import { Status } from '../../../../../protocol/constants.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { isLongValue } from '../../../../bytes/keyed/page.ts';
 import { writeNil } from '../../../../bytes/msgpack-in-place.ts';
-import { type BadPage, isGoneForGood, UnreadablePage } from '../../../../bytes/paging/bad-pages.ts';
+import { type BadPage, isGoneForGood, tryReading } from '../../../../bytes/paging/bad-pages.ts';
 import type { MachineContext } from '../../../../machine/state-machine.ts';
 import { cleared, type JobCursor } from '../job-cursor.ts';
 import { JOB_AT, KEY_END, type NameIndex } from '../job-key.ts';
@@ -32,7 +32,7 @@ export class LostBodies {
   read(job: JobCursor, map: KeyedMap): boolean {
     map.find(job.key.bytes, JOB_AT, KEY_END);
     const { valueBytes } = map.entry;
-    this.#page = copyValue(map, job);
+    this.#page = tryReading(map.memory.pool.pager, () => map.entry.copyValue(cleared(job.body)));
     if (this.#page === null) return (job.hasBody = true);
     const body = cleared(job.body);
     // The length of its reason decides how many notices fit into an answer, so no replica may know it.
@@ -70,22 +70,7 @@ export class LostBodies {
   lose({ key }: JobCursor, map: KeyedMap): void {
     const { longValues, pool } = map.memory;
     map.find(key.bytes, JOB_AT, KEY_END);
-    for (const slab of longValues.slabsOf(map.entry.valueSlab, map.entry.valueBytes)) pool.lose(slab);
+    longValues.lose(map.entry.valueSlab, map.entry.valueBytes);
     pool.pager!.bad.check(pool.pager!.files!.void);
-  }
-}
-
-/** Reads as a query does, so that a bad page does not fail the entry. Returns that page. */
-function copyValue(map: KeyedMap, { body }: JobCursor): BadPage | null {
-  const { pager } = map.memory.pool;
-  try {
-    if (pager) pager.isChanging = false;
-    map.entry.copyValue(cleared(body));
-    return null;
-  } catch (error) {
-    if (error instanceof UnreadablePage) return error.page;
-    throw error;
-  } finally {
-    if (pager) pager.isChanging = true;
   }
 }
