@@ -34,6 +34,7 @@ export interface DeploymentOptions {
   readonly backupStore?: MemoryStore | undefined;
   /** The nodes have an `--auth` file. */
   readonly hasAuth?: boolean | undefined;
+  readonly snapshotLogBytes?: number | undefined;
 }
 
 /**
@@ -61,7 +62,8 @@ export class Deployment {
   readonly #stopped = new Set<SimNode>();
   #programs = 0;
 
-  constructor({ seed, trace, machine, features, hasAuth = false, backupStore }: DeploymentOptions) {
+  constructor(options: DeploymentOptions) {
+    const { seed, trace, machine, features, hasAuth = false, backupStore, snapshotLogBytes } = options;
     this.rng = new Random(seed ^ 0x51ed270b);
     this.backupStore = backupStore;
     this.simulation = new Simulation({
@@ -75,6 +77,7 @@ export class Deployment {
         heartbeatMs: 100,
         electionTimeoutMs: 1000,
         minFreeBytes: MIN_FREE_BYTES,
+        snapshotLogBytes,
         backupTo: backupStore && { store: backupStore },
       },
       memoryBytes: MEMORY_BYTES,

@@ -2,9 +2,11 @@
 import assert from 'node:assert/strict';
 import type { Client, JobQueue } from '../../../lib/index.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
+import { skipsLostValues } from '../../../lib/machine/sessions/refusals.ts';
 import { describePlace } from '../../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
+import { crashAndRot } from '../support/damaged-cluster.ts';
 import { rotAllLogs } from '../support/log-rot.ts';
 import { beginFault, type FaultCode } from '../support/passing-fault.ts';
 import { isValueOf, rot, rotSnapshot } from '../support/rot.ts';
@@ -155,6 +157,45 @@ export const diskEvents: readonly ClusterEvent[] = [
           await jobs(client).drop();
         });
       });
+    },
+  },
+  {
+    name: 'finished job lost in a crash',
+    snapshotLogBytes: 1 << 30,
+    isBrief: true,
+    losesNodes: true,
+    emptiesCaches: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes, rng } = deployment;
+      const value = valueOf('the finished one');
+      const id = await deployment.administer((client) => client.queue(MAP).push(value, { key: 'k' }));
+      await withoutCaches(deployment, nodes, async () => {
+        await deployment.administer(async (client) => {
+          const job = (await client.queue(MAP).take())!;
+          await client.transaction((tx) => {
+            tx.ack(job);
+            tx.map(MAP).put('done', job.id);
+          });
+        });
+        // What the programs do meanwhile runs again without lost values, too.
+        await deployment.sleep(rng.between(0, 500));
+        for (const node of nodes) crashAndRot(node, value.subarray(0, 2000));
+        for (const node of nodes) node.start();
+        await deployment.ready();
+        await deployment.administer(async (client) => {
+          assert.equal(await client.map(MAP).get('done', { timeoutMs: 30_000 }), id);
+          assert.ok(!(await client.queue(MAP).take()));
+          await client.map(MAP).delete('done');
+          await client.queue(MAP).drop();
+        });
+      });
+      for (const { raft, storage } of nodes) {
+        const { commands } = raft!.state.refusals;
+        assert.ok(commands.length > 0, 'the replay has not met the damage');
+        assert.ok(commands.every(skipsLostValues), 'a command was refused');
+        assert.ok(!storage.disk.files().some((path) => path.includes('undone-')), 'a command was undone');
+      }
     },
   },
   {

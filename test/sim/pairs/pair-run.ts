@@ -22,6 +22,8 @@ export interface ClusterEvent extends Costs {
   readonly hasBackup?: boolean;
   /** The nodes have an `--auth` file, and programs log in. */
   readonly hasAuth?: boolean;
+  /** Default: so little that a busy node takes several snapshots a second. */
+  readonly snapshotLogBytes?: number;
   /** The programs that are at work when it begins run in the processes of nodes, with local clients. */
   readonly embedsPrograms?: boolean;
   /** Resolves when it is over, and nothing keeps the cluster from recovering. */
@@ -176,6 +178,7 @@ export async function runPair(
     machine: workload.machine,
     features: event.release?.features,
     hasAuth: event.hasAuth,
+    snapshotLogBytes: event.snapshotLogBytes,
     backupStore: event.hasBackup === true ? new MemoryStore() : undefined,
   });
   const { simulation } = deployment;
