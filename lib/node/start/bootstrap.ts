@@ -27,7 +27,7 @@ import { movedAddress } from '../peers/cluster-list.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import { mustKnowFeatures, type PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
 import { AnswerRecorder } from '../loop/answer-recorder.ts';
-import { logGuesses } from '../repair/log-repair.ts';
+import { logGuesses } from '../repair/log/log-repair.ts';
 import { replayChecked } from './checked-replay.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
 import type { EarlyEvents } from './early-events.ts';

@@ -19,7 +19,7 @@ import type { Services } from '../services/services.ts';
 import type { SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
 import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
-import type { LogRepair } from '../repair/log-repair.ts';
+import type { LogRepair } from '../repair/log/log-repair.ts';
 import type { PageRepair } from '../repair/page-repair.ts';
 
 /** A part of a node that knows by itself what is wrong with it. */

@@ -1,5 +1,5 @@
-import { Lane, PeerKind } from '../../../protocol/constants.ts';
-import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import { Lane, PeerKind } from '../../../../protocol/constants.ts';
+import { PeerFeature } from '../../../../protocol/peer/peer-handshake.ts';
 import {
   decodeEntriesAnswer,
   decodeEntriesQuestion,
@@ -8,11 +8,11 @@ import {
   type EntriesAnswer,
   type EntriesQuestion,
   type EntryRange,
-} from '../../../protocol/peer/peer-log-repair.ts';
-import type { EntryId, NodeId } from '../../core/types.ts';
-import { pause } from '../../util/runtime.ts';
-import type { CommonDeps } from '../common-deps.ts';
-import type { PeerMemory } from '../peers/peer-registry.ts';
+} from '../../../../protocol/peer/peer-log-repair.ts';
+import type { EntryId, NodeId } from '../../../core/types.ts';
+import { pause } from '../../../util/runtime.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import type { PeerMemory } from '../../peers/peer-registry.ts';
 
 export interface EntryQuestionsDeps extends Pick<
   CommonDeps,

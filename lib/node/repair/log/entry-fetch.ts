@@ -1,8 +1,8 @@
-import type { Index } from '../../core/types.ts';
-import type { LogSlice } from '../../log/log-store.ts';
-import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../log/repair/entry-copies.ts';
-import { pause } from '../../util/runtime.ts';
-import type { CommonDeps } from '../common-deps.ts';
+import type { Index } from '../../../core/types.ts';
+import type { LogSlice } from '../../../log/log-store.ts';
+import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../../log/repair/entry-copies.ts';
+import { pause } from '../../../util/runtime.ts';
+import type { CommonDeps } from '../../common-deps.ts';
 import type { EntryQuestions } from './entry-questions.ts';
 import { logGuesses, type LogRepair } from './log-repair.ts';
 

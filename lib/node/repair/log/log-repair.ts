@@ -1,14 +1,14 @@
-import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
-import type { EntryId, NodeId } from '../../core/types.ts';
-import type { GuessedEntry, LogEnding, LogHelp, MendingProgress } from '../../log/log-store.ts';
-import { laterOf } from '../../log/repair/log-assembly.ts';
-import { describeChance } from '../../log/segments/correct-record.ts';
-import type { Logger } from '../../util/logger.ts';
-import { namedNodes } from '../../util/text.ts';
-import type { CommonDeps } from '../common-deps.ts';
-import { endingOf, type QuarantineGuard } from '../guards/quarantine-guard.ts';
-import type { EntryCache } from '../loop/entry-cache.ts';
-import type { PeerMemory } from '../peers/peer-registry.ts';
+import type { EntriesOffer, EntryRange } from '../../../../protocol/peer/peer-log-repair.ts';
+import type { EntryId, NodeId } from '../../../core/types.ts';
+import type { GuessedEntry, LogEnding, LogHelp, MendingProgress } from '../../../log/log-store.ts';
+import { laterOf } from '../../../log/repair/log-assembly.ts';
+import { describeChance } from '../../../log/segments/correct-record.ts';
+import type { Logger } from '../../../util/logger.ts';
+import { namedNodes } from '../../../util/text.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import { endingOf, type QuarantineGuard } from '../../guards/quarantine-guard.ts';
+import type { EntryCache } from '../../loop/entry-cache.ts';
+import type { PeerMemory } from '../../peers/peer-registry.ts';
 import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
 
 export interface LogRepairDeps extends Pick<

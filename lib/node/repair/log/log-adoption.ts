@@ -1,10 +1,14 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { APPEND_HEADER_BYTES, decodeMessage, encodeAppendHeader } from '../../../protocol/peer/peer-codec.ts';
-import type { Append, EntryId } from '../../core/types.ts';
-import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../log/repair/entry-copies.ts';
-import type { CommonDeps } from '../common-deps.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
-import type { RecordBuffer } from '../loop/record-buffer.ts';
+import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import {
+  APPEND_HEADER_BYTES,
+  decodeMessage,
+  encodeAppendHeader,
+} from '../../../../protocol/peer/peer-codec.ts';
+import type { Append, EntryId } from '../../../core/types.ts';
+import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../../log/repair/entry-copies.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import type { SpaceGuard } from '../../guards/space-guard.ts';
+import type { RecordBuffer } from '../../loop/record-buffer.ts';
 import type { EntryQuestions } from './entry-questions.ts';
 
 export interface LogAdoptionDeps extends Pick<CommonDeps, 'core' | 'loop' | 'options' | 'wake' | 'failed'> {
