@@ -108,3 +108,8 @@ export function bodyMatches(buffer: Uint8Array, at: number, bodyBytes: number, b
 export function recordHeaderCrc(buffer: Uint8Array, at: number): number {
   return crcOf(buffer, at + 8, at + RECORD_HEADER_BYTES, crcOf(buffer, at, at + 4));
 }
+
+/** Yields where each record begins. */
+export function* recordsIn(bytes: Uint8Array): Generator<number, void, undefined> {
+  for (let at = 0; at < bytes.length; at += recordBytes(recordBodyBytes(bytes, at))) yield at;
+}

@@ -1,4 +1,3 @@
-import { recordsIn } from '../../lib/backup/log-pieces.ts';
 import { COPY_IMPORTS, DECISION_IMPORTS, type DroppedBy } from '../../lib/built-in/copy-imports.ts';
 import { opOf } from '../../lib/bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../lib/bytes/namespace-reader.ts';
@@ -13,7 +12,7 @@ import { Kind, RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../protocol/co
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import { decodeConfig } from '../../protocol/peer/config-codec.ts';
-import { recordBodyBytes, recordIndex, recordKind, recordTimeMs } from '../../protocol/record.ts';
+import { recordBodyBytes, recordIndex, recordKind, recordTimeMs, recordsIn } from '../../protocol/record.ts';
 import { clearsIn } from './cleared-maps.ts';
 
 /** A command in the log that deletes much at once. The log does not say whether it found anything to delete. */

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { recordsIn } from '../../lib/backup/log-pieces.ts';
+import { recordsIn } from '../../protocol/record.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { toStderr } from '../../lib/command-line/numbers.ts';
 import type { AnsweredSlice } from '../../lib/log/directory/new-directory.ts';

@@ -1,6 +1,5 @@
 import path from 'node:path';
 import { PART_BYTES } from '../../lib/backup/images.ts';
-import { recordsIn } from '../../lib/backup/log-pieces.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { SERVICES } from '../../lib/built-in/services.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
@@ -19,7 +18,7 @@ import {
   firstEntries,
   type Successor,
 } from '../../lib/node/backup/restored-log.ts';
-import { recordTimeMs } from '../../protocol/record.ts';
+import { recordTimeMs, recordsIn } from '../../protocol/record.ts';
 import { openBackup } from './backup.ts';
 import { describeLostEntries, WITHOUT_ENTRIES } from './backup-gaps.ts';
 import {

@@ -1,7 +1,7 @@
 import { ByteWriter, readU32, readU64 } from '../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../protocol/constants.ts';
 import type { LoggedCommand } from '../../protocol/peer/peer-repair.ts';
-import { recordBodyBytes, recordBytes, recordIndex, recordTerm } from '../../protocol/record.ts';
+import { recordIndex, recordsIn, recordTerm } from '../../protocol/record.ts';
 import type { Index } from '../core/types.ts';
 import type { AnswerRecord } from '../log/directory/answer-files.ts';
 import type { AnsweredSlice } from '../log/directory/new-directory.ts';
@@ -18,10 +18,6 @@ export function downloadsLike({ bytes }: Piece): number {
   return bytes > WHOLE_BYTES ? 2 : bytes > 1 << 20 ? 4 : 32;
 }
 
-/** Yields where each record begins. */
-export function* recordsIn(bytes: Uint8Array): Generator<number, void, undefined> {
-  for (let at = 0; at < bytes.length; at += recordBytes(recordBodyBytes(bytes, at))) yield at;
-}
 
 export function lastMarkIn(bytes: Uint8Array): Mark {
   let last = 0;

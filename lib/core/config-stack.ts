@@ -11,6 +11,8 @@ export interface ConfigAt {
  */
 export class ConfigStack {
   #stack: ConfigAt[];
+  /** The entry of the last amendment that has been compacted away. */
+  #foldedIndex: Index = 0;
 
   constructor(base: ConfigAt) {
     this.#stack = [base];
@@ -44,6 +46,14 @@ export class ConfigStack {
     return this.#stack.slice(Math.max(this.#stack.findLastIndex(isCommitted), 0));
   }
 
+  /** Returns how far a follower may commit whose log is known up to `last`. See `Amendment`. */
+  commitLimit(last: Index): Index {
+    let limit = last < this.#foldedIndex ? 0 : Infinity;
+    for (let i = this.#stack.length - 1; i >= 0 && this.#stack[i]!.index > last; i--)
+      limit = Math.min(limit, (this.#stack[i]!.config.amendment?.index ?? Infinity) - 1);
+    return limit;
+  }
+
   push(index: Index, config: Config): void {
     this.#stack.push({ index, config });
   }
@@ -55,6 +65,8 @@ export class ConfigStack {
   /** Folds all configurations at or below `index` into one base. */
   compactTo(index: Index): void {
     const base = this.at(index);
+    for (const folded of this.#stack)
+      if (folded.index < base.index && folded.config.amendment !== undefined) this.#foldedIndex = folded.index;
     this.#stack = [base, ...this.#stack.filter((c) => c.index > base.index)];
   }
 

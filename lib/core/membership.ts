@@ -7,7 +7,7 @@ import { maybeConfirmReads } from './reads.ts';
 import { appendOwn, sendHeartbeat } from './replication.ts';
 import { leaveOffice } from './elections/transfer.ts';
 import type { CoreState } from './state.ts';
-import { EntryKind, type Config, type Decision, type Index, type Member, type NodeId } from './types.ts';
+import { type Amendment, EntryKind, type Config, type Decision, type Index, type Member, type NodeId } from './types.ts';
 
 export interface ConfigTarget {
   readonly voters: readonly NodeId[];
@@ -99,17 +99,22 @@ export function proposeDecisions(s: CoreState, decisions: readonly Decision[]): 
   return proposeSettings(s, { decisions });
 }
 
+export function proposeAmendment(s: CoreState, amendment: Amendment): Index | ConfigRefusal {
+  return proposeSettings(s, { amendment });
+}
+
 /** Changes settings of the configuration, but not its members. */
 function proposeSettings(
   s: CoreState,
-  settings: Pick<Config, 'features' | 'decisions'>,
+  settings: Pick<Config, 'features' | 'decisions' | 'amendment'>,
 ): Index | ConfigRefusal {
   if (s.role !== 'leader') return 'notLeader';
   // Otherwise the next leader might add a node that lacks the features activated here.
   if (s.configs.currentIndex > s.commitIndex || s.config.outgoing.length > 0) return 'changePending';
   // A leader that begins the log need not wait: no change that an earlier leader began can have taken effect.
   if (s.commitIndex < s.termStartIndex && s.termStartIndex > 1) return 'termNotCommitted';
-  const config = { ...s.config, ...settings };
+  const { amendment: _, ...inherited } = s.config;
+  const config = { ...inherited, ...settings };
   return appendOwn(s, EntryKind.config, config, configBytes(s, config));
 }
 
@@ -170,5 +175,6 @@ function leaveJoint(s: CoreState, joint: Config): void {
 /** Estimates the size of a configuration's record, well enough for flow control. The driver knows the true size. */
 function configBytes(s: CoreState, config: Config): number {
   const decisions = (config.decisions ?? []).reduce((sum, { what }) => sum + what.length + 16, 0);
-  return s.options.emptyEntryBytes + 64 * (config.members.length + 1) + decisions;
+  const amendment = config.amendment?.outcome?.length ?? 0;
+  return s.options.emptyEntryBytes + 64 * (config.members.length + 1) + decisions + amendment;
 }

@@ -8,6 +8,7 @@ import {
   resetElectionTimer,
 } from './elections/election.ts';
 import {
+  proposeAmendment,
   proposeConfig,
   proposeDecisions,
   proposeFeatures,
@@ -34,7 +35,7 @@ import { servesClients } from './spare-followers.ts';
 import { CoreState, type CoreInit, type CoreOptions, type StoredLog } from './state.ts';
 import { grantStallGrace, nextDeadlineMs, runTimeouts } from './elections/timeouts.ts';
 import { startTransfer, stepDown } from './elections/transfer.ts';
-import type { Append, Decision, EntryId, Index, Message, NodeId, SnapshotMeta, Term } from './types.ts';
+import type { Amendment, Append, Decision, EntryId, Index, Message, NodeId, SnapshotMeta, Term } from './types.ts';
 
 /**
  * Raft without I/O, clock or random source of its own: the same options and the same calls give the same effects, byte
@@ -122,6 +123,11 @@ export class RaftCore extends CoreView {
   /** Replaces the decisions of services. They count once the returned entry is committed. */
   proposeDecisions(decisions: readonly Decision[]): Index | ConfigRefusal {
     return proposeDecisions(this.state, decisions);
+  }
+
+  /** @internal See `Amendment`. */
+  proposeAmendment(amendment: Amendment): Index | ConfigRefusal {
+    return proposeAmendment(this.state, amendment);
   }
 
   readIndex(token: number): void {

@@ -84,7 +84,8 @@ function sendAppend(s: CoreState, pr: Progress, last: Index): void {
     term: s.term,
     prevIndex,
     prevTerm: s.log.termAt(prevIndex),
-    commit: s.commitIndex,
+    // Not `last`: the driver may send the entries in several messages.
+    commit: Math.min(s.commitIndex, s.configs.commitLimit(prevIndex)),
     last,
     entries: [],
   });
@@ -123,7 +124,7 @@ export function sendHeartbeat(s: CoreState, pr: Progress): void {
   s.send(pr.id, {
     kind: 'heartbeat',
     term: s.term,
-    commit: Math.min(s.commitIndex, pr.match),
+    commit: Math.min(s.commitIndex, pr.match, s.configs.commitLimit(pr.match)),
     readSeq: s.readRound,
     sentAtMs: s.nowMs,
     restMs: s.quiescenceMs,

@@ -73,6 +73,18 @@ export interface Config {
    * one. Opaque to the core.
    */
   readonly decisions?: readonly Decision[];
+  /** @internal Belongs to this entry alone: the next configuration does not inherit it. */
+  readonly amendment?: Amendment;
+}
+
+/**
+ * @internal Changes how committed entries from `index` on are applied. So a follower is not told that those are committed
+ * until it has the amendment, too.
+ */
+export interface Amendment {
+  readonly index: Index;
+  /** Null while it is being decided. Opaque to the core. */
+  readonly outcome: Uint8Array | null;
 }
 
 /** A decision of a service of the nodes. All nodes carry out these decisions in the order of their numbers. */

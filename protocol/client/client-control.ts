@@ -202,6 +202,8 @@ export function decodeNotice(bytes: Uint8Array, start: number, end: number): Not
 export interface ErrorBody {
   readonly code: string;
   readonly message: string;
+  /** Set if the refusal is the command's recorded answer, so that no copy of it has run or will. */
+  readonly recorded?: true;
 }
 
 /** Writes an error frame, the last frame before a node closes a connection. */
@@ -222,7 +224,7 @@ export function decodeErrorBody(bytes: Uint8Array, start: number, end: number): 
     const value = decodeValue(bytes, at, end);
     if (typeof value === 'string') return { code, message: value };
     const fields = decodeFields(bytes, at, end, 'error');
-    return { code: fields.string('code', 64), message: fields.string('message', 4096) };
+    return { code: fields.string('code', 64), message: fields.string('message', 4096), ...(fields.get('recorded') === true && { recorded: true }) };
   } catch {
     return { code, message: 'an error was reported in a form that cannot be read' };
   }

@@ -1,4 +1,4 @@
-import type { Config, Member, Decision, NodeId } from '../../lib/core/types.ts';
+import type { Amendment, Config, Member, Decision, NodeId } from '../../lib/core/types.ts';
 import { CordwoodError } from '../errors.ts';
 import { decodeValue, encodeValue } from '../msgpack/msgpack.ts';
 
@@ -33,7 +33,7 @@ export function encodeConfig(config: Config): Uint8Array {
 }
 
 function settingsOf(config: Config): Record<string, unknown> | null {
-  const { features, copies, zones, outgoingCopies, members, decisions } = config;
+  const { features, copies, zones, outgoingCopies, members, decisions, amendment } = config;
   const memberZones = members.flatMap(({ id, zone }) => (zone === undefined ? [] : [[id, zone]]));
   const settings = {
     features,
@@ -42,6 +42,7 @@ function settingsOf(config: Config): Record<string, unknown> | null {
     outgoingCopies,
     memberZones: memberZones.length === 0 ? undefined : memberZones,
     decisions: decisions?.map(({ number, what }) => [number, what]),
+    amendment: amendment && [amendment.index, amendment.outcome],
   };
   // Those that are undefined are not written.
   return Object.values(settings).some((value) => value !== undefined) ? settings : null;
@@ -81,14 +82,14 @@ export function decodeConfig(bytes: Uint8Array, start = 0, end: number = bytes.l
   };
 }
 
-interface Settings extends Pick<Config, 'features' | 'copies' | 'zones' | 'outgoingCopies' | 'decisions'> {
+interface Settings extends Pick<Config, 'features' | 'copies' | 'zones' | 'outgoingCopies' | 'decisions' | 'amendment'> {
   readonly memberZones?: ReadonlyMap<NodeId, string>;
 }
 
 function readSettings(value: unknown): Settings {
   if (typeof value !== 'object' || value === null || Object.getPrototypeOf(value) !== Object.prototype)
     throw bad('the settings are not a map');
-  const { features, copies, zones, outgoingCopies, memberZones, decisions, ...unknown } = value as Record<
+  const { features, copies, zones, outgoingCopies, memberZones, decisions, amendment, ...unknown } = value as Record<
     string,
     unknown
   >;
@@ -101,7 +102,15 @@ function readSettings(value: unknown): Settings {
     ...(outgoingCopies === undefined ? {} : { outgoingCopies: countOf(outgoingCopies, 'outgoingCopies') }),
     ...(memberZones === undefined ? {} : { memberZones: zonesOf(memberZones) }),
     ...(decisions === undefined ? {} : { decisions: decisionsOf(decisions) }),
+    ...(amendment === undefined ? {} : { amendment: amendmentOf(amendment) }),
   };
+}
+
+function amendmentOf(value: unknown): Amendment {
+  const [index, outcome] = Array.isArray(value) && value.length === 2 ? (value as unknown[]) : [];
+  if (typeof index !== 'number' || !Number.isSafeInteger(index) || index < 1) throw bad('an amendment names no entry');
+  if (outcome !== null && !(outcome instanceof Uint8Array)) throw bad('the outcome of an amendment is not bytes');
+  return { index, outcome: outcome && Uint8Array.from(outcome) };
 }
 
 function decisionsOf(value: unknown): Decision[] {
@@ -146,7 +155,7 @@ export function featuresOf(value: unknown): string[] {
   return value;
 }
 
-function idsOf(value: unknown, what: string, max: number = MOST_MEMBERS): NodeId[] {
+export function idsOf(value: unknown, what: string, max: number = MOST_MEMBERS): NodeId[] {
   if (!Array.isArray(value) || value.length > max) throw bad(`${what} is not a list`);
   const ids = value.map((id) => idOf(id, what));
   if (new Set(ids).size !== ids.length) throw bad(`${what} names a node twice`);

@@ -1,3 +1,5 @@
+import { ByteWriter, readU32, readU64 } from '../byte-writer.ts';
+import { idsOf } from './config-codec.ts';
 import { copyOf } from '../byte-writer.ts';
 import { MAX_PEER_BODY_BYTES, PeerKind } from '../constants.ts';
 import type { DecodedMap } from '../msgpack/msgpack.ts';
@@ -85,6 +87,16 @@ export interface RepairNotice {
   readonly termEnd?: number;
   /** With `lostAt`: set if the lost data is a value that the entry has not yet tried to do without. */
   readonly canSkip?: boolean;
+  /** Set if members are down, all others lack the data of a frame, and as far as the sender knows, nobody has run that. */
+  readonly consent?: {
+    readonly offset: number;
+    /** The members that are down. The sender has neither sent them the entry, nor got it from them. */
+    readonly absent: readonly number[];
+    /** Like `unansweredThrough`. */
+    readonly through: number;
+    /** The last committed entry with an amendment in the sender's log. */
+    readonly after: number;
+  } | undefined;
   /** The commands of the latest such entry that all members have agreed to refuse. */
   readonly refused: readonly LoggedCommand[];
 }
@@ -144,16 +156,42 @@ export function encodeRepairNotice(notice: RepairNotice): Uint8Array {
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeRepairNotice(bytes: Uint8Array, start: number, end: number): RepairNotice {
   const fields = decodeMap(bytes, start, end, 'repairNotice');
+  const consent = fields.fields('consent');
   return {
     index: fields.integer('index'),
     lostAt: fields.has('lostAt') ? fields.integer('lostAt') : null,
     ...(fields.has('unansweredThrough') && { unansweredThrough: fields.integer('unansweredThrough') }),
     ...(fields.has('termEnd') && { termEnd: fields.integer('termEnd') }),
     ...(fields.get('canSkip') === true && { canSkip: true }),
+    ...(consent && {
+      consent: {
+        offset: consent.integer('offset'),
+        absent: idsOf(consent.get('absent'), 'absent'),
+        through: consent.integer('through'),
+        after: consent.integer('after'),
+      },
+    }),
     refused: fields
       .list('refused', MAX_REFUSED_COMMANDS)
       .map((command) => ({ index: command.integer('index'), offset: command.integer('offset') })),
   };
+}
+
+/** Encodes the outcome of an amendment: `| index u64 | offset u32 |` for each refused command. */
+export function encodeCommands(commands: readonly LoggedCommand[]): Uint8Array {
+  const out = new ByteWriter();
+  for (const { index, offset } of commands) {
+    out.u64(index);
+    out.u32(offset);
+  }
+  return copyOf(out.buffer.subarray(0, out.position));
+}
+
+export function decodeCommands(bytes: Uint8Array): LoggedCommand[] {
+  return Array.from({ length: bytes.length / 12 }, (_, i) => ({
+    index: readU64(bytes, 12 * i),
+    offset: readU32(bytes, 12 * i + 8),
+  }));
 }
 
 function fieldsOf({ owner, key, before, span }: ContentRange): ContentRange {

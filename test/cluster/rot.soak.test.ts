@@ -1,5 +1,5 @@
 // Real processes with a small cache: rot on all nodes at once in different places, and then in the same one.
-// ROT_MIB=1024 measures a repair with more data.
+// ROT_MIB=10240 measures a repair with more data.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs';
@@ -13,7 +13,8 @@ import { until } from '../support/until.ts';
 
 const COMMAND = fileURLToPath(new URL('../../bin/cordwood.js', import.meta.url));
 const BYTES = 32 << 10;
-const COUNT = (Number(process.env['ROT_MIB'] ?? 48) << 20) / BYTES;
+const COUNT = (Number(process.env['ROT_MIB'] ?? 48) * 2 ** 20) / BYTES;
+const LIMIT_MS = 900_000 + 5 * COUNT;
 const ARGS = ['--max-memory-mb', '128', '--election-timeout-ms', '3000'];
 const valueOf = (n: number): Buffer => Buffer.alloc(BYTES, `<${n}>`);
 const run = (...args: string[]): Promise<{ stdout: string; stderr: string }> =>
@@ -63,9 +64,9 @@ async function unread(client: Client): Promise<Record<number, unknown>> {
   return failed;
 }
 
-t.setTimeout(900_000);
+t.setTimeout(LIMIT_MS);
 t.test('rot costs nothing while a copy is left, and one value when none is', async (t) => {
-  t.setTimeout(900_000);
+  t.setTimeout(LIMIT_MS);
   const cluster = await TestCluster.start(t, { args: ARGS });
   const { nodes } = cluster;
   const client = await cluster.client({ timeoutMs: 120_000 });

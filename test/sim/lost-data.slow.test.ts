@@ -366,6 +366,7 @@ t.test('members that stand before different commands of an entry refuse both', (
         configIndex: 1,
         commitIndex: 9,
         termAt: () => 1,
+ configAt: () => ({ config: {} }),
       },
       options: {
         id,
@@ -378,7 +379,7 @@ t.test('members that stand before different commands of an entry refuse both', (
       transport: { send, flush: () => undefined },
       registry: { supports: () => true },
       connected: new Set(ids),
-      state: { refusals: { commands: [], forgottenIndex: 0 } },
+      state: { amended: new Map(), refusals: { commands: [], forgottenIndex: 0 } },
     } as unknown as RepairNoticesDeps);
   });
   const turn = (now: number, offsets: (number | null)[]): void =>

@@ -179,6 +179,7 @@ export class CallOutcomes {
         return;
       case Effect.rejected:
       case Effect.result:
+        if (body.recorded === true && call.kind !== Kind.keyedCommand) call.uncertain = false;
         this.end(call, call.failure(code, told));
     }
   };

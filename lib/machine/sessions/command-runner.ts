@@ -250,6 +250,8 @@ export class CommandRunner {
     const bodyStart = out.position;
     const status = run();
     if (digest === ANY_ATTEMPT && status !== Status.ok) return status;
+    // The data may come back, and a repeat with the key must run then.
+    if (this.#changes.refuses) return status;
     const answer = out.buffer.subarray(bodyStart, out.position);
     keyed.makeRoom(key.length + answer.length, this.#limits.maxKeys, this.#limits.maxKeyBytes);
     keyed.add(key, withOwner(digest, owner), status, answer, timeMs);

@@ -33,7 +33,7 @@ import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
 import { BatchRunner } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import { PlainBytes } from './plain-bytes.ts';
-import { afterRefusal, NO_REFUSALS, type Refusals, skipsLostValues, unionOf } from './refusals.ts';
+import { afterRefusal, NO_REFUSALS, type Refusals, refusedIn, skipsLostValues } from './refusals.ts';
 import { answerRest, type ReplyRun } from './response-frame.ts';
 import { runQuery } from './run-query.ts';
 import { ReadViews } from '../read-views.ts';
@@ -78,6 +78,8 @@ export class ReplicatedState {
   readonly views: ReadViews = new ReadViews();
   /** @internal Commands that are answered with `DATA_LOST` and not run. All replicas must have the same. */
   refused: readonly LoggedCommand[] = [];
+  /** @internal The same by entry, for what amendments in the log refuse. */
+  amended: ReadonlyMap<number, readonly LoggedCommand[]> = new Map();
   /** @internal */
   refusals: Refusals = NO_REFUSALS;
   /** @internal Those from before `REFUSALS_LEVEL`, which only this process remembers. */
@@ -546,26 +548,11 @@ export class ReplicatedState {
     if (this.pager.files !== null) this.pager.files.ages.index = meta.index;
     this.pager.isChanging = true;
     this.#changes.refuses = false;
-    this.#refusedNow = this.#refusedIn(meta.index);
+    this.#refusedNow = refusedIn(meta.index, this);
     if (this.#refusedNow !== null) this.#changes.skipsLostValues = this.#refusedNow.some(skipsLostValues);
     this.#batches.failedOffset = -1;
     this.#runner.enter(meta.timeMs, renewsSessions);
     this.effects?.beginEntry(meta.index);
-  }
-
-  #refusedIn(index: number): readonly LoggedCommand[] | null {
-    const { commands } = this.refusals;
-    const isAgreed = this.refused[0]?.index === index;
-    if (!isAgreed && (commands.length === 0 || commands.at(-1)!.index < index)) return null;
-    const recorded = commands.filter((command) => command.index === index);
-    return isAgreed
-      ? unionOf(
-          recorded,
-          this.refused.filter((command) => command.index === index),
-        )
-      : recorded.length > 0
-        ? recorded
-        : null;
   }
 
   #leave(isAnswered: boolean): void {

@@ -65,8 +65,8 @@ export function refuseUnread(out: ByteWriter, requestId: number, { missing }: Ba
 
 /** Writes the answer to a command whose data no node can read. Sessions keep it, so its bytes must never change. */
 export function refuseLost(out: ByteWriter): number {
-  const message = 'the command needs data that is damaged on all nodes; `cordwood explain` names it';
-  writeValue(out, { code: 'DATA_LOST', message });
+  const message = 'the command needs data that no running node can read; `cordwood explain` names it';
+  writeValue(out, { code: 'DATA_LOST', message, recorded: true });
   return Status.refused;
 }
 

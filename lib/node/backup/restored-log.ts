@@ -1,8 +1,7 @@
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { decodeConfig, encodeConfig } from '../../../protocol/peer/config-codec.ts';
-import { recordBodyBytes, recordKind } from '../../../protocol/record.ts';
-import { recordsIn } from '../../backup/log-pieces.ts';
+import { recordBodyBytes, recordKind, recordsIn } from '../../../protocol/record.ts';
 import type { RestorePoint } from '../../backup/restore-point.ts';
 import { type Config, EntryKind, type Index, type Member, type Term } from '../../core/types.ts';
 import type { StreamedBeginning, WriteContent } from '../../log/directory/new-directory.ts';

@@ -53,6 +53,7 @@ import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../guards/effects-exchange.ts';
+import { Amendments } from '../repair/amendments.ts';
 import { DoubtCheck } from '../repair/log/doubt-check.ts';
 import { EntryFetch } from '../repair/log/entry-fetch.ts';
 import { EntryQuestions } from '../repair/log/entry-questions.ts';
@@ -185,6 +186,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly proposals: Proposals = this.pipeline.proposals;
   readonly replayedBytes: number = this.opened.replayedBytes;
   readonly applier: Applier = new Applier(this);
+  readonly amendments: Amendments = new Amendments(this);
   readonly peerSender: PeerSender = new PeerSender(this);
   readonly transferNotices: TransferNotices = new TransferNotices(this);
   readonly transfers: SnapshotTransfers = new SnapshotTransfers(this);

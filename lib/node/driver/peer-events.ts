@@ -90,6 +90,7 @@ export class PeerEvents implements TransportEvents {
     loop.wake();
     if (lane === Lane.control) {
       if (registry.connected.delete(peer)) {
+        this.#driver.liveness.disconnected(peer);
         telemetry.reached(peer, false);
         services.peerDown(peer);
         if (disconnectChannel.hasSubscribers) disconnectChannel.publish({ node: id, peer });
@@ -226,7 +227,10 @@ export class PeerEvents implements TransportEvents {
     // The log may have acknowledged entries to the leader without telling this node yet. They must not be treated as
     // lost.
     if (message.kind === 'refetch') log.poll();
-    if (message.kind === 'append') catchUp.hearOf(message.commit);
+    if (message.kind === 'append') {
+ catchUp.hearOf(message.commit);
+ this.#driver.amendments.share(from, message.last);
+}
     if (message.kind === 'append' && space.refuses(message)) {
       const isProbe = hasDamagedLog(core.state) && message.prevIndex > core.lastIndex;
       // The core rejects a probe, so that the leader shows whether it has the entries which the damaged log makes way for.

@@ -143,6 +143,7 @@ export class Turn implements TurnSteps {
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
     const { now } = loop;
     pageRepair.turn(now);
+    this.#driver.amendments.turn();
     this.#driver.lostJobs.turn(now);
     this.#driver.lostTimers.turn(now);
     if (this.#driver.space.review()) this.#driver.onLowChanged();

@@ -2,7 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane, MAX_PEER_BODY_BYTES } from '../../../protocol/constants.ts';
 import { encodeAppendHeader, encodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { recordBodyBytes, recordBytes, recordTerm } from '../../../protocol/record.ts';
-import type { Append, Message, NodeId } from '../../core/types.ts';
+import type { Append, Index, Message, NodeId } from '../../core/types.ts';
 import type { LogSlice, LogStore } from '../../log/log-store.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Applier } from './applier.ts';
@@ -11,6 +11,7 @@ import type { EntryCache } from './entry-cache.ts';
 export interface PeerSenderDeps {
   readonly log: LogStore;
   readonly transport: Transport;
+  readonly amendments: { share(peer: NodeId, last: Index): void };
   readonly cache: EntryCache;
   readonly applier: Pick<Applier, 'applied'>;
   readonly failed: (error: Error) => void;
@@ -61,10 +62,9 @@ export class AppendOutbox {
     const header = this.#header;
     header.clear();
     encodeAppendHeader(message, bytes, message.last - message.prevIndex, header);
-    this.#deps.transport.send(this.#peer, Lane.data, [
-      header.buffer.subarray(0, header.position),
-      ...records,
-    ]);
+    const { amendments, transport } = this.#deps;
+    if (transport.send(this.#peer, Lane.data, [header.buffer.subarray(0, header.position), ...records]))
+      amendments.share(this.#peer, message.last);
   }
 
   #pump(): void {

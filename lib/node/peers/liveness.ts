@@ -16,9 +16,22 @@ interface LivenessDeps {
 /** Knows which nodes work at the moment, as seen from this one. Only a leader regularly hears from all others. */
 export class Liveness {
   readonly #deps: LivenessDeps;
+  readonly #startMs: number;
+  readonly #disconnectedMs = new Map<NodeId, number>();
 
   constructor(deps: LivenessDeps) {
     this.#deps = deps;
+    this.#startMs = deps.runtime.now();
+  }
+
+  disconnected(id: NodeId): void {
+    this.#disconnectedMs.set(id, this.#deps.runtime.now());
+  }
+
+  /** Returns for how long this process has had no connection to a peer. */
+  downMs(id: NodeId): number {
+    const { connected, runtime } = this.#deps;
+    return connected.has(id) ? 0 : runtime.now() - (this.#disconnectedMs.get(id) ?? this.#startMs);
   }
 
   /** Whether a node answers. */

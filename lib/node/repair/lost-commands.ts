@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
-import { recordBodyBytes, recordBytes, recordKind } from '../../../protocol/record.ts';
+import { recordBodyBytes, recordKind, recordsIn } from '../../../protocol/record.ts';
 import { EntryKind, type Index } from '../../core/types.ts';
 import { REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
@@ -60,16 +60,20 @@ const NOT_ALONE: Objection = {
   ...NOT_REPAIRED,
   message: 'while a member is down, commands that may reach a damaged page run one at a time',
 };
+const NOT_CAUGHT_UP: Objection = {
+  ...NOT_REPAIRED,
+  message: 'the command may need a damaged page, and the leader must first apply its log',
+};
 const REFUSAL: Objection = {
   status: Status.refused,
   code: 'DATA_LOST',
   message:
-    'a moment ago, such a command needed data that is damaged on all nodes; `cordwood explain` names it',
+    'a moment ago, such a command needed data that no running node can read; `cordwood explain` names it',
 };
 
 /**
  * Keeps commands out of the log that need lost data: those of which the leader can tell, and for a while the repeats of one that
- * was refused. Each would cost all nodes a rewind, and while a member is down, nothing after it could be applied.
+ * was refused. Each would cost all nodes a rewind.
  */
 export class LostCommands {
   readonly #deps: LostCommandsDeps;
@@ -93,10 +97,12 @@ export class LostCommands {
     state.whenFailed((status, bytes, start, end) => {
       deps.undoneCommands.failed(status, bytes, start, end);
       // A restored cluster repeats old refusals, although it may have the data.
-      if (status !== Status.refused || state.refused[0]?.index !== state.appliedIndex) return;
+      const isAgreed = state.refused[0]?.index === state.appliedIndex;
+      const isAmended = state.amended.has(state.appliedIndex) && state.pager.bad.count > 0;
+      if (status !== Status.refused || !(isAgreed || isAmended)) return;
       const kind = this.#kindOf(bytes, start, end);
       const term = deps.core.termAt(state.appliedIndex);
-      this.#refusals = { term, count: term === this.#refusals.term ? this.#refusals.count + 1 : 1 };
+      if (isAgreed) this.#refusals = { term, count: term === this.#refusals.term ? this.#refusals.count + 1 : 1 };
       this.#loaded = undefined;
       this.#kinds.delete(kind);
       if (this.#kinds.size < MAX_KINDS)
@@ -118,6 +124,14 @@ export class LostCommands {
   }
 
   objectionTo(bytes: Uint8Array, start: number, end: number): Objection | null {
+    const { core, pageRepair, state } = this.#deps;
+    const objection = this.#judge(bytes, start, end);
+    // This may be a retry, whose first copy is in the log and may yet run. Its client would never get the popped value.
+    const isBehind = pageRepair.isOutOfService || state.appliedIndex < core.termStartIndex;
+    return objection?.code === 'DATA_LOST' && isBehind ? NOT_CAUGHT_UP : objection;
+  }
+
+  #judge(bytes: Uint8Array, start: number, end: number): Objection | null {
     const { connected, core, loop, options, pageRepair, state } = this.#deps;
     this.#followLone();
     // The entry that cannot be applied may have this very command.
@@ -253,7 +267,7 @@ export class LostCommands {
 
   *#recordsFrom(index: Index): Generator<{ index: Index; bytes: Uint8Array; offset: number }, void> {
     const bytes = (this.#loaded?.first === index ? this.#loaded.bytes : null) ?? new Uint8Array(0);
-    for (let offset = 0; offset < bytes.length; offset += recordBytes(recordBodyBytes(bytes, offset)))
+    for (const offset of recordsIn(bytes))
       yield { index: index++, bytes, offset };
     for (let record; (record = this.#deps.cache.get(index)) !== undefined; index++)
       yield { index, bytes: record.slab.bytes, offset: record.offset };

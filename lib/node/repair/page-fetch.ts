@@ -34,7 +34,7 @@ const CHECK_FILE =
   'check the disk, and that this is a file which the node may read and write: it is tried again';
 const COMBINED = 'a page is damaged on all nodes, and has been put together from their copies';
 
-export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'state'> {
+export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'liveness' | 'state'> {
   readonly applier: { readonly applied: Index };
   readonly snapshots: { readonly counts: { readonly running: boolean }; renewPages(through?: Index): void };
 }
@@ -366,7 +366,7 @@ export class PageFetch {
 
   /** Ends a round in which no peer has supplied the next piece. */
   #judge(job: PageJob, now: number): void {
-    const { applier, options } = this.#deps;
+    const { applier, liveness, options } = this.#deps;
     const { page, place, store, denials } = job;
     const { peers } = this.#questions;
     if (job.isHidden) {
@@ -387,7 +387,9 @@ export class PageFetch {
       if (this.#combine(job, now) || this.#skipValue(job, now)) return;
     }
     const silent = peers.filter((peer) => denials.get(peer) === 'silent');
-    const mayWait = silent.length > 0 && this.#ageOf(page) < PATIENCE;
+    // Each rewind finds the page anew, and the cluster would wait again for a member that has long been down.
+    const isExpected = (peer: NodeId): boolean => liveness.downMs(peer) < PATIENCE * options.electionTimeoutMs;
+    const mayWait = silent.some(isExpected) && this.#ageOf(page) < PATIENCE;
     job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
     if (!page.file.isRestored) this.needsRewind = true;
     else if (!mayWait) this.#giveUp(job, silent, now);

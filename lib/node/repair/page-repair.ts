@@ -5,6 +5,7 @@ import {
   decodeRepairNotice,
   decodeRepairQuestion,
   type LoggedCommand,
+  type RepairNotice,
 } from '../../../protocol/peer/peer-repair.ts';
 import { type BadPage, isGoneForGood } from '../../bytes/paging/bad-pages.ts';
 import { isVoter } from '../../core/quorum.ts';
@@ -16,6 +17,7 @@ import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { Successors } from '../members/successors.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
+import type { Amendments } from './amendments.ts';
 import { AwaitedFile } from './awaited-file.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
@@ -43,6 +45,7 @@ type OfParts = PageFetchDeps & PageSupplyDeps & RepairNoticesDeps & RewindDeps;
 export type PageRepairDeps = OfParts &
   Pick<CommonDeps, 'failed'> & {
     readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage'>;
+    readonly amendments: Pick<Amendments, 'consentTo' | 'limit'>;
     readonly receiver: { readonly isReceiving: boolean };
     readonly lastCopy: { findings(): Finding[] };
     readonly undoneCommands: { findings(): Finding[] };
@@ -110,10 +113,11 @@ export class PageRepair {
 
   /** The last entry that may be applied. */
   get limit(): Index {
-    if (!this.#isActive) return Infinity;
+    const { limit } = this.#deps.amendments;
+    if (!this.#isActive) return limit;
     if (this.#isSurveying || this.rewind.kept.isBusy) return 0;
     const own = this.#isBlocked ? this.#obstacle!.index - 1 : Infinity;
-    return Math.min(own, this.#supply.limit, this.#notices.unsavedIndex);
+    return Math.min(limit, own, this.#supply.limit, this.#notices.unsavedIndex);
   }
 
   /**
@@ -201,6 +205,10 @@ export class PageRepair {
 
   missing(): ReturnType<PageFetch['missing']> {
     return this.#fetch.missing();
+  }
+
+  noticeOf(member: NodeId): ReturnType<RepairNotices['of']> {
+    return this.#notices.of(member);
   }
 
   isOfJob(page: BadPage): boolean {
@@ -353,13 +361,17 @@ export class PageRepair {
     if (this.limit > limit || this.isOutOfService !== isOutOfService) this.#deps.wake();
   }
 
+  get #down(): NodeId[] {
+    const { connected, core, options } = this.#deps;
+    return core.config.members.map(({ id }) => id).filter((id) => id !== options.id && !connected.has(id));
+  }
+
   get #wayOut(): string {
     const advice = this.#awaited.advice(this.#culprit);
     if (advice !== null) return `: ${advice}`;
-    const { connected, core, options } = this.#deps;
-    const down = core.config.members.filter(({ id }) => id !== options.id && !connected.has(id));
+    const down = this.#down;
     if (down.length === 0) return ' until all members agree to refuse it';
-    const commands = down.map(({ id }) => `cordwood member remove ${id}`).join(', ');
+    const commands = down.map((id) => `cordwood member remove ${id}`).join(', ');
     return `: start the members that are down, which may have a copy, or give that up with ${commands}`;
   }
 
@@ -411,10 +423,11 @@ export class PageRepair {
     this.#isSurveying &&= state.pager.bad.isSearching && !state.pager.bad.isFull;
     lostAt = this.#lostAt();
     if (obstacle !== null && this.isStuck) obstacle.canSkip ??= fetch.isOfJob(this.#culprit!);
-    if (lostAt !== null) notices.turn(now, obstacle!.index, lostAt, obstacle!.canSkip);
+    const consent = this.#consent();
+    if (lostAt !== null) notices.turn(now, obstacle!.index, lostAt, { canSkip: obstacle!.canSkip === true, consent });
     this.#isBlocked &&=
       obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !this.#mayPass(obstacle)));
-    if (lostAt === null || !this.#isBlocked) notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null);
+    if (lostAt === null || !this.#isBlocked) notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null, { consent });
     if (applier.applied === notices.unsavedIndex && this.#savingIndex !== applier.applied) {
       this.#savingIndex = applier.applied;
       snapshots.renewPages(applier.applied);
@@ -430,14 +443,28 @@ export class PageRepair {
 
   /** Returns the offset of the command that this node stands before, if no member can read its data. */
   #lostAt(): number | null {
+    const obstacle = this.#deniedObstacle();
+    if (obstacle === null) return null;
+    const mayBeAnswered = this.#deps.lostCommands?.unansweredThrough(obstacle) === 0;
+    return mayBeAnswered && this.#awaited.mayReturn(this.#culprit!) ? null : obstacle.offset;
+  }
+
+  #consent(): RepairNotice['consent'] {
+    if (!this.#isBlocked) return undefined;
+    const { amendments, connected, core } = this.#deps;
+    const down = this.#down;
+    const obstacle = this.#deniedObstacle(core.config.members.map(({ id }) => id).filter((id) => connected.has(id)));
+    return down.length === 0 || obstacle === null || this.#mayPass(obstacle) ? undefined : amendments.consentTo(obstacle, down);
+  }
+
+  /** Returns the command that this node stands before, if none of `peers` can read its data. By default, those are all. */
+  #deniedObstacle(peers?: readonly NodeId[]): Obstacle | null {
     const obstacle = this.#obstacle;
     if (obstacle === null || !this.#isBlocked || obstacle.offset < 0 || this.#hasKept(obstacle)) return null;
     const page = this.#culprit;
     const isBefore = this.#deps.applier.applied === obstacle.index - 1;
-    if (page === null || !isBefore || !this.#fetch.isLackedBy(page)) return null;
-    if (this.#deservesRetry(obstacle)) return null;
-    const mayBeAnswered = this.#deps.lostCommands?.unansweredThrough(obstacle) === 0;
-    return mayBeAnswered && this.#awaited.mayReturn(page) ? null : obstacle.offset;
+    if (page === null || !isBefore || !this.#fetch.isLackedBy(page, peers)) return null;
+    return this.#deservesRetry(obstacle) ? null : obstacle;
   }
 
   /** Whether the entry may run although its page is still bad. */
@@ -460,7 +487,9 @@ export class PageRepair {
 
   /** Whether a leader stands neither before this entry nor an earlier one, so that its snapshot would help. */
   #hasGoneOn(index: Index): boolean {
-    const { connected, core } = this.#deps;
+    const { amendments, connected, core } = this.#deps;
+    // The leader is the first to learn that an amendment is committed.
+    if (amendments.limit < index) return false;
     return connected.has(core.leader) && (this.#notices.indexOf(core.leader) || Infinity) > index;
   }
 

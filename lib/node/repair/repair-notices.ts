@@ -16,7 +16,7 @@ const KEEPS_SNAPSHOT = 30;
 /** In heartbeats: and for so long after the peer has gone on, because its next entry may need another bad page. */
 const KEEPS_AFTERWARDS = 2;
 /** The most repeats in one decision: half of what the state remembers for a continuous backup. */
-const MAX_REPEATS = 512;
+export const MAX_REPEATS = 512;
 
 export type RepairNoticesDeps = Pick<
   CommonDeps,
@@ -40,7 +40,7 @@ export class RepairNotices {
     NodeId,
     { readonly notice: RepairNotice; readonly sinceMs: number; readonly atMs: number }
   >();
-  #own: Pick<RepairNotice, 'index' | 'lostAt' | 'canSkip'> = { index: 0, lostAt: null };
+  #own: Pick<RepairNotice, 'index' | 'lostAt' | 'canSkip' | 'consent'> = { index: 0, lostAt: null };
   #repeatMs = 0;
   /** The end of `KEEPS_AFTERWARDS`; 0 once it has passed. */
   #keepsUntilMs = 0;
@@ -85,9 +85,14 @@ export class RepairNotices {
     return this.#heard.get(peer)?.notice.index ?? 0;
   }
 
+  /** Returns what a member says at present. It may be this node. */
+  of(member: NodeId): Pick<RepairNotice, 'index' | 'consent'> | undefined {
+    return member === this.#deps.options.id ? this.#own : this.#heard.get(member)?.notice;
+  }
+
   /** Whether the members have agreed on a way past this command. */
   isDecided({ index, offset, canSkip }: LoggedCommand & { readonly canSkip?: boolean | undefined }): boolean {
-    return this.refused.some(
+    return [...this.refused, ...(this.#deps.state.amended.get(index) ?? [])].some(
       (listed) =>
         listed.index === index && (listed.offset === offset || (canSkip && skipsLostValues(listed))),
     );
@@ -112,14 +117,14 @@ export class RepairNotices {
     else this.#remind(peer, notice.index);
   }
 
-  /** See `RepairNotice` for `index`, `lostAt` and `canSkip`. */
-  turn(now: number, index: Index, lostAt: number | null, canSkip = false): void {
+  /** See `RepairNotice` for the arguments. */
+  turn(now: number, index: Index, lostAt: number | null, more: Pick<RepairNotice, 'canSkip' | 'consent'> = {}): void {
     const { connected, core, options } = this.#deps;
     for (const [peer, { atMs }] of this.#heard)
       if (!connected.has(peer) || now - atMs > options.electionTimeoutMs) this.#heard.delete(peer);
     if (now >= this.#keepsUntilMs) this.#keepsUntilMs = 0;
-    const isNews = index !== this.#own.index || lostAt !== this.#own.lostAt;
-    this.#own = { index, lostAt, ...(canSkip && { canSkip }) };
+    const isNews = index !== this.#own.index || lostAt !== this.#own.lostAt || more.consent?.after !== this.#own.consent?.after;
+    this.#own = { index, lostAt, ...more };
     const { members } = core.config;
     const peers = members.map(({ id }) => id).filter((id) => id !== options.id);
     // A node that is joining knows no members yet, and a member whose removal is not committed may return.
@@ -216,7 +221,8 @@ export class RepairNotices {
   #mayBeAnswered(command: LoggedCommand): boolean {
     const { core, lostCommands } = this.#deps;
     // The member that has answered it may have been removed since.
-    if (core.configIndex > command.index || lostCommands?.unansweredThrough(command) === 0) return true;
+    const hasShrunk = core.configAt(command.index).config.retired?.length !== core.config.retired?.length;
+    if (hasShrunk || lostCommands?.unansweredThrough(command) === 0) return true;
     return [...this.#heard.values()].some(
       ({ notice }) =>
         notice.index === command.index &&

@@ -10,6 +10,7 @@ import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts
 import { type Runtime, yieldToIo } from '../../util/runtime.ts';
 import { advice } from '../guards/divergence.ts';
 import { applyRecord } from '../loop/applier.ts';
+import { refusedBy } from '../repair/amendments.ts';
 
 const READ_BYTES = 1 << 18;
 /** More than `Effects` remembers. A backup whose store is down may keep a million records that the snapshot covers. */
@@ -42,6 +43,8 @@ export async function replayChecked(
   const divergence = files.readDivergence();
   if (divergence?.isUndecidable === true)
     throw new CordwoodError('STATE_DIVERGED', advice.undecidable(divergence, files.path));
+  // Some may not be committed, but then the node has not applied the entries that they name.
+  state.amended = refusedBy(log.recovery.configs);
   const replay = new Replay(state, effects, log, runtime, adviceOf(files.path, restoresItself));
   try {
     if (divergence === null) await replay.check(files, Infinity);
@@ -53,6 +56,8 @@ export async function replayChecked(
     // Only a node that has started can fetch a page from its peers.
     if (state.pager.lost === null) throw error;
     return { bytes: 0, divergence };
+  } finally {
+    state.amended = new Map();
   }
 }
 

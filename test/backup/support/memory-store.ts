@@ -2,7 +2,7 @@ import { parseKeys } from '../../../lib/backup/backup-keys.ts';
 import { Repository } from '../../../lib/backup/repository.ts';
 import type { RestorePoint } from '../../../lib/backup/restore-point.ts';
 import type { BackupPage, BackupStore } from '../../../lib/backup/stores/backup-store.ts';
-import { recordsIn } from '../../../lib/backup/log-pieces.ts';
+import { recordsIn } from '../../../protocol/record.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { applyRecord } from '../../../lib/node/loop/applier.ts';

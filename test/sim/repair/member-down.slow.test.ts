@@ -1,0 +1,130 @@
+// A command in the log needs a page that only members which are down can read. SEEDS=500 runs more seeds.
+import t from 'tap';
+import type { Amendment } from '../../../lib/core/types.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { DamagedCluster, upTo } from '../support/damaged-cluster.ts';
+import { valueOf } from '../support/paged-cluster.ts';
+import { rot } from '../support/rot.ts';
+
+const SEEDS = Number(process.env['SEEDS'] ?? 8);
+const STACKS = ['a', 'b', 'c'];
+const WAITING_JOBS = 2;
+const VALUES = 4;
+
+const codeOf = (call: Promise<unknown>): Promise<string> =>
+  call.then(
+    () => 'ok',
+    (error: unknown) => (error as { code: string }).code,
+  );
+const amendmentsOf = (nodes: readonly SimNode[]): Amendment[] =>
+  nodes.flatMap(({ raft }) => raft?.core.config.amendment ?? []);
+
+async function withStacks(size: number): Promise<DamagedCluster> {
+  const cluster = new DamagedCluster(size);
+  for (const name of STACKS) await cluster.one(cluster.client.pushMany(name, upTo(VALUES).map(valueOf)));
+  await cluster.saveAll();
+  return cluster;
+}
+
+function rotStacks(nodes: readonly SimNode[]): void {
+  for (const node of nodes) rot(node, (_, { content }) => content.layout === 'stacks');
+}
+
+t.test('a push to a lost page fails alone, and the member that returns repairs the page', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client, simulation } = cluster;
+  const queue = client.queue('q');
+  await cluster.one(queue.pushMany(upTo(20)));
+  await cluster.saveAll();
+  const [away, ...others] = cluster.nodes;
+  away!.crash(true);
+  await simulation.run(3000);
+  for (const node of others) rot(node, ({ owner }, { part }) => part.machine.name === 'queue' && owner === WAITING_JOBS);
+
+  const sinceMs = simulation.nowMs;
+  const pushed = queue.push('refused');
+  // These come between the push and the amendment, so that the member gets those in different messages.
+  const puts = upTo(6).map((n) => client.map('v').put(`${n}`, Buffer.alloc(400_000)));
+  await t.rejects(cluster.one(pushed), { code: 'DATA_LOST', outcome: 'not_applied' });
+  await cluster.done(puts, false);
+  t.ok(simulation.nowMs - sinceMs < 2000, `the rest has waited ${simulation.nowMs - sinceMs} simulated ms`);
+
+  for (const node of others) {
+    node.crash(true);
+    node.start();
+  }
+  t.equal(await cluster.one(client.push('other', 1)), 1, 'the refusal survives a restart');
+  away!.start();
+  await cluster.healed();
+  t.strictSame((await cluster.one(queue.takeMany(30))).map(({ value }) => value), upTo(20));
+});
+
+for (const role of ['leader', 'follower'])
+  t.test(`a command is not refused without a ${role} that has run it`, async (t) => {
+    const cluster = await withStacks(3);
+    const { client, leader, nodes, simulation } = cluster;
+    const away = nodes.find((node) => (node === leader) === (role === 'leader'))!;
+    const others = nodes.filter((node) => node !== away);
+    await cluster.one(client.counter('c').add(1));
+    await simulation.run(500);
+    rotStacks(others);
+    const { revision } = away.raft!.state;
+    const popped = client.pop('a');
+    while (away.raft!.state.revision === revision) await simulation.run(0.05);
+    away.crash(true);
+    await simulation.run(6000);
+    t.strictSame(amendmentsOf(nodes), []);
+    t.match(
+      others[0]!.raft!.explain().findings.find(({ code }) => code === 'QUARANTINED')?.message,
+      /start the members that are down/,
+    );
+    t.ok(valueOf(VALUES - 1).equals((await cluster.done([popped]))[0] as Buffer));
+    await cluster.healed();
+  });
+
+for (const seed of upTo(SEEDS))
+  t.test(`members come and go during the decision, seed ${seed}`, async (t) => {
+    let state = Math.imul(seed + 1, 0x9e3779b1);
+    const below = (count: number): number =>
+      Math.floor(((state = (Math.imul(state, 1664525) + 1013904223) >>> 0) / 2 ** 32) * count);
+    const cluster = await withStacks(seed % 3 === 2 ? 5 : 3);
+    const { client, nodes, simulation } = cluster;
+    const first = below(nodes.length);
+    const away = nodes.filter((_, i) => (i + first) % nodes.length < nodes.length >> 1);
+    const others = nodes.filter((node) => !away.includes(node));
+    for (const node of away) node.crash(true);
+    await simulation.run(2500);
+    rotStacks(others);
+
+    const pops: Promise<string>[] = [];
+    const adds: Promise<unknown>[] = [];
+    for (const name of [...STACKS, ...STACKS]) {
+      pops.push(codeOf(client.pop(name)));
+      adds.push(client.counter('c').add(1));
+      await simulation.run(below(2) * below(5));
+    }
+    for (let round = 0; round < 3; round++) {
+      const isOpen = below(2) === 0;
+      const isDue = (): boolean => amendmentsOf(nodes).some(({ outcome }) => (outcome === null) === isOpen);
+      for (let ms = below(4) === 0 ? below(600) : 1500; ms > 0 && !isDue(); ms--) await simulation.run(1);
+      const [one, other] = [nodes[below(nodes.length)]!, others[below(others.length)]!];
+      const kind = below(5);
+      if (kind === 0) other.crash(true);
+      if (kind === 1) for (const { id } of nodes) simulation.network.cut(other.id, id);
+      if (kind === 2) one.crash(true);
+      if (below(2) === 0) away[below(away.length)]!.start();
+      await simulation.run(below(2) === 0 ? below(20) : below(800));
+      simulation.network.heal();
+      for (const node of others) node.start();
+    }
+    for (const node of nodes) node.start();
+    const codes = await cluster.done(pops, false);
+    await cluster.done(adds, false);
+    await cluster.healed();
+    t.equal(await cluster.one(client.counter('c').get()), adds.length);
+    for (const [i, name] of STACKS.entries()) {
+      const own = codes.filter((_, n) => n % STACKS.length === i);
+      t.strictSame(own.filter((code) => code !== 'ok' && code !== 'DATA_LOST'), []);
+      t.equal(await cluster.one(client.size(name)), VALUES - own.filter((code) => code === 'ok').length, own.join());
+    }
+  });
