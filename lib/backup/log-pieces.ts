@@ -18,7 +18,6 @@ export function downloadsLike({ bytes }: Piece): number {
   return bytes > WHOLE_BYTES ? 2 : bytes > 1 << 20 ? 4 : 32;
 }
 
-
 export function lastMarkIn(bytes: Uint8Array): Mark {
   let last = 0;
   for (const at of recordsIn(bytes)) last = at;

@@ -66,7 +66,8 @@ export class ConfigStack {
   compactTo(index: Index): void {
     const base = this.at(index);
     for (const folded of this.#stack)
-      if (folded.index < base.index && folded.config.amendment !== undefined) this.#foldedIndex = folded.index;
+      if (folded.index < base.index && folded.config.amendment !== undefined)
+        this.#foldedIndex = folded.index;
     this.#stack = [base, ...this.#stack.filter((c) => c.index > base.index)];
   }
 

@@ -7,7 +7,15 @@ import { maybeConfirmReads } from './reads.ts';
 import { appendOwn, sendHeartbeat } from './replication.ts';
 import { leaveOffice } from './elections/transfer.ts';
 import type { CoreState } from './state.ts';
-import { type Amendment, EntryKind, type Config, type Decision, type Index, type Member, type NodeId } from './types.ts';
+import {
+  type Amendment,
+  EntryKind,
+  type Config,
+  type Decision,
+  type Index,
+  type Member,
+  type NodeId,
+} from './types.ts';
 
 export interface ConfigTarget {
   readonly voters: readonly NodeId[];

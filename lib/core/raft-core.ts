@@ -35,7 +35,17 @@ import { servesClients } from './spare-followers.ts';
 import { CoreState, type CoreInit, type CoreOptions, type StoredLog } from './state.ts';
 import { grantStallGrace, nextDeadlineMs, runTimeouts } from './elections/timeouts.ts';
 import { startTransfer, stepDown } from './elections/transfer.ts';
-import type { Amendment, Append, Decision, EntryId, Index, Message, NodeId, SnapshotMeta, Term } from './types.ts';
+import type {
+  Amendment,
+  Append,
+  Decision,
+  EntryId,
+  Index,
+  Message,
+  NodeId,
+  SnapshotMeta,
+  Term,
+} from './types.ts';
 
 /**
  * Raft without I/O, clock or random source of its own: the same options and the same calls give the same effects, byte
@@ -205,8 +215,8 @@ export class RaftCore extends CoreView {
     return beginInstall(this.state, meta, replacesState);
   }
 
-  snapshotInstalled(): void {
-    snapshotInstalled(this.state);
+  snapshotInstalled(keepsCovered = false): void {
+    snapshotInstalled(this.state, keepsCovered);
   }
 
   snapshotFinished(peer: NodeId): void {

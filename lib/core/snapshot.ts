@@ -41,16 +41,18 @@ export function beginInstall(s: CoreState, meta: SnapshotMeta, replacesState = f
   return true;
 }
 
-/** Called when the machine holds the snapshot's state. */
-export function snapshotInstalled(s: CoreState): void {
+/** Called when the machine holds the snapshot's state. With `keepsCovered`, a log that leads to it stays as it is. */
+export function snapshotInstalled(s: CoreState, keepsCovered: boolean): void {
   const meta = s.installing;
   invariant(meta !== null, 'LOG_RANGE', 'no snapshot is being installed');
   s.installing = null;
   if (s.log.termAt(meta.index) === meta.term) {
     // The entries after the snapshot may come from this very leader, so keep them.
     s.durableIndex = Math.max(s.durableIndex, meta.index);
-    s.log.compactTo(meta.index);
-    s.configs.compactTo(meta.index);
+    if (!keepsCovered) {
+      s.log.compactTo(meta.index);
+      s.configs.compactTo(meta.index);
+    }
   } else {
     dropCreated(s, 0);
     for (const p of s.pendingPersists) p.lastIndex = 0;

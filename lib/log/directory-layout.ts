@@ -7,6 +7,8 @@ export const LOG_DIRECTORY = 'log';
 export const SNAPSHOT_DIRECTORY = 'snapshots';
 /** What does not fit into memory, and the data of large snapshots. A node that never had much data has no such directory. */
 export const PAGE_DIRECTORY = 'pages';
+/** Lists the page files that have lost pages, while there are any. */
+export const DAMAGE_FILE = 'damaged';
 /** The journal has a log and snapshots of its own. It exists once a service has written to it. */
 export const JOURNAL_DIRECTORY = 'merged';
 

@@ -224,7 +224,11 @@ export function decodeErrorBody(bytes: Uint8Array, start: number, end: number): 
     const value = decodeValue(bytes, at, end);
     if (typeof value === 'string') return { code, message: value };
     const fields = decodeFields(bytes, at, end, 'error');
-    return { code: fields.string('code', 64), message: fields.string('message', 4096), ...(fields.get('recorded') === true && { recorded: true }) };
+    return {
+      code: fields.string('code', 64),
+      message: fields.string('message', 4096),
+      ...(fields.get('recorded') === true && { recorded: true }),
+    };
   } catch {
     return { code, message: 'an error was reported in a form that cannot be read' };
   }

@@ -82,17 +82,18 @@ export function decodeConfig(bytes: Uint8Array, start = 0, end: number = bytes.l
   };
 }
 
-interface Settings extends Pick<Config, 'features' | 'copies' | 'zones' | 'outgoingCopies' | 'decisions' | 'amendment'> {
+interface Settings extends Pick<
+  Config,
+  'features' | 'copies' | 'zones' | 'outgoingCopies' | 'decisions' | 'amendment'
+> {
   readonly memberZones?: ReadonlyMap<NodeId, string>;
 }
 
 function readSettings(value: unknown): Settings {
   if (typeof value !== 'object' || value === null || Object.getPrototypeOf(value) !== Object.prototype)
     throw bad('the settings are not a map');
-  const { features, copies, zones, outgoingCopies, memberZones, decisions, amendment, ...unknown } = value as Record<
-    string,
-    unknown
-  >;
+  const { features, copies, zones, outgoingCopies, memberZones, decisions, amendment, ...unknown } =
+    value as Record<string, unknown>;
   const [strange] = Object.keys(unknown);
   if (strange !== undefined) throw bad(`the setting ${JSON.stringify(strange)} is not known here`);
   return {
@@ -108,8 +109,10 @@ function readSettings(value: unknown): Settings {
 
 function amendmentOf(value: unknown): Amendment {
   const [index, outcome] = Array.isArray(value) && value.length === 2 ? (value as unknown[]) : [];
-  if (typeof index !== 'number' || !Number.isSafeInteger(index) || index < 1) throw bad('an amendment names no entry');
-  if (outcome !== null && !(outcome instanceof Uint8Array)) throw bad('the outcome of an amendment is not bytes');
+  if (typeof index !== 'number' || !Number.isSafeInteger(index) || index < 1)
+    throw bad('an amendment names no entry');
+  if (outcome !== null && !(outcome instanceof Uint8Array))
+    throw bad('the outcome of an amendment is not bytes');
   return { index, outcome: outcome && Uint8Array.from(outcome) };
 }
 

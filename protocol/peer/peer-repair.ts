@@ -88,15 +88,17 @@ export interface RepairNotice {
   /** With `lostAt`: set if the lost data is a value that the entry has not yet tried to do without. */
   readonly canSkip?: boolean;
   /** Set if members are down, all others lack the data of a frame, and as far as the sender knows, nobody has run that. */
-  readonly consent?: {
-    readonly offset: number;
-    /** The members that are down. The sender has neither sent them the entry, nor got it from them. */
-    readonly absent: readonly number[];
-    /** Like `unansweredThrough`. */
-    readonly through: number;
-    /** The last committed entry with an amendment in the sender's log. */
-    readonly after: number;
-  } | undefined;
+  readonly consent?:
+    | {
+        readonly offset: number;
+        /** The members that are down. The sender has neither sent them the entry, nor got it from them. */
+        readonly absent: readonly number[];
+        /** Like `unansweredThrough`. */
+        readonly through: number;
+        /** The last committed entry with an amendment in the sender's log. */
+        readonly after: number;
+      }
+    | undefined;
   /** The commands of the latest such entry that all members have agreed to refuse. */
   readonly refused: readonly LoggedCommand[];
 }

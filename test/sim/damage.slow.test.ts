@@ -137,23 +137,6 @@ for (const nodes of [1, 3]) {
   });
 }
 
-t.test('a command is not refused while a member is down that may have its data', async (t) => {
-  const cluster = new DamagedCluster(3);
-  await cluster.done(upTo(4).map((n) => cluster.client.push('s', valueOf(n))));
-  await cluster.saveAll();
-  const [away, ...others] = cluster.nodes;
-  away!.crash(true);
-  for (const node of others) rot(node, ({ span }) => span !== null);
-  const popped = cluster.client.pop('s');
-  await cluster.simulation.run(15_000);
-  t.match(
-    others[0]!.raft!.explain().findings.find(({ code }) => code === 'QUARANTINED')?.message,
-    /start the members that are down/,
-  );
-  t.ok(valueOf(3).equals((await cluster.done([popped]))[0] as Buffer));
-  await cluster.healed();
-});
-
 t.test('a follower catches up from a leader with a lost value', async (t) => {
   const cluster = await new DamagedCluster(3, { options: {} }).withValues(20);
   for (const node of cluster.nodes) rot(node, (place) => isValueOf(place, keyOf(7)));

@@ -366,7 +366,7 @@ t.test('members that stand before different commands of an entry refuse both', (
         configIndex: 1,
         commitIndex: 9,
         termAt: () => 1,
- configAt: () => ({ config: {} }),
+        configAt: () => ({ config: {} }),
       },
       options: {
         id,

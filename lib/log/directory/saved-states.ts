@@ -1,13 +1,16 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import type { EntryId, Index, SnapshotMeta, Term } from '../../core/types.ts';
+import { DAMAGE_FILE } from '../directory-layout.ts';
 import { attempt } from '../disk/disk-error.ts';
-import { type Disk, replaceSmallFile, sizeOfFile, writeFully } from '../disk/disk.ts';
+import { type Disk, readSmallFile, replaceSmallFile, sizeOfFile, writeFully } from '../disk/disk.ts';
 import { type SalvagedTail, salvageTail } from './salvage-log.ts';
 
 const NAME = /^replaced-\d+-\d+\.backup$/;
 const UNDONE = /^undone-\d+-\d+(-unlisted-\d+)?\.txt(\.tmp)?$/;
 const UNLISTED = /undone-(\d+)-(\d+)-unlisted-(\d+)\.txt$/;
 const UNFINISHED = 'replaced.unfinished';
+const DAMAGE_FORMAT = 'format 1';
+const MAX_DAMAGE_BYTES = 1 << 20;
 /** The node's own thread waits for each sync. */
 const SYNC_BYTES = 1 << 20;
 
@@ -24,7 +27,7 @@ export function unlistedIn(path: string): Unlisted | null {
   return found && { first: Number(found[1]), last: Number(found[2]), count: Number(found[3]) };
 }
 
-/** What a data directory keeps for the operator: states that a damaged snapshot has replaced, and commands that were undone. */
+/** What a data directory keeps after damage: states that a snapshot has replaced, undone commands, and the list of damaged files. */
 export class SavedStates {
   readonly #disk: Disk;
   readonly #directory: string;
@@ -58,6 +61,23 @@ export class SavedStates {
 
   removeUnlisted(unlisted: Unlisted): void {
     this.#disk.unlink(`${this.#directory}/${nameOf(unlisted)}`);
+  }
+
+  /** Returns the numbers of page files. They only say where to look, so they need no checksum. */
+  readDamaged(): number[] {
+    const path = `${this.#directory}/${DAMAGE_FILE}`;
+    if (!this.#disk.exists(path)) return [];
+    const [format, ...lines] = Buffer.from(readSmallFile(this.#disk, path, MAX_DAMAGE_BYTES))
+      .toString()
+      .split('\n');
+    if (format !== DAMAGE_FORMAT || lines.length === 0) throw new Error(`${path} has an unknown format`);
+    return lines.map(Number);
+  }
+
+  writeDamaged(numbers: readonly number[]): void {
+    const path = `${this.#directory}/${DAMAGE_FILE}`;
+    if (numbers.length > 0) this.#writeText(DAMAGE_FILE, [DAMAGE_FORMAT, ...numbers].join('\n'));
+    else if (this.#disk.exists(path)) this.#disk.unlink(path);
   }
 
   undonePaths(): string[] {

@@ -11,7 +11,7 @@ import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
 import { readSegmentHeader, segmentsIn } from '../segments/segment-reader.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
 import { LogMender } from './log-mender.ts';
-import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { DAMAGE_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 export interface OpenedLogFiles {
   readonly engine: LogEngine;
@@ -59,9 +59,9 @@ export function openLogFiles(
       create,
       (damaged) =>
         ifWhole(recoverFromSnapshot(disk, logDirectory, options.owner, latest?.meta ?? null, damaged)),
-      // Only a node with page files keeps a long log behind its snapshot.
+      // Only a node with page files keeps a long log behind its snapshot. After a loss, a member with a copy may need it.
       () =>
-        latest?.pages === undefined
+        latest?.pages === undefined || disk.exists(`${path}/${DAMAGE_FILE}`)
           ? null
           : ifWhole(recoverTail(disk, logDirectory, options.owner, latest.meta)),
     );

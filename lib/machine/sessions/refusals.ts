@@ -42,10 +42,15 @@ interface RefusalSources {
 }
 
 /** Returns what is refused of the entry `index`; null if nothing is. */
-export function refusedIn(index: number, { amended, refusals, refused }: RefusalSources): LoggedCommand[] | null {
+export function refusedIn(
+  index: number,
+  { amended, refusals, refused }: RefusalSources,
+): LoggedCommand[] | null {
   const isAgreed = refused[0]?.index === index;
   if (!isAgreed && !amended.has(index) && (refusals.commands.at(-1)?.index ?? 0) < index) return null;
-  const known = [...refusals.commands, ...(isAgreed ? refused : [])].filter((command) => command.index === index);
+  const known = [...refusals.commands, ...(isAgreed ? refused : [])].filter(
+    (command) => command.index === index,
+  );
   const all = unionOf(known, amended.get(index) ?? []);
   return all.length > 0 ? all : null;
 }

@@ -228,9 +228,9 @@ export class PeerEvents implements TransportEvents {
     // lost.
     if (message.kind === 'refetch') log.poll();
     if (message.kind === 'append') {
- catchUp.hearOf(message.commit);
- this.#driver.amendments.share(from, message.last);
-}
+      catchUp.hearOf(message.commit);
+      this.#driver.amendments.share(from, message.last);
+    }
     if (message.kind === 'append' && space.refuses(message)) {
       const isProbe = hasDamagedLog(core.state) && message.prevIndex > core.lastIndex;
       // The core rejects a probe, so that the leader shows whether it has the entries which the damaged log makes way for.

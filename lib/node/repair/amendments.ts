@@ -82,7 +82,8 @@ export class Amendments {
     const consents = this.#consentsAt(index);
     if (pending === null ? consents === null : consents?.some(({ after }) => after !== pending.at)) return;
     const refused = pending === null ? null : this.#outcome(index, consents ?? []);
-    if (typeof core.proposeAmendment({ index, outcome: refused && encodeCommands(refused) }) !== 'number') return;
+    if (typeof core.proposeAmendment({ index, outcome: refused && encodeCommands(refused) }) !== 'number')
+      return;
     wake();
     if (refused !== null && refused.length > 0)
       options.logger.error(

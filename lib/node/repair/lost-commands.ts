@@ -102,7 +102,8 @@ export class LostCommands {
       if (status !== Status.refused || !(isAgreed || isAmended)) return;
       const kind = this.#kindOf(bytes, start, end);
       const term = deps.core.termAt(state.appliedIndex);
-      if (isAgreed) this.#refusals = { term, count: term === this.#refusals.term ? this.#refusals.count + 1 : 1 };
+      if (isAgreed)
+        this.#refusals = { term, count: term === this.#refusals.term ? this.#refusals.count + 1 : 1 };
       this.#loaded = undefined;
       this.#kinds.delete(kind);
       if (this.#kinds.size < MAX_KINDS)
@@ -267,8 +268,7 @@ export class LostCommands {
 
   *#recordsFrom(index: Index): Generator<{ index: Index; bytes: Uint8Array; offset: number }, void> {
     const bytes = (this.#loaded?.first === index ? this.#loaded.bytes : null) ?? new Uint8Array(0);
-    for (const offset of recordsIn(bytes))
-      yield { index: index++, bytes, offset };
+    for (const offset of recordsIn(bytes)) yield { index: index++, bytes, offset };
     for (let record; (record = this.#deps.cache.get(index)) !== undefined; index++)
       yield { index, bytes: record.slab.bytes, offset: record.offset };
   }

@@ -164,6 +164,18 @@ export class PageFetch {
       if (job.roundMs < Infinity && job.denials.get(peer) === 'silent') job.roundMs = this.#dueMs = 0;
   }
 
+  /** Called before a peer's state is replaced by a snapshot. Returns whether that must wait, because it may have the last copy. */
+  asksFirst(peer: NodeId): boolean {
+    const mayHave = ({ denials, outdated, page, rest }: PageJob): boolean =>
+      page.missing !== null &&
+      rest !== null &&
+      (denials.get(peer) ?? 'silent') === 'silent' &&
+      !outdated.has(peer);
+    if (!this.#questions.peers.includes(peer) || !this.#current().some(mayHave)) return false;
+    if (this.#deps.connected.has(peer)) this.askAgain(peer);
+    return true;
+  }
+
   /** Called when the state has been replaced. */
   reset(): void {
     this.#search?.steps.return(false);
@@ -388,7 +400,8 @@ export class PageFetch {
     }
     const silent = peers.filter((peer) => denials.get(peer) === 'silent');
     // Each rewind finds the page anew, and the cluster would wait again for a member that has long been down.
-    const isExpected = (peer: NodeId): boolean => liveness.downMs(peer) < PATIENCE * options.electionTimeoutMs;
+    const isExpected = (peer: NodeId): boolean =>
+      liveness.downMs(peer) < PATIENCE * options.electionTimeoutMs;
     const mayWait = silent.some(isExpected) && this.#ageOf(page) < PATIENCE;
     job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
     if (!page.file.isRestored) this.needsRewind = true;

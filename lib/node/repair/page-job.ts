@@ -42,6 +42,8 @@ export class PageJob {
   readonly denials: Map<NodeId, Denial> = new Map();
   /** The peers that have been asked for `rest` in this round. */
   readonly asked: Set<NodeId> = new Set();
+  /** The peers whose states were too old for an answer. */
+  readonly outdated: Set<NodeId> = new Set();
   /** When the next round begins; `Infinity` during one. */
   roundMs: number = Infinity;
   rereadMs = 0;

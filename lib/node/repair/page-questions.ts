@@ -123,7 +123,11 @@ export class PageQuestions {
     const { heartbeatMs, runtime } = this.#deps.options;
     this.#deps.wake();
     this.#answering.add(peer);
-    if (state === 'later') {
+    // The log cannot bring such a peer any further, and a snapshot would replace its copy.
+    const isStranded =
+      this.#deps.core.progressOf(peer)?.state === 'snapshot' &&
+      open.jobs.some(({ askedFrom }) => index < askedFrom);
+    if (state === 'later' && !isStranded) {
       open.heardMs = runtime.now();
       open.repeatMs = open.heardMs + heartbeatMs / 4;
       return false;
@@ -134,8 +138,10 @@ export class PageQuestions {
       // The peer may be held up by a page of its own, and have the last copy of this one. It is asked again.
       if (index < job.askedFrom && index >= this.#unchangedSince(job)) job.askedFrom = index;
       // The snapshot of a peer that is behind would not help. Those ahead would keep fetching each other's instead of serving it.
-      else if (index < (state === 'unable' ? job.placedAt : job.askedFrom)) job.deny(peer, 'silent');
-      else if (state === 'unable') job.deny(peer, 'unable');
+      else if (index < (state === 'unable' ? job.placedAt : job.askedFrom)) {
+        job.deny(peer, 'silent');
+        job.outdated.add(peer);
+      } else if (state === 'unable') job.deny(peer, 'unable');
       else if (i < pieces.length && !job.take(peer, index, pieces[i]!)) job.abandon(this.peers);
     }
     return true;

@@ -19,6 +19,7 @@ import { Successors } from '../members/successors.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
 import type { Amendments } from './amendments.ts';
 import { AwaitedFile } from './awaited-file.ts';
+import { KnownDamage, type KnownDamageDeps } from './known-damage.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
 import { ReadFaults } from './read-faults.ts';
@@ -40,7 +41,7 @@ interface Queries {
   refuseAll(status: typeof Status.shuttingDown, reason: string, code: 'BUSY'): void;
 }
 
-type OfParts = PageFetchDeps & PageSupplyDeps & RepairNoticesDeps & RewindDeps;
+type OfParts = KnownDamageDeps & PageFetchDeps & PageSupplyDeps & RepairNoticesDeps & RewindDeps;
 
 export type PageRepairDeps = OfParts &
   Pick<CommonDeps, 'failed'> & {
@@ -70,8 +71,8 @@ interface Obstacle {
 
 /**
  * Repairs the damaged pages of a node, and helps its peers with theirs (docs/internals/paging.md). It decides meanwhile
- * how far entries may be applied, and whether the node may answer or take a snapshot. Nothing of this is recorded on
- * disk: a node that restarts finds the same damage again.
+ * how far entries may be applied, and whether the node may answer or take a snapshot. A node that restarts
+ * begins again.
  */
 export class PageRepair {
   /** Whether the state is half changed, or older than what this node has shown to clients. */
@@ -85,6 +86,7 @@ export class PageRepair {
   readonly #notices: RepairNotices;
   readonly #faults: ReadFaults;
   readonly #awaited: AwaitedFile;
+  readonly #known: KnownDamage;
   readonly #successors: Successors;
   #obstacle: Obstacle | null = null;
   /** Whether the obstacle's entry must still wait. */
@@ -108,6 +110,7 @@ export class PageRepair {
     this.#notices = new RepairNotices(deps);
     this.#faults = new ReadFaults(deps);
     this.#awaited = new AwaitedFile(deps);
+    this.#known = new KnownDamage(deps);
     this.#successors = new Successors(deps, this.#notices);
   }
 
@@ -213,6 +216,10 @@ export class PageRepair {
 
   isOfJob(page: BadPage): boolean {
     return this.#fetch.isOfJob(page);
+  }
+
+  asksFirst(peer: NodeId): boolean {
+    return this.#fetch.asksFirst(peer);
   }
 
   isSettled(page: BadPage): boolean {
@@ -333,6 +340,7 @@ export class PageRepair {
   turn(now: number): void {
     const { applier, core, state } = this.#deps;
     const { bad, lost } = state.pager;
+    if (this.#fetch.isDone) this.#known.turn(now);
     if ((!this.#isActive && bad.isEmpty && lost === null) || core.installing) return;
     const { limit, isOutOfService } = this;
     this.#faults.look(now);
@@ -424,10 +432,12 @@ export class PageRepair {
     lostAt = this.#lostAt();
     if (obstacle !== null && this.isStuck) obstacle.canSkip ??= fetch.isOfJob(this.#culprit!);
     const consent = this.#consent();
-    if (lostAt !== null) notices.turn(now, obstacle!.index, lostAt, { canSkip: obstacle!.canSkip === true, consent });
+    if (lostAt !== null)
+      notices.turn(now, obstacle!.index, lostAt, { canSkip: obstacle!.canSkip === true, consent });
     this.#isBlocked &&=
       obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !this.#mayPass(obstacle)));
-    if (lostAt === null || !this.#isBlocked) notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null, { consent });
+    if (lostAt === null || !this.#isBlocked)
+      notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null, { consent });
     if (applier.applied === notices.unsavedIndex && this.#savingIndex !== applier.applied) {
       this.#savingIndex = applier.applied;
       snapshots.renewPages(applier.applied);
@@ -453,8 +463,12 @@ export class PageRepair {
     if (!this.#isBlocked) return undefined;
     const { amendments, connected, core } = this.#deps;
     const down = this.#down;
-    const obstacle = this.#deniedObstacle(core.config.members.map(({ id }) => id).filter((id) => connected.has(id)));
-    return down.length === 0 || obstacle === null || this.#mayPass(obstacle) ? undefined : amendments.consentTo(obstacle, down);
+    const obstacle = this.#deniedObstacle(
+      core.config.members.map(({ id }) => id).filter((id) => connected.has(id)),
+    );
+    return down.length === 0 || obstacle === null || this.#mayPass(obstacle)
+      ? undefined
+      : amendments.consentTo(obstacle, down);
   }
 
   /** Returns the command that this node stands before, if none of `peers` can read its data. By default, those are all. */

@@ -118,12 +118,20 @@ export class RepairNotices {
   }
 
   /** See `RepairNotice` for the arguments. */
-  turn(now: number, index: Index, lostAt: number | null, more: Pick<RepairNotice, 'canSkip' | 'consent'> = {}): void {
+  turn(
+    now: number,
+    index: Index,
+    lostAt: number | null,
+    more: Pick<RepairNotice, 'canSkip' | 'consent'> = {},
+  ): void {
     const { connected, core, options } = this.#deps;
     for (const [peer, { atMs }] of this.#heard)
       if (!connected.has(peer) || now - atMs > options.electionTimeoutMs) this.#heard.delete(peer);
     if (now >= this.#keepsUntilMs) this.#keepsUntilMs = 0;
-    const isNews = index !== this.#own.index || lostAt !== this.#own.lostAt || more.consent?.after !== this.#own.consent?.after;
+    const isNews =
+      index !== this.#own.index ||
+      lostAt !== this.#own.lostAt ||
+      more.consent?.after !== this.#own.consent?.after;
     this.#own = { index, lostAt, ...more };
     const { members } = core.config;
     const peers = members.map(({ id }) => id).filter((id) => id !== options.id);

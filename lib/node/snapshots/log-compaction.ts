@@ -115,7 +115,9 @@ export class LogCompaction {
 
   /** Returns the last entry that all members have. Only a leader knows; to others, a member is here or lacks everything. */
   #sharedIndex(): Index {
-    const { connected, core, options } = this.#deps;
+    const { connected, core, options, pageRepair } = this.#deps;
+    // The member with the last copy may have only just connected, and this node may be the next leader.
+    if (core.role !== 'leader' && pageRepair.awaitsCopy) return 0;
     const hasUpTo = (id: NodeId): Index =>
       core.role === 'leader' ? (core.progressOf(id)?.match ?? 0) : connected.has(id) ? Infinity : 0;
     return Math.min(...core.config.members.map(({ id }) => (id === options.id ? Infinity : hasUpTo(id))));

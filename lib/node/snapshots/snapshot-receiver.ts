@@ -311,7 +311,8 @@ export async function installSnapshot(
   }
   clock.observe(state.timeMs);
   const keepsLog = core.termAt(meta.index) === meta.term;
-  core.snapshotInstalled();
+  // A member that is down may need the older entries to catch up, and then supply the page.
+  core.snapshotInstalled(rewinds);
   if (!keepsLog) cache.reset(meta.index + 1);
   const before = applier.applied;
   applier.reset(meta.index);
@@ -319,7 +320,7 @@ export async function installSnapshot(
   deps.pageRepair.installed(before, rewinds);
   if (!rewinds && installedChannel.hasSubscribers)
     installedChannel.publish({ node: options.id, index: meta.index, term: meta.term });
-  if (keepsLog) log.compact(meta.index);
+  if (keepsLog && !rewinds) log.compact(meta.index);
   deps.wake();
   return true;
 }

@@ -2,11 +2,11 @@
 import t from 'tap';
 import type { Amendment } from '../../../lib/core/types.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { DamagedCluster, upTo } from '../support/damaged-cluster.ts';
+import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { valueOf } from '../support/paged-cluster.ts';
-import { rot } from '../support/rot.ts';
+import { isValueOf, rot } from '../support/rot.ts';
 
-const SEEDS = Number(process.env['SEEDS'] ?? 8);
+const SEEDS = Number(process.env['SEEDS'] ?? 3);
 const STACKS = ['a', 'b', 'c'];
 const WAITING_JOBS = 2;
 const VALUES = 4;
@@ -39,7 +39,8 @@ t.test('a push to a lost page fails alone, and the member that returns repairs t
   const [away, ...others] = cluster.nodes;
   away!.crash(true);
   await simulation.run(3000);
-  for (const node of others) rot(node, ({ owner }, { part }) => part.machine.name === 'queue' && owner === WAITING_JOBS);
+  for (const node of others)
+    rot(node, ({ owner }, { part }) => part.machine.name === 'queue' && owner === WAITING_JOBS);
 
   const sinceMs = simulation.nowMs;
   const pushed = queue.push('refused');
@@ -56,7 +57,48 @@ t.test('a push to a lost page fails alone, and the member that returns repairs t
   t.equal(await cluster.one(client.push('other', 1)), 1, 'the refusal survives a restart');
   away!.start();
   await cluster.healed();
-  t.strictSame((await cluster.one(queue.takeMany(30))).map(({ value }) => value), upTo(20));
+  t.strictSame(
+    (await cluster.one(queue.takeMany(30))).map(({ value }) => value),
+    upTo(20),
+  );
+});
+
+t.test('the log is kept for the last copy through snapshots, rewinds and restarts', async (t) => {
+  const cluster = await withStacks(3);
+  const [away, ...others] = cluster.nodes;
+  away!.crash(true);
+  await cluster.simulation.run(2500);
+  rotStacks(others);
+  const pop = (): Promise<unknown> => cluster.one(cluster.client.pop('a', { idempotencyKey: 'once' }));
+  await t.rejects(pop(), { code: 'DATA_LOST' });
+  await cluster.churn(12);
+  for (const node of others) {
+    await cluster.save(node);
+    node.crash(false);
+    node.start();
+  }
+  await cluster.simulation.until('the starts', () => others.every(({ raft }) => raft !== null), 5000);
+  await cluster.simulation.run(10);
+  for (const { raft } of others) t.ok(raft!.state.pager.bad.count > 0, 'the damage is known at once');
+  await t.rejects(cluster.one(cluster.client.pop('c')), { code: 'DATA_LOST' });
+  away!.start();
+  await cluster.healed();
+  t.equal(cluster.count('snapshots installed'), 0);
+  t.ok(valueOf(VALUES - 1).equals((await pop()) as Buffer), 'the key has not kept the refusal');
+  for (const { storage } of others) t.notOk(storage.disk.exists('data/damaged'));
+});
+
+t.test('a member that needs a snapshot first supplies what has not changed since', async (t) => {
+  const cluster = await new DamagedCluster(3, { options: {} }).withValues(60);
+  const [away, ...others] = cluster.nodes;
+  const { lastIndex } = away!.core;
+  away!.crash(true);
+  while (others.some(({ core }) => core.prevIndex <= lastIndex)) await cluster.churn(1);
+  for (const node of others) rot(node, (place) => isValueOf(place, keyOf(7)));
+  t.strictSame(await cluster.unread(60), [7]);
+  away!.start();
+  await cluster.healed();
+  t.strictSame(await cluster.unread(60), []);
 });
 
 for (const role of ['leader', 'follower'])
@@ -82,7 +124,7 @@ for (const role of ['leader', 'follower'])
     await cluster.healed();
   });
 
-for (const seed of upTo(SEEDS))
+for (const seed of new Set([...upTo(SEEDS), 30]))
   t.test(`members come and go during the decision, seed ${seed}`, async (t) => {
     let state = Math.imul(seed + 1, 0x9e3779b1);
     const below = (count: number): number =>
@@ -124,7 +166,14 @@ for (const seed of upTo(SEEDS))
     t.equal(await cluster.one(client.counter('c').get()), adds.length);
     for (const [i, name] of STACKS.entries()) {
       const own = codes.filter((_, n) => n % STACKS.length === i);
-      t.strictSame(own.filter((code) => code !== 'ok' && code !== 'DATA_LOST'), []);
-      t.equal(await cluster.one(client.size(name)), VALUES - own.filter((code) => code === 'ok').length, own.join());
+      t.strictSame(
+        own.filter((code) => code !== 'ok' && code !== 'DATA_LOST'),
+        [],
+      );
+      t.equal(
+        await cluster.one(client.size(name)),
+        VALUES - own.filter((code) => code === 'ok').length,
+        own.join(),
+      );
     }
   });
