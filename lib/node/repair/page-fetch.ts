@@ -115,6 +115,11 @@ export class PageFetch {
     return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
   }
 
+  /** Whether a peer may have what this page holds, but can only send its whole snapshot. */
+  needsSnapshotOf(page: BadPage, peer: NodeId): boolean {
+    return this.#jobs.get(page)?.denials.get(peer) === 'unable';
+  }
+
   /** Whether a page lies below another bad one. No peer can be asked for it, and what they say of that one counts. */
   isHidden(page: BadPage): boolean {
     return this.#jobs.get(page)?.isHidden === true;

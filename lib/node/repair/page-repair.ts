@@ -45,7 +45,7 @@ type OfParts = KnownDamageDeps & PageFetchDeps & PageSupplyDeps & RepairNoticesD
 
 export type PageRepairDeps = OfParts &
   Pick<CommonDeps, 'failed'> & {
-    readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage'>;
+    readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage' | 'learner'>;
     readonly amendments: Pick<Amendments, 'consentTo' | 'limit'>;
     readonly receiver: { readonly isReceiving: boolean };
     readonly lastCopy: { findings(): Finding[] };
@@ -420,7 +420,7 @@ export class PageRepair {
   }
 
   #repair(now: number): void {
-    const { applier, repair, snapshots, state } = this.#deps;
+    const { applier, core, repair, snapshots, state } = this.#deps;
     const [fetch, notices, obstacle] = [this.#fetch, this.#notices, this.#obstacle];
     // The snapshot of a decision waits for the peers' answers, so these must not be for a later entry.
     const limit = Math.min(this.blockedIndex - 1, notices.unsavedIndex);
@@ -449,6 +449,10 @@ export class PageRepair {
     else if (fetch.needsRewind) this.#fetchSnapshot([...state.pager.bad.all()][0]);
     else if (fetch.needsTransfer || isLeftBehind) repair.beginForPage(null);
     else if (repair.isForPage) repair.end();
+    const needsLearner =
+      repair.isForPage && this.isStuck && this.successors.length === 0 && !this.#hasKept(obstacle!);
+    repair.learner =
+      core.config.learners.find((id) => needsLearner && fetch.needsSnapshotOf(this.#culprit!, id)) ?? 0;
   }
 
   /** Returns the offset of the command that this node stands before, if no member can read its data. */

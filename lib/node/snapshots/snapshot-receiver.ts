@@ -23,7 +23,7 @@ import { readAll } from './snapshot-content.ts';
 export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
   readonly answers?: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
-  readonly repair?: Pick<StateRepair, 'wants'>;
+  readonly repair?: Pick<StateRepair, 'takesFrom' | 'wants'>;
   readonly lastCopy?: { release(index: Index, incomingBytes: number, isLogCurrent: boolean): boolean };
 }
 
@@ -87,7 +87,8 @@ export class SnapshotReceiver {
   begin(from: NodeId, manifest: SnapshotManifest): void {
     const isFromLeader = this.#isFromLeader(from, manifest.leaderTerm);
     this.#enqueue(async () => {
-      if (isFromLeader || (this.#staging?.from === from && this.#isStaged(manifest)))
+      const isAsked = this.#deps.repair?.takesFrom(from, manifest.meta.index) === true;
+      if (isFromLeader || isAsked || (this.#staging?.from === from && this.#isStaged(manifest)))
         await this.#begin(from, manifest);
     });
   }
@@ -95,7 +96,9 @@ export class SnapshotReceiver {
   /** `bytes[start, end)` is the whole frame; its content is copied. */
   chunk(from: NodeId, chunk: SnapshotChunk, bytes: Uint8Array, start: number, end: number): void {
     // A gap would stall the transfer, so this includes the chunks of a leader that does not know yet that it is none.
-    if (!this.#isFromLeader(from, chunk.leaderTerm) && this.progress?.from !== from) return;
+    const isAwaited =
+      this.progress?.from === from || this.#deps.repair?.takesFrom(from, chunk.index) === true;
+    if (!this.#isFromLeader(from, chunk.leaderTerm) && !isAwaited) return;
     // A correct sender keeps to its window. Memory is not wasted on another one.
     if (this.#queuedBytes > 16 << 20) return;
     const length = end - start - CHUNK_HEADER_BYTES;

@@ -106,8 +106,9 @@ export class SnapshotTransfers {
 
   /** Called when the follower `peer` needs entries that are compacted away, or wants to replace the state that it has. */
   send(peer: NodeId, hasState = false): void {
+    const { role, term } = this.#deps.core;
+    this.#term = role === 'leader' ? term : 0;
     // The current transfer will end by itself, and its snapshot is good enough, because the log is kept from there on.
-    this.#term = this.#deps.core.term;
     if (this.#transfers.has(peer)) return;
     this.#waiting.set(peer, hasState);
     this.#startDue();

@@ -26,6 +26,8 @@ export class StateRepair {
   wantedIndex: Index = 0;
   /** Whether the reason is a bad page. Then all else in the state is right. */
   isForPage = false;
+  /** Whom this node asks while it leads, because only a learner has got past its bad page; else 0. */
+  learner: NodeId = 0;
   readonly #deps: StateRepairDeps;
   #cancel: (() => void) | null = null;
 
@@ -58,8 +60,18 @@ export class StateRepair {
     return this.wantedIndex > 0 && index >= this.wantedIndex;
   }
 
+  /** Whether to take a snapshot from a node that does not lead. It must bring nothing that the log lacks. */
+  takesFrom(peer: NodeId, index: Index): boolean {
+    const { core, state } = this.#deps;
+    return (
+      peer === this.learner &&
+      index > state.appliedIndex &&
+      index <= Math.min(core.commitIndex, core.durableIndex)
+    );
+  }
+
   end(): void {
-    this.wantedIndex = 0;
+    this.wantedIndex = this.learner = 0;
     this.isForPage = false;
     this.close();
   }
@@ -68,10 +80,10 @@ export class StateRepair {
     this.#cancel?.();
   }
 
-  /** Called on the leader, each time that a follower asks. */
+  /** Called each time that a follower asks the leader, or the leader a learner. */
   handleWanted(peer: NodeId, index: Index): void {
     const { core, log, snapshots, transfers } = this.#deps;
-    if (core.role !== 'leader') return;
+    if (core.role !== 'leader' && (peer !== core.leader || core.state.isVoter)) return;
     if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer, true);
     else if (!snapshots.counts.running) snapshots.ask('repair of a peer');
   }
@@ -93,11 +105,12 @@ export class StateRepair {
         return;
       }
       this.#cancel = options.runtime.timer(options.heartbeatMs, ask);
-      if (core.leader === 0 || core.role === 'leader' || core.installing) return;
+      const source = core.role === 'leader' ? this.learner : core.leader;
+      if (source === 0 || core.installing) return;
       // A snapshot that is older than this node's own would not count.
       const index = Math.max(this.wantedIndex, log.snapshots.latest?.meta.index ?? 0);
-      beforeAsking?.(core.leader);
-      transport.send(core.leader, Lane.data, [encodeSnapshotWanted(index)]);
+      beforeAsking?.(source);
+      transport.send(source, Lane.data, [encodeSnapshotWanted(index)]);
       transport.flush();
     };
     ask();

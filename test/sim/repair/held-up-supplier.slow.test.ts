@@ -1,7 +1,7 @@
 // The only good copy of a page is on a node that is held up before the snapshots of the others.
 import t from 'tap';
 import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
-import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { isLeafOf, recordsOf, rot } from '../support/rot.ts';
@@ -47,4 +47,20 @@ for (const widens of [false, true])
       t.equal(await cluster.one(map.get(keyOf(0))), 'x'.repeat(300));
       await cluster.healed();
     }
+  });
+
+for (const voters of [[1], [1, 2]])
+  t.test(`only a learner's snapshot has an answered command, voters: ${voters.length}`, async (t) => {
+    const cluster = new DamagedCluster(voters.length + 1);
+    const { client, nodes } = cluster;
+    const learner = nodes.at(-1)!;
+    await cluster.one(client.admin.set({ voters, learners: [learner.id] }));
+    await cluster.one(client.pushMany('s', upTo(4).map(valueOf)));
+    await cluster.saveAll();
+    await cluster.one(client.pop('s'));
+    await cluster.save(learner);
+    for (const node of nodes.slice(0, -1)) crashAndRot(node, valueOf(3).subarray(0, 1000));
+    t.ok(valueOf(2).equals((await cluster.done([client.pop('s')]))[0] as Buffer));
+    t.equal(await cluster.one(client.size('s')), 2);
+    await cluster.healed();
   });
