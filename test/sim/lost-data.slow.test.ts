@@ -331,6 +331,12 @@ t.test('removing the member that is down lets the others refuse a command, and g
   const { cluster, away } = await withMemberDown();
   const { client, simulation } = cluster;
   const popped = client.pop('s').catch((error: unknown) => error);
+  await simulation.run(300);
+  // After a restart, nobody can vouch that the member has not run the command.
+  for (const node of cluster.nodes.filter(({ id }) => id !== away)) {
+    node.crash(false);
+    node.start();
+  }
   await simulation.run(15_000);
   const { findings } = cluster.nodes.find(({ id }) => id !== away)!.raft!.explain();
   t.match(findings.find(({ code }) => code === 'QUARANTINED')?.message, `cordwood member remove ${away}`);

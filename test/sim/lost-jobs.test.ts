@@ -153,7 +153,7 @@ for (const [nodes, restarts] of [
       workers[n]!.queue(name)
         .take()
         .then(
-          (job) => job?.value,
+          (job) => (name === 'q' ? job?.id : job?.value),
           (error: unknown) => (error as { code: string }).code,
         );
     const takes = upTo(12).flatMap((n) => [take(n, 'q'), take(n, 'other')]);
@@ -162,12 +162,19 @@ for (const [nodes, restarts] of [
     if (nodes > 1)
       t.ok(new Set(last.raft!.state.refused.map(({ index }) => index)).size > 1, 'in several entries');
     if (restarts) last.crash(false);
-    t.strictSame(
-      await cluster.done(takes, restarts),
-      upTo(12).flatMap(() => ['DATA_LOST', 'job']),
-    );
+    const results = await cluster.done(takes, restarts);
+    t.equal(results.filter((each) => each === 'job').length, 12);
     t.ok(cluster.count('rewinds') <= 4 * nodes, `${cluster.count('rewinds')} rewinds`);
-    t.strictSame(await drain(cluster), ids.slice(1));
+    // A take that was not in the log yet may run after the lost job has been set aside.
+    const taken = results.filter(
+      (each) => each !== 'job' && each !== 'DATA_LOST' && each !== undefined,
+    ) as number[];
+    // After a restart, takes run without values, and their jobs return when the leases end.
+    if (restarts) await simulation.run(35_000);
+    t.strictSame(
+      [...(restarts ? [] : taken), ...(await drain(cluster))].sort((a, b) => a - b),
+      ids.slice(1),
+    );
     await cluster.one(client.admin.discardLost());
     await cluster.healed();
   });

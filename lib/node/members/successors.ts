@@ -1,10 +1,11 @@
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
 /** In election timeouts, a leader waits 0, 3, 15, ... before it tries a voter that may be no better off. */
 const WAIT_GROWTH = 4;
 
-export type SuccessorsDeps = Pick<CommonDeps, 'connected' | 'core' | 'options' | 'reports'>;
+export type SuccessorsDeps = Pick<CommonDeps, 'connected' | 'core' | 'options' | 'registry' | 'reports'>;
 
 /** How a repair holds this node up. */
 export interface Handicap {
@@ -35,7 +36,7 @@ export class Successors {
 
   /** Called in each turn of a repair; with null if nothing holds this node up. */
   find(now: number, handicap: Handicap | null): NodeId[] {
-    const { connected, core, options, reports } = this.#deps;
+    const { connected, core, options, registry, reports } = this.#deps;
     if (handicap === null) {
       this.#tenures = this.#term = this.#triesAnyMs = 0;
       return [];
@@ -53,6 +54,8 @@ export class Successors {
       // One that is held up at a later entry waits for this node, and only as the leader can it send its snapshot.
       if (index > 0) return needs === 'snapshot' && index > blockedIndex;
       if (!withState.includes(id)) return false;
+      // Version 0.2.0 sends no notices. With a damaged page it would hand the lead straight back.
+      if (reports.of(id)?.unwell === true && !registry.supports(id, PeerFeature.repair)) return false;
       // A voter that is unwell may only have stalled a while ago, or be under repair too.
       return !onlyWaits || reports.of(id)?.unwell !== true || now >= this.#triesAnyMs;
     });

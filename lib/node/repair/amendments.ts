@@ -82,6 +82,7 @@ export class Amendments {
     const consents = this.#consentsAt(index);
     if (pending === null ? consents === null : consents?.some(({ after }) => after !== pending.at)) return;
     const refused = pending === null ? null : this.#outcome(index, consents ?? []);
+    if (pending !== null && refused === null) return;
     if (typeof core.proposeAmendment({ index, outcome: refused && encodeCommands(refused) }) !== 'number')
       return;
     wake();
@@ -107,12 +108,13 @@ export class Amendments {
     return consents;
   }
 
-  #outcome(index: Index, consents: readonly Consent[]): LoggedCommand[] {
+  /** Returns the commands to refuse; null while the log is being read. */
+  #outcome(index: Index, consents: readonly Consent[]): LoggedCommand[] | null {
     if (consents.length === 0) return [];
     const offsets = [...new Set(consents.map(({ offset }) => offset))];
     const through = Math.min(...consents.map((consent) => consent.through));
-    const repeats = this.#deps.lostCommands.repeatsOf(index, offsets, through);
-    return [...offsets.map((offset) => ({ index, offset })), ...repeats.slice(0, MAX_REPEATS)];
+    const repeats = this.#deps.lostCommands.repeatsOf(index, offsets, through, MAX_REPEATS);
+    return repeats && [...offsets.map((offset) => ({ index, offset })), ...repeats];
   }
 
   #look(): void {

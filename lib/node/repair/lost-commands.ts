@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
@@ -7,20 +6,18 @@ import { EntryKind, type Index } from '../../core/types.ts';
 import { REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import { commandStart } from '../loop/command-start.ts';
-import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
-import { PREFETCH, READS, TAKES_JOB, TOPIC_OF } from '../../machine/abilities.ts';
+import { PREFETCH, READS, TAKES_JOB } from '../../machine/abilities.ts';
 import { ask, type Askable, descend } from '../../machine/router.ts';
 import type { FailureListener } from '../../machine/sessions/machine-changes.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
+import { RefusedKinds } from './refused-kinds.ts';
 import type { Store } from './stores.ts';
 
-/** In election timeouts: how long commands like one that was refused are kept out of the log. */
-const KEPT_OUT = 20;
-const MAX_KINDS = 1000;
 /** The most commands that are compared with a refused one, in one turn. */
 const MAX_COMPARED = 20_000;
+const MAX_READS = 2000;
 const MAX_LOADED_BYTES = 4 << 20;
 /**
  * Only after so many commands have been undone one by one, others are undone on a forecast. That may be wrong, as for a pop after
@@ -35,6 +32,7 @@ type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options
   readonly undoneCommands: { readonly failed: FailureListener };
   readonly pageRepair: {
     readonly isOutOfService: boolean;
+    readonly surprises: number;
     hasRunBeyond(command: LoggedCommand): boolean;
     isOfJob(page: BadPage): boolean;
     missing(): readonly { readonly store: Store; readonly place: Place }[];
@@ -64,6 +62,12 @@ const NOT_CAUGHT_UP: Objection = {
   ...NOT_REPAIRED,
   message: 'the command may need a damaged page, and the leader must first apply its log',
 };
+const SUSPECT: Objection = {
+  status: Status.refused,
+  code: 'BUSY',
+  message:
+    'this operation is suspended for a moment, because it keeps needing lost data: run `cordwood explain`',
+};
 const REFUSAL: Objection = {
   status: Status.refused,
   code: 'DATA_LOST',
@@ -77,51 +81,35 @@ const REFUSAL: Objection = {
  */
 export class LostCommands {
   readonly #deps: LostCommandsDeps;
-  /** Until when each kind is kept out, the earliest first. */
-  readonly #kinds = new Map<string, number>();
+  readonly #kinds: RefusedKinds;
   /** How many commands have been refused in the entries of one term. */
   #refusals = { term: 0, count: 0 };
   /** Records from the entry `first` on, which the cache lacks after a restart. Null while they are being read. */
   #loaded: { readonly first: Index; bytes: Uint8Array | null } | undefined;
-  /** How many pages were bad at the last refusal. If one has gone since, the commands may run now. */
-  #badPages = 0;
-  /** The same for `ReplicatedState.setAside`. */
-  #setAside = 0;
   #damage = { changes: -1, untilMs: 0, byPart: new Map<Askable, Place[]>() };
   /** The command in flight that must run alone: the turn that admitted it, and an entry that is not before its own. */
   #lone: { readonly turn: number; index: Index } | null = null;
 
   constructor(deps: LostCommandsDeps) {
     this.#deps = deps;
-    const { options, state } = deps;
+    this.#kinds = new RefusedKinds(deps);
+    const { state } = deps;
     state.whenFailed((status, bytes, start, end) => {
       deps.undoneCommands.failed(status, bytes, start, end);
       // A restored cluster repeats old refusals, although it may have the data.
       const isAgreed = state.refused[0]?.index === state.appliedIndex;
       const isAmended = state.amended.has(state.appliedIndex) && state.pager.bad.count > 0;
       if (status !== Status.refused || !(isAgreed || isAmended)) return;
-      const kind = this.#kindOf(bytes, start, end);
       const term = deps.core.termAt(state.appliedIndex);
       if (isAgreed)
         this.#refusals = { term, count: term === this.#refusals.term ? this.#refusals.count + 1 : 1 };
       this.#loaded = undefined;
-      this.#kinds.delete(kind);
-      if (this.#kinds.size < MAX_KINDS)
-        this.#kinds.set(kind, options.runtime.now() + KEPT_OUT * options.electionTimeoutMs);
-      this.#badPages = state.pager.bad.count;
-      this.#setAside = state.setAside;
+      this.#kinds.add(bytes.subarray(start, end));
     });
   }
 
   get isEmpty(): boolean {
-    const { options, state } = this.#deps;
-    if (this.#kinds.size === 0) return state.pager.bad.count === 0;
-    if (state.setAside !== this.#setAside) this.#kinds.clear();
-    for (const [kind, untilMs] of this.#kinds) {
-      if (options.runtime.now() < untilMs && state.pager.bad.count >= this.#badPages) break;
-      this.#kinds.delete(kind);
-    }
-    return this.#kinds.size === 0 && state.pager.bad.count === 0;
+    return this.#kinds.expire() && this.#deps.state.pager.bad.count === 0;
   }
 
   objectionTo(bytes: Uint8Array, start: number, end: number): Objection | null {
@@ -129,7 +117,7 @@ export class LostCommands {
     const objection = this.#judge(bytes, start, end);
     // This may be a retry, whose first copy is in the log and may yet run. Its client would never get the popped value.
     const isBehind = pageRepair.isOutOfService || state.appliedIndex < core.termStartIndex;
-    return objection?.code === 'DATA_LOST' && isBehind ? NOT_CAUGHT_UP : objection;
+    return (objection?.code === 'DATA_LOST' || objection === SUSPECT) && isBehind ? NOT_CAUGHT_UP : objection;
   }
 
   #judge(bytes: Uint8Array, start: number, end: number): Objection | null {
@@ -147,7 +135,8 @@ export class LostCommands {
       if (this.#lone !== null || state.appliedIndex < core.termStartIndex) return NOT_ALONE;
       this.#lone = { turn: loop.turns, index: Infinity };
     }
-    return this.#kinds.size > 0 && this.#kinds.has(this.#kindOf(bytes, start, end)) ? REFUSAL : null;
+    const reason = this.#kinds.keepsOut(bytes.subarray(start, end));
+    return reason && (reason === 'kind' ? REFUSAL : SUSPECT);
   }
 
   #followLone(): void {
@@ -207,17 +196,17 @@ export class LostCommands {
     through: Index,
     most: number,
   ): LoggedCommand[] | null {
-    const { cache, core, pageRepair, state } = this.#deps;
+    const { core, pageRepair, state } = this.#deps;
     const { term, count } = this.#refusals;
     if (term !== core.termAt(index) || count < UNDONE_ONE_BY_ONE) return [];
-    if (cache.get(index) === undefined && !this.#load(index)) return null;
+    if (!this.#load(index)) return null;
     /** The topics with a command that may run, and make way for later ones. */
     const changed = new Set<number | null>();
     const doomed: LoggedCommand[] = [];
     for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
       const topic = state.topicOf(bytes, 0, bytes.length);
-      const page = changed.has(topic) ? null : this.#forecast(bytes, 0, bytes.length, false);
-      const needsLost = page !== 'alone' && page?.missing?.isLost === true && !pageRepair.isOfJob(page);
+      const page = changed.has(topic) ? null : this.#lostPageOf(bytes);
+      const needsLost = page !== null && !pageRepair.isOfJob(page);
       if (needsLost || (isRepeat && (topic === null || state.stock(bytes) !== null))) doomed.push(command);
       else if (topic !== null) changed.add(topic);
       if (doomed.length === most) break;
@@ -226,13 +215,23 @@ export class LostCommands {
   }
 
   /**
-   * Returns the committed commands that follow those at `offsets` of the entry `index`, and are of their kinds. They were in the
-   * log before anybody knew of the loss, such as a take of each worker. All members have the entries up to `through`: in a
-   * cluster that is recovered from a shorter log, the refusals would hit other commands.
+   * Returns up to `most` committed commands that follow those at `offsets` of the entry `index`, and that the leader would now keep out.
+   * They were in the log before anybody knew of the loss, such as a take of each worker. All members have the entries up to `through`:
+   * in a cluster that is recovered from a shorter log, the refusals would hit other commands. Null: ask again.
    */
-  repeatsOf(index: Index, offsets: readonly number[], through: Index): LoggedCommand[] {
-    const repeats = [...this.#following(index, offsets, through)].filter(({ isRepeat }) => isRepeat);
-    return repeats.map((repeat) => ({ index: repeat.index, offset: repeat.offset }));
+  repeatsOf(index: Index, offsets: readonly number[], through: Index, most: number): LoggedCommand[] | null {
+    if (!this.#load(index)) return null;
+    const repeats: LoggedCommand[] = [];
+    for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
+      if (isRepeat || this.#kinds.isSuspect(bytes) || this.#lostPageOf(bytes) !== null) repeats.push(command);
+      if (repeats.length === most) break;
+    }
+    return repeats;
+  }
+
+  #lostPageOf(command: Uint8Array): BadPage | null {
+    const page = this.#forecast(command, 0, command.length, false);
+    return page !== 'alone' && page?.missing?.isLost === true ? page : null;
   }
 
   *#following(
@@ -244,10 +243,18 @@ export class LostCommands {
     // A member has answered the commands before the one at which it stands.
     const lastOffset = Math.max(...offsets);
     const kinds = new Set<string>();
+    const { pager } = this.#deps.state;
+    const lastRead = pager.reads + MAX_READS;
     let compared = 0;
     for (const command of this.#commandsIn(index, through)) {
-      if (compared++ === MAX_COMPARED || (command.index > index && kinds.size === 0)) return;
-      const kind = this.#kindOf(command.bytes, 0, command.bytes.length);
+      // Each forecast may wait for the disk, and this node must not miss its heartbeats.
+      if (
+        compared++ === MAX_COMPARED ||
+        pager.reads > lastRead ||
+        (command.index > index && kinds.size === 0)
+      )
+        return;
+      const kind = this.#kinds.kindOf(command.bytes);
       if (command.index === index && offsets.includes(command.offset)) kinds.add(kind);
       else if (command.index > index || command.offset > lastOffset)
         yield { ...command, isRepeat: kinds.has(kind) };
@@ -256,10 +263,11 @@ export class LostCommands {
 
   /** Returns whether the records from the entry `first` on have been read. Without them, each repeat is refused by itself. */
   #load(first: Index): boolean {
-    if (this.#loaded?.first === first) return this.#loaded.bytes !== null;
     const { cache, log } = this.#deps;
+    if (cache.get(first) !== undefined) return true;
+    if (this.#loaded?.first === first) return this.#loaded.bytes !== null;
     const loaded = (this.#loaded = { first, bytes: null as Uint8Array | null });
-    log.read(first, Math.min(this.termEnd(first), cache.first - 1), MAX_LOADED_BYTES).then(
+    log.read(first, Math.min(this.#deps.core.commitIndex, cache.first - 1), MAX_LOADED_BYTES).then(
       ({ bytes }) => (loaded.bytes = bytes),
       () => (loaded.bytes = new Uint8Array(0)),
     );
@@ -309,24 +317,4 @@ export class LostCommands {
     }
     return page ?? null;
   }
-
-  /**
-   * Takes from one queue differ in their bytes, but have one topic. So have its acks, pushes and its drop, which must go on:
-   * the first two elements of a command tell them apart. BullMQ has the operation in the second.
-   */
-  #kindOf(bytes: Uint8Array, start: number, end: number): string {
-    const { state } = this.#deps;
-    const topic = state.topicOf(bytes, start, end);
-    if (topic === null) return hashOf(bytes.subarray(start, end));
-    const own = descend(state.machine, TOPIC_OF, bytes, start, end).start;
-    const first = own + headerBytes(bytes[own]!);
-    const second = msgpackEnd(bytes, first, end, 0);
-    const after = second < 0 ? first : Math.max(second, msgpackEnd(bytes, second, end, 0));
-    const takes = ask(state.machine, TAKES_JOB, bytes, start, end) === true;
-    return `${topic} ${takes} ${hashOf(bytes.subarray(first, after))}`;
-  }
-}
-
-function hashOf(bytes: Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('base64');
 }

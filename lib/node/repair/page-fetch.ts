@@ -5,7 +5,7 @@ import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageFilePath } from '../../log/pages/page-directory.ts';
-import { SET_ASIDE, SKIPS_VALUES } from '../../machine/abilities.ts';
+import { SKIPS_VALUES } from '../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { combinePage, isSamePage } from './damaged-copies.ts';
@@ -129,8 +129,7 @@ export class PageFetch {
   isOfJob(page: BadPage): boolean {
     const job = this.#jobs.get(page);
     if (!job?.place?.span || !job.store) return false;
-    const { machine } = job.store.part;
-    return machine[SET_ASIDE] !== undefined || machine[SKIPS_VALUES]?.(job.place.owner) === true;
+    return job.store.part.machine[SKIPS_VALUES]?.(job.place.owner) === true;
   }
 
   /** Returns the pages whose place is known, and that no other member can supply in full. */
@@ -519,7 +518,7 @@ export class PageFetch {
         ? this.#questions.describeSilence(silent)
         : isLost
           ? 'No other node has a copy'
-          : "It is waiting for the leader's snapshot";
+          : this.#questions.describeTransfer();
     const text = mayPass
       ? `Cannot read ${what}: the disk of node ${id} does not deliver it. That is tried again: check the disk, and the permissions of ${file}.`
       : `Cannot read ${what}: ${where}. ${others}.`;

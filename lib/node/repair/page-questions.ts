@@ -68,6 +68,13 @@ export class PageQuestions {
       .join('. ');
   }
 
+  /** Says what a page waits for that peers may have, but cannot send by itself. */
+  describeTransfer(): string {
+    const old = this.peers.filter((peer) => !this.#deps.registry.supports(peer, PeerFeature.repair));
+    const advice = `. If none comes, upgrade node ${old.join(', ')} without waiting for /readyz: that version cannot repair single pages`;
+    return `It is waiting for the leader's snapshot${old.length > 0 ? advice : ''}`;
+  }
+
   cancel(): void {
     this.#open = null;
   }

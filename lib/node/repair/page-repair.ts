@@ -79,6 +79,8 @@ export class PageRepair {
   isOutOfService = false;
   /** The voters that would do better as the leader. */
   successors: readonly NodeId[] = [];
+  /** How often a command has met a page that was already known to be missing. */
+  surprises = 0;
   readonly rewind: Rewind;
   readonly #deps: PageRepairDeps;
   readonly #fetch: PageFetch;
@@ -399,6 +401,7 @@ export class PageRepair {
       const isOther = page.file.isRestored && page.address !== before?.page.address;
       const times =
         before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
+      if (page.missing !== null) this.surprises++;
       if (!this.hasRunBeyond(place)) this.#furthest = place;
       const canSkip = state.losses.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
       const isEarly = state.losses.skipsLostValues && !isGoneForGood(page);

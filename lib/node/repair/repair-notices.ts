@@ -198,7 +198,7 @@ export class RepairNotices {
     }
     const repeats =
       unanswered > 0
-        ? lostCommands?.repeatsOf(index, offsets, unanswered)
+        ? lostCommands?.repeatsOf(index, offsets, unanswered, MAX_REPEATS)
         : lostCommands?.doomedAfter(index, offsets, termEnd, MAX_REPEATS);
     const commands = [...new Set(offsets)].map((offset) => ({ index, offset }));
     if (repeats !== null) this.#refuse(commands, repeats);

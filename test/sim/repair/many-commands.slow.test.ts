@@ -1,0 +1,55 @@
+// Hundreds of different commands need one lost page. They must not cost a rewind each.
+import t from 'tap';
+import { collection, defineMachine } from '../../../lib/index.ts';
+import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { rot } from '../support/rot.ts';
+
+const codeOf = (call: Promise<unknown>): Promise<string> =>
+  call.then(
+    () => 'ok',
+    (error: unknown) => (error as { code: string }).code,
+  );
+
+t.test('those in the log are refused together, and no others', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client } = cluster;
+  await cluster.one(client.counter('c').add(1));
+  await cluster.saveAll();
+  for (const node of cluster.nodes) rot(node, (_, { owner }) => owner === '"counter"');
+  const calls = upTo(200).flatMap((n) => [client.counter(keyOf(n)).add(1), client.map('v').put(keyOf(n), 1)]);
+  t.strictSame(
+    await cluster.done(calls.map(codeOf), false),
+    upTo(200).flatMap(() => ['DATA_LOST', 'ok']),
+  );
+  t.ok(cluster.count('rewinds') <= 9, `${cluster.count('rewinds')} rewinds`);
+});
+
+t.test('without a forecast, their operation is suspended, and others go on', async (t) => {
+  const machine = () =>
+    defineMachine({
+      name: 'shop',
+      collections: { lost: collection<number>(), whole: collection<number>() },
+      commands: {
+        doomed: ({ lost }, key: string) => void lost.set(key, 1),
+        fine: ({ whole }, key: string) => void whole.set(key, 1),
+      },
+    });
+  const cluster = new DamagedCluster(3, { machine });
+  const shop = cluster.client.for(machine);
+  await cluster.one(shop.send('doomed', 'first'));
+  await cluster.saveAll();
+  for (const node of cluster.nodes)
+    t.equal(
+      rot(node, ({ owner }) => owner === 0),
+      1,
+    );
+  const calls = upTo(200).flatMap((n) => [shop.send('doomed', keyOf(n)), shop.send('fine', keyOf(n))]);
+  t.strictSame(
+    await cluster.done(calls.map(codeOf), false),
+    upTo(200).flatMap(() => ['DATA_LOST', 'ok']),
+  );
+  await t.rejects(cluster.one(shop.send('doomed', 'new')), { code: 'BUSY', outcome: 'not_applied' });
+  t.ok(cluster.count('rewinds') <= 24, `${cluster.count('rewinds')} rewinds`);
+  await cluster.one(cluster.client.admin.discardLost());
+  t.equal(await cluster.one(codeOf(shop.send('doomed', 'new'))), 'ok');
+});
