@@ -9,11 +9,14 @@ import { MapOp, Maps } from '../maps/operations.ts';
 import { readableEntries } from '../maps/readable-entries.ts';
 import { isPausedOn, queueCopy } from '../queues/copy.ts';
 import { Queues } from '../queues/operations.ts';
+import { listedOf } from './client/run-edit.ts';
 import {
   awaitsChild,
   type Head,
   idInList,
+  listKey,
   listPrefix,
+  LISTS,
   rejoinKey,
   RUN_STATES,
   RunKeys,
@@ -33,7 +36,7 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
 /**
  * A run is copied whole, or not at all if the cluster has one with its id. Key by key, a live run would get back the events
  * that it has received, and the steps of an earlier run with its id. So each key is written only while the run has no head, and
- * the heads come last: until then, no worker sees the run.
+ * the heads come last: until then, no worker sees the run. Its entry in the lists comes with the head, or it would look lost.
  */
 const runs: DataCopy = {
   ...mapCopy,
@@ -60,14 +63,16 @@ const runs: DataCopy = {
     function* put({ key, value, endMs }: Result): Generator<CopyStep> {
       const ttlMs = typeof endMs === 'number' ? endMs - source.nowMs : undefined;
       if (ttlMs !== undefined && ttlMs <= 0) return;
-      const body = putUnlessLive(as, key as string, value as Uint8Array, ttlMs);
-      yield { body, items: 1, kept: ({ status }) => Number(status === Status.conflict) };
+      const listed = isHead({ key }) ? listingOf(as, key as string, value as Uint8Array) : undefined;
+      const body = putUnlessLive(as, key as string, value as Uint8Array, ttlMs, listed);
+      const items = listed === undefined ? 1 : 2;
+      yield { body, items, kept: ({ status }) => (status === Status.conflict ? items : 0) };
     }
     const all = entries((what) => onGap(`${what}, and with that the whole run`));
     let hasParents = false;
     for (const entry of inOrderOfArrival(source, name, all)) {
       hasParents ||= waitingParent(entry) !== undefined;
-      if (!isHead(entry)) yield* put(entry);
+      if (!isHead(entry) && !(entry['key'] as string).startsWith(LISTS)) yield* put(entry);
     }
     let waits = true;
     for (const entry of entries(ignore)) {
@@ -111,9 +116,13 @@ const jobs: DataCopy = queueCopy(({ failedTries: _tries, reason: _reason, ...pus
 function keysOf(key: string): RunKeys | undefined {
   if (RUN_STATES.some((state) => key.startsWith(listPrefix(state)))) return new RunKeys(idInList(key));
   if (key.startsWith(REMOVING)) return new RunKeys(key.slice(REMOVING.length));
-  // An id has no control characters, and one ends it.
-  const [, id] = /^\w+\/(\P{Cc}+)\p{Cc}/u.exec(key) ?? [];
+  const id = idOf(key);
   return id === undefined ? undefined : new RunKeys(id);
+}
+
+/** An id has no control characters, and one ends it. */
+function idOf(key: string): string | undefined {
+  return /^\w+\/(\P{Cc}+)\p{Cc}/u.exec(key)?.[1];
 }
 
 function isHead({ key }: Result): boolean {
@@ -142,13 +151,26 @@ function withoutJob(bytes: Uint8Array): Uint8Array {
   return failedJob === undefined ? bytes : encodeValue(head);
 }
 
+/** Returns the change of a `transact` that lists the run with this head. */
+function listingOf(map: string, key: string, bytes: Uint8Array): unknown[] | undefined {
+  const head = decodeValue(bytes) as Head;
+  return head.isRemoved === true ? undefined : [map, listKey(idOf(key)!, head), listedOf(head)];
+}
+
 /** Encodes a `transact` that puts a key unless the map has that, or the head of its run. */
-function putUnlessLive(map: string, key: string, value: Uint8Array, ttlMs: number | undefined): Uint8Array {
+function putUnlessLive(
+  map: string,
+  key: string,
+  value: Uint8Array,
+  ttlMs: number | undefined,
+  listed: unknown[] | undefined,
+): Uint8Array {
   const out = new ByteWriter(256 + value.length);
   writeArrayHeader(out, 3);
   const absent = [...new Set([key, keysOf(key)?.head ?? key])].map((each) => [map, each, 0]);
   writeValue(out.u8(MapOp.transact), absent);
-  writeArrayHeader(out, 1);
+  writeArrayHeader(out, listed === undefined ? 1 : 2);
+  if (listed !== undefined) writeValue(out, listed);
   writeArrayHeader(out, ttlMs === undefined ? 3 : 4);
   writeValue(out, map);
   writeValue(out, key);

@@ -88,3 +88,24 @@ export function noResult(workflow: string, id: string, failure: RunFailure | und
     ? new CordwoodError('RUN_CANCELLED', `${run} was cancelled`)
     : new CordwoodError('RUN_FAILED', `${run} has failed: ${describeFailure(failure)}`, { cause: failure });
 }
+
+/** What is stored with a run that has lost `what`. */
+export function lossOf(workflow: string, what: string, hasEnded = false): RunFailure {
+  const stop = hasEnded ? ' after its end' : ', and cannot go on. To give it up, cancel it';
+  const message =
+    `the run has lost ${what}${stop}. To bring it back, delete it, and run ` +
+    `"cordwood restore BACKUP --workflow ${workflow} --merge" with a backup from before the loss; the steps since then run again`;
+  return { name: 'CordwoodError', code: 'DATA_LOST', message };
+}
+
+export function lostRun(workflow: string, id: string, { message }: RunFailure): CordwoodError {
+  return new CordwoodError('DATA_LOST', `${describeRun(workflow, id)}: ${message}`);
+}
+
+export function onlyJobLeft(workflow: string, id: string): CordwoodError {
+  return new CordwoodError(
+    'DATA_LOST',
+    `${describeRun(workflow, id)} has a job, but no record. Unless a restore has brought back the job of a run that has ended, ` +
+      'the run is lost: delete it, and restore the workflow from a backup if you need it',
+  );
+}

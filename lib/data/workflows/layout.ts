@@ -6,7 +6,8 @@ import type { RunFailure, RunInfo, RunState, StepInfo } from './types.ts';
  * only be added, and must be passed on by those who do not know them. docs/internals/workflows.md explains the design.
  */
 
-export const FORMAT = 1;
+/** That of new runs. Those of format 1 have no marks, and stay so. */
+export const FORMAT = 2;
 
 /** No id has this character, so the range of the run `a` does not include that of `a/b`. */
 const END = '\x1f';
@@ -49,6 +50,11 @@ export class RunKeys {
   readonly inbox: string;
   /** Followed by the idempotency key of an event. */
   readonly seen: string;
+  /**
+   * Each record and message has a mark here, with the nonce, which is written and deleted with it. The head sorts between
+   * the two, so no lost range of keys takes both and leaves the run.
+   */
+  readonly marks: string;
 
   constructor(id: string) {
     const range = (this.range = `run/${id}${END}`);
@@ -57,6 +63,12 @@ export class RunKeys {
     this.steps = `${range}step/`;
     this.inbox = `${range}inbox/`;
     this.seen = `seen/${id}${END}`;
+    this.marks = `${range}has/`;
+  }
+
+  /** For the key of a record or a message, or a prefix of such keys. */
+  markOf(key: string): string {
+    return this.marks + key.slice(this.range.length);
   }
 }
 
@@ -73,6 +85,10 @@ const LAST_MS = 10 ** 13 - 1;
 /** The key of a `Listed`. The newest run sorts first. */
 export function listKey(id: string, { state, startedMs }: Head): string {
   return `${listPrefix(state)}${String(LAST_MS - startedMs).padStart(13, '0')}/${id}`;
+}
+
+export function stateInList(key: string): RunState {
+  return key.slice(LISTS.length, key.indexOf('/', LISTS.length)) as RunState;
 }
 
 export function idInList(key: string): string {
@@ -145,8 +161,19 @@ export interface Head extends Routing {
   readonly earlyContinuation?: 'refused' | 'allowed' | undefined;
   /** Set if a retry would repeat no step: the hash of the code that has failed, and failed steps that it has got over. */
   readonly deadEnd?: { readonly code: string; readonly steps: readonly string[] } | undefined;
+  /** Tells a lost input from `undefined`. */
+  readonly hasInput?: true | undefined;
+  /** Parts of it are gone, as `error` says. It never goes on, and its parent hears only of a cancellation. */
+  readonly isLost?: true | undefined;
   /** Its keys are being deleted, in several commands. */
   readonly isRemoved?: true | undefined;
+}
+
+/** The nonce of a head that stands in for a lost one. */
+export const LOST_NONCE = '';
+
+export function hasMarks({ format }: Head): boolean {
+  return format > 1;
 }
 
 export interface Listed extends Routing {
@@ -228,6 +255,8 @@ interface Stored {
 /** The value of a job in the queue of the runs. Its key is the run's id. */
 export interface RunJob {
   readonly run: string;
+  /** Unlike a wake-up, such a job never outlives its run. */
+  readonly isParked?: true;
 }
 
 /** The value of a job in the other queue. */
@@ -243,9 +272,9 @@ export type UpkeepJob =
     }
   /** Calls `onFailed`. It has all that this gets, because the run may be retried or removed before. */
   | { readonly task: 'report'; readonly run: string; readonly info: RunInfo }
-  /** Gives a run that has been restored the ends of its children. */
+  /** Gives a run that has been restored the ends of its children, and reports those that are gone. */
   | { readonly task: 'rejoin'; readonly run: string }
-  /** Gives a job to each run that has lost its own. `after` is a key of the lists. */
+  /** Gives a job to each run that has lost its own, and looks for lost data. `after` is a key of the lists. */
   | { readonly task: 'mend'; readonly after?: string | undefined }
   /** Wakes all runs, because new code may not wait for what they do. */
   | { readonly task: 'wake'; readonly after?: string | undefined };
@@ -265,9 +294,13 @@ export const MEND_KEY = 'mend';
 /** The name that a schedule has in the queue, and so the key of its jobs. */
 export const SCHEDULES = 'schedule/';
 
+export function isKnownFormat(format: number): boolean {
+  return format >= 1 && format <= FORMAT;
+}
+
 /** @throws CordwoodError `UNSUPPORTED` */
 export function checkFormat(id: string, { format }: Head): void {
-  if (format === FORMAT) return;
+  if (isKnownFormat(format)) return;
   throw new CordwoodError(
     'UNSUPPORTED',
     `the run ${JSON.stringify(id)} is stored in format ${format}, and this version of Cordwood knows ${FORMAT}: upgrade it`,

@@ -309,8 +309,17 @@ await t.test('a restored parent hears of children that have ended since, or are 
   t.match(await restore('parent'), { code: 0 });
   t.equal(await parent.result('done'), 1);
   await t.rejects(parent.result('cancelled'), { code: 'RUN_FAILED', message: /"child" was cancelled/ });
-  await until('the report', () => errors.some((text) => text.includes('without its child, the run "gone"')));
+  await until('the report', () => errors.some((text) => text.includes('for its child, the run "gone"')));
 
+  t.match(await restore('child'), { code: 0 });
+  // A child that has lost data comes back as its error advises, and its parent sees no failure.
+  await family.map('workflow:child').delete('run/gone\x1finput');
+  await child.retry('gone').catch(() => undefined);
+  await t.rejects(child.result('gone'), {
+    code: 'DATA_LOST',
+    message: /delete it.*--workflow child --merge/,
+  });
+  await child.delete('gone');
   t.match(await restore('child'), { code: 0 });
   await child.send('gone', 'go', 2);
   t.equal(await parent.result('gone'), 2);

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { RunKeys, storeName } from '../../../lib/data/workflows/layout.ts';
+import { type Head, RunKeys, storeName } from '../../../lib/data/workflows/layout.ts';
 import { AWAITED_EVENTS_RESERVE, MAX_PENDING_EVENTS } from '../../../lib/data/workflows/limits.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { parked, working } from './support/rig.ts';
@@ -12,11 +12,15 @@ t.test('a full inbox still takes the event that its run waits for, within bounds
   await parked(flow);
   await stop();
   // So many calls of `send` would take seconds.
-  const { inbox } = new RunKeys(id);
+  const keys = new RunKeys(id);
+  const { nonce } = (await client.map(storeName('batch')).get(keys.head)) as Head;
   const fill = (from: number, count: number): Promise<void> =>
     client.transaction((tx) => {
       const map = tx.map(storeName('batch'));
-      for (let i = from; i < from + count; i++) map.put(`${inbox}-${i}`, { event: 'item', sentMs: 0 });
+      for (let i = from; i < from + count; i++) {
+        map.put(`${keys.inbox}-${i}`, { event: 'item', sentMs: 0 });
+        map.put(keys.markOf(`${keys.inbox}-${i}`), nonce);
+      }
     });
   for (let at = 0; at < MAX_PENDING_EVENTS; at += 500) await fill(at, 500);
 

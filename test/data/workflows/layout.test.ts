@@ -96,18 +96,40 @@ t.test('a run of format 1 goes on', async (t) => {
   t.match([await all(order.list()), (await order.inspect('17'))!.events], [{ length: 1 }, { length: 0 }]);
 });
 
+t.test('a run of format 2 goes on', async (t) => {
+  const nonce = '0123456789ab';
+  const entries = {
+    'has/inbox/0': nonce,
+    'has/step/0/step/0/charge': nonce,
+    head: { format: 2, state: 'running', nonce, startedMs: START_MS, hasInput: true },
+    'inbox/0': { event: 'packed', sentMs: START_MS, value: 'B4' },
+    input: 5,
+    'step/0/step/0/charge': { state: 'done', ...at, order: 1, value: 'paid' },
+  };
+  for (const [key, value] of Object.entries(entries))
+    await client.map('workflow:marked').put(`run/1\x1f${key}`, value);
+  const flow = client.workflow('marked', async (run, input) => [
+    input,
+    await run.step('charge', () => 'again'),
+    await run.waitFor('packed'),
+  ]);
+  await flow.queue.push({ run: '1', isParked: true }, { key: '1' });
+  working(t, flow);
+  t.strictSame(await flow.result('1'), [5, 'paid', 'B4']);
+});
+
 t.test('a child that is started again after a restore gets the nonce that it had', async (t) => {
   t.equal(derivedNonce('0123456789ab', '2/child/0/ship', 1), 'b0e48e203ae4');
 });
 
 t.test('a run of a later format is left to workers that know it', async (t) => {
   const flow = client.workflow('later', () => t.fail('it has run'));
-  await client.map('workflow:later').put('run/1\x1fhead', { format: 2, state: 'running' });
+  await client.map('workflow:later').put('run/1\x1fhead', { format: 3, state: 'running' });
   await flow.queue.push({ run: '1' });
   working(t, flow);
   await until('it is given back', async () => (await flow.queue.status())!.delayed === 1);
   t.match(await all(flow.queue.list('delayed')), [{ tries: 0 }]);
-  const refused = { code: 'UNSUPPORTED', message: /format 2/ };
+  const refused = { code: 'UNSUPPORTED', message: /format 3/ };
   await t.rejects(flow.get('1'), refused);
   await t.rejects(flow.cancel('1'), refused);
   await t.rejects(flow.send('1', 'event'), refused);

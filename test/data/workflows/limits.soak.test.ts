@@ -27,7 +27,7 @@ t.test('a long journal is replayed, emptied and removed, and one step too many f
   await clock.advance(3_600_000, { handlerMs: 600_000 });
   await t.rejects(flow.result(id), { code: 'RUN_FAILED', message: /at most 25000 steps.*continueAsNew/ });
   t.equal(calls, 11_000 + MAX_RUN_STEPS);
-  t.equal(await client.map('workflow:long').count('run/'), MAX_RUN_STEPS + 2);
+  t.equal(await client.map('workflow:long').count('run/'), 2 * MAX_RUN_STEPS + 2);
   await clock.advance(DAY_MS + 60_000, { handlerMs: 600_000 });
   t.equal(await client.map('workflow:long').count(), 1);
   t.match(await flow.queue.status(), { failed: 0 });

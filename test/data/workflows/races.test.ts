@@ -366,7 +366,11 @@ t.test('the child of a loser is cancelled although the worker has died after the
   await flow.start(null, { id: '1' });
   await parked(flow);
   const decided = { state: 'done', startedMs: 0, order: 9, winner: 'a', lost: ['0/child/0/b'] };
-  await client.map('workflow:died').put('run/1\x1fstep/0/race/0/race', decided);
+  await client.transaction(async (tx) => {
+    const map = tx.map('workflow:died');
+    map.put('run/1\x1fhas/step/0/race/0/race', await map.get('run/1\x1fhas/step/0/child/0/b'));
+    map.put('run/1\x1fstep/0/race/0/race', decided);
+  });
   await flow.send('1', 'a');
   await t.rejects(child.result('b'), { code: 'RUN_CANCELLED' });
 });

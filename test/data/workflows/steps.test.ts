@@ -290,7 +290,7 @@ t.test('continueAsNew keeps the id and the events, and empties the journal', asy
   working(t, flow);
   t.equal(await flow.result('f'), 3);
   t.strictSame(keys, ['forever/f/note', 'forever/f/note/0/1', 'forever/f/note/0/2']);
-  t.equal(await client.map('workflow:forever').count('run/'), 4);
+  t.equal(await client.map('workflow:forever').count('run/'), 6);
 });
 
 t.test('mistakes in the code fail the run, and say what is wrong', async (t) => {

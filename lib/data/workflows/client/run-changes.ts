@@ -21,6 +21,7 @@ import {
 } from '../layout.ts';
 import { MAX_NAME_BYTES } from '../limits.ts';
 import type { RunStartOptions } from '../types.ts';
+import { gatherRemains } from './remains.ts';
 import type { NewRun, RunEdit } from './run-edit.ts';
 import { RunStore } from './run-store.ts';
 
@@ -222,7 +223,7 @@ export async function clearInPieces(
   guard: (edit: RunEdit) => unknown,
 ): Promise<void> {
   for (let more = true; more;) {
-    const page = await store.page(prefix, undefined, PAGE_LENGTH);
+    const page = await store.page(prefix, undefined, PAGE_LENGTH, undefined, false);
     more = page.more;
     if (page.entries.length > 0)
       await store.edit(id, async (edit) => {
@@ -252,11 +253,12 @@ export async function removeRun(
         if (head === undefined || head.isRemoved === true) return head;
         require?.(edit);
         const { format, nonce, startedMs, round } = head;
+        const isLost = head.state === 'cancelled' ? undefined : head.isLost;
         // Without room for a message to the parent, the head is kept until that has been told.
         const isKept = !hasRoom && head.parent !== undefined;
         const rest: Head = isKept
-          ? { ...head, state: head.state === 'running' ? 'cancelled' : head.state, isRemoved: true }
-          : { format, state: 'cancelled', nonce, startedMs, round, isRemoved: true };
+          ? { ...head, state: head.state === 'running' ? 'cancelled' : head.state, isLost, isRemoved: true }
+          : { format, state: 'cancelled', nonce, startedMs, round, isLost, isRemoved: true };
         if (hasRoom) await edit.tellParent(head);
         edit.cancelJobs(head);
         edit.map.put(edit.keys.head, rest);
@@ -269,10 +271,11 @@ export async function removeRun(
       },
       call,
     );
-  const marked = await mark(true).catch((error: unknown) => {
+  const found = await mark(true).catch((error: unknown) => {
     if (!isFull(error)) throw error;
     return mark(false);
   });
+  const marked = found ?? (require === undefined ? await gatherRemains(store, id, call) : undefined);
   if (marked === undefined) return false;
   const isGone = new Error();
   const guard = async (edit: RunEdit): Promise<void> => {
@@ -280,9 +283,11 @@ export async function removeRun(
     if (head?.isRemoved !== true || head.nonce !== marked.nonce) throw isGone;
   };
   try {
-    await cancelChildren(store, id, marked);
+    // A run that has lost data is deleted to be restored, and then needs its children.
+    if (marked.isLost !== true) await cancelChildren(store, id, marked);
     const keys = new RunKeys(id);
-    for (const prefix of [keys.steps, keys.inbox, keys.seen]) await clearInPieces(store, id, prefix, guard);
+    for (const prefix of [keys.steps, keys.inbox, keys.marks, keys.seen])
+      await clearInPieces(store, id, prefix, guard);
     await store
       .edit(id, async (edit) => {
         await guard(edit);

@@ -8,17 +8,28 @@ import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import { Queues } from '../../queues/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
-import { adviceAtDeadEnd, cut, describeFailure, describeRun, failureOf, noResult, noRun } from '../errors.ts';
+import {
+  adviceAtDeadEnd,
+  cut,
+  describeFailure,
+  describeRun,
+  failureOf,
+  lostRun,
+  noResult,
+  noRun,
+} from '../errors.ts';
 import {
   checkFormat,
   CODE_KEY,
   type Deployed,
   FORMAT,
+  hasMarks,
   type Head,
   type Listed,
   listKey,
   type Message,
   type Parent,
+  rejoinKey,
   type Routing,
   type RunJob,
   RunKeys,
@@ -95,6 +106,23 @@ export class RunEdit {
     this.#attempt.change(Maps.put, { name: this.map.name, key, value });
   }
 
+  /** Puts a record or a message, with its mark. */
+  putPart(head: Head, key: string, part: StepRecord | Message | Uint8Array): void {
+    if (part instanceof Uint8Array) this.putEncoded(key, part);
+    else this.map.put(key, part);
+    if (hasMarks(head)) this.map.put(this.keys.markOf(key), head.nonce);
+  }
+
+  deletePart(key: string): void {
+    this.map.delete(key);
+    this.map.delete(this.keys.markOf(key));
+  }
+
+  clearParts(prefix: string): void {
+    this.map.clear(prefix);
+    this.map.clear(this.keys.markOf(prefix));
+  }
+
   /** Adds a run whose id is free. */
   create(input: unknown, startedMs: number, options: NewRun, parent?: Parent): void {
     const { group, priority, version, isChecked, nonce = randomNonce() } = options;
@@ -110,8 +138,8 @@ export class RunEdit {
       traceparent,
       parent,
       version: version || undefined,
+      hasInput: this.putInput(input),
     };
-    this.putInput(input);
     // `keepTtl` changes nothing here, but is as new as what workers need. So a cluster that has not been upgraded refuses
     // the start, instead of taking a run that could not go on.
     this.map.put(this.keys.head, head, { keepTtl: true });
@@ -128,11 +156,13 @@ export class RunEdit {
     return head === undefined;
   }
 
-  putInput(input: unknown): void {
+  /** Returns `hasInput` for the head. */
+  putInput(input: unknown): true | undefined {
     const bytes = encodeValue(input);
     checkSize('the input of a run', bytes, MAX_VALUE_BYTES);
     if (input === undefined) this.map.delete(this.keys.input);
     else this.putEncoded(this.keys.input, bytes);
+    return input !== undefined || undefined;
   }
 
   /** Replaces the head, and moves the run to the list of its new state. */
@@ -155,12 +185,20 @@ export class RunEdit {
   park(job: Job, { group, priority, traceparent }: Routing, runAt: number): void {
     this.runs.ack(job, undefined);
     const time = runAt < Infinity ? { runAt } : { delayMs: LONGEST_PARKING_MS };
-    this.runs.push({ run: this.#id }, { key: this.#id, group, priority, traceparent, ...time });
+    this.runs.push(
+      { run: this.#id, isParked: true },
+      { key: this.#id, group, priority, traceparent, ...time },
+    );
   }
 
   /** Plans what follows the end of a run. */
   plan(task: 'close' | 'expire', delayMs = 0): void {
     this.upkeep.push({ task, run: this.#id }, { key: upkeepKey(this.#id), debounce: true, delayMs });
+  }
+
+  /** Lets a worker look at the children that the run waits for. */
+  planRejoin(): void {
+    this.upkeep.push({ task: 'rejoin', run: this.#id }, { key: rejoinKey(this.#id), debounce: true });
   }
 
   /** Resolves to false for a repeat. `reads` looks at the inbox outside the transaction, so that senders do not conflict. */
@@ -180,6 +218,7 @@ export class RunEdit {
       throw new CordwoodError('KEY_REUSED', `${this.#run} has got another event with this idempotency key`);
     if (head.state === 'done' || head.state === 'cancelled')
       throw new CordwoodError('CONFLICT', `${this.#run} takes no more events: it is ${head.state}`);
+    if (head.isLost === true) throw lostRun(this.#workflow, this.#id, head.error!);
     if (!(await hasRoomFor(message.event!, count, reads, keys, head)))
       throw new CordwoodError(
         'LIMIT',
@@ -242,13 +281,15 @@ export class RunEdit {
     const head = await this.readHead();
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     if (head.state === 'running') {
-      for (const place of paused) this.map.put(`${this.keys.inbox}retry/${place}`, { place, sentMs: 0 });
+      for (const place of paused)
+        this.putPart(head, `${this.keys.inbox}retry/${place}`, { place, sentMs: 0 });
       // Somebody may have removed its job from the queue.
       this.wake(head);
       return false;
     }
     if (head.state !== 'failed')
       throw new CordwoodError('CONFLICT', `${this.#run} cannot be retried: it is ${head.state}`);
+    if (head.isLost === true) throw lostRun(this.#workflow, this.#id, head.error!);
     const deadEnd = steps === undefined ? head.deadEnd : undefined;
     if (
       deadEnd !== undefined &&
@@ -271,7 +312,7 @@ export class RunEdit {
   }
 
   /** Sends the end of this run to its parent, if that waits for it. One that is still running counts as cancelled. */
-  async tellParent({ parent, state, result, error, endedMs, startedMs }: Head): Promise<void> {
+  async tellParent({ parent, state, result, error, endedMs, startedMs, isLost }: Head): Promise<void> {
     if (parent === undefined) return;
     const edit = new RunEdit(this.#attempt, parent.workflow, parent.id);
     const { place } = parent;
@@ -279,6 +320,11 @@ export class RunEdit {
     if (head?.nonce !== parent.nonce || head.state === 'done' || head.state === 'cancelled') return;
     const step = record as StepRecord | undefined;
     if (step?.order !== undefined || step?.child?.id !== this.#id) return;
+    // Its parent would take that for a failure, and might refund what the child has shipped.
+    if (isLost === true && state !== 'cancelled') {
+      edit.planRejoin();
+      return;
+    }
     const failure = noResult(this.#workflow, this.#id, state === 'failed' ? error : undefined);
     const outcome =
       state === 'done' ? { value: result } : { error: { ...failureOf(failure), stack: error?.stack } };
@@ -287,7 +333,7 @@ export class RunEdit {
 
   /** A failed run keeps its messages for a retry. */
   #deliver(head: Head, key: string, message: Message): void {
-    this.map.put(this.keys.inbox + key, message);
+    this.putPart(head, this.keys.inbox + key, message);
     if (head.state === 'running') this.wake(head);
   }
 
@@ -309,7 +355,7 @@ export function isChildOf(head: Head | undefined, { workflow, id, nonce, place }
   return own?.workflow === workflow && own.id === id && own.nonce === nonce && own.place === place;
 }
 
-function listedOf({ startedMs, endedMs, group, priority, traceparent, error }: Head): Listed {
+export function listedOf({ startedMs, endedMs, group, priority, traceparent, error }: Head): Listed {
   return {
     startedMs,
     endedMs,

@@ -2,7 +2,7 @@ import type { QueryOptions } from '../../../client/options.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { givenOf } from '../../../util/check-options.ts';
 import { pause } from '../../../util/runtime.ts';
-import { noResult, noRun } from '../errors.ts';
+import { lostRun, noResult, noRun } from '../errors.ts';
 import {
   byArrival,
   checkFormat,
@@ -159,8 +159,9 @@ export async function awaitEnd(
   }
 }
 
-/** @throws CordwoodError `RUN_FAILED`, `RUN_CANCELLED` */
-export function resultOf(workflow: string, id: string, { state, result, error }: Head): unknown {
+/** @throws CordwoodError `RUN_FAILED`, `RUN_CANCELLED`, `DATA_LOST` */
+export function resultOf(workflow: string, id: string, { state, result, error, isLost }: Head): unknown {
+  if (isLost === true && state !== 'cancelled') throw lostRun(workflow, id, error!);
   if (state === 'done') return result;
   throw noResult(workflow, id, state === 'failed' ? error : undefined);
 }

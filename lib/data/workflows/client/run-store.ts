@@ -72,6 +72,7 @@ export class RunStore {
     after: string | undefined,
     limit: number,
     options?: QueryOptions,
+    withValues?: false,
   ): Promise<Page<Value>> {
     return this.calls.read(
       options,
@@ -80,17 +81,18 @@ export class RunStore {
         const page = readAnswer(Maps.list.answers!, bytes, start, end, AS_OBJECTS) as Page<Value>;
         return Object.assign(page, { bytes: end - start });
       },
-      (out) => writeRequest(out, Maps.list, { name: this.name, prefix, after, limit }, AS_OBJECTS),
+      (out) =>
+        writeRequest(out, Maps.list, { name: this.name, prefix, after, limit, withValues }, AS_OBJECTS),
     );
   }
 
   /** Reads all entries with a prefix. The `revision` is that of the first page: later ones may show later changes. */
-  async range<Value>(prefix: string, options?: QueryOptions): Promise<Page<Value>> {
-    let page = await this.page<Value>(prefix, undefined, PAGE_LENGTH, options);
+  async range<Value>(prefix: string, options?: QueryOptions, withValues?: false): Promise<Page<Value>> {
+    let page = await this.page<Value>(prefix, undefined, PAGE_LENGTH, options, withValues);
     if (!page.more) return page;
     const all = { ...page, more: false, entries: [...page.entries] };
     while (page.more) {
-      page = await this.page<Value>(prefix, page.entries.at(-1)!.key, PAGE_LENGTH, options);
+      page = await this.page<Value>(prefix, page.entries.at(-1)!.key, PAGE_LENGTH, options, withValues);
       all.entries.push(...page.entries);
       all.bytes += page.bytes;
     }

@@ -11,6 +11,7 @@ import {
   isUnrecoverable,
   jobTimeout,
 } from '../../queues/client/failure.ts';
+import { hasCode } from '../../queues/client/insist.ts';
 import { stepKeys } from '../client/workflow-in-transaction.ts';
 import { failureOf } from '../errors.ts';
 import type { StepRecord } from '../layout.ts';
@@ -190,6 +191,7 @@ export class Attempts {
     const key = journal.keys.steps + step.place;
     let turn: Turn | undefined;
     let size = 0;
+    let phase = 'before' as 'before' | 'function' | 'after';
     let record: StepRecord;
     // A repeat of that write would undo the result, and the transaction would happen again.
     if (step.saving !== undefined) await step.saving;
@@ -199,12 +201,14 @@ export class Attempts {
         const stored = (await edit.map.get(key)) as StepRecord | undefined;
         if (stored?.state === 'done') return stored;
         stepKeys.set(transaction.attempt, () => this.#key);
+        phase = 'function';
         const value = await this.#invoke(transaction, trace);
+        phase = 'after';
         transaction.attempt.assertOpen();
         const bytes = this.#encode(value, (turn ??= execution.reserve(step)));
         // oxlint-disable-next-line typescript/only-throw-error -- it never leaves this class
         if (bytes instanceof Unfit) throw bytes;
-        edit.putEncoded(key, bytes);
+        edit.putPart(journal.head!, key, bytes);
         size = bytes.length;
         return decode(bytes);
       });
@@ -212,11 +216,14 @@ export class Attempts {
     } catch (thrown) {
       const error = thrown instanceof Unfit ? thrown.error : thrown;
       trace?.end({ error });
+      // The record could not be read, or the commit was refused. That is no failure of the step.
+      if (hasCode(thrown, 'DATA_LOST') ? phase !== 'function' : phase === 'before' && isUnclear(thrown))
+        throw thrown;
       const failed = this.#failed(thrown, () => (turn ??= execution.reserve(step)));
       record = await journal.commit(async (edit) => {
         const stored = (await edit.map.get(key)) as StepRecord | undefined;
         if (stored?.state === 'done') return stored;
-        edit.map.put(key, failed);
+        edit.putPart(journal.head!, key, failed);
         return failed;
       });
       if (record.state !== 'done' && this.#counts(error))

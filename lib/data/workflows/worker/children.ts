@@ -3,6 +3,7 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
 import type { Definition } from '../client/definition.ts';
+import { hasRemains } from '../client/remains.ts';
 import { removeRun } from '../client/run-changes.ts';
 import { isChildOf, RunEdit } from '../client/run-edit.ts';
 import { RunStore } from '../client/run-store.ts';
@@ -102,7 +103,7 @@ async function startChild(
         { ...options, version, nonce, isChecked: schema && true },
         journal.parentAt(place),
       );
-      edit.map.put(key, record);
+      edit.putPart(journal.head!, key, record);
       return record;
     }
   });
@@ -148,13 +149,25 @@ export function retryChild(
   return journal.commit(async (edit, attempt) => {
     const own = new RunEdit(attempt, child!.workflow, child!.id);
     const head = await own.readHead();
-    edit.map.delete(`${journal.keys.inbox}child/${place}`);
-    if (head === undefined || head.state === 'cancelled' || !isChildOf(head, journal.parentAt(place))) {
-      edit.map.put(key, { state: 'abandoned', after, startedMs, tries } satisfies StepRecord);
+    edit.deletePart(`${journal.keys.inbox}child/${place}`);
+    // A new child would repeat the steps of one that was not deleted, but lost.
+    const isLost =
+      (await own.readAnyHead()) === undefined
+        ? await hasRemains(new RunStore(journal.store.calls, child!.workflow), child!.id)
+        : head?.isLost === true && head.state !== 'cancelled';
+    if (!isLost && (head?.state === 'cancelled' || !isChildOf(head, journal.parentAt(place)))) {
+      edit.putPart(journal.head!, key, { state: 'abandoned', after, startedMs, tries } satisfies StepRecord);
       return;
     }
-    edit.map.put(key, { state: 'waiting', after, startedMs, tries, child } satisfies StepRecord);
-    if (head.state === 'done') await own.tellParent(head);
+    edit.putPart(journal.head!, key, {
+      state: 'waiting',
+      after,
+      startedMs,
+      tries,
+      child,
+    } satisfies StepRecord);
+    if (isLost) edit.planRejoin();
+    else if (head?.state === 'done') await own.tellParent(head);
     else await own.retry([], [], false);
   });
 }

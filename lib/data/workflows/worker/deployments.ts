@@ -131,10 +131,16 @@ export async function wakeTime(
   const { nowMs, job } = journal;
   if (runAt <= nowMs + MIN_PARKED_MS) return runAt;
   // Code that is deployed after the take wakes this run again.
-  const { entries } = await journal.insist(async () => {
-    const page = await store.page<Deployed>(CODE_KEY, undefined, 1, { level: 'local' });
-    return page.revision >= job.token ? page : store.page<Deployed>(CODE_KEY, undefined, 1);
-  });
+  const { entries } = await journal
+    .insist(async () => {
+      const page = await store.page<Deployed>(CODE_KEY, undefined, 1, { level: 'local' });
+      return page.revision >= job.token ? page : store.page<Deployed>(CODE_KEY, undefined, 1);
+    })
+    .catch((error: unknown) => {
+      // All runs share this key, and can do without it.
+      if (hasCode(error, 'DATA_LOST')) return { entries: [] };
+      throw error;
+    });
   const deployed = entries[0]?.value;
   if (deployed === undefined || deployed.hash === definition.hash) return runAt;
   return Math.min(runAt, nowMs + Math.max(MIN_PARKED_MS, Math.ceil((nowMs - deployed.sinceMs) / 2)));

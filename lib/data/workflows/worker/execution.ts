@@ -191,9 +191,9 @@ export class Execution {
     const { journal } = this;
     const turn = this.#results.add(step, undefined, step.record!.order);
     journal.records.delete(oldPlace);
-    const moved = journal.commit(({ map }) => {
-      map.delete(journal.keys.steps + oldPlace);
-      map.put(journal.keys.steps + step.place, step.record);
+    const moved = journal.commit((edit) => {
+      edit.deletePart(journal.keys.steps + oldPlace);
+      edit.putPart(journal.head!, journal.keys.steps + step.place, step.record!);
     });
     this.request(moved, () => this.settle(turn, step.record!));
   }
@@ -339,8 +339,8 @@ export class Execution {
       messageKey === undefined
         ? journal.put(key, bytes)
         : journal.commit((edit) => {
-            edit.putEncoded(key, bytes);
-            edit.map.delete(messageKey);
+            edit.putPart(journal.head!, key, bytes);
+            edit.deletePart(messageKey);
           });
     step.saving = step.saving === undefined ? write() : step.saving.then(write);
     this.request(step.saving, () => {

@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
-import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { encodeValue, writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Decode } from '../../../client/calls/call.ts';
 import type { QueryOptions } from '../../../client/options.ts';
 import { call } from '../../../client/part-calls.ts';
@@ -19,10 +19,24 @@ import { readRefusal, Step } from '../../transactions/client/steps.ts';
 import { TransactionOp } from '../../transactions/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
 import type { Entry, Page, RunStore } from '../client/run-store.ts';
-import { type Head, type Message, type Parent, type RunJob, RunKeys, type StepRecord } from '../layout.ts';
+import {
+  hasMarks,
+  type Head,
+  type Message,
+  type Parent,
+  type RunJob,
+  RunKeys,
+  type StepRecord,
+} from '../layout.ts';
+import type { WorkerContext } from './context.ts';
+import { missingPart } from './missing-part.ts';
 
 const LOCAL = { level: 'local' } as const;
-const FIRST_PAGE = 200;
+const FIRST_PAGE = 400;
+/** So many `BUSY` or `TIMEOUT` of one call are more than an election. */
+const MAX_STALLS = 3;
+/** About what a mark takes in a list, besides its key. */
+const MARK_BYTES = 22;
 
 /** The worker no longer has the job of a run. For the queue this is an outage, so it costs no attempt. */
 export class RunLost extends CordwoodError {
@@ -41,6 +55,8 @@ export class Journal {
   head: Head | undefined;
   headRevision = 0;
   input: unknown;
+  /** Names a part that the run has lost. */
+  missing: string | undefined;
   /** By their places: the records that were loaded, and that the code has not asked for yet. */
   readonly records: Map<string, StepRecord> = new Map();
   /** The inbox when it was loaded, and the revision up to which that is complete. */
@@ -55,14 +71,16 @@ export class Journal {
   openChildren = 0;
   /** See `Head`, where it is cleared before the code runs. */
   checksCourse = false;
+  readonly #onError: WorkerContext['onError'];
   #offsetMs = 0;
   #condition: Uint8Array | undefined;
 
-  constructor(store: RunStore, job: Job<RunJob>) {
+  constructor({ store, onError }: WorkerContext, job: Job<RunJob>) {
     this.id = job.value.run;
     this.job = job;
     this.keys = new RunKeys(this.id);
     this.store = store;
+    this.#onError = onError;
   }
 
   /** The cluster's time. It may be a round trip ahead, so no wait that begins now is too short. */
@@ -79,7 +97,9 @@ export class Journal {
 
   async load(): Promise<void> {
     const { keys, records } = this;
-    const [reachedMs, { entries, revision, bytes }] = await this.insist(() => this.#read());
+    const [reachedMs, range] = await this.insist(() => this.#read());
+    const { entries, revision } = range;
+    let { bytes } = range;
     this.reachedMs = reachedMs;
     records.clear();
     this.head = this.input = undefined;
@@ -89,11 +109,13 @@ export class Journal {
       const { key, value } = entry;
       if (key.startsWith(keys.steps)) records.set(key.slice(keys.steps.length), value as StepRecord);
       else if (key.startsWith(keys.inbox)) this.messages.push(entry as Entry<Message>);
+      else if (key.startsWith(keys.marks)) bytes -= key.length + MARK_BYTES;
       else if (key === keys.input) this.input = value;
       else if (key === keys.head) [this.head, this.headRevision] = [value as Head, entry.revision];
     }
     for (const { child, order } of records.values())
       if (child !== undefined && order === undefined) this.openChildren++;
+    this.missing = this.head && missingPart(keys, this.head, range);
     this.revision = revision;
     this.steps = records.size;
     this.bytes = this.messages.reduce((rest, { value }) => rest - encodeValue(value).length, bytes);
@@ -144,28 +166,32 @@ export class Journal {
       if (child !== undefined) {
         const own = new RunEdit(attempt, child.workflow, child.id);
         await own.cancel(this.store.wallNow(), true, this.parentAt(place));
-        edit.map.delete(`${keys.inbox}child/${place}`);
+        edit.deletePart(`${keys.inbox}child/${place}`);
       }
       // Without the child in the record, its end is not sent here, where nothing would receive it.
-      edit.map.put(keys.steps + place, { ...record, state: 'abandoned', child: undefined });
+      edit.putPart(this.head!, keys.steps + place, { ...record, state: 'abandoned', child: undefined });
     });
   }
 
-  /** Like a `commit` of one put. It is written by hand, because every step takes this path. */
+  /** Like a `commit` of one `putPart`. It is written by hand, because every step takes this path. */
   put(key: string, value: Uint8Array): Promise<void> {
     const { job, store } = this;
     const { name } = store;
+    const isMarked = hasMarks(this.head!);
     const decode: Decode<void> = (status, bytes, start, end) => {
       if (status === Status.ok) return;
-      const steps = [Queues.expectJob, Maps.put].map((operation) => new Step(operation, { name }));
+      const steps = [Queues.expectJob, Maps.put, Maps.put].map((operation) => new Step(operation, { name }));
       throw readRefusal(status, bytes, start, end, steps).error;
     };
     const writeBody = (out: ByteWriter): void => {
-      // `[commit, [condition], [change]]`
+      // `[commit, [condition], [changes]]`
       out.u8(0x93).u8(TransactionOp.commit).u8(0x91);
       out.bytes((this.#condition ??= encodeValue([QueueOp.expect, name, 0, job.id, job.token])));
-      writeKeyOp(out.u8(0x91), MapOp.put, name, key, 4);
+      writeKeyOp(out.u8(isMarked ? 0x92 : 0x91), MapOp.put, name, key, 4);
       out.bytes(value);
+      if (!isMarked) return;
+      writeKeyOp(out, MapOp.put, name, this.keys.markOf(key), 4);
+      writeValue(out, this.head!.nonce);
     };
     return this.insist(() => store.calls.write(undefined, decode, writeBody));
   }
@@ -178,7 +204,7 @@ export class Journal {
    */
   async insist<Result>(send: () => Promise<Result>): Promise<Result> {
     const { job } = this;
-    for (;;) {
+    for (let stalls = 0; ;) {
       try {
         return await send();
       } catch (error) {
@@ -187,7 +213,12 @@ export class Journal {
         // After its lease, the job is still ours until another worker takes it. Only the cluster knows that.
         const isOver = (job.end ?? 'lost') !== 'lost' || (job.workerStopped!.aborted && job.hasLapsed());
         if (isOver) throw new RunLost(error);
-        await pause(this.store.calls.runtime, PAUSE_MS);
+        if (hasCode(error, 'BUSY', 'TIMEOUT') && ++stalls === MAX_STALLS) {
+          // A run that is not loaded has nothing in hand, and others may need its slot.
+          if (this.revision === 0) throw error;
+          this.#onError(error, { id: this.id });
+        }
+        await pause(this.store.calls.runtime, PAUSE_MS * 2 ** Math.min(stalls >> 1, 3));
       }
     }
   }

@@ -24,6 +24,7 @@ import {
   upkeepName,
 } from '../layout.ts';
 import type { WorkerContext } from './context.ts';
+import { checkRun, patrol } from './lost-runs.ts';
 
 /*
  * Each run that is running has a job in the queue of the runs, and each that has ended has one in the other queue. Anybody
@@ -34,25 +35,28 @@ const LOOK_MS = 5000;
 /** Counting goes through the keys, so it is rarer with many runs: for a million, every four minutes. */
 const MS_PER_RUN = 0.25;
 const AT_ONCE = 500;
+const CHECKED_AT_ONCE = 20;
 /** These reads neither need a leader nor wake a cluster that is idle. */
 const LOCAL = { level: 'local' } as const;
 
-/** Looks for runs without a job, until the returned function is called. */
-export function watchJobs({ store, onError }: WorkerContext): () => void {
+/** Looks for runs that have lost their job or data, until the returned function is called. */
+export function watchJobs(context: WorkerContext): () => void {
+  const { store, onError } = context;
   const { runtime } = store.calls;
   let timer: NodeJS.Timeout | undefined;
   let isOver = false;
   let hasReported = false;
   let countAtMs = 0;
+  const checkNext = patrol(context, () => isOver);
+  const mend = { name: upkeepName(store.workflow), value: { task: 'mend' }, key: MEND_KEY };
   const look = async (): Promise<void> => {
     await mendIfAsked(store);
     while (await planRemovals(store)) if (isOver) return;
+    // A lost page seldom has only one run.
+    if (await checkNext()) await call(store.calls, Queues.push, mend, undefined);
     if (isOver || runtime.now() < countAtMs) return;
     const { runs, lacksJobs } = await compare(store);
-    if (lacksJobs) {
-      const job = { name: upkeepName(store.workflow), value: { task: 'mend' }, key: MEND_KEY };
-      await call(store.calls, Queues.push, job, undefined);
-    }
+    if (lacksJobs) await call(store.calls, Queues.push, mend, undefined);
     countAtMs = runtime.now() + runs * MS_PER_RUN;
   };
   const repeat = (): void =>
@@ -125,8 +129,11 @@ function openJobs(status: QueueStatus | undefined): number {
 }
 
 /** Goes through a page of the runs. A push without `debounce` does nothing for a run that has its job. */
-export async function mendRuns({ store }: WorkerContext, job: Job, after: string | undefined): Promise<void> {
+export async function mendRuns(context: WorkerContext, job: Job, after: string | undefined): Promise<void> {
+  const { store } = context;
   const { entries, more } = await store.page<Listed>(LISTS, after, AT_ONCE);
+  for (let at = 0; at < entries.length; at += CHECKED_AT_ONCE)
+    await Promise.all(entries.slice(at, at + CHECKED_AT_ONCE).map((entry) => checkRun(context, entry)));
   await store.commit((attempt) => {
     const upkeep = new QueueInTransaction<UpkeepJob>(attempt, job.queueName);
     const runs = new QueueInTransaction(attempt, store.name);

@@ -3,11 +3,11 @@ import { openChildren } from '../client/run-changes.ts';
 import { isChildOf, RunEdit } from '../client/run-edit.ts';
 import type { RunStore } from '../client/run-store.ts';
 import { describeRun } from '../errors.ts';
-import { awaitsChild, RunKeys, type StepRecord } from '../layout.ts';
+import { awaitsChild, LOST_NONCE, RunKeys, type StepRecord } from '../layout.ts';
 
 /* A child tells its parent of its end only once. A parent that is restored to an earlier time would wait for that forever. */
 
-/** Gives a run the ends of the children that it waits for. Resolves to an error if one of them is gone. */
+/** Gives a run the ends of the children that it waits for. Resolves to an error if one of them is gone, or has lost data. */
 export async function rejoinChildren(store: RunStore, id: string): Promise<CordwoodError | undefined> {
   const { head } = await store.head(id, new RunKeys(id));
   if (head === undefined) return undefined;
@@ -20,9 +20,9 @@ export async function rejoinChildren(store: RunStore, id: string): Promise<Cordw
   return (
     missing &&
     new CordwoodError(
-      'NOT_FOUND',
-      `it was restored without its child, ${describeRun(missing.workflow, missing.id)}, and waits for that: ` +
-        'restore that workflow too, or cancel this run',
+      'DATA_LOST',
+      `it waits for its child, ${describeRun(missing.workflow, missing.id)}, which has lost data or was not restored with it. ` +
+        'If that is listed, do what its error says. Otherwise restore its workflow, or cancel this run',
     )
   );
 }
@@ -39,8 +39,12 @@ function rejoin(store: RunStore, id: string, place: string): Promise<StepRecord[
     if (head?.state !== 'running' && head?.state !== 'failed') return undefined;
     if (record === undefined || !awaitsChild(record) || message !== undefined) return undefined;
     const child = new RunEdit(attempt, record.child!.workflow, record.child!.id);
-    const own = await child.readAnyHead();
-    if (!isChildOf(own, { workflow: store.workflow, id, nonce: head.nonce, place })) return record.child;
+    const parent = { workflow: store.workflow, id, nonce: head.nonce, place };
+    let own = await child.readAnyHead();
+    // The head that stands in for a lost one learns here whom to tell of a cancellation.
+    if (own?.nonce === LOST_NONCE && own.parent === undefined && own.isRemoved !== true)
+      child.map.put(child.keys.head, (own = { ...own, parent }));
+    if (!isChildOf(own, parent) || (own!.isLost === true && own!.state !== 'cancelled')) return record.child;
     if (own!.state !== 'running') await child.tellParent(own!);
     return undefined;
   });

@@ -5,17 +5,27 @@ import { activeTraceparent } from '../../../util/open-telemetry.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
 import { isOutage, UnrecoverableError } from '../../queues/client/failure.ts';
+import { hasCode } from '../../queues/client/insist.ts';
 import type { JobDetails, JobInfo } from '../../queues/client/job-types.ts';
 import type { Job } from '../../queues/client/job.ts';
 import { Queues } from '../../queues/operations.ts';
 import { cancelChildren, clearInPieces } from '../client/run-changes.ts';
 import type { RunEdit } from '../client/run-edit.ts';
 import { infoOf } from '../client/run-reads.ts';
-import { adviceAtDeadEnd, describeFailure, describeRun, failureOf, StepError } from '../errors.ts';
 import {
-  FORMAT,
+  adviceAtDeadEnd,
+  describeFailure,
+  describeRun,
+  failureOf,
+  lossOf,
+  lostRun,
+  onlyJobLeft,
+  StepError,
+} from '../errors.ts';
+import {
   hasFailed,
   type Head,
+  isKnownFormat,
   lowestVersionOf,
   parsePlace,
   type RunJob,
@@ -31,6 +41,7 @@ import { nextPlace } from './steps/empty-waits.ts';
 import type { Ending } from './ending.ts';
 import { Execution } from './execution.ts';
 import { Journal, RunLost } from './journal.ts';
+import { postpone } from './postpone.ts';
 import { Run } from './run.ts';
 
 /** The delays with which a run is left to workers with newer code, and to those with a newer library. */
@@ -38,8 +49,8 @@ const NEWER_CODE_MS = 250;
 const NEWER_FORMAT_MS = 5000;
 const MAX_ABANDONED = 100;
 const RESET_AT_ONCE = 500;
-/** Fewer than a transaction may clear. */
-const CLEARED_AT_ONCE = 5000;
+/** With the ends of their children and all marks, no more than a transaction may clear. */
+const CLEARED_AT_ONCE = 2500;
 /** Calls of `onFailed` that hang must not keep the slots in which parents are told of their children. */
 const REPORT_LIMIT_MS = 300_000;
 /** No failed step is repeated. */
@@ -54,26 +65,40 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
     throw new UnrecoverableError(
       'this is not the job of a run: start runs with workflow.start, not with push',
     );
-  const journal = new Journal(context.store, job);
+  try {
+    await carryOut(context, new Journal(context, job));
+  } catch (error) {
+    // Data that cannot be read may come back with a file or a member.
+    if (!hasCode(error, 'DATA_LOST', 'BUSY', 'TIMEOUT')) throw error;
+    await postpone(context, job, error);
+  }
+}
+
+async function carryOut(context: WorkerContext, journal: Journal): Promise<void> {
+  const { job, id, store } = journal;
   let isRetry = false;
   for (;;) {
     await journal.load();
     const { head } = journal;
     isRetry ||= head?.retryFrom !== undefined;
     journal.checksCourse ||= head?.checksCourse === true;
-    if (head !== undefined && head.format !== FORMAT) return job.giveBack(NEWER_FORMAT_MS);
+    if (head !== undefined && !isKnownFormat(head.format)) return job.giveBack(NEWER_FORMAT_MS);
+    // If its entry in the lists is lost too, nothing else tells of it.
+    if (head === undefined && job.value.isParked === true)
+      context.onError(onlyJobLeft(store.workflow, id), { id });
     if (head?.state === 'failed' && head.failedJob === undefined) {
       // It has been restored from a backup, and no alert would know of it.
       await changeHead(journal, (edit) => edit.replaceHead(head, { ...head, failedJob: job.id }));
       return bury(job, head);
     }
     if (head?.state === 'failed' && head.failedJob === job.id) {
-      if (!(await wasRetried(journal))) return bury(job, head);
+      if (head.isLost === true || !(await wasRetried(journal))) return bury(job, head);
       await changeHead(journal, (edit) => edit.reopen(head));
     } else if (head?.state === 'failed' && (await hasLostItsJob(journal, head))) {
       await changeHead(journal, (edit) => edit.replaceHead(head, { ...head, failedJob: job.id }));
       return bury(job, head);
     } else if (head?.state !== 'running') return job.ack();
+    else if (journal.missing !== undefined) return stopLost(context, journal);
     else if (await isForNewerCode(context, journal)) return job.giveBack(NEWER_CODE_MS);
     else if (!(await prepare(context, journal, head))) break;
   }
@@ -87,6 +112,16 @@ export async function handleRunJob(context: WorkerContext, job: Job<RunJob>): Pr
   if (error !== null) ending = { kind: 'failed', error, retryFrom: NONE, earlyContinuation: 'refused' };
   if (ending.kind !== 'broken') warnOfNames(context, execution);
   await conclude(context, journal, ending, isRetry);
+}
+
+/** Fails a run without calling its code, which would repeat the steps that are missing. */
+async function stopLost(context: WorkerContext, journal: Journal): Promise<void> {
+  const { id, job, store, head, input } = journal;
+  const error = lossOf(store.workflow, journal.missing!);
+  const end = { endedMs: journal.nowMs, error, failedJob: job.id, isLost: true } as const;
+  await changeHead(journal, (edit) => failRun(context, edit, id, head!, input, end));
+  context.onError(lostRun(store.workflow, id, error), { id });
+  return bury(job, { ...head!, error });
 }
 
 /** If a worker dies just before it fails the job, a wake-up that has come meanwhile replaces that. */
@@ -113,10 +148,10 @@ async function checkInput(
     return { kind: 'failed', error, retryFrom: NONE };
   }
   await changeHead(journal, (edit) => {
-    edit.replaceHead(head, { ...head, isChecked: true });
-    edit.putInput(input);
+    edit.replaceHead(head, { ...head, isChecked: true, hasInput: edit.putInput(input) });
   });
   await journal.load();
+  if (journal.head === undefined || journal.missing !== undefined) throw new RunLost();
   return null;
 }
 
@@ -153,7 +188,8 @@ async function prepare({ definition, store }: WorkerContext, journal: Journal, h
     round === 0 ? undefined : [...records.keys()].find((place) => !place.startsWith(`${round}/`));
   if (earlier !== undefined) {
     const prefix = `${keys.steps}${parsePlace(earlier).round}/`;
-    await journal.insist(() => clearInPieces(store, id, prefix, (edit) => edit.requireJob(job)));
+    for (const each of [keys.markOf(prefix), prefix])
+      await journal.insist(() => clearInPieces(store, id, each, (edit) => edit.requireJob(job)));
     return true;
   }
   const highest = Math.max(head.version ?? 0, definition.version);
@@ -201,7 +237,7 @@ async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps 
         .slice(at, at + RESET_AT_ONCE)
         .map(([place, record]) =>
           record.child === undefined
-            ? journal.commit((edit) => edit.map.delete(journal.keys.steps + place))
+            ? journal.commit((edit) => edit.deletePart(journal.keys.steps + place))
             : retryChild(journal, place, record),
         ),
     );
@@ -232,9 +268,9 @@ async function conclude(
         .filter(([, { state }]) => state === 'waiting')
         .slice(0, MAX_ABANDONED);
       return journal.commit((edit) => {
-        for (const { place, record } of ending.unsaved) edit.map.put(keys.steps + place, record);
+        for (const { place, record } of ending.unsaved) edit.putPart(head, keys.steps + place, record!);
         for (const [place, record] of abandoned)
-          edit.map.put(keys.steps + place, { ...record, state: 'abandoned' });
+          edit.putPart(head, keys.steps + place, { ...record, state: 'abandoned' });
         edit.park(job, head, runAt);
       });
     }
@@ -286,14 +322,19 @@ async function conclude(
       if (journal.openChildren > 0) await journal.insist(() => cancelChildren(store, id, head));
       const { round = 0 } = head;
       return changeHead(journal, (edit) => {
-        edit.replaceHead(head, { ...head, round: round + 1, isChecked: true, earlyContinuation: undefined });
-        edit.putInput(input);
+        edit.replaceHead(head, {
+          ...head,
+          round: round + 1,
+          isChecked: true,
+          earlyContinuation: undefined,
+          hasInput: edit.putInput(input),
+        });
         for (const [i, event] of (ending.unread ?? []).entries())
-          edit.map.put(`${keys.inbox}carried/${round}/${String(i).padStart(5, '0')}`, event);
+          edit.putPart(head, `${keys.inbox}carried/${round}/${String(i).padStart(5, '0')}`, event);
         // The next execution removes a journal that is too long for this.
-        if (journal.steps <= CLEARED_AT_ONCE) edit.map.clear(`${keys.steps}${round}/`);
+        if (journal.steps <= CLEARED_AT_ONCE) edit.clearParts(`${keys.steps}${round}/`);
         if (journal.openChildren > 0 && journal.steps <= CLEARED_AT_ONCE)
-          edit.map.clear(`${keys.inbox}child/`);
+          edit.clearParts(`${keys.inbox}child/`);
         edit.park(job, head, 0);
       });
     }

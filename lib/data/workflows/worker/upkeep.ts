@@ -1,19 +1,18 @@
 import { randomUUID } from 'node:crypto';
 import { typed } from '../../../util/schema-types.ts';
-import { isOutage, reasonOf } from '../../queues/client/failure.ts';
+import { isOutage } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Job } from '../../queues/client/job.ts';
 import type { OnFailed } from '../../queues/client/worker/failed-jobs.ts';
-import { QueueOp } from '../../queues/operations.ts';
 import { cancelChildren, removeRun } from '../client/run-changes.ts';
 import { RunStore } from '../client/run-store.ts';
 import { cut } from '../errors.ts';
 import {
   CODE_KEY,
   type Deployed,
-  FORMAT,
   type Head,
+  isKnownFormat,
   listKey,
   type RunJob,
   RunKeys,
@@ -28,15 +27,13 @@ import type { WorkerContext } from './context.ts';
 import { wakeRuns } from './deployments.ts';
 import { RunLost } from './journal.ts';
 import { mendRuns } from './lost-jobs.ts';
+import { postpone } from './postpone.ts';
 import { rejoinChildren } from './restored-parents.ts';
 import { failRun } from './run-job.ts';
 
 /* What the workers of a workflow do besides carrying out its code. */
 
 const NEWER_FORMAT_MS = 5000;
-/** A task that has failed is repeated after half the time for which it has been failing, within these bounds. */
-const MIN_PAUSE_MS = 1000;
-const MAX_PAUSE_MS = 60_000;
 const REPORT_AGAIN_MS = 30_000;
 /** How often a child that is kept for its parent looks whether that has ended. */
 const KEPT_CHILD_MS = 86_400_000;
@@ -50,21 +47,8 @@ export async function handleUpkeep(context: WorkerContext, job: Job<UpkeepJob>):
     // The run has changed meanwhile, as by a retry. If the job is still wanted, it will see that.
     if (hasCode(error, 'CONFLICT', 'NOT_FOUND')) throw new RunLost(error);
     if (isOutage(error)) throw error;
-    const { calls } = context.store;
-    const details = await new JobQueue(calls, job.queueName).inspect(job.id);
-    const failingMs = (details?.attempts.at(-1)?.startedMs ?? 0) - (details?.attempts[0]?.startedMs ?? 0);
-    await postpone(context, job, error, Math.min(Math.max(failingMs >> 1, MIN_PAUSE_MS), MAX_PAUSE_MS));
+    await postpone(context, job, error);
   }
-}
-
-async function postpone(
-  { onError }: WorkerContext,
-  job: Job<UpkeepJob>,
-  error: unknown,
-  delayMs: number,
-): Promise<void> {
-  onError(error, { id: 'run' in job.value ? job.value.run : undefined });
-  await job.settle(QueueOp.giveBack, [delayMs, reasonOf(error)]);
 }
 
 /** Returns the `onFailed` of the upkeep's queue. Its jobs can still use up their attempts, in workers that crash. */
@@ -98,7 +82,7 @@ async function carryOut(context: WorkerContext, job: Job<UpkeepJob>): Promise<vo
       const [entry] = (await context.store.page<Head>(new RunKeys(value.run).head, undefined, 1)).entries;
       if (entry === undefined) return;
       const { value: head, revision } = entry;
-      if (head.format !== FORMAT) return job.giveBack(NEWER_FORMAT_MS);
+      if (!isKnownFormat(head.format)) return job.giveBack(NEWER_FORMAT_MS);
       if (head.state === 'running') return;
       const isClosing = value.task === 'close' && head.isRemoved !== true;
       return (isClosing ? close : expire)(context, job, { id: value.run, head, revision });
@@ -154,7 +138,9 @@ async function isNeededForRetry({ calls }: RunStore, id: string, head: Head): Pr
 }
 
 async function expire({ store }: WorkerContext, job: Job, { id, head, revision }: Found): Promise<void> {
-  if (await isNeededForRetry(store, id, head)) return job.giveBack(KEPT_CHILD_MS);
+  // Whether a run that has lost data is given up or restored is for an operator to decide.
+  const isUndecided = head.isLost === true && head.state === 'failed' && head.isRemoved !== true;
+  if (isUndecided || (await isNeededForRetry(store, id, head))) return job.giveBack(KEPT_CHILD_MS);
   // A failed run may have children, and the others may have more keys than a transaction can clear.
   const isRemoved =
     head.state !== 'failed' &&

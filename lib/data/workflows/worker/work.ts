@@ -6,6 +6,7 @@ import {
   signal as abortSignal,
   wholeNumber,
 } from '../../../util/check-options.ts';
+import { pause } from '../../../util/runtime.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import { describeFailure } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
@@ -25,6 +26,7 @@ import { handleRunJob } from './run-job.ts';
 import { handleUpkeep, onFailedJob, reviveUpkeep } from './upkeep.ts';
 
 const CONCURRENCY = 16;
+const RESTART_MS = 5000;
 const RULES: Rules<WorkflowWorkOptions> = {
   concurrency: wholeNumber(1),
   leaseMs: wholeNumber(1, MAX_LEASE_MS),
@@ -78,21 +80,37 @@ export async function workOnRuns(
   const common = { leaseMs, closeGraceMs, signal, onError: onJobError };
   const endAnnouncing = announceCode(context);
   const endWatching = watchJobs(context);
+  // The worker of a queue ends if it cannot take jobs for a minute, but their page may still come back.
+  const keepUp = async (work: () => Promise<void>): Promise<void> => {
+    do {
+      try {
+        await work();
+        return;
+      } catch (error) {
+        if (!hasCode(error, 'DATA_LOST')) throw error;
+        context.onError(error, {});
+        await pause(store.calls.runtime, RESTART_MS, signal);
+      }
+    } while (!signal.aborted);
+  };
   await Promise.all([
-    new JobQueue<RunJob>(store.calls, store.name)
-      .work((job) => handleRunJob(context, job), {
+    keepUp(() =>
+      new JobQueue<RunJob>(store.calls, store.name).work((job) => handleRunJob(context, job), {
         ...common,
         concurrency,
         onFailed: onFailedJob(context),
-      })
-      .catch(fail),
-    new JobQueue<UpkeepJob>(store.calls, upkeepName(store.workflow))
-      .work((job) => handleUpkeep(context, job), {
-        ...common,
-        concurrency: Math.max(concurrency, CONCURRENCY),
-        onFailed: reviveUpkeep(context),
-      })
-      .catch(fail),
+      }),
+    ).catch(fail),
+    keepUp(() =>
+      new JobQueue<UpkeepJob>(store.calls, upkeepName(store.workflow)).work(
+        (job) => handleUpkeep(context, job),
+        {
+          ...common,
+          concurrency: Math.max(concurrency, CONCURRENCY),
+          onFailed: reviveUpkeep(context),
+        },
+      ),
+    ).catch(fail),
   ]);
   endAnnouncing();
   endWatching();
