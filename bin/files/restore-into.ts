@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
 import { severalHistories } from '../../lib/backup/choose-history.ts';
 import { clusterTagOf } from '../../lib/backup/object-names.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
-import { UnreadablePage } from '../../lib/bytes/paging/bad-pages.ts';
+import { unlessLost, UnreadablePage } from '../../lib/bytes/paging/bad-pages.ts';
 import { COPY_IMPORTS, PART_OPTIONS } from '../../lib/built-in/copy-imports.ts';
 import type { Client } from '../../lib/client/client.ts';
 import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
@@ -16,12 +16,7 @@ import { whileConnected } from '../../lib/command-line/with-client.ts';
 import { workflowCopy } from '../../lib/data/workflows/copy.ts';
 import { storeName, upkeepName } from '../../lib/data/workflows/layout.ts';
 import type { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
-import {
-  type CopyOptions,
-  type CopySource,
-  type DataCopy,
-  unlessLost,
-} from '../../lib/operations/data-copy.ts';
+import { type CopyOptions, type CopySource, type DataCopy } from '../../lib/operations/data-copy.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';

@@ -1,7 +1,6 @@
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
 import { afterOf, type Fields, type Operation, type Result } from '../../protocol/operations/operation.ts';
-import { UnreadablePage } from '../bytes/paging/bad-pages.ts';
 import type { Answer } from '../client/client-core.ts';
 import type { Client } from '../client/client.ts';
 import type { Askable } from '../machine/router.ts';
@@ -104,16 +103,6 @@ export function runOn(source: CopySource, operation: Operation, fields: Fields):
     fields,
     source.run(encoded(operation, fields), operation.right === 'read' ? 'read' : 'write'),
   );
-}
-
-/** Returns what `read` returns, or the error if it has needed lost data. */
-export function unlessLost<T>(read: () => T): T | UnreadablePage {
-  try {
-    return read();
-  } catch (error) {
-    if (error instanceof UnreadablePage) return error;
-    throw error;
-  }
 }
 
 /** Yields the items of all pages of a list. */

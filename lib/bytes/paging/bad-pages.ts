@@ -73,6 +73,16 @@ export function tryReading(pager: { isChanging: boolean } | null, read: () => vo
   }
 }
 
+/** Returns what `read` returns, or the error if it has needed a bad page. */
+export function unlessLost<T>(read: () => T): T | UnreadablePage {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof UnreadablePage) return error;
+    throw error;
+  }
+}
+
 /** The bad pages of a node's present state. Once a file is known to be damaged, all of its slabs are checked. */
 export class BadPages {
   /** The page that was last asked for in vain. A machine may have caught the error. */

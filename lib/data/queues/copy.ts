@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
-import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Client } from '../../client/client.ts';
 import {
   type CopySource,
@@ -12,7 +12,6 @@ import {
   namesIn,
   runOn,
   tryOn,
-  unlessLost,
 } from '../../operations/data-copy.ts';
 import { MAX_PAGE_LENGTH } from '../../operations/run-operation.ts';
 import { counted } from '../../util/text.ts';

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { arrayLength } from '../../bytes/msgpack-in-place.ts';
-import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { Status } from '../../../protocol/constants.ts';
 import {
   type CopySource,
@@ -9,7 +9,6 @@ import {
   namesIn,
   runOn,
   tryOn,
-  unlessLost,
 } from '../../operations/data-copy.ts';
 import { counted } from '../../util/text.ts';
 import { StackOp, Stacks } from './operations.ts';

@@ -63,6 +63,7 @@ export class MachineChanges implements MachineContext {
   /** Whether the present command is one of `ReplicatedState.refused`. */
   refuses = false;
   skipsLostValues = false;
+  lastEntryMs = 0;
   onFailed: FailureListener = () => undefined;
   /** How often lost values have been set aside or brought back since the start. */
   setAside = 0;
@@ -229,6 +230,7 @@ export class MachineChanges implements MachineContext {
    * Calls `tick` if something is due at `timeMs`, the cluster's clock. The first entry of a new leader always calls it.
    */
   tick(index: number, timeMs: number, newLeader: boolean): void {
+    this.lastEntryMs = timeMs;
     if (this.pendingRestoration !== 0) {
       // Timers wait, too, or a schedule would add a job with an old id.
       if (newLeader) this.#endRestoration({ index, timeMs, revision: 0 });

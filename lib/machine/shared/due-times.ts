@@ -2,18 +2,31 @@ import { copyOf } from '../../../protocol/byte-writer.ts';
 import { isInRange, type LostRange } from '../../bytes/keyed/discard.ts';
 import type { KeyedEntry } from '../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
+import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { ListPrefetch, PREFETCH_GROUP } from '../../bytes/paging/prefetch.ts';
 import { copyWords } from '../../bytes/short-copy.ts';
+import type { MachineContext } from '../state-machine.ts';
 
 const NOTHING = new Uint8Array(0);
 const COUNT = Buffer.alloc(4);
 const HIGH = 2 ** 32;
+const AHEAD_MS = 60_000;
+const FAR_MS = 2 ** 46;
 
 /** A key in `bytes[0, end)` that begins with room for a time. */
 export interface TimedKey {
   readonly bytes: Uint8Array;
   readonly view: DataView;
   readonly end: number;
+}
+
+/** The earliest and the latest time at which a command is expected to run. */
+export type RunTime = readonly [fromMs: number, untilMs: number];
+
+/** For `READS`. A command that is in the log already may be many entries ahead. */
+export function runTimeOf(context: Pick<MachineContext, 'lastEntryMs'> | null, isNew: boolean): RunTime {
+  const fromMs = context?.lastEntryMs ?? 0;
+  return [fromMs, fromMs === 0 ? FAR_MS : fromMs + (isNew ? 0 : AHEAD_MS)];
 }
 
 /** How a part's snapshots have the times. All are big-endian, so that their bytes sort like their values. */
@@ -98,6 +111,17 @@ export class DueTimes {
     return map.find(this.#withTime(key, timeMs), 0, key.end)
       ? map.entry.page.getUint32(map.entry.headAt, true)
       : 0;
+  }
+
+  /** Reads the page that `add` or `delete` would change. */
+  read(key: TimedKey, timeMs: number): void {
+    this.#map.find(this.#withTime(key, timeMs), 0, key.end);
+  }
+
+  /** Throws if a timer that is due `inMs` after a command needs a bad page, whether that runs early or late. */
+  readNew(key: TimedKey, [fromMs, untilMs]: RunTime, inMs: number): void {
+    if (unlessLost(() => this.read(key, fromMs + inMs)) instanceof UnreadablePage)
+      this.read(key, untilMs + inMs);
   }
 
   delete(key: TimedKey, timeMs: number): void {

@@ -27,6 +27,7 @@ import {
   DISCARDS_VALUES,
   CLASSIFY,
   FOOTPRINT,
+  READS,
   type SpaceUse,
   TOPIC_OF,
 } from '../../../machine/abilities.ts';
@@ -46,6 +47,9 @@ import { topicOf, type Topics } from '../../../machine/topics.ts';
 import { type Footprint, NO_FOOTPRINT, RENEWAL_FOOTPRINT } from '../../../machine/write-holds.ts';
 import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { ClaimKey, TIME_BYTES, ZERO_IN_NAME } from './claim.ts';
+import type { Place } from '../../../bytes/paging/pool-content.ts';
+import { runTimeOf } from '../../../machine/shared/due-times.ts';
+import { readAhead } from './forecast.ts';
 import { LockTable } from './lock-table.ts';
 import { withFactory } from '../../../machine/factories.ts';
 
@@ -60,6 +64,8 @@ const MAX_STEPS = 500;
 const MAX_EXTENSIONS = 3;
 /** A snapshot: `| format u32 | ledSinceMs u64 | revision u64 |`, followed by the maps of `LockTable`. */
 const FORMAT = 1;
+/** Only while bad pages keep claims out of the maps: `| count u32 |` and these claims follow the revision. */
+const WITH_FRESH_CLAIMS = 2;
 
 /** Lets other parts check who holds a lock, so that they can refuse commands of a former holder. */
 export interface LockHolders {
@@ -107,6 +113,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   #acquired = 0;
   #ended = 0;
   #topics: Topics | null = null;
+  #context: MachineContext | null = null;
 
   constructor() {
     super(new Level(LockLevel.withdrawal, SINCE_RELEASE_2));
@@ -122,6 +129,14 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     this.#table.discard(ranges);
     this.#revision = revision;
     return null;
+  }
+
+  /** @internal */
+  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
+    const [reader, key, isNew] = [this.#reader, this.#key, damage !== undefined];
+    const op = reader.command(bytes, start, end);
+    if (op >= 0 && key.complete(...this.#slots))
+      readAhead(this.#table, { op, reader, key, isNew, runTime: runTimeOf(this.#context, isNew) });
   }
 
   get storedBytes(): number {
@@ -250,8 +265,9 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   }
 
   /** @internal */
-  [ATTACH]({ topics }: MachineContext): void {
-    this.#topics = topics;
+  [ATTACH](context: MachineContext): void {
+    this.#context = context;
+    this.#topics = context.topics;
   }
 
   /** @internal A waiting client is concerned only by its own claim, however long the line is. */
@@ -280,20 +296,22 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   }
 
   snapshot(): SnapshotView {
-    this.#table.settleAll();
-    return snapshotOf(
-      this.#table.store,
-      new ByteWriter(20).u32(FORMAT).u64(this.#ledSinceMs).u64(this.#revision),
-    );
+    const fresh = this.#table.settleReadable();
+    const header = new ByteWriter(20).u32(fresh.length > 0 ? WITH_FRESH_CLAIMS : FORMAT);
+    header.u64(this.#ledSinceMs).u64(this.#revision);
+    if (fresh.length > 0) header.u32(fresh.length).bytes(Buffer.concat(fresh));
+    return snapshotOf(this.#table.store, header);
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const table = new LockTable();
     table.store.pageLike(this.#table.store);
     let [ledSinceMs, revision] = [0, 0];
-    await readSnapshot(chunks, 'locks', FORMAT, async (reader) => {
+    await readSnapshot(chunks, 'locks', WITH_FRESH_CLAIMS, async (reader, format) => {
       ledSinceMs = await reader.u64();
       revision = await reader.u64();
+      for (let left = format === FORMAT ? 0 : await reader.u32(); left > 0; left--)
+        await table.loadFresh(reader);
       return table.store.maps;
     });
     this.#table = table;

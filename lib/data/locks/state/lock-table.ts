@@ -4,7 +4,9 @@ import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
-import { DueTimes } from '../../../machine/shared/due-times.ts';
+import { unlessLost, UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
+import type { ChunkReader } from '../../../bytes/chunk-reader.ts';
+import { DueTimes, type RunTime } from '../../../machine/shared/due-times.ts';
 import { Claim, CLAIM_BYTES, ClaimKey, TIME_BYTES } from './claim.ts';
 import { FreshClaims, MAX_FRESH_KEY_BYTES } from './fresh-claims.ts';
 
@@ -67,21 +69,90 @@ export class LockTable {
    * claim to this lock would need.
    */
   settle(key: ClaimKey): void {
-    const fresh = this.#fresh;
-    const found = fresh.find(key);
-    const place = found < 0 ? fresh.placeFor(key) : found;
-    if (place >= 0 && !fresh.isFree(place)) this.#settle(place);
+    const place = this.#inTheWayOf(key);
+    if (place >= 0) this.#settle(place);
   }
 
   settleAll(): void {
     for (const place of this.#fresh.places()) this.#settle(place);
   }
 
+  /**
+   * Like `settleAll`, for a snapshot, which must be possible in spite of bad pages. Returns the claims that stay fresh, each as
+   * `| keyBytes u32 | claim | key |`.
+   */
+  settleReadable(): Uint8Array[] {
+    const key = this.#freshKey;
+    const left: Uint8Array[] = [];
+    for (const place of this.#fresh.places()) {
+      if (!(unlessLost(() => this.#settle(place)) instanceof UnreadablePage)) continue;
+      const head = Buffer.alloc(4 + CLAIM_BYTES);
+      head.writeUInt32LE(key.end - TIME_BYTES);
+      this.claim.write(viewOf(head), 4);
+      left.push(Buffer.concat([head, key.bytes.subarray(TIME_BYTES, key.end)]));
+    }
+    return left;
+  }
+
+  /** Loads the next claim of `settleReadable`. In that order, each finds its former place free, or an earlier one. */
+  async loadFresh(reader: ChunkReader): Promise<void> {
+    const key = this.#freshKey;
+    const keyBytes = await reader.u32();
+    await reader.fill(CLAIM_BYTES + keyBytes);
+    const saved = reader.buffer.subarray(reader.at, (reader.at += CLAIM_BYTES + keyBytes));
+    this.claim.read(viewOf(saved), 0);
+    key.setName(saved, CLAIM_BYTES, saved.indexOf(0, CLAIM_BYTES));
+    key.bytes.set(saved.subarray(CLAIM_BYTES), TIME_BYTES);
+    key.endAt(TIME_BYTES + keyBytes);
+    this.#fresh.put(this.#fresh.placeFor(key), key, this.claim);
+  }
+
+  /** Returns the place of the claim that `settle` moves; −1 if there is none. */
+  #inTheWayOf(key: ClaimKey): number {
+    const fresh = this.#fresh;
+    const found = fresh.find(key);
+    const place = found < 0 ? fresh.placeFor(key) : found;
+    return place >= 0 && !fresh.isFree(place) ? place : -1;
+  }
+
   #settle(place: number): void {
     const key = this.#freshKey;
+    const { pool } = this.store;
     this.#fresh.read(place, key, this.claim);
+    // Queries and snapshots settle claims too, and nothing undoes what they have changed before a bad page.
+    if (pool.hasSpilled && !pool.pager!.isChanging) this.readClaim(key);
     this.#fresh.remove(place);
     this.addWithValue(key, NIL, 0, NIL.length);
+  }
+
+  /** Says who has the fresh claim to the lock of `key`; null if there is none. */
+  freshHolder(key: ClaimKey): 'owner' | 'other' | null {
+    const place = this.#fresh.find(key);
+    if (place < 0) return null;
+    return this.#fresh.isOwned(place, key) ? 'owner' : 'other';
+  }
+
+  /** Reads the pages that `settle` would change. */
+  readSettled(key: ClaimKey): void {
+    const place = this.#inTheWayOf(key);
+    if (place < 0) return;
+    this.#fresh.read(place, this.#freshKey, this.claim);
+    this.readClaim(this.#freshKey);
+  }
+
+  /** Reads the pages that adding or removing `claim` would change. The end of a new claim depends on its `runTime`. */
+  readClaim(key: ClaimKey, runTime?: RunTime): void {
+    this.claims.find(key.bytes, TIME_BYTES, key.end);
+    this.#places.find(this.#place, 0, this.#placeOfClaim(key));
+    this.locks.find(key.bytes, TIME_BYTES, key.nameEnd);
+    if (runTime === undefined) this.#times.read(key, this.claim.endMs);
+    else this.#times.readNew(key, runTime, this.claim.leaseMs);
+  }
+
+  /** Reads the timers that a renewal of `claim` would change. */
+  readTimers(key: ClaimKey, runTime: RunTime, leaseMs: number): void {
+    this.#times.read(key, this.claim.endMs);
+    this.#times.readNew(key, runTime, leaseMs);
   }
 
   /** Removes a claim if it is fresh. */
@@ -147,10 +218,15 @@ export class LockTable {
     return this.#places.find(this.#place, 0, this.#placeOf(name, start, end, List.holds, token));
   }
 
+  /** Returns the place that `add` would give a claim to the selected lock; −1 if it would go to the maps. */
+  freshPlaceFor(key: ClaimKey): number {
+    const isAlone = this.holders + this.waiting === 0;
+    return isAlone && key.end - TIME_BYTES <= MAX_FRESH_KEY_BYTES ? this.#fresh.placeFor(key) : -1;
+  }
+
   /** Adds `claim`, without a value, to the selected lock. */
   add(key: ClaimKey): void {
-    const isAlone = this.holders + this.waiting === 0;
-    const place = isAlone && key.end - TIME_BYTES <= MAX_FRESH_KEY_BYTES ? this.#fresh.placeFor(key) : -1;
+    const place = this.freshPlaceFor(key);
     if (place >= 0) this.#fresh.put(place, key, this.claim);
     else this.addWithValue(key, NIL, 0, NIL.length);
   }
