@@ -164,7 +164,10 @@ export interface TransactionAbilities {
 export const WORK: unique symbol = Symbol.for('cordwood.work');
 
 export interface MonitoringAbilities {
-  /** @internal Describes its queues of jobs. It changes nothing. Commands may run between two items. */
+  /**
+   * @internal Describes its queues of jobs. It changes nothing. Commands may run between two items. If some queues need a bad
+   * page, it throws after the others.
+   */
   [WORK]?(context: WorkContext): Iterable<QueueReport>;
 }
 

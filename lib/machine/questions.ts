@@ -1,3 +1,4 @@
+import { UnreadablePage } from '../bytes/paging/bad-pages.ts';
 import {
   ATTACH,
   CLASSIFY,
@@ -97,9 +98,16 @@ export function workByNamespace(
   for (const { machine: part, namespace } of holdersOf(machine, WORK))
     parts.set(namespace, [...(parts.get(namespace) ?? []), part]);
   function* queuesOf(namespace: string | undefined): Generator<QueueReport> {
+    let unreadable: UnreadablePage | undefined;
     for (const part of parts.get(namespace)!)
-      for (const queue of part[WORK]({ timeMs, waiters: all && (byPart.get(part) ?? []) }))
-        yield namespace === undefined ? queue : { ...queue, namespace };
+      try {
+        for (const queue of part[WORK]({ timeMs, waiters: all && (byPart.get(part) ?? []) }))
+          yield namespace === undefined ? queue : { ...queue, namespace };
+      } catch (error) {
+        if (!(error instanceof UnreadablePage)) throw error;
+        unreadable = error;
+      }
+    if (unreadable !== undefined) throw unreadable;
   }
   return new Map([...parts.keys()].map((namespace) => [namespace, queuesOf(namespace)]));
 }

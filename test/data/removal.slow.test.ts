@@ -13,7 +13,7 @@ const DELETED = [
   // They check that a backup has every data type.
   ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
   // They check what damage, drops, the vacuum and a token's rate do to these two.
-  'test/sim/repair/known-damage.slow.test.ts',
+  ...['test/sim/repair/known-damage.slow.test.ts', 'test/sim/repair/forecasts.slow.test.ts'],
   ...['test/bin/files/destructive-commands.test.ts', 'test/data/namespaces/state/namespace-part.test.ts'],
   ...['test/sim/vacuum.slow.test.ts', 'test/server/access/paced-clients.slow.test.ts'],
 ];

@@ -266,7 +266,16 @@ export class WorkerCalls extends QueueReads {
       jobIds.map(toText),
       tokens.map(toText),
       toNumber(duration, 'lockDuration'),
-    ]);
+    ]).catch(async (error: unknown) => {
+      if (!isLost(error)) throw error;
+      // One lost job must not cost the others their locks.
+      if (jobIds.length > 1)
+        return (
+          await Promise.all(jobIds.map((id, at) => this.extendLocks([id], [tokens[at]!], duration)))
+        ).flat();
+      this.report(error);
+      return jobIds;
+    });
   }
 
   async moveStalledJobsToWait(): Promise<string[]> {
@@ -364,7 +373,7 @@ export class WorkerCalls extends QueueReads {
       return await this.send(name, ...given);
     } catch (first) {
       if (mayBeOfNext(name, inputs, first)) return await this.#work(name, withoutNext(inputs));
-      if (this.role !== 'worker') throw first;
+      if (this.role !== 'worker' || (name === 'extendLocks' && isLost(first))) throw first;
       return await this.#repeat(name, inputs, first).catch((error: unknown) => {
         if (isClosed(error) || (isOfJob(error) && name !== 'take')) throw error;
         this.report(error);
@@ -428,6 +437,10 @@ export class WorkerCalls extends QueueReads {
 function mayBeOfNext<Name extends keyof Commands>(name: Name, inputs: Inputs<Name>, error: unknown): boolean {
   const isOfDamage = CordwoodError.is(error) && (error.code === 'DATA_LOST' || error.code === 'BUSY');
   return isOfDamage && TAKES_NEXT.has(name) && (inputs() as unknown[]).at(-1) !== null;
+}
+
+function isLost(error: unknown): boolean {
+  return CordwoodError.is(error) && error.code === 'DATA_LOST';
 }
 
 function withoutNext<Name extends keyof Commands>(inputs: Inputs<Name>): Inputs<Name> {

@@ -33,9 +33,10 @@ import { BULL_OP, type EventId, type Outlook } from './calls.ts';
 import { IdleWorkers, supplies, topicOfQueue } from './idle-workers.ts';
 import * as jobCommands from './job-commands.ts';
 import * as largeCalls from './large-calls.ts';
+import { unlessLost, UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { CommandError } from '../../../machine/defined/command-error.ts';
-import { callsIn, mayTake, readAhead } from './damage/forecast.ts';
+import { callsIn, mayTake, readAhead, readCertain } from './damage/forecast.ts';
 import { nameOfPlace } from './damage/lost-places.ts';
 import { mend } from './damage/mending.ts';
 import { SkippedContents } from './damage/skipped-contents.ts';
@@ -200,13 +201,16 @@ export class RulesPart extends CollectionPart {
   /** @internal A take says nothing of the jobs that it will get. So `Store.prefetch` follows the list of waiting jobs instead. */
   override [PREFETCH](): void {}
 
-  /** @internal Limits and pauses decide whether a take reads a job, so nothing is certain of a command in the log. */
+  /** @internal Limits and pauses decide whether a take reads a job, so that is not certain of a command in the log. */
   [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
     const name = queueIn(bytes, start, end);
-    if (name === null || damage === undefined) return;
+    if (name === null) return;
     const calls = callsIn(commandName(bytes, start, end), bytes, start, end);
     try {
-      this.look(name, (store, queue) => readAhead(store, queue, calls, damage, OWNERS));
+      this.look(name, (store, queue) => {
+        readCertain(store, queue, calls);
+        if (damage !== undefined) readAhead(store, queue, calls, damage, OWNERS);
+      });
     } catch (error) {
       if (!CommandError.is(error)) throw error;
     }
@@ -321,6 +325,7 @@ export class RulesPart extends CollectionPart {
 
   /** @internal */
   *[WORK]({ timeMs }: WorkContext): Generator<QueueReport> {
+    let unreadable: UnreadablePage | undefined;
     for (let after: string | undefined; ;) {
       const page = this.read((tables) => {
         const store = new Store(
@@ -330,12 +335,15 @@ export class RulesPart extends CollectionPart {
           this.#node.idFloor,
         );
         const names = firstOf(store.tables.queues.keys({ after }), 100);
-        return names.map((name) => this.#reports.report(store, store.queue(name)));
+        after = names.at(-1);
+        return names.map((name) => unlessLost(() => this.#reports.report(store, store.queue(name))));
       });
-      if (page.length === 0) return;
-      yield* page;
-      after = page.at(-1)!.name;
+      if (page.length === 0) break;
+      for (const report of page)
+        if (report instanceof UnreadablePage) unreadable = report;
+        else yield report;
     }
+    if (unreadable !== undefined) throw unreadable;
   }
 
   /** The names get a prefix, because other parts have keys and bytes too. */

@@ -13,7 +13,7 @@ import { QueueOp } from '../operations.ts';
 /** A node applies a command in one go. */
 const MAX_SHARED_ACKS = 1000;
 /** A single ack may still succeed after these, since it is short, or has a refusal that concerns its job. */
-const TRY_ALONE = new Set(['DISK_FULL', 'MEMORY_FULL', 'NOT_FOUND', 'UNAUTHORIZED']);
+const TRY_ALONE = new Set(['DATA_LOST', 'DISK_FULL', 'MEMORY_FULL', 'NOT_FOUND', 'UNAUTHORIZED']);
 const MAY_WAIT: CommandOptions = { isDeferrable: true };
 
 interface Acked {

@@ -55,7 +55,7 @@ import { pushOfJob } from './queries/push-of-job.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
-import { Head, levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.ts';
+import { levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.ts';
 import { QueueQueries } from './queries/queue-queries.ts';
 import { queueView } from './queries/queue-view.ts';
 import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
@@ -69,7 +69,8 @@ import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { nameOfJob, nameOfJobs } from './failed/lost-jobs.ts';
 import type { Place } from '../../../bytes/paging/pool-content.ts';
-import { readIfWaiting } from './mending/waiting-damage.ts';
+import { runTimeOf } from '../../../machine/shared/due-times.ts';
+import { QueueForecast } from './mending/queue-forecast.ts';
 import { JobSiding } from './mending/job-siding.ts';
 import { effectOfLoss } from './mending/loss-effects.ts';
 import { discardAndMend } from './mending/mend-queues.ts';
@@ -93,6 +94,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   #jobs = new JobStore();
   #changes = new QueueChanges(this.#jobs);
   #queries = new QueueQueries(this.#jobs, this.#changes);
+  #context: MachineContext | null = null;
 
   constructor() {
     super(new Level(QueueLevel.attempts, SINCE_RELEASE_2), [MAX_TAKEN]);
@@ -144,23 +146,10 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  [READS](bytes: Uint8Array, start: number, end: number, damage: readonly Place[] = []): void {
-    const [command, jobs] = [this.#command, this.#jobs];
-    const op = command.command(bytes, start, end);
-    const isTake = op === QueueOp.take || (op === QueueOp.takeMany && command.ofFailed.number !== 1);
-    if (!isTake && op !== QueueOp.ack) return;
-    const job = jobs.cursor();
-    if (!jobs.findQueue(job, command.name)) return;
-    if (!isTake) {
-      job.key.id = command.id.number;
-      if (!jobs.read(job, State.taken)) jobs.readAny(job);
-      return;
-    }
-    for (const place of damage) readIfWaiting(jobs, job, place);
-    // Groups decide the next job only while they are changed.
-    if (job.queue.hasRules || job.queue.ready === 0) return;
-    job.key.id = job.queue.get(Head.first);
-    jobs.readNext(job, State.waiting);
+  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
+    const op = this.#command.command(bytes, start, end);
+    const runTime = runTimeOf(this.#context, damage !== undefined);
+    if (op >= 0) new QueueForecast(this.#jobs, runTime).read(op, this.#command, bytes, damage ?? []);
   }
 
   /** @internal */
@@ -249,9 +238,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [WORK](context: WorkContext): Iterable<QueueReport> {
-    return this.#jobs.queues.count === 0
-      ? []
-      : reportQueues(this, this.#command, this.#jobs.holdersByName(), context);
+    return this.#jobs.queues.count === 0 ? [] : reportQueues(this, this.#command, () => this.#jobs, context);
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
@@ -302,6 +289,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [ATTACH](context: MachineContext): void {
+    this.#context = context;
     this.#jobs.topics = context.topics;
     this.#jobs.holders.context = context;
     this.#jobs.lostBodies.context = context;

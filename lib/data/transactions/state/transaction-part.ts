@@ -21,7 +21,8 @@ import {
   READS,
   type SpaceUse,
 } from '../../../machine/abilities.ts';
-import { ask } from '../../../machine/router.ts';
+import type { Place } from '../../../bytes/paging/pool-content.ts';
+import { ask, type Askable } from '../../../machine/router.ts';
 import type { MachinePart, Siblings } from '../../../machine/combined/combine.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
@@ -46,6 +47,8 @@ const ANY_DEPTH = 128;
 const REFUSALS: readonly number[] = [Status.badCommand, Status.limit, Status.conflict];
 /** The highest level that any part had when transactions had their first. */
 const FIRST_STEP_LEVEL = 3;
+/** The dry runs of the parts that have `READS` do not depend on the time. */
+const NO_TIME: ChangeMeta = { index: 0, revision: 0, timeMs: 0 };
 const NO_SIBLINGS: Siblings = { ownerOf: () => null, isActive: () => false };
 
 /**
@@ -150,16 +153,29 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     }
   }
 
-  /** @internal Only for the first step of each part, since that may make way for its others. */
-  [READS](bytes: Uint8Array, start: number, end: number): void {
+  /** @internal Like a commit, it begins with the dry runs. They read what the conditions need, and all that is popped. */
+  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
     const bounds = this.stepsOf(bytes, start, end);
-    const asked = new Set<object>();
+    if (bounds.length === 0 || bounds.length > 2 * MAX_STEPS) return;
+    const firstChange = boundsOf(bytes, this.#conditions)?.length ?? 0;
+    const runs = new Map<Askable, DryRun>();
+    const changes: [owner: Askable, start: number, end: number][] = [];
     for (let i = 0; i < bounds.length; i += 2) {
-      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
-      if (owner?.dryRun === undefined || asked.has(owner)) continue;
-      asked.add(owner);
-      ask(owner, READS, bytes, bounds[i]!, bounds[i + 1]!);
+      const step = [bounds[i]!, bounds[i + 1]!] as const;
+      const owner = this.#siblings.ownerOf(bytes, ...step);
+      if (owner?.dryRun === undefined) return;
+      if (!(READS in owner)) continue;
+      if (!runs.has(owner)) runs.set(owner, owner.dryRun(NO_TIME));
+      this.#answers.clear();
+      if (
+        runs.get(owner)![i < firstChange ? 'condition' : 'change'](bytes, ...step, this.#answers) !==
+        Status.ok
+      )
+        return;
+      if (i >= firstChange) changes.push([owner, ...step]);
     }
+    if (this.#isDryRun.number === 0)
+      for (const [owner, ...step] of changes) ask(owner, READS, bytes, ...step, damage && []);
   }
 
   /** @internal Without conditions, it is taken to succeed. */

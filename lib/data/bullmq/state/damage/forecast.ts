@@ -1,12 +1,13 @@
 import type { Place } from '../../../../bytes/paging/pool-content.ts';
 import { readInput } from '../../../../machine/defined/read-input.ts';
 import { piecePrefix } from '../adding.ts';
-import { List, PAGE_JOBS } from '../calls.ts';
-import { listKey } from '../encoding.ts';
-import { isKeyPart, type JobRow, numberAt, type QueueRecord } from '../records.ts';
+import { BullLevel, List, type NewJob, PAGE_JOBS } from '../calls.ts';
+import { claimKey } from '../deduplication.ts';
+import { lastEventKey, listKey, numberedKey } from '../encoding.ts';
+import { isKeyPart, type JobRow, numberAt, type QueueRecord, sortable, whole } from '../records.ts';
 import { slotKey, type Store, type Tables } from '../store.ts';
 
-/* What a worker's command may read, so that the leader can keep it out of the log (`READS`). */
+/* What a command may read, so that the leader can keep it out of the log (`READS`). */
 
 export type Call = readonly [name: unknown, inputs: readonly unknown[]];
 
@@ -17,14 +18,25 @@ const TAKING = new Map<unknown, readonly [atMs: number, consumer: number]>([
   ['fail', [2, 7]],
   ['postpone', [2, 5]],
 ]);
+/** These begin with the id of a job, and read its row. */
+const OF_ONE_JOB = new Set<unknown>([
+  'complete',
+  'fail',
+  'postpone',
+  'retry',
+  'giveBack',
+  'log',
+  'setProgress',
+]);
+const OTHERS = new Set<unknown>(['add', 'extendLocks', 'batch', 'runStaged']);
 /** A take in flight may come from a worker whose clock is ahead. */
 const SKEW_MS = 60_000;
 /** Without its row, nothing says where a job is. It is looked for among so many more than a command takes. */
 const IN_FLIGHT_JOBS = 256;
 
-/** Returns the calls in the command `bytes[start, end)` of this name; none if it cannot take a job, or makes no sense. */
+/** Returns the calls in the command `bytes[start, end)` of this name; none if it has no forecast, or makes no sense. */
 export function callsIn(name: string | null, bytes: Uint8Array, start: number, end: number): Call[] {
-  if (!TAKING.has(name) && name !== 'batch' && name !== 'runStaged') return [];
+  if (!TAKING.has(name) && !OF_ONE_JOB.has(name) && !OTHERS.has(name)) return [];
   const input = listOf(listOf(decoded(bytes, start, end))[2]).slice(1);
   return name === 'batch' ? listOf(input[0]).map(callOf) : [[name, input]];
 }
@@ -32,6 +44,45 @@ export function callsIn(name: string | null, bytes: Uint8Array, start: number, e
 /** The name of a staged call is in the state. */
 export function mayTake([name, inputs]: Call): boolean {
   return name === 'runStaged' || Array.isArray(inputs[TAKING.get(name)?.[1] ?? -1]);
+}
+
+/** Reads what the calls need whether or not they take a job. It counts on in `queue`, so `store` must not be saved. */
+export function readCertain(store: Store, queue: QueueRecord, given: readonly Call[]): void {
+  for (const [name, [first]] of given.map((each) => unstaged(store, each))) {
+    const ids = name === 'extendLocks' ? listOf(first) : OF_ONE_JOB.has(name) ? [first] : [];
+    for (const id of ids) if (isId(id)) store.job(queue, id);
+    if (name === 'add') for (const job of listOf(first)) readAdded(store, queue, listOf(job));
+  }
+}
+
+/** See `addOne`. */
+function readAdded(
+  store: Store,
+  queue: QueueRecord,
+  [givenId, , , , timestamp, given]: readonly unknown[],
+): void {
+  const { contents, events, leases, lists } = store.tables;
+  const {
+    awaitsChildren,
+    deduplication,
+    delay = 0,
+    lifo,
+    parent,
+    priority = 0,
+  } = (given ?? {}) as NonNullable<NewJob[5]>;
+  queue.lastId++;
+  const id = givenId ?? String(queue.lastId);
+  if (!isId(id) || parent !== undefined || store.job(queue, id) !== undefined) return;
+  if (deduplication && leases.has(claimKey(store, queue, deduplication.id))) return;
+  const key = `${queue.name}:${id}`;
+  if (!isKeyPart(key)) return;
+  contents.longBytes((store.rules >= BullLevel.boundedSteps ? numberedKey(queue.name, id) : null) ?? key);
+  queue.events++;
+  events.longBytes(lastEventKey(queue));
+  if (awaitsChildren === true) return;
+  const list = whole(delay) > 0 ? List.delayed : whole(priority) === 0 ? List.wait : List.prioritized;
+  const rank = list === List.wait ? '' : sortable(delay > 0 ? whole(whole(timestamp) + delay) : priority);
+  lists.longBytes(listKey(queue, list, rank + queue.nextPlace(list === List.wait && lifo === true)));
 }
 
 /** Throws if the calls may need a bad page. `tables` has the collection of each `owner`. */
@@ -46,7 +97,6 @@ export function readAhead(
   for (const call of given.map((each) => unstaged(store, each))) {
     const [name, inputs] = call;
     if (!TAKING.has(name)) continue;
-    if (name !== 'take' && isId(inputs[0])) store.job(queue, inputs[0]);
     if (name === 'complete') readRetired(store, queue, List.completed, inputs, inputs[4]);
     if (name === 'fail') readRetired(store, queue, List.failed, inputs, inputs[5]);
     const atMs = inputs[TAKING.get(name)![0]];

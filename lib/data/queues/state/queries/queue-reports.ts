@@ -1,5 +1,7 @@
 import { ByteWriter } from '../../../../../protocol/byte-writer.ts';
 import type { Fields, Operation } from '../../../../../protocol/operations/operation.ts';
+import { readableEntries } from '../../../../bytes/keyed/readable-entries.ts';
+import { unlessLost, UnreadablePage } from '../../../../bytes/paging/bad-pages.ts';
 import { AS_OBJECTS, readAnswer, writeRequest } from '../../../../machine/shared/operation-codec.ts';
 import type { ChangeMeta, Stock } from '../../../../machine/state-machine.ts';
 import type { QueueReport } from '../../../../../protocol/client/work-list.ts';
@@ -7,6 +9,7 @@ import type { WorkContext } from '../../../../machine/work-context.ts';
 import type { QueueStats } from '../../client/job-types.ts';
 import { QueueOp, Queues } from '../../operations.ts';
 import type { Holders } from '../attempts/job-holders.ts';
+import type { JobStore } from '../job-store.ts';
 import type { QueueCommand } from '../queue-command.ts';
 
 interface Asked {
@@ -21,9 +24,11 @@ interface Asked {
 export function* reportQueues(
   part: Asked,
   reader: QueueCommand,
-  holders: ReadonlyMap<string, Holders>,
+  jobs: () => JobStore,
   { timeMs, waiters }: WorkContext,
 ): Generator<QueueReport> {
+  const named = unlessLost(() => jobs().holdersByName());
+  const holders = named instanceof UnreadablePage ? new Map<string, Holders>() : named;
   const idle = new Map<string, number>();
   for (const { command, count, sessionIds = [] } of waiters ?? []) {
     const op = reader.command(command, 0, command.length);
@@ -34,9 +39,9 @@ export function* reportQueues(
   }
   const isLimited = (name: string): boolean => {
     const take = encode(Queues.take, { name });
-    return part.stock(take, 0, take.length)?.ready === 0;
+    return unlessLost(() => part.stock(take, 0, take.length)?.ready) === 0;
   };
-  for (const stats of allQueues(part, timeMs)) {
+  for (const stats of allQueues(part, jobs, timeMs)) {
     const { name, waiting, delayed, taken, failed, paused, totals } = stats;
     const known = holders.get(name);
     const busy = (known?.sessionIds.size ?? 0) + Math.max(0, taken - (known?.jobs ?? 0));
@@ -56,14 +61,36 @@ export function* reportQueues(
   }
 }
 
-function* allQueues(part: Asked, timeMs: number): Generator<QueueStats> {
+function* allQueues(part: Asked, jobs: () => JobStore, timeMs: number): Generator<QueueStats> {
   const out = new ByteWriter(4096);
+  const ask = (
+    operation: Operation,
+    fields: Fields,
+  ): { more: boolean; queues: QueueStats[] } | UnreadablePage =>
+    unlessLost(() => {
+      const query = encode(operation, { ...fields, details: true });
+      out.clear();
+      part.query(query, 0, query.length, out, { index: 0, revision: 0, timeMs });
+      return readAnswer(operation.answers!, out.buffer, 0, out.position, AS_OBJECTS) as ReturnType<
+        typeof ask
+      >;
+    });
   for (let after: string | undefined; ;) {
-    const query = encode(Queues.queues, { after, limit: 1000, details: true });
-    out.clear();
-    part.query(query, 0, query.length, out, { index: 0, revision: 0, timeMs });
-    const page = readAnswer(Queues.queues.answers!, out.buffer, 0, out.position, AS_OBJECTS);
-    const { more, queues } = page as { more: boolean; queues: QueueStats[] };
+    const page = ask(Queues.queues, { after, limit: 1000 });
+    if (page instanceof UnreadablePage) {
+      const from = Buffer.from(after === undefined ? '' : `${after}\0`);
+      // The state may be replaced between two items.
+      const names = Array.from(
+        readableEntries(jobs().queues, () => undefined, from),
+        ({ key }) => key.buffer.toString('utf8', 0, key.position),
+      );
+      for (const name of names) {
+        const one = ask(Queues.stats, { name });
+        if (!(one instanceof UnreadablePage)) yield* one.queues;
+      }
+      throw page;
+    }
+    const { more, queues } = page;
     yield* queues;
     // A name that is not UTF-8 changes when it is decoded, and could lead back to the same page.
     if (!more || after === queues.at(-1)!.name) return;

@@ -2,12 +2,16 @@ import { ByteWriter, getU64 } from '../../../../../protocol/byte-writer.ts';
 import { QueueOp } from '../../operations.ts';
 import { decodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { KeyedEntry } from '../../../../bytes/keyed/keyed-entry.ts';
+import { readableEntries } from '../../../../bytes/keyed/readable-entries.ts';
+import { unlessLost, UnreadablePage } from '../../../../bytes/paging/bad-pages.ts';
 import { writeArrayHeader, writeStrBytes, writeUint } from '../../../../bytes/msgpack-in-place.ts';
 import type { Calendar } from '../../../../machine/state-machine.ts';
 import { type CronRule, plan, readRule, UNPLANNED } from '../../recurrence/schedule-rule.ts';
 import { Run } from './schedule-runs.ts';
 import { ruleRange, type Schedules } from './schedules.ts';
 import { QueueLevel } from '../../levels.ts';
+import { textOf } from '../job-key.ts';
+import { QueueForecast } from '../mending/queue-forecast.ts';
 import { NumberRow } from '../number-row.ts';
 
 /** How many schedules advance in one step, so that the node can do other work in between. */
@@ -18,11 +22,15 @@ const ADVANCED_AT_ONCE = 500;
  */
 const CORRECTION_MS = 3 * 3_600_000;
 const MINUTE_MS = 60_000;
+/** When schedules that need a bad page are tried again: while it is being repaired, and after nobody has supplied it. */
+const REPAIR_MS = 1000;
+const MISSING_MS = 10_000;
 const NONE: readonly Uint8Array[] = [];
 
 /**
  * Computes the times of cron schedules on the leader, and makes the commands that advance them. It goes through all
- * schedules at most once a minute, and in between only through those that are due in that minute.
+ * schedules at most once a minute, and in between only through those that are due in that minute. A schedule that
+ * needs a bad page is left out, so that the others go on.
  */
 export class CronCalendar implements Calendar {
   readonly #schedules: () => Schedules;
@@ -46,15 +54,22 @@ export class CronCalendar implements Calendar {
   commandsAt(wallMs: number, clusterMs: number = wallMs): readonly Uint8Array[] {
     const schedules = this.#schedules();
     if (wallMs < schedules.firstCronMs && wallMs > this.#checkedMs - CORRECTION_MS) return NONE;
-    const { names, runs } = schedules.jobs;
+    const { names, runs, store } = schedules.jobs;
     const commands: Uint8Array[] = [];
     const body = new ByteWriter(256);
     const timesByRule = new Map<string, Times | null>();
     const isFullRound = !(wallMs >= this.#checkedMs && wallMs < schedules.horizonMs);
     const dueSoon = new Set<string>();
     let firstMs = isFullRound ? Infinity : schedules.horizonMs;
-    for (const [key, entry] of isFullRound ? allOf(schedules) : dueSoonOf(schedules)) {
-      if (commands.length === ADVANCED_AT_ONCE) break;
+    let retryMs = Infinity;
+    const onBad: OnBad = ({ page }) => {
+      retryMs = Math.min(retryMs, wallMs + (page.missing === null ? REPAIR_MS : MISSING_MS));
+    };
+    const forecast =
+      store.pool.pager?.bad.isEmpty === false
+        ? new QueueForecast(schedules.jobs, [clusterMs, clusterMs])
+        : null;
+    const visit = ([key, entry]: Found): void => {
       body.clear();
       entry.copyValue(body);
       const lastMs = getU64(entry.page, entry.headAt);
@@ -62,13 +77,13 @@ export class CronCalendar implements Calendar {
       // Computing the times of all rules is too slow to be done whenever one with seconds is due.
       if (lastMs > wallMs && !isFullRound && !isInterval(rule)) {
         firstMs = Math.min(firstMs, lastMs);
-        continue;
+        return;
       }
       const text = rule.toString('latin1');
       if (!timesByRule.has(text)) timesByRule.set(text, timesOf(rule, wallMs));
       const times = timesByRule.get(text) ?? null;
       // Schedules of a dropped queue are removed in steps.
-      if (times === null || !names.find(key, 0, 4)) continue;
+      if (times === null || !names.find(key, 0, 4)) return;
       if (isFullRound && lastMs < wallMs + MINUTE_MS) dueSoon.add(key.toString('latin1'));
       if (lastMs > wallMs && (lastMs <= times.latestMs || times.nextMs === UNPLANNED))
         firstMs = Math.min(firstMs, lastMs);
@@ -79,6 +94,13 @@ export class CronCalendar implements Calendar {
         const sinceMs = setMs > 0 ? Math.max(0, clusterMs - setMs) : 0;
         const queue = new ByteWriter(64);
         names.entry.copyValue(queue);
+        // A refused command would be due again at once, and delay all others.
+        forecast?.readAdvance(
+          textOf(queue.buffer.subarray(0, queue.position)),
+          textOf(body.buffer.subarray(1, 1 + body.buffer[0]!)),
+          lastMs,
+          lastMs !== UNPLANNED,
+        );
         const out = new ByteWriter(128);
         writeArrayHeader(out, 6);
         out.u8(QueueOp.advance);
@@ -89,13 +111,18 @@ export class CronCalendar implements Calendar {
         writeUint(out, sinceMs === 0 ? times.nextMs : plan(times.rule, wallMs - sinceMs));
         commands.push(out.take());
       }
+    };
+    for (const found of (isFullRound ? allOf : dueSoonOf)(schedules, onBad)) {
+      if (commands.length === ADVANCED_AT_ONCE) break;
+      const error = unlessLost(() => visit(found));
+      if (error instanceof UnreadablePage) onBad(error);
     }
     // Commands may get lost, so only a round that has found nothing to do is remembered.
     if (commands.length > 0) return commands;
-    schedules.firstCronMs = firstMs;
+    schedules.firstCronMs = Math.min(firstMs, retryMs);
     if (!isFullRound) return NONE;
     this.#checkedMs = wallMs;
-    schedules.horizonMs = wallMs + MINUTE_MS;
+    schedules.horizonMs = Math.min(wallMs + MINUTE_MS, retryMs);
     schedules.dueSoon = dueSoon;
     return NONE;
   }
@@ -103,16 +130,19 @@ export class CronCalendar implements Calendar {
 
 /** The key and the entry of a schedule. Both are valid until the next one. */
 type Found = readonly [key: Buffer, entry: KeyedEntry];
+type OnBad = (error: UnreadablePage) => void;
 
-function* allOf({ jobs }: Schedules): Generator<Found> {
-  for (const cursor = jobs.schedules.cursor({}); cursor.next();)
+function* allOf({ jobs }: Schedules, onBad: OnBad): Generator<Found> {
+  for (const cursor of readableEntries(jobs.schedules, onBad))
     yield [cursor.key.buffer.subarray(0, cursor.key.position), cursor.entry];
 }
 
-function* dueSoonOf({ jobs: { schedules }, dueSoon }: Schedules): Generator<Found> {
+function* dueSoonOf({ jobs: { schedules }, dueSoon }: Schedules, onBad: OnBad): Generator<Found> {
   for (const name of dueSoon) {
     const key = Buffer.from(name, 'latin1');
-    if (schedules.find(key)) yield [key, schedules.entry];
+    const isThere = unlessLost(() => schedules.find(key));
+    if (isThere instanceof UnreadablePage) onBad(isThere);
+    else if (isThere) yield [key, schedules.entry];
     else dueSoon.delete(name);
   }
 }

@@ -1,0 +1,226 @@
+import { Limits } from '../../../../../protocol/constants.ts';
+import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
+import { msgpackEnd, readUint } from '../../../../bytes/msgpack-in-place.ts';
+import type { Place } from '../../../../bytes/paging/pool-content.ts';
+import type { RunTime } from '../../../../machine/shared/due-times.ts';
+import { QueueOp } from '../../operations.ts';
+import type { JobCursor } from '../job-cursor.ts';
+import { ID_AT, JOB_AT, JOB_IDS_END, KEY_END, type Text } from '../job-key.ts';
+import { maxTriesOf } from '../job-moves.ts';
+import type { JobStore } from '../job-store.ts';
+import { faultOfCancel } from '../operator-commands.ts';
+import { faultOfPush } from '../push-commands.ts';
+import type { QueueCommand } from '../queue-command.ts';
+import { Head, State } from '../queue-head.ts';
+import { readIfWaiting } from './waiting-damage.ts';
+
+/** The next job of a queue comes after all its others, and so on the same page as this one. */
+const NEXT_ID = JOB_IDS_END - 1;
+
+/**
+ * Reads what a command would certainly read, and changes nothing (`READS`). It leaves out the indexes of groups and of failed
+ * jobs. Bodies come last, because a command in the log can do without them, but not without a page of keys.
+ */
+export class QueueForecast {
+  readonly #jobs: JobStore;
+  readonly #job: JobCursor;
+  readonly #runTime: RunTime;
+
+  constructor(jobs: JobStore, runTime: RunTime) {
+    this.#jobs = jobs;
+    this.#job = jobs.cursor();
+    this.#runTime = runTime;
+  }
+
+  read(op: number, command: QueueCommand, bytes: Uint8Array, damage: readonly Place[]): void {
+    const isThere = this.#jobs.findQueue(this.#job, command.name);
+    if (op === QueueOp.push || op === QueueOp.pushMany) this.#push(op, command, isThere);
+    if (!isThere) return;
+    switch (op) {
+      case QueueOp.take:
+      case QueueOp.takeMany:
+        if (op === QueueOp.takeMany && command.ofFailed.number === 1) this.#claimNotice();
+        else this.#take(command, damage);
+        break;
+      case QueueOp.ack:
+      case QueueOp.extend:
+      case QueueOp.progress:
+      case QueueOp.giveBack:
+      case QueueOp.fail:
+        this.#report(op, command);
+        break;
+      case QueueOp.ackMany:
+        if (command.ofFailed.number !== 1 && command.values.number % 2 === 0) this.#ackMany(command, bytes);
+        break;
+      case QueueOp.cancel:
+        if (faultOfCancel(command) === null) this.#cancel(command);
+        break;
+      case QueueOp.schedule:
+      case QueueOp.unschedule:
+      case QueueOp.advance:
+        this.#schedule(command.schedule, op === QueueOp.schedule);
+    }
+  }
+
+  /** The same for an `advance` that the calendar has just computed. */
+  readAdvance(queue: Text, name: Text, lastMs: number, addsJob: boolean): void {
+    const [jobs, job] = [this.#jobs, this.#job];
+    if (!jobs.findQueue(job, queue)) return;
+    this.#schedule(name);
+    jobs.timers.read(job.key, lastMs);
+    if (!addsJob) return;
+    jobs.runs.find(job.key);
+    if (jobs.keys.idOf(job.key.queue, name) > 0 || !job.queue.hasRoomFor(1)) return;
+    job.key.id = NEXT_ID;
+    this.#enter(0, false);
+  }
+
+  #push(op: number, command: QueueCommand, isThere: boolean): void {
+    const [jobs, job] = [this.#jobs, this.#job];
+    const { delayMs, group, key, priority, runAtMs } = command;
+    if (faultOfPush(op, command) !== null) return;
+    if (!isThere) {
+      job.key.queue = jobs.lastQueue + 1;
+      jobs.names.find(job.key.bytes, JOB_AT, ID_AT);
+    }
+    job.key.id = op === QueueOp.push && key.isGiven ? jobs.keys.idOf(job.key.queue, key) : 0;
+    if (job.key.id > 0) {
+      if (command.debounce.number !== 1 || !jobs.readAny(job)) return;
+      this.#readTimer();
+      jobs.readBody(job);
+      return;
+    }
+    if (isThere && !job.queue.hasRoomFor(op === QueueOp.push ? 1 : command.values.number)) return;
+    job.key.id = NEXT_ID;
+    const isRanked = group.isGiven || priority.number !== 0;
+    const options = [
+      command.maxTries,
+      command.backoffMs,
+      command.timeLimitMs,
+      command.keepResultMs,
+      command.traceparent,
+    ];
+    if (isRanked || options.some(({ isGiven }) => isGiven)) this.#find(jobs.extras);
+    if (group.isGiven) jobs.groups.ids.idOf(job.key.queue, group);
+    if (op === QueueOp.push && command.maxWaitMs.isGiven) return;
+    if (!runAtMs.isGiven) this.#enter(delayMs.number, isRanked);
+    else if (runAtMs.number <= this.#runTime[0]) this.#enter(0, isRanked);
+    else if (runAtMs.number > this.#runTime[1]) {
+      this.#find(jobs.tables.delayed);
+      jobs.timers.read(job.key, runAtMs.number);
+    }
+  }
+
+  #take({ leaseMs }: QueueCommand, damage: readonly Place[]): void {
+    const [jobs, job] = [this.#jobs, this.#job];
+    for (const place of damage) readIfWaiting(jobs, job, place);
+    // Groups decide the next job only while they are changed.
+    if (job.queue.hasRules || job.queue.ready === 0) return;
+    job.key.id = job.queue.get(Head.first);
+    if (!jobs.readNext(job, State.waiting)) return;
+    this.#find(jobs.tables.taken);
+    if (jobs.timeLimitMsOf(job) === 0)
+      jobs.timers.readNew(job.key, this.#runTime, leaseMs.number || job.queue.get(Head.leaseMs));
+  }
+
+  #claimNotice(): void {
+    const [jobs, job] = [this.#jobs, this.#job];
+    if (jobs.notices.findFirst(job.key) && jobs.read(job, State.failed)) jobs.readBody(job);
+  }
+
+  #report(op: number, command: QueueCommand): void {
+    const [jobs, job] = [this.#jobs, this.#job];
+    const { extras, key } = job;
+    if (!this.#isTaken(command.id.number, command.token.number) || op === QueueOp.progress) return;
+    if (op === QueueOp.extend && extras.isCancelled) return;
+    this.#leave();
+    if (op === QueueOp.extend) {
+      if (extras.deadlineMs === 0)
+        jobs.timers.readNew(key, this.#runTime, command.leaseMs.number || job.leaseMs);
+      return;
+    }
+    const stays = op !== QueueOp.ack && !extras.isCancelled && jobs.successors.partnerOf(key) === 0;
+    if (op === QueueOp.ack && command.value.isGiven && !extras.isCancelled) this.#find(jobs.results);
+    if (stays && op === QueueOp.fail) this.#fail(command);
+    else if (stays && (command.delayMs.number === 0 || !command.reason.isGiven))
+      this.#enter(command.delayMs.number, extras.isRanked);
+    if (stays || job.isKeyed) jobs.readBody(job);
+    if (!stays) this.#freeKey();
+  }
+
+  #fail({ final, together }: QueueCommand): void {
+    const [{ tables }, job] = [this.#jobs, this.#job];
+    this.#find(tables.records);
+    if (together.number > 1) return;
+    if (final.number === 1 || job.tries >= maxTriesOf(job))
+      for (const map of [tables.failed, tables.unreported]) this.#find(map);
+    else if (
+      job.extras.backoffMs < 0 &&
+      job.queue.get(Head.backoffMs) > 0 &&
+      job.queue.get(Head.maxBackoffMs) > 0
+    )
+      this.#find(tables.delayed);
+  }
+
+  #ackMany({ values }: QueueCommand, bytes: Uint8Array): void {
+    let at = values.start;
+    const next = (): number =>
+      readUint(bytes, at, (at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth)));
+    for (let i = 0; i < values.number; i += 2) {
+      if (!this.#isTaken(next(), next()) || this.#jobs.keepResultMsOf(this.#job) > 0) continue;
+      this.#leave();
+      this.#freeKey();
+    }
+  }
+
+  #cancel({ id, key }: QueueCommand): void {
+    const [jobs, job] = [this.#jobs, this.#job];
+    job.key.id = key.isGiven ? jobs.keys.idOf(job.key.queue, key) : id.number;
+    if (!jobs.readAny(job) || job.state === State.taken) return;
+    this.#leave();
+    this.#freeKey();
+  }
+
+  #schedule(name: Text, mayAdd = false): void {
+    const [jobs, { body, key }] = [this.#jobs, this.#job];
+    key.id = jobs.scheduleIds.idOf(key.queue, name);
+    body.clear();
+    if (key.id === 0 && mayAdd) key.id = NEXT_ID;
+    if (key.id > 0) jobs.schedules.get(body, key.bytes, JOB_AT, KEY_END);
+  }
+
+  #isTaken(id: number, token: number): boolean {
+    const [jobs, job] = [this.#jobs, this.#job];
+    job.key.id = id > 0 && id < JOB_IDS_END ? id : 0;
+    if (jobs.read(job, State.taken) && job.token === token) return true;
+    jobs.readAny(job);
+    return false;
+  }
+
+  #leave(): void {
+    if (this.#job.state === State.taken) this.#jobs.takes.find(this.#job.token);
+    this.#readTimer();
+  }
+
+  #readTimer(): void {
+    const { key, state, timeMs } = this.#job;
+    if (state === State.taken || state === State.delayed) this.#jobs.timers.read(key, timeMs);
+  }
+
+  #enter(delayMs: number, isRanked: boolean): void {
+    const { tables, timers } = this.#jobs;
+    this.#find(delayMs > 0 ? tables.delayed : isRanked ? tables.ranked : tables.waiting);
+    if (delayMs > 0) timers.readNew(this.#job.key, this.#runTime, delayMs);
+  }
+
+  #freeKey(): void {
+    const [jobs, job] = [this.#jobs, this.#job];
+    if (!job.isKeyed) return;
+    jobs.readBody(job);
+    jobs.keys.idOf(job.key.queue, job.prefix);
+  }
+
+  #find(map: KeyedMap): void {
+    map.find(this.#job.key.bytes, JOB_AT, KEY_END);
+  }
+}
