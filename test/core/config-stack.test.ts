@@ -69,3 +69,15 @@ t.test('sinceCommitted() begins with the last configuration that is certainly co
   stack.truncateFrom(4);
   t.strictSame(since(0), [0, 2], 'a joint configuration without an end may not be committed');
 });
+
+t.test('a follower that may lack an amendment commits nothing that it changes', (t) => {
+  const stack = new ConfigStack({ index: 0, config: config(1) });
+  stack.push(10, { ...config(1), amendment: { index: 5, outcome: null } });
+  stack.push(12, { ...config(1), amendment: { index: 5, outcome: Uint8Array.of() } });
+  stack.push(20, config(2));
+  const limits = (): number[] => [9, 11, 12].map((last) => stack.commitLimit(last));
+  t.strictSame(limits(), [4, 4, Infinity]);
+  stack.compactTo(20);
+  t.strictSame(limits(), [0, 0, Infinity]);
+  t.end();
+});

@@ -214,7 +214,7 @@ export class PageFetch {
     for (const job of settled) if (job.isComplete) this.#refill(job);
     const wanting = this.#current().filter((job) => job.rest !== null && job.roundMs === Infinity);
     this.#questions.turn(now, wanting, last);
-    for (const job of settled) if (bad.has(job.page) && job.roundMs === Infinity) this.#judge(job, now);
+    for (const job of settled) if (bad.has(job.page) && job.roundMs === Infinity) this.#judge(job, now, last !== null);
     if (this.#search === null && (!bad.isSearching || bad.isFull)) this.#beginSearch();
 
     const jobs = this.#current();
@@ -381,7 +381,7 @@ export class PageFetch {
   }
 
   /** Ends a round in which no peer has supplied the next piece. */
-  #judge(job: PageJob, now: number): void {
+  #judge(job: PageJob, now: number, isHeldUp: boolean): void {
     const { applier, liveness, options } = this.#deps;
     const { page, place, store, denials } = job;
     const { peers } = this.#questions;
@@ -403,9 +403,9 @@ export class PageFetch {
       if (this.#combine(job, now) || this.#skipValue(job, now)) return;
     }
     const silent = peers.filter((peer) => denials.get(peer) === 'silent');
-    // Each rewind finds the page anew, and the cluster would wait again for a member that has long been down.
-    const isExpected = (peer: NodeId): boolean =>
-      liveness.downMs(peer) < PATIENCE * options.electionTimeoutMs;
+    // While an entry waits for the page, so do all clients.
+    const patienceMs = (isHeldUp ? PASSING : PATIENCE) * options.electionTimeoutMs;
+    const isExpected = (peer: NodeId): boolean => liveness.downMs(peer) < patienceMs;
     const mayWait = silent.some(isExpected) && this.#ageOf(page) < PATIENCE;
     job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
     if (!page.file.isRestored) this.needsRewind = true;

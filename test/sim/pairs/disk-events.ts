@@ -131,6 +131,38 @@ export const diskEvents: readonly ClusterEvent[] = [
     },
   },
   {
+    name: 'last copy on a member that is down',
+    isBrief: true,
+    losesNodes: true,
+    emptiesCaches: true,
+    snapshotLogBytes: 1 << 30,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes, rng } = deployment;
+      const value = valueOf('the last copy');
+      await deployment.administer((client) => client.push(MAP, value));
+      await withoutCaches(deployment, nodes, async () => {
+        const away = pick(rng, nodes);
+        deployment.kill(away);
+        await deployment.sleep(2200);
+        for (const node of nodes.filter((each) => each !== away))
+          assert.ok(rot(node, (place, store) => describePlace(store, place).includes(`stack "${MAP}"`)) > 0);
+        await deployment.administer((client) =>
+          assert.rejects(client.pop(MAP, { timeoutMs: 20_000 }), {
+            code: 'DATA_LOST',
+            outcome: 'not_applied',
+          }),
+        );
+        deployment.start(away);
+        await deployment.until('the member', () => away.raft !== null);
+      });
+      await deployment.administer(async (client) => {
+        assert.ok(value.equals((await client.pop(MAP)) as Buffer));
+        await client.drop(MAP);
+      });
+    },
+  },
+  {
     name: 'keys discarded',
     isBrief: true,
     losesNodes: true,
