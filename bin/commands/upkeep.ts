@@ -7,6 +7,7 @@ import { oneLine } from '../../lib/util/text.ts';
 import { withAdmin } from './member.ts';
 
 const TIMEOUT_MS = 600_000;
+const MEND_RUNS = `now have the runs of each of these workflows checked: cordwood queue push workflow:NAME/upkeep '{"task":"mend"}' --json-value`;
 
 export function register(program: Command): void {
   registerVacuum(program);
@@ -31,6 +32,7 @@ async function discard(options: ClusterOptions & { readonly dryRun?: boolean }):
   const lines = [
     ...result.discarded.map((text) => `${dryRun === true ? 'would discard' : 'discarded'} ${text}`),
     ...result.left.map((text) => `left ${text}`),
+    ...(dryRun !== true && result.discarded.some((text) => text.includes('"workflow:')) ? [MEND_RUNS] : []),
   ];
   if (result.left.length > 0) process.exitCode = ExitCode.negative;
   if (json === true) printLine(JSON.stringify(result));

@@ -1,6 +1,11 @@
-import { ByteWriter, readU32, readU64 } from '../../protocol/byte-writer.ts';
+import { ByteWriter, readU32 } from '../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../protocol/constants.ts';
-import type { LoggedCommand } from '../../protocol/peer/peer-repair.ts';
+import {
+  decodeCommands,
+  encodeCommands,
+  type LoggedCommand,
+  REFUSAL_BYTES,
+} from '../../protocol/peer/peer-repair.ts';
 import { recordIndex, recordsIn, recordTerm } from '../../protocol/record.ts';
 import type { Index } from '../core/types.ts';
 import type { AnswerRecord } from '../log/directory/answer-files.ts';
@@ -24,7 +29,6 @@ export function lastMarkIn(bytes: Uint8Array): Mark {
   return markAt(bytes, last);
 }
 
-const REFUSAL_BYTES = 12;
 const ANSWER_HEADER_BYTES = 8;
 
 /** A piece with more content is uploaded as parts, all at once: one stream to a bucket is slower than a bulk load. */
@@ -69,7 +73,7 @@ export function contentOfPiece(
   const sizes = { bytes: records.length, refusals: refused.length, answerBytes };
   if (refused.length + answers.length === 0) return { content: records, sizes };
   const out = new ByteWriter(records.length + REFUSAL_BYTES * refused.length + answerBytes).bytes(records);
-  for (const { index, offset } of refused) out.u64(index).u32(offset);
+  out.bytes(encodeCommands(refused));
   const first = recordIndex(records, 0);
   for (const { index, digests } of answers)
     out
@@ -160,8 +164,7 @@ export class PieceReader {
       downloadsLike,
       read,
     ))
-      for (let at = 0; at < bytes.length; at += REFUSAL_BYTES)
-        refused.push({ index: readU64(bytes, at), offset: readU32(bytes, at + 8) });
+      for (const command of decodeCommands(bytes)) refused.push(command);
     return refused;
   }
 

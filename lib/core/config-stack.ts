@@ -65,10 +65,13 @@ export class ConfigStack {
   /** Folds all configurations at or below `index` into one base. */
   compactTo(index: Index): void {
     const base = this.at(index);
-    for (const folded of this.#stack)
-      if (folded.index < base.index && folded.config.amendment !== undefined)
-        this.#foldedIndex = folded.index;
+    for (const folded of this.#stack) if (folded.index < base.index) this.fold(folded);
     this.#stack = [base, ...this.#stack.filter((c) => c.index > base.index)];
+  }
+
+  /** Notes a configuration before the base. */
+  fold({ index, config }: ConfigAt): void {
+    if (config.amendment !== undefined) this.#foldedIndex = Math.max(this.#foldedIndex, index);
   }
 
   reset(base: ConfigAt): void {

@@ -238,6 +238,7 @@ export class CoreState {
     }
     for (const { index, config } of stored.configs)
       if (index > this.configs.currentIndex) this.configs.push(index, config);
+      else if (index < this.configs.currentIndex) this.configs.fold({ index, config });
     invariant(
       this.commitIndex >= stored.prevIndex && this.commitIndex <= this.log.lastIndex,
       'COMMIT_BEYOND_LOG',

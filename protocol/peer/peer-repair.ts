@@ -1,6 +1,5 @@
-import { ByteWriter, readU32, readU64 } from '../byte-writer.ts';
+import { ByteWriter, copyOf, readU32, readU64 } from '../byte-writer.ts';
 import { idsOf } from './config-codec.ts';
-import { copyOf } from '../byte-writer.ts';
 import { MAX_PEER_BODY_BYTES, PeerKind } from '../constants.ts';
 import type { DecodedMap } from '../msgpack/msgpack.ts';
 import { decodeMap, mapFrame, peerError } from './peer-frame.ts';
@@ -87,6 +86,8 @@ export interface RepairNotice {
   readonly termEnd?: number;
   /** With `lostAt`: set if the lost data is a value that the entry has not yet tried to do without. */
   readonly canSkip?: boolean;
+  /** Set if the sender may have answered the frames of the entry that begin before this offset. */
+  readonly answeredBefore?: number | undefined;
   /** Set if members are down, all others lack the data of a frame, and as far as the sender knows, nobody has run that. */
   readonly consent?:
     | {
@@ -165,6 +166,7 @@ export function decodeRepairNotice(bytes: Uint8Array, start: number, end: number
     ...(fields.has('unansweredThrough') && { unansweredThrough: fields.integer('unansweredThrough') }),
     ...(fields.has('termEnd') && { termEnd: fields.integer('termEnd') }),
     ...(fields.get('canSkip') === true && { canSkip: true }),
+    ...(fields.has('answeredBefore') && { answeredBefore: fields.integer('answeredBefore') }),
     ...(consent && {
       consent: {
         offset: consent.integer('offset'),
@@ -179,20 +181,19 @@ export function decodeRepairNotice(bytes: Uint8Array, start: number, end: number
   };
 }
 
-/** Encodes the outcome of an amendment: `| index u64 | offset u32 |` for each refused command. */
+export const REFUSAL_BYTES = 12;
+
+/** Encodes refused commands for an amendment or a backup: `| index u64 | offset u32 |` for each. */
 export function encodeCommands(commands: readonly LoggedCommand[]): Uint8Array {
   const out = new ByteWriter();
-  for (const { index, offset } of commands) {
-    out.u64(index);
-    out.u32(offset);
-  }
-  return copyOf(out.buffer.subarray(0, out.position));
+  for (const { index, offset } of commands) out.u64(index).u32(offset);
+  return out.take();
 }
 
 export function decodeCommands(bytes: Uint8Array): LoggedCommand[] {
-  return Array.from({ length: bytes.length / 12 }, (_, i) => ({
-    index: readU64(bytes, 12 * i),
-    offset: readU32(bytes, 12 * i + 8),
+  return Array.from({ length: bytes.length / REFUSAL_BYTES }, (_, i) => ({
+    index: readU64(bytes, REFUSAL_BYTES * i),
+    offset: readU32(bytes, REFUSAL_BYTES * i + 8),
   }));
 }
 

@@ -60,7 +60,7 @@ export class MachineChanges implements MachineContext {
   /** Index of the last entry at which a new version of a defined machine began; 0 if none has been applied here. */
   versionIndex = 0;
   sessionId = 0;
-  /** Whether the present command is one of `ReplicatedState.refused`. */
+  /** Whether the present command is refused for lost data. */
   refuses = false;
   skipsLostValues = false;
   lastEntryMs = 0;

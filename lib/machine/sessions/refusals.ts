@@ -1,7 +1,7 @@
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 
 /**
- * The commands and ticks that the cluster has refused because their data was lost. The log does not say so, and a replay on a
+ * The commands and ticks that the cluster has refused because their data was lost. Their entries do not say so, and a replay on a
  * state that still has the data would run them. So the state remembers them for a continuous backup, which a later leader
  * may have to ship. A restore adds those of the entries that it is about to replay.
  */

@@ -9,13 +9,14 @@ import type { Amendment, Config, Index, NodeId } from '../../core/types.ts';
 import { AMENDMENTS_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { LostCommands } from './lost-commands.ts';
-import { MAX_REPEATS } from './repair-notices.ts';
+import { MAX_REPEATS, refusable, type Standing } from './repair-notices.ts';
 
 type Consent = NonNullable<RepairNotice['consent']>;
+type Consenting = Standing & Consent;
 
 export type AmendmentsDeps = Pick<CommonDeps, 'core' | 'options' | 'state' | 'wake'> & {
   readonly lostCommands: Pick<LostCommands, 'repeatsOf' | 'unansweredThrough'>;
-  readonly pageRepair: { noticeOf(member: NodeId): Pick<RepairNotice, 'index' | 'consent'> | undefined };
+  readonly pageRepair: { noticeOf(member: NodeId): Standing | undefined };
 };
 
 /** Returns the commands that these configurations refuse, by their entries. */
@@ -94,24 +95,27 @@ export class Amendments {
   }
 
   /** Returns the consents of all running members; null if one is missing. */
-  #consentsAt(index: Index): Consent[] | null {
+  #consentsAt(index: Index): Consenting[] | null {
     const { core, options, pageRepair } = this.#deps;
     const absent = pageRepair.noticeOf(options.id)!.consent?.absent ?? [];
-    const consents: Consent[] = [];
+    const consents: Consenting[] = [];
     for (const { id } of core.config.members) {
       if (absent.includes(id)) continue;
       const notice = pageRepair.noticeOf(id);
       const consent = notice?.index === index ? notice.consent : undefined;
       if (consent === undefined || absent.some((each) => !consent.absent.includes(each))) return null;
-      consents.push(consent);
+      consents.push({ ...notice!, ...consent });
     }
     return consents;
   }
 
   /** Returns the commands to refuse; null while the log is being read. */
-  #outcome(index: Index, consents: readonly Consent[]): LoggedCommand[] | null {
+  #outcome(index: Index, consents: readonly Consenting[]): LoggedCommand[] | null {
     if (consents.length === 0) return [];
-    const offsets = [...new Set(consents.map(({ offset }) => offset))];
+    const offsets = refusable(
+      consents.map(({ offset }) => offset),
+      consents,
+    );
     const through = Math.min(...consents.map((consent) => consent.through));
     const repeats = this.#deps.lostCommands.repeatsOf(index, offsets, through, MAX_REPEATS);
     return repeats && [...offsets.map((offset) => ({ index, offset })), ...repeats];

@@ -34,7 +34,7 @@ export class LostTimers {
     this.#dueMs = now + CHECK_MS;
     const { loop, pageRepair, pipeline, state } = this.#deps;
     if (!pageRepair.hasOutcomes || state.engineLevel < DISCARD_LEVEL) return;
-    const lost = pageRepair.lost();
+    const lost = pageRepair.missing();
     const before = this.#proposed;
     this.#proposed = new Map();
     for (const { offset, part, ranges: skipped } of state.timerPauses.ofParts()) {

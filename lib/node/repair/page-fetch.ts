@@ -214,7 +214,8 @@ export class PageFetch {
     for (const job of settled) if (job.isComplete) this.#refill(job);
     const wanting = this.#current().filter((job) => job.rest !== null && job.roundMs === Infinity);
     this.#questions.turn(now, wanting, last);
-    for (const job of settled) if (bad.has(job.page) && job.roundMs === Infinity) this.#judge(job, now, last !== null);
+    for (const job of settled)
+      if (bad.has(job.page) && job.roundMs === Infinity) this.#judge(job, now, last !== null);
     if (this.#search === null && (!bad.isSearching || bad.isFull)) this.#beginSearch();
 
     const jobs = this.#current();

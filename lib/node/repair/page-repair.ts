@@ -23,7 +23,7 @@ import { KnownDamage, type KnownDamageDeps } from './known-damage.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
 import { ReadFaults } from './read-faults.ts';
-import { RepairNotices, type RepairNoticesDeps } from './repair-notices.ts';
+import { positionOf, RepairNotices, type RepairNoticesDeps } from './repair-notices.ts';
 import { Rewind, type RewindDeps } from './rewind.ts';
 
 export const REPAIRING =
@@ -97,6 +97,8 @@ export class PageRepair {
   #servedIndex: Index = 0;
   /** The place of the obstacle that was furthest in the log. */
   #furthest: LoggedCommand = { index: 0, offset: 0 };
+  /** The last obstacle in an entry whose clients waited on this node. */
+  #answered: LoggedCommand = { index: 0, offset: 0 };
   /** Whether a state has been restored, and its bad pages are not all known yet. */
   #isSurveying = false;
   #rewinds = 0;
@@ -149,7 +151,10 @@ export class PageRepair {
   /** Whether this node had come further than `command` before a rewind. */
   hasRunBeyond({ index, offset }: LoggedCommand): boolean {
     const furthest = this.#furthest;
-    return index <= this.#servedIndex || (index === furthest.index && offset < furthest.offset);
+    return (
+      index <= this.#servedIndex ||
+      (index === furthest.index && positionOf(offset) < positionOf(furthest.offset))
+    );
   }
 
   /** The entry that waits for a page; `Infinity` if none does. */
@@ -234,13 +239,13 @@ export class PageRepair {
    * held up before this node's snapshot can never say so, and saves its state instead (`LastCopy`).
    */
   filesToSendDamaged(peer: NodeId, hasState: boolean): number[] {
-    const { core, log, options, state } = this.#deps;
+    const { connected, core, log, state } = this.#deps;
     const pages = [...state.pager.bad.all()];
     const isBehind = (id: NodeId): boolean =>
       (this.#notices.indexOf(id) || Infinity) <= (log.snapshots.latest?.meta.index ?? 0);
     const witnesses =
       isBehind(peer) && state.engineLevel >= LAST_COPY_LEVEL
-        ? core.config.members.map(({ id }) => id).filter((id) => id !== options.id && !isBehind(id))
+        ? core.config.members.map(({ id }) => id).filter((id) => connected.has(id) && !isBehind(id))
         : [peer];
     const mayReplace = (page: BadPage): boolean =>
       !hasState || this.#fetch.isHidden(page) || this.#fetch.isLackedBy(page, witnesses);
@@ -394,7 +399,7 @@ export class PageRepair {
 
   /** A command has met a bad page, and has left the state half changed. */
   #recover(page: BadPage, now: number): void {
-    const { applier, options, state } = this.#deps;
+    const { applier, core, options, state } = this.#deps;
     const before = this.#obstacle;
     if (before?.page !== page) {
       const place = { index: applier.applied + 1, offset: state.failedOffset };
@@ -402,6 +407,7 @@ export class PageRepair {
       const times =
         before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
       if (page.missing !== null) this.surprises++;
+      if (core.role === 'leader' && place.index > core.termStartIndex) this.#answered = place;
       if (!this.hasRunBeyond(place)) this.#furthest = place;
       const canSkip = state.losses.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
       const isEarly = state.losses.skipsLostValues && !isGoneForGood(page);
@@ -434,13 +440,16 @@ export class PageRepair {
     this.#isSurveying &&= state.pager.bad.isSearching && !state.pager.bad.isFull;
     lostAt = this.#lostAt();
     if (obstacle !== null && this.isStuck) obstacle.canSkip ??= fetch.isOfJob(this.#culprit!);
-    const consent = this.#consent();
+    const standing =
+      this.#isBlocked && obstacle !== null
+        ? { consent: this.#consent(), answeredBefore: this.#answeredBefore(obstacle) }
+        : {};
     if (lostAt !== null)
-      notices.turn(now, obstacle!.index, lostAt, { canSkip: obstacle!.canSkip === true, consent });
+      notices.turn(now, obstacle!.index, lostAt, { canSkip: obstacle!.canSkip === true, ...standing });
     this.#isBlocked &&=
       obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !this.#mayPass(obstacle)));
     if (lostAt === null || !this.#isBlocked)
-      notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null, { consent });
+      notices.turn(now, this.#isBlocked ? obstacle!.index : 0, null, standing);
     if (applier.applied === notices.unsavedIndex && this.#savingIndex !== applier.applied) {
       this.#savingIndex = applier.applied;
       snapshots.renewPages(applier.applied);
@@ -454,8 +463,13 @@ export class PageRepair {
     else if (repair.isForPage) repair.end();
     const needsLearner =
       repair.isForPage && this.isStuck && this.successors.length === 0 && !this.#hasKept(obstacle!);
-    repair.learner =
-      core.config.learners.find((id) => needsLearner && fetch.needsSnapshotOf(this.#culprit!, id)) ?? 0;
+    // They take turns, since one may have nothing to send.
+    if (!needsLearner) repair.learner = 0;
+    else if (!this.#deps.receiver.isReceiving) {
+      const able = core.config.learners.filter((id) => fetch.needsSnapshotOf(this.#culprit!, id));
+      repair.learner =
+        able[Math.floor(now / (HAND_OVER * this.#deps.options.electionTimeoutMs)) % able.length] ?? 0;
+    }
   }
 
   /** Returns the offset of the command that this node stands before, if no member can read its data. */
@@ -466,8 +480,13 @@ export class PageRepair {
     return mayBeAnswered && this.#awaited.mayReturn(this.#culprit!) ? null : obstacle.offset;
   }
 
+  #answeredBefore(obstacle: Obstacle): number | undefined {
+    const { index, offset } =
+      this.#deps.lostCommands?.unansweredThrough(obstacle) === 0 ? obstacle : this.#answered;
+    return index === obstacle.index && positionOf(offset) > 0 ? offset : undefined;
+  }
+
   #consent(): RepairNotice['consent'] {
-    if (!this.#isBlocked) return undefined;
     const { amendments, connected, core } = this.#deps;
     const down = this.#down;
     const obstacle = this.#deniedObstacle(

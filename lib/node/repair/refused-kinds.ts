@@ -42,7 +42,7 @@ export class RefusedKinds {
 
   /** Forgets what is outdated, and returns whether that was all. */
   expire(): boolean {
-    if (this.#kinds.size === 0) return true;
+    if (this.#kinds.size === 0 && this.#operations.size === 0) return true;
     const { options, state } = this.#deps;
     const { bad } = state.pager;
     // After a rewind, the bad pages have to be found again.
@@ -54,6 +54,7 @@ export class RefusedKinds {
       if (options.runtime.now() < untilMs) break;
       this.#kinds.delete(kind);
     }
+    this.#forgetOperations();
     return this.#kinds.size === 0;
   }
 
@@ -68,7 +69,7 @@ export class RefusedKinds {
     this.#setAside = state.setAside;
     if (!isNew || pageRepair.surprises === this.#surprises) return;
     this.#surprises = pageRepair.surprises;
-    for (const [name, old] of this.#operations) if (!this.#isRemembered(old)) this.#operations.delete(name);
+    this.#forgetOperations();
     const name = this.#operationOf(command);
     const kinds = this.#operations.get(name)?.kinds ?? new Set();
     if (kinds.size < MAX_SURPRISES) kinds.add(kind);
@@ -98,6 +99,10 @@ export class RefusedKinds {
     const own = descend(state.machine, TOPIC_OF, command, 0, end).start;
     const takes = ask(state.machine, TAKES_JOB, command, 0, end) === true;
     return `${topic} ${takes} ${hashOf(firstElements(command, own, 2))}`;
+  }
+
+  #forgetOperations(): void {
+    for (const [name, old] of this.#operations) if (!this.#isRemembered(old)) this.#operations.delete(name);
   }
 
   #suspect(command: Uint8Array): Operation | null {

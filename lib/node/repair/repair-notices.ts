@@ -8,6 +8,7 @@ import {
 } from '../../../protocol/peer/peer-repair.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { SKIPS_LOST_VALUES, skipsLostValues, unionOf } from '../../machine/sessions/refusals.ts';
+import { isOfTick } from '../../machine/timer-pauses.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { LostCommands } from './lost-commands.ts';
 
@@ -25,6 +26,23 @@ export type RepairNoticesDeps = Pick<
   readonly lostCommands?: Pick<LostCommands, 'doomedAfter' | 'repeatsOf' | 'termEnd' | 'unansweredThrough'>;
 };
 
+/** What a node says of itself, as far as its own repair knows that. */
+export type Standing = Pick<RepairNotice, 'index' | 'lostAt' | 'canSkip' | 'answeredBefore' | 'consent'>;
+
+/** Returns how much of an entry's commands has run when it fails at this offset. A tick comes before all of them. */
+export function positionOf(offset: number): number {
+  return isOfTick(offset) ? 0 : offset;
+}
+
+/**
+ * Returns which of the `offsets` to refuse, at which these members stand. Their pages end at other keys, so one may have run
+ * and answered the command that another stands before. That other one then needs a snapshot.
+ */
+export function refusable(offsets: readonly number[], members: readonly Standing[]): number[] {
+  const first = Math.max(...members.map(({ answeredBefore = 0 }) => answeredBefore));
+  return [...new Set(offsets)].filter((offset) => positionOf(offset) >= first);
+}
+
 /**
  * Tells the other members which entry this node cannot apply, and hears the same of them. A command whose data no member
  * can read is refused, but only if all of them stand before it: one that had run it would differ from then on.
@@ -40,7 +58,7 @@ export class RepairNotices {
     NodeId,
     { readonly notice: RepairNotice; readonly sinceMs: number; readonly atMs: number }
   >();
-  #own: Pick<RepairNotice, 'index' | 'lostAt' | 'canSkip' | 'consent'> = { index: 0, lostAt: null };
+  #own: Standing = { index: 0, lostAt: null };
   #repeatMs = 0;
   /** The end of `KEEPS_AFTERWARDS`; 0 once it has passed. */
   #keepsUntilMs = 0;
@@ -74,6 +92,7 @@ export class RepairNotices {
     return heard.some(
       ({ notice, sinceMs }) =>
         !(isAwaited && notice.index === this.#own.index) &&
+        !this.#isLeftBehind(notice) &&
         notice.index > this.#storedIndex &&
         notice.index <= this.unsavedIndex &&
         runtime.now() - sinceMs < KEEPS_SNAPSHOT * electionTimeoutMs,
@@ -86,7 +105,7 @@ export class RepairNotices {
   }
 
   /** Returns what a member says at present. It may be this node. */
-  of(member: NodeId): Pick<RepairNotice, 'index' | 'consent'> | undefined {
+  of(member: NodeId): Standing | undefined {
     return member === this.#deps.options.id ? this.#own : this.#heard.get(member)?.notice;
   }
 
@@ -122,7 +141,7 @@ export class RepairNotices {
     now: number,
     index: Index,
     lostAt: number | null,
-    more: Pick<RepairNotice, 'canSkip' | 'consent'> = {},
+    more: Omit<Standing, 'index' | 'lostAt'> = {},
   ): void {
     const { connected, core, options } = this.#deps;
     for (const [peer, { atMs }] of this.#heard)
@@ -141,6 +160,16 @@ export class RepairNotices {
     if (!isNews && (index === 0 || now < this.#repeatMs)) return;
     this.#repeatMs = now + options.heartbeatMs;
     this.#send(peers);
+  }
+
+  /** Whether this node has run a command whose page it has denied to the sender. Only a newer snapshot helps that one. */
+  #isLeftBehind({ index, lostAt, canSkip, consent }: Standing): boolean {
+    const offset = lostAt ?? consent?.offset;
+    return (
+      offset !== undefined &&
+      index <= this.#deps.state.appliedIndex &&
+      !this.isDecided({ index, offset, canSkip })
+    );
   }
 
   #areRecorded(commands: readonly LoggedCommand[]): boolean {
@@ -172,18 +201,15 @@ export class RepairNotices {
     return this.#deps.log.snapshots.latest?.meta.index ?? 0;
   }
 
-  /**
-   * Members whose pages end at other keys may stand before different commands of the entry, and all of these are refused. Only
-   * the member with the lowest id decides, or two could do so on different notices of one that has restarted.
-   */
+  /** Only the member with the lowest id decides, or two could do so on different notices of one that has restarted. */
   #decide(index: Index, peers: readonly NodeId[]): void {
     const { lostCommands } = this.#deps;
     if (peers.some((peer) => this.indexOf(peer) !== index)) return;
     const notices = [this.#notice, ...peers.map((peer) => this.#heard.get(peer)!.notice)];
-    const offsets = notices.flatMap(({ lostAt }) => lostAt ?? []);
+    const named = notices.flatMap(({ lostAt }) => lostAt ?? []);
     // A member for which something has been decided may have gone on since its notice.
     if (
-      offsets.length < notices.length ||
+      named.length < notices.length ||
       notices.some(({ lostAt, canSkip }) => this.isDecided({ index, offset: lostAt!, canSkip }))
     )
       return;
@@ -196,11 +222,12 @@ export class RepairNotices {
       this.#refuse(marks.slice(0, 1), marks.slice(1));
       return;
     }
+    const offsets = refusable(named, notices);
     const repeats =
       unanswered > 0
         ? lostCommands?.repeatsOf(index, offsets, unanswered, MAX_REPEATS)
         : lostCommands?.doomedAfter(index, offsets, termEnd, MAX_REPEATS);
-    const commands = [...new Set(offsets)].map((offset) => ({ index, offset }));
+    const commands = offsets.map((offset) => ({ index, offset }));
     if (repeats !== null) this.#refuse(commands, repeats);
   }
 

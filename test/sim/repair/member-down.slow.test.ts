@@ -3,8 +3,9 @@ import t from 'tap';
 import type { Amendment } from '../../../lib/core/types.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
-import { isValueOf, rot } from '../support/rot.ts';
+import { isLeafOf, isValueOf, rot } from '../support/rot.ts';
 
 const SEEDS = Number(process.env['SEEDS'] ?? 3);
 const STACKS = ['a', 'b', 'c'];
@@ -50,6 +51,10 @@ t.test('a push to a lost page fails alone, and the member that returns repairs t
   await cluster.done(puts, false);
   t.ok(simulation.nowMs - sinceMs < 2000, `the rest has waited ${simulation.nowMs - sinceMs} simulated ms`);
 
+  // With a later configuration in the snapshot, a start has the amendment only in its log.
+  cluster.leader.run(() => cluster.leader.core.proposeFeatures(cluster.leader.core.config.features!));
+  await cluster.churn(1);
+  for (const node of others) await cluster.save(node);
   for (const node of others) {
     node.crash(true);
     node.start();
@@ -100,6 +105,34 @@ t.test('a member that needs a snapshot first supplies what has not changed since
   await cluster.healed();
   t.strictSame(await cluster.unread(60), []);
 });
+
+for (const isDown of [true, false])
+  t.test(
+    `what the leader has answered is not refused for a follower, a member is down: ${isDown}`,
+    async (t) => {
+      const cluster = new DamagedCluster(3);
+      const map = cluster.client.map('v');
+      await cluster.done(upTo(100).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
+      await cluster.saveAll();
+      const { leader, nodes, simulation } = cluster;
+      const followers = nodes.filter((node) => node !== leader);
+      if (isDown) followers.pop()!.crash(true);
+      await simulation.run(1000);
+      rot(leader, (place, { owner }) => owner === '"map"' && isLeafOf(place, 0, ''));
+      for (const node of followers) rot(node, ({ height }, { owner }) => owner === '"map"' && height > 0);
+      const sinceMs = simulation.nowMs;
+      t.strictSame(
+        await cluster.done(
+          [99, 0].map((n) => codeOf(map.put(keyOf(n), 'new'))),
+          false,
+        ),
+        ['ok', 'DATA_LOST'],
+      );
+      t.equal(await cluster.one(map.get(keyOf(99))), 'new');
+      t.ok(simulation.nowMs - sinceMs < 3000, `after ${simulation.nowMs - sinceMs} simulated ms`);
+      for (const node of followers) await caughtUp(cluster, node);
+    },
+  );
 
 for (const role of ['leader', 'follower'])
   t.test(`a command is not refused without a ${role} that has run it`, async (t) => {
