@@ -56,3 +56,6 @@ export const DEFERRABLE_LEVEL = 4;
 
 /** The log may have the frame that gives up lost keys. */
 export const DISCARD_LEVEL = 4;
+
+/** Snapshots carry the fresh claims to locks as they are, so the pages of locks have the same keys on all replicas. */
+export const FRESH_CLAIMS_LEVEL = 4;

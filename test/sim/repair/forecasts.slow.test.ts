@@ -6,6 +6,7 @@ import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
 import { WorkerCalls } from '../../../lib/data/bullmq/client/worker-calls.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
+import type { HeldLock } from '../../../lib/data/locks/client/held-lock.ts';
 import type { Lock } from '../../../lib/data/locks/client/lock.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
@@ -57,6 +58,7 @@ for (const [table, name] of ['locks', 'claims', 'places', 'timers'].entries())
         upTo(120).map((n) => cluster.client.send([op, keyOf(n) + 'x'.repeat(100), ...more])),
       );
     t.strictSame(await all(LockOp.acquire, 'a', HOUR_MS, true), ['ok']);
+    await all(LockOp.renew, 'a', HOUR_MS);
     await lose(cluster, 'lock', leaf(table, 'first'));
     // The first timer is always read, which pauses the timers of all locks.
     const rewinds = name === 'timers' ? cluster.count('rewinds') : 0;
@@ -73,9 +75,11 @@ t.test('a new claim that belongs on a lost page outlasts queries and snapshots',
   const cluster = new DamagedCluster(1);
   const lock = (name: string): Lock => cluster.client.lock(name);
   await cluster.one(lock('old').acquire({ ttlMs: HOUR_MS }));
+  // This moves the claim to the pages.
+  await cluster.one(lock('old').tryAcquire());
   await lose(cluster, 'lock', leaf(1, 'first'));
   const held = await cluster.one(lock('new').acquire({ ttlMs: HOUR_MS }));
-  t.strictSame(await codesOf(cluster, [cluster.client.ask([LockOp.holders, 'new'])]), ['DATA_LOST']);
+  t.strictSame(await codesOf(cluster, [cluster.client.ask([LockOp.holders, 'new'])]), ['ok']);
   await cluster.saveAll();
   await restart(cluster);
   t.strictSame(await codesOf(cluster, [lock('new').tryAcquire()]), ['DATA_LOST']);
@@ -85,6 +89,30 @@ t.test('a new claim that belongs on a lost page outlasts queries and snapshots',
   t.notOk(await cluster.one(lock('new').tryAcquire()));
   t.equal(cluster.count('rewinds'), 0);
 });
+
+for (const isOwn of [true, false])
+  t.test(
+    `a page of claims is repaired after a snapshot of ${isOwn ? 'its node' : 'the peers'}`,
+    async (t) => {
+      const cluster = new DamagedCluster(3);
+      const acquire = (name: string): Promise<HeldLock> =>
+        cluster.one(cluster.client.lock(name).acquire({ ttlMs: HOUR_MS }));
+      await acquire('old');
+      await cluster.one(cluster.client.lock('old').tryAcquire());
+      await cluster.saveAll();
+      const held = await acquire('new');
+      const victim = cluster.nodes.find((node) => node !== cluster.leader)!;
+      for (const node of cluster.nodes) if ((node === victim) === isOwn) await cluster.save(node);
+      t.ok(rot(victim, ({ owner }, { part }) => part.machine.name === 'lock' && owner === 1, 20, 0x55, 20));
+      victim.crash(true);
+      victim.start();
+      await cluster.simulation.run(3000);
+    await cluster.one(cluster.client.lock('old').tryAcquire());
+    await cluster.simulation.run(3000);
+      t.ok(await cluster.one(held.release()));
+      await cluster.verify();
+    },
+  );
 
 for (const [what, isHit] of [
   ['a schedule', ({ owner, span }: Place) => owner === ownerOf('schedules') && span !== null],

@@ -3,6 +3,7 @@ import { type Claim, CLAIM_BYTES, type ClaimKey, TIME_BYTES } from './claim.ts';
 
 /**
  * The hash of a lock's name selects a place. The claim is in that place or one of the next ones, `REACH` places in all.
+ * Snapshots have the places, so the hash and these numbers must never change.
  */
 const FIRST_PLACES = 2048;
 const REACH = 8;
@@ -35,7 +36,7 @@ export class FreshClaims {
   #tokens = NO_NUMBERS;
   #ends = NO_NUMBERS;
   #claims = new DataView(new ArrayBuffer(0));
-  #newestToken = 0;
+  newestToken = 0;
   /** The lowest value in `#ends`; 0: unknown, it must be searched for. */
   #firstEndMs = Infinity;
 
@@ -68,7 +69,7 @@ export class FreshClaims {
     let old = -1;
     for (let place = first; place < first + REACH; place++) {
       if (this.#hashes[place] === 0) return place;
-      if (this.#tokens[place]! < this.#newestToken - OLD) old = place;
+      if (this.#tokens[place]! < this.newestToken - OLD) old = place;
     }
     return old;
   }
@@ -105,7 +106,7 @@ export class FreshClaims {
     this.#claims.setUint16(at + KEY_BYTES_AT, end - TIME_BYTES, true);
     copyWords(view, TIME_BYTES, end, this.#claims, at + KEY_AT);
     this.#hashes[place] = nameHash;
-    this.#tokens[place] = this.#newestToken = claim.token;
+    this.#tokens[place] = this.newestToken = claim.token;
     this.#ends[place] = claim.endMs;
     this.count++;
     this.keyBytes += end - TIME_BYTES;

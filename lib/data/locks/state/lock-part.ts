@@ -20,7 +20,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
-import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
+import { type KeyedCursor, prefixRange } from '../../../bytes/keyed/keyed-cursor.ts';
 import {
   ATTACH,
   DISCARD,
@@ -32,6 +32,7 @@ import {
   TOPIC_OF,
 } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
+import { FRESH_CLAIMS_LEVEL } from '../../../machine/engine-levels.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { opOf } from '../../../bytes/msgpack-in-place.ts';
@@ -45,7 +46,7 @@ import type {
 } from '../../../machine/state-machine.ts';
 import { topicOf, type Topics } from '../../../machine/topics.ts';
 import { type Footprint, NO_FOOTPRINT, RENEWAL_FOOTPRINT } from '../../../machine/write-holds.ts';
-import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
+import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { ClaimKey, TIME_BYTES, ZERO_IN_NAME } from './claim.ts';
 import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { runTimeOf } from '../../../machine/shared/due-times.ts';
@@ -64,7 +65,7 @@ const MAX_STEPS = 500;
 const MAX_EXTENSIONS = 3;
 /** A snapshot: `| format u32 | ledSinceMs u64 | revision u64 |`, followed by the maps of `LockTable`. */
 const FORMAT = 1;
-/** Only while bad pages keep claims out of the maps: `| count u32 |` and these claims follow the revision. */
+/** The same, with `LockTable.saveFresh` before the maps. */
 const WITH_FRESH_CLAIMS = 2;
 
 /** Lets other parts check who holds a lock, so that they can refuse commands of a former holder. */
@@ -201,6 +202,8 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     const op = this.#reader.command(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
     if (!this.#key.complete(this.#slots[0], this.#slots[1])) return this.#reader.refuse(out, ZERO_IN_NAME);
+    if (!this.#table.isFreshReplicated && (this.#context?.engineLevel ?? 0) >= FRESH_CLAIMS_LEVEL)
+      this.#table.replicateFresh();
     switch (op) {
       case LockOp.acquire:
         return this.#acquire(bytes, out, meta);
@@ -225,17 +228,11 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     const op = reader.query(bytes, start, end);
     if (op < 0) return reader.refuse(out);
     if (op === LockOp.expect) return this.dryRun().condition(bytes, start, end, out)!;
-    if (op === LockOp.locks) {
-      table.settleAll();
-      return listNames(reader, table.locks, out, 2, ({ page, headAt }) => {
-        writeUint(out, page.getUint32(headAt, true));
-        writeUint(out, page.getUint32(headAt + 4, true));
-      });
-    }
-    if (!this.#select(op)) return reader.refuse(out, ZERO_IN_NAME);
+    if (op === LockOp.locks) return this.#listLocks(out);
+    if (!this.#completeKey(op)) return reader.refuse(out, ZERO_IN_NAME);
     switch (op) {
       case LockOp.claim:
-        return this.#findClaim() ? this.#answer(out, revision) : notFound(out);
+        return this.#peekClaim() ? this.#answer(out, revision) : notFound(out);
       case LockOp.holders:
         return this.#listHolders(out, revision);
       case LockOp.waiters:
@@ -256,7 +253,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     const table = this.#table;
     const op = reader.query(bytes, start, end);
     const waitMs = reader.slot('waitMs').number;
-    if ((op !== LockOp.holders && op !== LockOp.claim) || waitMs === 0 || !this.#select(op)) return 0;
+    if ((op !== LockOp.holders && op !== LockOp.claim) || waitMs === 0 || !this.#completeKey(op)) return 0;
     if (op === LockOp.holders)
       return table.newestToken(this.#key) === reader.slot('token').number ? waitMs : 0;
     // This node may not have applied the claim yet.
@@ -296,10 +293,10 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   }
 
   snapshot(): SnapshotView {
-    const fresh = this.#table.settleReadable();
-    const header = new ByteWriter(20).u32(fresh.length > 0 ? WITH_FRESH_CLAIMS : FORMAT);
+    const fresh = this.#table.saveFresh();
+    const header = new ByteWriter(20).u32(fresh !== null ? WITH_FRESH_CLAIMS : FORMAT);
     header.u64(this.#ledSinceMs).u64(this.#revision);
-    if (fresh.length > 0) header.u32(fresh.length).bytes(Buffer.concat(fresh));
+    if (fresh !== null) header.bytes(fresh);
     return snapshotOf(this.#table.store, header);
   }
 
@@ -310,8 +307,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     await readSnapshot(chunks, 'locks', WITH_FRESH_CLAIMS, async (reader, format) => {
       ledSinceMs = await reader.u64();
       revision = await reader.u64();
-      for (let left = format === FORMAT ? 0 : await reader.u32(); left > 0; left--)
-        await table.loadFresh(reader);
+      if (format === WITH_FRESH_CLAIMS) await table.loadFresh(reader);
       return table.store.maps;
     });
     this.#table = table;
@@ -405,11 +401,26 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     return this.#key.complete(name, op === LockOp.claim ? owner : null);
   }
 
-  /** The same, and makes the lock ready to be read. */
-  #select(op: number): boolean {
-    if (!this.#completeKey(op)) return false;
-    this.#table.settle(this.#key);
-    return true;
+  /** Like `#findClaim`, for a query. */
+  #peekClaim(): boolean {
+    const [table, key] = [this.#table, this.#key];
+    if (table.findFresh(key, this.#next)) return table.freshHolder(key) === 'owner';
+    return table.findClaim(key) && !table.claim.vanished;
+  }
+
+  #listLocks(out: ByteWriter): number {
+    const [reader, table] = [this.#reader, this.#table];
+    const after = reader.slot('after');
+    const names = table.locksIn(prefixRange(reader.slot('prefix').text, after.isGiven ? after.text : null));
+    let name: Uint8Array | undefined;
+    const next = (): boolean => (name = names.next().value) !== undefined;
+    writeList(out, limitOf(reader), next, () => {
+      writeArrayHeader(out, 3);
+      writeStrBytes(out, name!, 0, name!.length);
+      writeUint(out, table.holders);
+      writeUint(out, table.waiting);
+    });
+    return Status.ok;
   }
 
   #listHolders(out: ByteWriter, revision: number): number {
@@ -419,8 +430,11 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     writeArrayHeader(out, 3);
     writeUint(out, revision);
     writeUint(out, table.waiting);
-    const cursor = table.holdersOf(this.#key, this.#reader.slot('after').number);
-    const hasMore = writeList(out, Infinity, this.#stepper(cursor), () => this.#writeListed(out, 4));
+    const after = this.#reader.slot('after').number;
+    const isFresh = table.findFresh(this.#key, this.#next);
+    let left = Number(table.claim.token > after);
+    const next = isFresh ? (): boolean => left-- > 0 : this.#stepper(table.holdersOf(this.#key, after));
+    const hasMore = writeList(out, Infinity, next, () => this.#writeListed(out, 4, isFresh));
     // Only a list that is cut off has a fourth element, so all others are as version 0.1.0 answered them.
     if (hasMore) {
       out.buffer[header]!++;
@@ -445,14 +459,15 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   }
 
   /** Begins an array with the owner, token, end and value of the selected claim. One that waits has no token. */
-  #writeListed(out: ByteWriter, elements: number): void {
+  #writeListed(out: ByteWriter, elements: number, isFresh = false): void {
     const { claim, claims } = this.#table;
     const { bytes, nameEnd, end } = this.#next;
     writeArrayHeader(out, elements);
     writeStrBytes(out, bytes, nameEnd + 1, end);
     if (claim.token > 0) writeUint(out, claim.token);
     writeUint(out, claim.endMs);
-    claims.entry.copyValue(out);
+    if (isFresh) writeNil(out);
+    else claims.entry.copyValue(out);
   }
 
   /**

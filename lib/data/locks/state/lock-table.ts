@@ -1,11 +1,11 @@
 import { ByteWriter, getU64, setU64, viewOf } from '../../../../protocol/byte-writer.ts';
 import { MAX_LOCK_NAME_BYTES, MAX_LOCK_OWNER_BYTES } from '../operations.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
-import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
+import type { KeyedCursor, KeyRange } from '../../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
-import { unlessLost, UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
-import type { ChunkReader } from '../../../bytes/chunk-reader.ts';
+import { unlessLost } from '../../../bytes/paging/bad-pages.ts';
+import { type ChunkReader, damaged } from '../../../bytes/chunk-reader.ts';
 import { DueTimes, type RunTime } from '../../../machine/shared/due-times.ts';
 import { Claim, CLAIM_BYTES, ClaimKey, TIME_BYTES } from './claim.ts';
 import { FreshClaims, MAX_FRESH_KEY_BYTES } from './fresh-claims.ts';
@@ -22,8 +22,8 @@ const NIL = Uint8Array.of(0xc0);
 
 /**
  * All locks and the claims to them. A new claim is first stored in a table of fresh claims, and `settle` moves it to
- * the maps. Only `add`, `removeFresh` and `isHeld` take fresh claims into account. Once all claims are settled, the
- * maps are equal on all nodes.
+ * the maps. A repair copies keys from the maps of another node, so all must settle a claim in the same entry: queries
+ * never do, and snapshots only until `replicateFresh`.
  */
 export class LockTable {
   /** Snapshots contain the maps in the order in which they are created here. */
@@ -49,6 +49,9 @@ export class LockTable {
   waiting = 0;
   /** The lock's newest token since it last had no claims. */
   lastToken = 0;
+
+  /** Whether all replicas have the same fresh claims. */
+  isFreshReplicated = false;
 
   get lockCount(): number {
     return this.locks.count + this.#fresh.count;
@@ -77,34 +80,85 @@ export class LockTable {
     for (const place of this.#fresh.places()) this.#settle(place);
   }
 
-  /**
-   * Like `settleAll`, for a snapshot, which must be possible in spite of bad pages. Returns the claims that stay fresh, each as
-   * `| keyBytes u32 | claim | key |`.
-   */
-  settleReadable(): Uint8Array[] {
-    const key = this.#freshKey;
-    const left: Uint8Array[] = [];
-    for (const place of this.#fresh.places()) {
-      if (!(unlessLost(() => this.#settle(place)) instanceof UnreadablePage)) continue;
-      const head = Buffer.alloc(4 + CLAIM_BYTES);
-      head.writeUInt32LE(key.end - TIME_BYTES);
-      this.claim.write(viewOf(head), 4);
-      left.push(Buffer.concat([head, key.bytes.subarray(TIME_BYTES, key.end)]));
-    }
-    return left;
+  /** Makes the fresh claims a part of the replicated state. All replicas must call this in the same command. */
+  replicateFresh(): void {
+    this.settleAll();
+    this.#fresh.newestToken = 0;
+    this.isFreshReplicated = true;
   }
 
-  /** Loads the next claim of `settleReadable`. In that order, each finds its former place free, or an earlier one. */
+  /**
+   * Returns what a snapshot needs besides the maps; null if nothing. Earlier releases know no fresh claims in a snapshot, so until
+   * `replicateFresh`, it has only those that a bad page keeps from being settled.
+   * ```
+   * | isFreshReplicated u32 | newestToken u64 | count u32 | for each: place u32, keyBytes u32, claim, key |
+   * ```
+   */
+  saveFresh(): Uint8Array | null {
+    const [fresh, key] = [this.#fresh, this.#freshKey];
+    if (!this.isFreshReplicated) {
+      for (const place of fresh.places()) unlessLost(() => this.#settle(place));
+      if (fresh.count === 0) return null;
+    }
+    const out = new ByteWriter(256)
+      .u32(Number(this.isFreshReplicated))
+      .u64(fresh.newestToken)
+      .u32(fresh.count);
+    const head = Buffer.alloc(CLAIM_BYTES);
+    for (const place of fresh.places()) {
+      fresh.read(place, key, this.claim);
+      this.claim.write(viewOf(head), 0);
+      out.u32(place).u32(key.end - TIME_BYTES);
+      out.bytes(head).bytes(key.bytes, TIME_BYTES, key.end);
+    }
+    return out.take();
+  }
+
   async loadFresh(reader: ChunkReader): Promise<void> {
+    const [fresh, key] = [this.#fresh, this.#freshKey];
+    this.isFreshReplicated = (await reader.u32()) === 1;
+    const newestToken = await reader.u64();
+    for (let left = await reader.u32(); left > 0; left--) {
+      const [place, keyBytes] = [await reader.u32(), await reader.u32()];
+      if (!fresh.isFree(place) || keyBytes > MAX_FRESH_KEY_BYTES)
+        throw damaged('a claim to a lock has no place');
+      await reader.fill(CLAIM_BYTES + keyBytes);
+      const saved = reader.buffer.subarray(reader.at, (reader.at += CLAIM_BYTES + keyBytes));
+      this.claim.read(viewOf(saved), 0);
+      key.setName(saved, CLAIM_BYTES, saved.indexOf(0, CLAIM_BYTES));
+      key.bytes.set(saved.subarray(CLAIM_BYTES), TIME_BYTES);
+      key.endAt(TIME_BYTES + keyBytes);
+      fresh.put(place, key, this.claim);
+    }
+    fresh.newestToken = newestToken;
+  }
+
+  /** Selects the fresh claim to the lock of `key`, which then has no other, and sets `target` to its key. */
+  findFresh(key: ClaimKey, target: ClaimKey): boolean {
+    const place = this.#fresh.find(key);
+    if (place >= 0) this.#fresh.read(place, target, this.claim);
+    return place >= 0;
+  }
+
+  /** Selects each lock of a range in turn, and yields its name. */
+  *locksIn({ from = NOTHING, before }: KeyRange): Generator<Uint8Array, undefined> {
     const key = this.#freshKey;
-    const keyBytes = await reader.u32();
-    await reader.fill(CLAIM_BYTES + keyBytes);
-    const saved = reader.buffer.subarray(reader.at, (reader.at += CLAIM_BYTES + keyBytes));
-    this.claim.read(viewOf(saved), 0);
-    key.setName(saved, CLAIM_BYTES, saved.indexOf(0, CLAIM_BYTES));
-    key.bytes.set(saved.subarray(CLAIM_BYTES), TIME_BYTES);
-    key.endAt(TIME_BYTES + keyBytes);
-    this.#fresh.put(this.#fresh.placeFor(key), key, this.claim);
+    const names = Array.from(this.#fresh.places(), (place) => {
+      this.#fresh.read(place, key, this.claim);
+      return Buffer.from(key.bytes.subarray(TIME_BYTES, key.nameEnd));
+    });
+    const fresh = names.filter(
+      (name) => name.compare(from) >= 0 && (before === undefined || name.compare(before) < 0),
+    );
+    fresh.sort((a, b) => b.compare(a));
+    for (const cursor = this.locks.cursor({ from, before }); ;) {
+      const name = cursor.next() ? cursor.key.buffer.subarray(0, cursor.key.position) : null;
+      [this.holders, this.waiting] = [1, 0];
+      while (fresh.length > 0 && (name === null || name.compare(fresh.at(-1)!) > 0)) yield fresh.pop()!;
+      if (name === null) return;
+      this.#readLock(true, cursor.entry);
+      yield name;
+    }
   }
 
   /** Returns the place of the claim that `settle` moves; −1 if there is none. */
@@ -119,7 +173,7 @@ export class LockTable {
     const key = this.#freshKey;
     const { pool } = this.store;
     this.#fresh.read(place, key, this.claim);
-    // Queries and snapshots settle claims too, and nothing undoes what they have changed before a bad page.
+    // Nothing would undo what a snapshot has changed before a bad page.
     if (pool.hasSpilled && !pool.pager!.isChanging) this.readClaim(key);
     this.#fresh.remove(place);
     this.addWithValue(key, NIL, 0, NIL.length);
@@ -202,6 +256,7 @@ export class LockTable {
 
   /** Returns the token of the newest holder of the lock in `key`; 0: there is none. */
   newestToken(key: ClaimKey): number {
+    if (this.findFresh(key, this.#freshKey)) return this.claim.token;
     const cursor = this.#cursor(key, List.holds, 0, true);
     return cursor.next()
       ? cursor.key.view.getUint32(cursor.key.position - 8) * 2 ** 32 +
@@ -356,8 +411,7 @@ export class LockTable {
     this.#count(key, -1);
   }
 
-  #readLock(isThere: boolean): void {
-    const { entry } = this.locks;
+  #readLock(isThere: boolean, entry = this.locks.entry): void {
     const headAt = isThere ? entry.headAt : 0;
     this.holders = isThere ? entry.page.getUint32(headAt, true) : 0;
     this.waiting = isThere ? entry.page.getUint32(headAt + 4, true) : 0;

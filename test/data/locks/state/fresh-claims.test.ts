@@ -1,8 +1,11 @@
 import t from 'tap';
 import { LockPart } from '../../../../lib/data/locks/state/lock-part.ts';
 import { LockOp } from '../../../../lib/data/locks/operations.ts';
+import { ATTACH } from '../../../../lib/machine/abilities.ts';
+import { FRESH_CLAIMS_LEVEL } from '../../../../lib/machine/engine-levels.ts';
+import type { MachineContext } from '../../../../lib/machine/state-machine.ts';
 import { randomFrom } from '../../../support/random.ts';
-import { collect } from '../../../machine/support/run-machine.ts';
+import { chunked, collect } from '../../../machine/support/run-machine.ts';
 import { PartRun } from '../../../machine/support/part-run.ts';
 
 const STEPS = 1500;
@@ -43,6 +46,34 @@ for (const names of [3, 300, 100_000])
     for (let seed = 1; seed <= 5; seed++)
       t.ok(story(seed, names, false) === story(seed, names, true), `seed ${seed}`);
   });
+
+t.test('after an upgrade, no query, snapshot or restore changes which claims are fresh', async (t) => {
+  const context = { engineLevel: FRESH_CLAIMS_LEVEL - 1 };
+  const [quiet, busy, old] = [
+    new PartRun(new LockPart()),
+    new PartRun(new LockPart()),
+    new PartRun(new LockPart()),
+  ];
+  for (const { part } of [quiet, busy]) part[ATTACH](context as MachineContext);
+  const random = randomFrom(1);
+  for (let round = 0; round < 6; round++) {
+    if (round === 2) context.engineLevel++;
+    for (let i = 0; i < 1000; i++) {
+      const claim = [`n${random(5000)}`, `owner ${random(2)}`];
+      const command = random(4) === 0 ? [LockOp.release, ...claim] : [LockOp.acquire, ...claim, 60_000];
+      for (const locks of [quiet, busy, old]) locks.run(...command);
+      busy.ask(LockOp.holders, claim[0]);
+    }
+    for (const locks of [quiet, busy, old]) locks.revision += 40_000;
+    for (const { part } of [busy, old]) await part.restore(chunked(collect(part.snapshot()), 1000));
+    const [listed, expected] = [busy, old].map((locks) =>
+      JSON.stringify(locks.ask(LockOp.locks, 'n12', 'n123')),
+    );
+    t.match(expected, 'n12');
+    t.equal(listed, expected);
+  }
+  t.ok(collect(quiet.part.snapshot()).equals(collect(busy.part.snapshot())));
+});
 
 t.test('a lock is found among any number of others', async (t) => {
   const locks = new PartRun(new LockPart());
