@@ -1,6 +1,7 @@
 // Deleting keys stands in for `cordwood discard`, after which they are just as absent.
 import t, { type Test } from 'tap';
 import { MapInTransaction } from '../../../lib/data/maps/client/map-in-transaction.ts';
+import { RunEdit } from '../../../lib/data/workflows/client/run-edit.ts';
 import { RunStore } from '../../../lib/data/workflows/client/run-store.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
@@ -107,6 +108,21 @@ t.test('the retry of a parent does not start a lost child again', async (t) => {
   await flow.retry('p');
   await reported(above, 'waits for its child');
   t.equal(calls, 1);
+});
+
+t.test('a child that has told its parent of its end is not missed', async (t) => {
+  const child = client.workflow('told', (run) => run.waitFor('go'));
+  const flow = client.workflow('behind', (run) => run.child('c', child, null, { id: 'c' }));
+  t.equal(await child.delete('c'), false);
+  working(t, flow);
+  await flow.start(null, { id: 'p' });
+  await parked(flow);
+  await flow.queue.pause();
+  await child.delete('c');
+  const rejoins = t.capture(RunEdit.prototype, 'planRejoin');
+  await mend('behind');
+  await parked({ queue: client.queue('workflow:behind/upkeep') });
+  t.equal(rejoins().length, 0);
 });
 
 /** Lets a method fail so many times for this key or prefix. */

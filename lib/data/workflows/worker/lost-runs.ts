@@ -74,7 +74,10 @@ async function lacksChild(store: RunStore, id: string, head: Head, query?: Query
   for await (const children of openChildren(store, id, head, query))
     for (const child of children) {
       const { head: own } = await child.store.head(child.id, new RunKeys(child.id), query);
-      if (!isChildOf(own, child.parent) || own!.isLost === true) return true;
+      if (isChildOf(own, child.parent) && own!.isLost !== true) continue;
+      // A run may never receive the end of a child, which then expires. Each patrol would write to an idle cluster.
+      const end = `${new RunKeys(id).inbox}child/${child.parent.place}`;
+      if ((await store.page(end, undefined, 1, query, false)).entries[0]?.key !== end) return true;
     }
   return false;
 }
