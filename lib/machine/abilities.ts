@@ -66,6 +66,7 @@ export const NEW_IDS: unique symbol = Symbol.for('cordwood.newIds');
 export const READS: unique symbol = Symbol.for('cordwood.reads');
 export const TAKES_JOB: unique symbol = Symbol.for('cordwood.takesJob');
 export const SKIPS_VALUES: unique symbol = Symbol.for('cordwood.skipsValues');
+export const KEYS_DIFFER: unique symbol = Symbol.for('cordwood.keysDiffer');
 export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
 export const DISCARDS_VALUES: unique symbol = Symbol.for('cordwood.discardsValues');
 export const EFFECT_OF_LOSS: unique symbol = Symbol.for('cordwood.effectOfLoss');
@@ -111,6 +112,9 @@ export interface StorageAbilities {
 
   /** @internal Whether it can do without the long values of this map (`MachineContext.skipsLostValues`). */
   [SKIPS_VALUES]?(owner: number): boolean;
+
+  /** @internal Whether its maps may have other keys than those of a replica in the same state. No repair can copy them then. */
+  [KEYS_DIFFER]?(): boolean;
 
   /**
    * @internal Gives up these keys of its store with `KeyedStore.discard`, and removes what refers to them. Returns why it

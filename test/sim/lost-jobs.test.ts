@@ -1,4 +1,5 @@
 // A job that no node can read holds up no other, and a little damage loses nothing.
+import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { describePlace } from '../../lib/node/repair/stores.ts';
@@ -89,6 +90,28 @@ t.test(
     await cluster.one(worker);
   },
 );
+
+t.test('a lost failed job does not end a worker with onFailed', async (t) => {
+  const cluster = new DamagedCluster(1);
+  const queue = cluster.client.queue('q');
+  const stop = new AbortController();
+  const lost = await cluster.one(queue.push(valueOf(0), { maxTries: 1 }));
+  await cluster.one((await cluster.one(queue.take()))!.fail('no'));
+  await cluster.saveAll();
+  t.equal(rotJob(cluster.leader, lost), 1);
+  await t.rejects(cluster.one(queue.job(lost)), { code: 'DATA_LOST' });
+  const warned = once(process, 'warning');
+  const done: unknown[] = [];
+  const worker = queue.work(({ value }) => void done.push(value), {
+    onFailed: () => undefined,
+    signal: stop.signal,
+  });
+  t.match(await cluster.one(Promise.race([worker, warned])), [{ code: 'CORDWOOD_ON_FAILED_LATER' }]);
+  await cluster.one(queue.push('next'));
+  await cluster.simulation.until('the job', () => done.length > 0, 5000);
+  stop.abort();
+  await cluster.one(worker);
+});
 
 t.test('a job that was set aside returns with the member that has it', async (t) => {
   const cluster = new DamagedCluster(3);

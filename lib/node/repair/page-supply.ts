@@ -12,6 +12,7 @@ import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
 import type { PoolContent } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
+import { KEYS_DIFFER } from '../../machine/abilities.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { damagedRecordOf } from './damaged-copies.ts';
 import type { Rewind } from './rewind.ts';
@@ -102,21 +103,25 @@ export class PageSupply {
 
   #copy({ ranges }: RepairQuestion): RepairPiece[] {
     const { machine, pager } = this.#deps.state;
-    const stores = new Map(storesOf(machine).map(({ name, content }) => [name, content]));
+    const stores = new Map(storesOf(machine).map((store) => [store.name, store]));
     const pieces: RepairPiece[] = [];
     const out = new ByteWriter(4096);
     const lastRead = pager.reads + ANSWER_READS;
     let damagedBytes = 0;
     const isEnough = (): boolean => out.position + damagedBytes >= ANSWER_BYTES || pager.reads >= lastRead;
-    for (const { store, ...range } of ranges) {
+    for (const { store: name, ...range } of ranges) {
+      const store = stores.get(name);
       const start = out.position;
-      const copied = stores.get(store)?.copy(range, out, isEnough) ?? { end: 'absent' };
+      const copied = store?.content.copy(range, out, isEnough) ?? { end: 'absent' };
       const content = out.buffer.subarray(start, out.position);
       if (copied.end === 'absent' || content.length > MAX_PIECE_BYTES) pieces.push(ABSENT);
       // The peer would take a passing fault for a loss.
       else if (copied.end === 'unreadable' && !this.#own.isSettled(copied.page)) break;
+      // Only a whole snapshot of this node is of use then, and not even that if it lacks some of these keys.
+      else if (store!.part.machine[KEYS_DIFFER]?.() === true)
+        pieces.push(copied.end === 'unreadable' ? { ...ABSENT, end: 'unreadable', rest: range } : ABSENT);
       else {
-        const damaged = copied.end === 'unreadable' ? this.#damagedCopy(stores.get(store)!, copied) : null;
+        const damaged = copied.end === 'unreadable' ? this.#damagedCopy(store!.content, copied) : null;
         damagedBytes += damaged?.bytes.length ?? 0;
         const rest = copied.end === 'all' ? null : copied.rest;
         const stub = copied.end === 'unreadable' ? copied.stub : undefined;

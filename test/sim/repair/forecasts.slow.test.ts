@@ -12,7 +12,7 @@ import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
 import type { JobTables } from '../../../lib/data/queues/state/job-tables.ts';
 import { workOf } from '../../../lib/machine/questions.ts';
-import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { beforeFinalizing, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { isLeafOf, rot } from '../support/rot.ts';
 
 const HOUR_MS = 3_600_000;
@@ -90,11 +90,16 @@ t.test('a new claim that belongs on a lost page outlasts queries and snapshots',
   t.equal(cluster.count('rewinds'), 0);
 });
 
-for (const isOwn of [true, false])
+for (const [isOwn, isFinalized] of [
+  [true, true],
+  [false, true],
+  [true, false],
+  [false, false],
+])
   t.test(
-    `a page of claims is repaired after a snapshot of ${isOwn ? 'its node' : 'the peers'}`,
+    `a page of claims is repaired after a snapshot of ${isOwn ? 'its node' : 'the peers'}, finalized: ${isFinalized}`,
     async (t) => {
-      const cluster = new DamagedCluster(3);
+      const cluster = new DamagedCluster(3, isFinalized ? {} : { features: beforeFinalizing });
       const acquire = (name: string): Promise<HeldLock> =>
         cluster.one(cluster.client.lock(name).acquire({ ttlMs: HOUR_MS }));
       await acquire('old');
@@ -107,8 +112,8 @@ for (const isOwn of [true, false])
       victim.crash(true);
       victim.start();
       await cluster.simulation.run(3000);
-    await cluster.one(cluster.client.lock('old').tryAcquire());
-    await cluster.simulation.run(3000);
+      await cluster.one(cluster.client.lock('old').tryAcquire());
+      await cluster.simulation.run(3000);
       t.ok(await cluster.one(held.release()));
       await cluster.verify();
     },

@@ -3,10 +3,7 @@ import t from 'tap';
 import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
 import { WorkerCalls } from '../../../lib/data/bullmq/client/worker-calls.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
-import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
-import { DISCARD_LEVEL } from '../../../lib/machine/engine-levels.ts';
-import { crashAndRot, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
+import { beforeFinalizing, crashAndRot, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
 import { rot } from '../support/rot.ts';
 
 const LOST = 'lost '.repeat(600);
@@ -161,11 +158,11 @@ for (const [size, retention] of [
   });
 
 t.test('before an upgrade is finalized, the log says once what frees a queue', async (t) => {
-  const features = [...supportedFeatures(builtInMachine()), ...CLUSTER_FEATURES].map((feature) =>
-    feature.startsWith(engineFeature(2).slice(0, -1)) ? engineFeature(DISCARD_LEVEL - 1) : feature,
-  );
   const lines: string[] = [];
-  const cluster = new DamagedCluster(1, { features: () => features, trace: (line) => void lines.push(line) });
+  const cluster = new DamagedCluster(1, {
+    features: beforeFinalizing,
+    trace: (line) => void lines.push(line),
+  });
   const id = await cluster.one(cluster.client.queue('q').push(LOST));
   await cluster.saveAll();
   await restart(cluster, LOST);

@@ -1,11 +1,21 @@
 // A paged cluster with one client, for tests that damage its pages.
 import type { Client } from '../../../lib/built-in/client.ts';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
+import { DISCARD_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import type { SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { PagedCluster, pageFilesOf, valueOf } from './paged-cluster.ts';
 
 export const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
 export const upTo = (count: number): number[] => [...Array(count).keys()];
+
+/** Returns the features of a cluster whose engine is still at the level of 0.2.0. */
+export function beforeFinalizing(): string[] {
+  return [...supportedFeatures(builtInMachine()), ...CLUSTER_FEATURES].map((feature) =>
+    feature.startsWith(engineFeature(2).slice(0, -1)) ? engineFeature(DISCARD_LEVEL - 1) : feature,
+  );
+}
 
 export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const found: T[] = [];

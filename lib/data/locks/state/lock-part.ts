@@ -27,6 +27,8 @@ import {
   DISCARDS_VALUES,
   CLASSIFY,
   FOOTPRINT,
+  KEYS_DIFFER,
+  NAME_KEYS,
   READS,
   type SpaceUse,
   TOPIC_OF,
@@ -138,6 +140,16 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     const op = reader.command(bytes, start, end);
     if (op >= 0 && key.complete(...this.#slots))
       readAhead(this.#table, { op, reader, key, isNew, runTime: runTimeOf(this.#context, isNew) });
+  }
+
+  /** @internal */
+  [KEYS_DIFFER](): boolean {
+    return !this.#table.isFreshReplicated;
+  }
+
+  /** @internal */
+  [NAME_KEYS](range: LostRange, isValue: boolean): string {
+    return this.#table.nameOf(range, isValue);
   }
 
   get storedBytes(): number {

@@ -80,6 +80,16 @@ export class LockTable {
     for (const place of this.#fresh.places()) this.#settle(place);
   }
 
+  /** See `NAME_KEYS`. All keys but those of timers begin with the name of a lock, and a zero ends it. */
+  nameOf({ owner, key, before }: LostRange, isValue: boolean): string {
+    if (![this.locks, this.claims, this.#places].includes(this.store.maps[owner]!))
+      return 'some timers of locks';
+    const lockOf = (bytes: Uint8Array): string =>
+      JSON.stringify(Buffer.from(bytes).toString().split('\0')[0]);
+    if (isValue) return `the value of a claim to the lock ${lockOf(key)}`;
+    return `the claims to locks from ${key.length === 0 ? 'the first one' : lockOf(key)} up to ${before === null ? 'the last one' : lockOf(before)}`;
+  }
+
   /** Makes the fresh claims a part of the replicated state. All replicas must call this in the same command. */
   replicateFresh(): void {
     this.settleAll();

@@ -9,7 +9,7 @@ import { pause } from '../../../../util/runtime.ts';
 import { warnOnce } from '../../../../util/warn-once.ts';
 import { Queues } from '../../operations.ts';
 import { describeFailure } from '../failure.ts';
-import { PAUSE_MS } from '../insist.ts';
+import { hasCode, PAUSE_MS } from '../insist.ts';
 import type { JobFeed } from './job-feed.ts';
 import type { JobSource } from '../job-source.ts';
 import type { FailedJob } from '../job-types.ts';
@@ -24,8 +24,8 @@ export type OnFailed<Value> = (
 const AT_ONCE = 16;
 const LEASE_ENDED = 'the lease ended';
 const WAIT_MS = 60_000;
-/** Until all nodes are upgraded, the cluster refuses the request. */
-const UPGRADE_PAUSE_MS = 5000;
+/** For refusals that last until an operator upgrades all nodes, or discards a lost job. */
+const LONG_PAUSE_MS = 5000;
 
 type Notice<Value> = Parameters<OnFailed<Value>>[0] & {
   readonly token: number;
@@ -77,13 +77,19 @@ export class FailedJobs<Value> {
           );
       } catch (error) {
         const isTooOld = CordwoodError.is(error) && ['UNSUPPORTED', 'BAD_COMMAND'].includes(error.code);
-        if (!isTooOld && !isRetryable(error) && !isStopped()) throw error;
+        const isLost = hasCode(error, 'DATA_LOST');
+        if (!isTooOld && !isLost && !isRetryable(error) && !isStopped()) throw error;
         if (isTooOld)
           warnOnce(
             'CORDWOOD_ON_FAILED_LATER',
             `onFailed is not called until all nodes are upgraded: ${error.message}`,
           );
-        await pause(calls.runtime, isTooOld ? UPGRADE_PAUSE_MS : PAUSE_MS, signal);
+        if (isLost)
+          warnOnce(
+            'CORDWOOD_ON_FAILED_LATER',
+            `onFailed waits until lost data is repaired or discarded: ${describeFailure(error)}`,
+          );
+        await pause(calls.runtime, isTooOld || isLost ? LONG_PAUSE_MS : PAUSE_MS, signal);
       }
     }
     await Promise.all(this.#running.values());
