@@ -119,6 +119,37 @@ for (const [isOwn, isFinalized] of [
     },
   );
 
+t.test('a lost page of expiry times fails only the puts and counts that need it', async (t) => {
+  for (const [part, table] of [
+    ['map', 1],
+    ['counter', 2],
+  ] as const) {
+    const cluster = new DamagedCluster(1);
+    const { client } = cluster;
+    const expiring = (key: string, ttlMs: number): Promise<unknown> =>
+      part === 'map'
+        ? client.map('v').put(key, 1, { ttlMs })
+        : client.rateLimiter('r', { limit: 9, perMs: ttlMs }).take(key);
+    await cluster.done(upTo(300).map((n) => expiring(keyOf(n), HOUR_MS)));
+    await lose(cluster, part, leaf(table, 'last'));
+    t.strictSame(
+      await codesOf(
+        cluster,
+        upTo(9).map((n) => expiring(`late ${n}`, HOUR_MS)),
+      ),
+      ['DATA_LOST'],
+    );
+    t.strictSame(await codesOf(cluster, [expiring('early', 60_000), client.map('v').put('plain', 1)]), [
+      'ok',
+    ]);
+    if (part === 'map') {
+      const deleted = client.transaction((tx) => tx.map('v').delete(keyOf(299)));
+      t.strictSame(await codesOf(cluster, [deleted]), ['DATA_LOST']);
+    }
+    t.equal(cluster.count('rewinds'), 0);
+  }
+});
+
 for (const [what, isHit] of [
   ['a schedule', ({ owner, span }: Place) => owner === ownerOf('schedules') && span !== null],
   ['a page of schedules', leaf(ownerOf('schedules'), 'first')],

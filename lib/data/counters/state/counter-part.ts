@@ -9,12 +9,14 @@ import { quotedText } from '../../../bytes/paging/pool-content.ts';
 import { opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
 import {
+  ATTACH,
   DISCARD,
   NAME_KEYS,
   CLASSIFY,
   FOOTPRINT,
   OPEN_VIEW,
   PREFETCH,
+  READS,
   type SpaceUse,
 } from '../../../machine/abilities.ts';
 import type { PartView } from '../../../machine/read-views.ts';
@@ -22,9 +24,15 @@ import { type Footprint, footprintOfName } from '../../../machine/write-holds.ts
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
-import { DueTimes } from '../../../machine/shared/due-times.ts';
+import { DueTimes, runTimeOf } from '../../../machine/shared/due-times.ts';
 import { KeyedPartView, listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
-import type { ChangeMeta, DryRun, SnapshotView, TickMeta } from '../../../machine/state-machine.ts';
+import type {
+  ChangeMeta,
+  DryRun,
+  MachineContext,
+  SnapshotView,
+  TickMeta,
+} from '../../../machine/state-machine.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
@@ -77,6 +85,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   readonly #by = this.#reader.slot('by');
   readonly #ttl = this.#reader.slot('ttlMs');
   #counters = new CounterStore();
+  #context: MachineContext | null = null;
   #adds = 0;
 
   constructor() {
@@ -197,6 +206,24 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     const op = opOf(bytes, start, end);
     const read = op === CounterOp.get || op === CounterOp.expect ? 'query' : 'command';
     if (this.#reader[read](bytes, start, end) >= 0) this.#prefetchName(this.#key, this.#name.end);
+  }
+
+  /** @internal */
+  [ATTACH](context: MachineContext): void {
+    this.#context = context;
+  }
+
+  /** @internal The times of expiry. */
+  [READS](bytes: Uint8Array, start: number, end: number, damage?: unknown): void {
+    const op = this.#reader.command(bytes, start, end);
+    if (op < 0) return;
+    const { ends, times } = this.#counters;
+    const runTime = runTimeOf(this.#context, damage !== undefined);
+    const endMs = this.#find(ends);
+    const isOver = endMs !== null && (op === CounterOp.delete || endMs <= runTime[0]);
+    if (isOver) times.read(this.#name, endMs);
+    if (op === CounterOp.addExpiring && (endMs === null || isOver))
+      times.readNew(this.#name, runTime, this.#ttl.number);
   }
 
   /** @internal */

@@ -28,6 +28,7 @@ import {
   GROWTH,
   OPEN_VIEW,
   PREFETCH,
+  READS,
   type SpaceUse,
   TOPIC_OF,
 } from '../../../machine/abilities.ts';
@@ -37,6 +38,7 @@ import type { MachinePart } from '../../../machine/combined/combine.ts';
 import type { LockHolders } from '../../locks/state/lock-part.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
+import { runTimeOf } from '../../../machine/shared/due-times.ts';
 import { KeyedPartView, listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import type {
@@ -59,6 +61,7 @@ import {
 } from './map-entries.ts';
 import { nameOfKeys } from './lost-entries.ts';
 import { MapCommand, namesLock, readLock } from './map-command.ts';
+import { prefetchKeys, readIndexes } from './map-forecast.ts';
 import { growthOfChange, growthOfCommand, makesRoom } from './map-growth.ts';
 import { getEntry, listEntries } from './map-reads.ts';
 import { WatchHistory } from './watch-history.ts';
@@ -307,22 +310,13 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
-    const op = opOf(bytes, start, end);
-    const isQuery = op === MapOp.get || op === MapOp.expect;
-    if (!isQuery && op !== MapOp.put && op !== MapOp.delete && op !== MapOp.transact) return;
-    if (this.#command.reader[isQuery ? 'query' : 'command'](bytes, start, end) < 0) return;
-    const prefetchKey = (): void =>
-      this.#entries.entries.prefetch(
-        this.#command.key.bytes,
-        TIME_BYTES,
-        this.#command.key.end,
-        op === MapOp.get,
-      );
-    if (op !== MapOp.transact) {
-      if (this.#command.completeKey(this.#command.keyInMap)) prefetchKey();
-    } else if (this.#command.putBytes(bytes) >= 0)
-      for (const steps of [this.#command.conditions, this.#command.steps])
-        this.#command.eachStep(bytes, steps, prefetchKey);
+    prefetchKeys(this.#entries, this.#command, bytes, start, end);
+  }
+
+  /** @internal */
+  [READS](bytes: Uint8Array, start: number, end: number, damage?: unknown): void {
+    const op = this.#command.reader.command(bytes, start, end);
+    readIndexes(this.#entries, this.#command, op, bytes, runTimeOf(this.#context, damage !== undefined));
   }
 
   /** @internal */

@@ -47,7 +47,7 @@ const ANY_DEPTH = 128;
 const REFUSALS: readonly number[] = [Status.badCommand, Status.limit, Status.conflict];
 /** The highest level that any part had when transactions had their first. */
 const FIRST_STEP_LEVEL = 3;
-/** The dry runs of the parts that have `READS` do not depend on the time. */
+/** The dry runs that a forecast makes do not depend on the time. */
 const NO_TIME: ChangeMeta = { index: 0, revision: 0, timeMs: 0 };
 const NO_SIBLINGS: Siblings = { ownerOf: () => null, isActive: () => false };
 
@@ -164,7 +164,9 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       const step = [bounds[i]!, bounds[i + 1]!] as const;
       const owner = this.#siblings.ownerOf(bytes, ...step);
       if (owner?.dryRun === undefined) return;
-      if (!(READS in owner)) continue;
+      if (i >= firstChange) changes.push([owner, ...step]);
+      // Their conditions need only the keys that they prefetch.
+      if (PREFETCH in owner || !(READS in owner)) continue;
       if (!runs.has(owner)) runs.set(owner, owner.dryRun(NO_TIME));
       this.#answers.clear();
       if (
@@ -172,7 +174,6 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
         Status.ok
       )
         return;
-      if (i >= firstChange) changes.push([owner, ...step]);
     }
     if (this.#isDryRun.number === 0)
       for (const [owner, ...step] of changes) ask(owner, READS, bytes, ...step, damage && []);

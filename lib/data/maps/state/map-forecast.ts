@@ -1,0 +1,55 @@
+import { opOf } from '../../../bytes/msgpack-in-place.ts';
+import type { RunTime } from '../../../machine/shared/due-times.ts';
+import { MapOp } from '../operations.ts';
+import type { MapCommand } from './map-command.ts';
+import { type MapEntries, TIME_BYTES } from './map-entries.ts';
+
+/* Which pages a request will need. */
+
+/** See `PREFETCH`. */
+export function prefetchKeys(
+  { entries }: MapEntries,
+  command: MapCommand,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  const op = opOf(bytes, start, end);
+  const isQuery = op === MapOp.get || op === MapOp.expect;
+  if (!isQuery && op !== MapOp.put && op !== MapOp.delete && op !== MapOp.transact) return;
+  if (command.reader[isQuery ? 'query' : 'command'](bytes, start, end) < 0) return;
+  const prefetchKey = (): void =>
+    entries.prefetch(command.key.bytes, TIME_BYTES, command.key.end, op === MapOp.get);
+  if (op !== MapOp.transact) {
+    if (command.completeKey(command.keyInMap)) prefetchKey();
+  } else if (command.putBytes(bytes) >= 0)
+    for (const steps of [command.conditions, command.steps]) command.eachStep(bytes, steps, prefetchKey);
+}
+
+/** Reads the times of expiry and the counts that the command `op`, which has been read, would change (`READS`). */
+export function readIndexes(
+  maps: MapEntries,
+  command: MapCommand,
+  op: number,
+  bytes: Uint8Array,
+  runTime: RunTime,
+): void {
+  const { ifRevision, keepTtl, key, ttl } = command;
+  const holds = (): boolean => maps.revisionOf(key) === ifRevision.number;
+  const read = (isPut: boolean): void => {
+    const exists = maps.revisionOf(key) > 0;
+    const endMs = exists ? maps.entryEndMs : 0;
+    if (endMs > 0) maps.times.read(key, endMs);
+    if (exists !== isPut) maps.keysOf(key);
+    const keepsEnd = op === MapOp.put && keepTtl.number === 1 && endMs > 0;
+    if (isPut && ttl.isGiven && !keepsEnd) maps.times.readNew(key, runTime, ttl.number);
+  };
+  if (op === MapOp.put || op === MapOp.delete) {
+    if (command.completeKey(command.keyInMap) && (!ifRevision.isGiven || holds())) read(op === MapOp.put);
+  } else if (
+    op === MapOp.transact &&
+    command.putBytes(bytes) >= 0 &&
+    command.eachStep(bytes, command.conditions, holds)
+  )
+    command.eachStep(bytes, command.steps, read);
+}
