@@ -45,6 +45,8 @@ export interface RepairPiece {
   readonly damaged?: DamagedCopy;
   /** After `unreadable`, if only the value of the entry at `rest` is: what its leaf says about that entry. */
   readonly stub?: EntryStub;
+  /** With a part of a value that replicas may encode differently: see `PoolContent.checksumsOf`. */
+  readonly checksums?: Uint8Array;
 }
 
 export interface EntryStub {
@@ -142,7 +144,14 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
     const entry = stub && {
       stub: { head: bytesOf(stub, 'head'), valueBytes: stub.integer('valueBytes', 1 << 30) },
     };
-    return { content: bytesOf(piece, 'content'), end: why, rest: rest && rangeOf(rest), ...copy, ...entry };
+    return {
+      content: bytesOf(piece, 'content'),
+      end: why,
+      rest: rest && rangeOf(rest),
+      ...copy,
+      ...entry,
+      ...(piece.has('checksums') && { checksums: bytesOf(piece, 'checksums') }),
+    };
   });
   return {
     token: fields.integer('token'),

@@ -1,4 +1,5 @@
-import { type ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.ts';
+import { crc32 } from '../../../protocol/crc.ts';
 import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
 import { KeyedEntry } from './keyed-entry.ts';
 import { type Branch, childrenOf, copyOfPage, keyAt, type Root, rootOf } from './branch.ts';
@@ -41,6 +42,10 @@ export class TreeContent implements PoolContent {
   get layout(): string {
     const { maps, names } = this.#memory;
     return JSON.stringify([...maps.map(({ headBytes }) => headBytes), ...names]);
+  }
+
+  get names(): readonly string[] {
+    return this.#memory.names;
   }
 
   find({ key, slab }: BadPage): Place | null {
@@ -144,6 +149,18 @@ export class TreeContent implements PoolContent {
       out.position = start;
       return { end: 'unreadable', rest: range, page: error.page };
     }
+  }
+
+  checksumsOf({ owner, key, span }: ContentRange): Uint8Array | null {
+    const valueBytes = span === null ? 0 : (this.#entryOf(owner, key)?.valueBytes ?? 0);
+    if (valueBytes <= MAX_SLAB_BYTES) return null;
+    const [checksums, piece] = [new ByteWriter(), new ByteWriter(MAX_SLAB_BYTES)];
+    for (let i = 0; i * MAX_SLAB_BYTES < valueBytes; i++) {
+      piece.clear();
+      const { end } = this.copy(pieceAt(owner, key, valueBytes, i), piece, () => false);
+      checksums.u32(end === 'all' ? crc32(piece.buffer.subarray(0, piece.position)) : 0);
+    }
+    return checksums.take();
   }
 
   refill(slab: Slab, place: Place, content: Uint8Array): boolean {

@@ -30,6 +30,8 @@ export type Copied =
 export interface PoolContent {
   /** Equal for two pools of the same part if their places mean the same. */
   readonly layout: string;
+  /** The names of the owners, if other code may number them differently. */
+  readonly names?: readonly string[];
   /** Returns the place of a page if that takes only a few reads, and otherwise null. */
   find(page: BadPage): Place | null;
   /**
@@ -50,6 +52,8 @@ export interface PoolContent {
   refill(slab: Slab, place: Place, content: Uint8Array): boolean;
   /** Returns a copy of the page of keys at which a range begins; null if that cannot be read. */
   leafAt?(range: ContentRange): Uint8Array | null;
+  /** For a part of a value of several slabs: a u32 for each of them, its CRC-32, or 0 if it cannot be read. Otherwise null. */
+  checksumsOf?(range: ContentRange): Uint8Array | null;
   /** For an owner without keys: how a discard names a place. */
   rangeOf?(place: Place): Pick<ContentRange, 'owner' | 'key' | 'before'>;
   /** Returns words for people. */

@@ -7,13 +7,17 @@ import type { LostRange } from '../../bytes/keyed/discard.ts';
  * A discard gives up lost keys of one part. Only a leader writes it, for an operator; clients cannot send it.
  *
  * | write header | msgpack [namespace or nil, part, [[owner, key, before or nil] …], onlyPauses?, siding?] |
+ *
+ * An owner that has a name is written as that: later code may replay the entry with more collections, and number them differently.
  */
 export const DISCARD_KIND = 0x1e;
+
+type NamedRange = Omit<LostRange, 'owner'> & { readonly owner: number | string };
 
 export interface Discard {
   readonly namespace: string | undefined;
   readonly part: string;
-  readonly ranges: readonly LostRange[];
+  readonly ranges: readonly NamedRange[];
   /** The keys stay, and only their timers pause. See `TimerPauses.narrow`. */
   readonly onlyPauses?: boolean;
   /** The keys stay, and the first of each range is set aside or brought back. See `Siding`. */
@@ -23,7 +27,7 @@ export interface Discard {
 type Stored = [
   string | null,
   string,
-  [number, Uint8Array, Uint8Array | null][],
+  [number | string, Uint8Array, Uint8Array | null][],
   boolean?,
   Discard['siding']?,
 ];
@@ -57,6 +61,16 @@ export function decodeDiscard(bytes: Uint8Array, start: number, end: number): Di
     onlyPauses,
     siding,
   };
+}
+
+/** `names` are those of the part's maps. Leaves out the ranges of maps that it does not have. */
+export function rangesIn({ ranges }: Discard, names: readonly string[] = []): LostRange[] {
+  return ranges
+    .map(({ owner, ...keys }) => ({
+      owner: typeof owner === 'number' ? owner : names.indexOf(owner),
+      ...keys,
+    }))
+    .filter(({ owner }) => owner >= 0);
 }
 
 /** Whether `bytes[start, end)` is a discard. A leader that steps down passes it on with what else it has not proposed. */

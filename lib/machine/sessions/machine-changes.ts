@@ -38,7 +38,8 @@ import {
   writeLostAnswer,
 } from './response-frame.ts';
 import { pagedPartsOf } from '../paged-parts.ts';
-import type { Discard } from './discard-frame.ts';
+import { poolsOf } from '../../bytes/slab-pool.ts';
+import { type Discard, rangesIn } from './discard-frame.ts';
 
 /** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
 export interface ChangeObserver {
@@ -192,7 +193,7 @@ export class MachineChanges implements MachineContext {
 
   /** Gives up lost keys. The answer is nil, and `conflict` if the part is gone or objects. */
   discard(discard: Discard, out: ByteWriter, timeMs: number): number {
-    const { namespace, part: name, ranges, onlyPauses, siding } = discard;
+    const { namespace, part: name, onlyPauses, siding } = discard;
     const revision = this.#countsChanges ? ++this.revision : 0;
     if (this.refuses) return refuseLost(out);
     writeNil(out);
@@ -200,6 +201,7 @@ export class MachineChanges implements MachineContext {
       (each) => each.namespace === namespace && each.machine.name === name,
     );
     if (part?.machine[DISCARD] === undefined) return Status.conflict;
+    const ranges = rangesIn(discard, poolsOf(part.machine)[0]?.content?.names);
     if (onlyPauses === true && siding === undefined) {
       this.pauses.narrow(part, ranges, timeMs);
       return Status.ok;

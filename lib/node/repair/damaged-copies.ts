@@ -19,6 +19,8 @@ import type { Pager } from '../../bytes/paging/pager.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import { combinationsOf } from '../../log/segments/correct-record.ts';
 import { findFlippedBit, flip } from '../../log/segments/flipped-bit.ts';
+import type { PageJob } from './page-job.ts';
+import { checksumsOf } from './stores.ts';
 
 /*
  * A slab holds up to hundreds of values. So it may be damaged on every node although each value has a good copy. Then the
@@ -58,6 +60,20 @@ export function* combinePage(
     yield;
   }
   return null;
+}
+
+/**
+ * Whether a peer's part of a value fits between this node's other parts. Spliced together, two encodings of the same object
+ * would make a wrong one. It does if the record verifies with it, or if all parts that this node can read are equal to the peer's.
+ */
+export function fitsValue(pager: Pager, { checksums, content, page, place, store }: PageJob): boolean {
+  if (checksums === undefined) return true;
+  if (combinePage(pager, page, place!, content, []).next().value instanceof Uint8Array) return true;
+  const own = checksumsOf(store!, place!);
+  if (own?.length !== checksums.length || own.length === 0) return false;
+  for (let at = 0; at < own.length; at += 4)
+    if (readU32(own, at) !== 0 && readU32(own, at) !== readU32(checksums, at)) return false;
+  return true;
 }
 
 /** Whether a peer has sent the same page, and not one above it that is in its way. A wrong answer only costs time or a try. */

@@ -187,11 +187,12 @@ function objectionOf({ part: { machine } }: Store, ranges: readonly LostRange[])
 /** Resolves to why it was not done; to null if it was. */
 async function propose(
   { core, loop, pipeline }: DiscardDeps,
-  { part }: Store,
-  ranges: readonly LostRange[],
+  { content, part }: Store,
+  lost: readonly LostRange[],
   limits: WaitLimits,
 ): Promise<string | null> {
   if (core.role !== 'leader') return 'the leader has changed: try again';
+  const ranges = lost.map((range) => ({ ...range, owner: content.names?.[range.owner] ?? range.owner }));
   const frame = encodeDiscard({ namespace: part.namespace, part: part.machine.name ?? '', ranges });
   const sink: Sink = { out: new ByteWriter(), flush: () => undefined };
   pipeline.batcher.add(frame, 0, frame.length, sink);

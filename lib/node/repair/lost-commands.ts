@@ -312,8 +312,8 @@ export class LostCommands {
         );
     } catch (error) {
       if (error instanceof UnreadablePage) return error.page;
-      // The next turn stops the node.
-      if (error !== pager.failure) throw error;
+      // A forecast is optional, and its bytes are a client's. If the pager has failed, the next turn stops the node.
+      if (error !== pager.failure) this.#deps.options.logger.debug({ err: error }, 'a forecast has failed');
     }
     return page ?? null;
   }

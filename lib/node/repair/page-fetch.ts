@@ -8,7 +8,7 @@ import { pageFilePath } from '../../log/pages/page-directory.ts';
 import { SKIPS_VALUES } from '../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import { combinePage, isSamePage } from './damaged-copies.ts';
+import { combinePage, fitsValue, isSamePage } from './damaged-copies.ts';
 import { PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
 import { describePlace, type Store, storesOf } from './stores.ts';
@@ -312,7 +312,7 @@ export class PageFetch {
     if (isThere !== true) return;
     const content = job.slab ?? job.content;
     const replacement = { place: place!, content, isSlab: job.slab !== null };
-    if (!this.#replace(store!, page, replacement)) {
+    if (!fitsValue(state.pager, job) || !this.#replace(store!, page, replacement)) {
       job.abandon(this.#questions.peers);
       return;
     }

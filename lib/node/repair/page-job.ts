@@ -57,6 +57,8 @@ export class PageJob {
   slab: Uint8Array | null = null;
   /** The first entry of `rest`, if a peer has all of it but its value. */
   stub: EntryStub | null = null;
+  /** See `RepairPiece.checksums`. */
+  checksums: Uint8Array | undefined;
   #pieces: Uint8Array[] = [];
   #bytes = 0;
 
@@ -116,7 +118,7 @@ export class PageJob {
   }
 
   /** Takes what `peer` has copied after the entry `index`. Returns false if it is too much. */
-  take(peer: NodeId, index: Index, { content, end, rest, damaged, stub }: RepairPiece): boolean {
+  take(peer: NodeId, index: Index, { checksums, content, end, rest, damaged, stub }: RepairPiece): boolean {
     this.readAt = Math.max(this.readAt, index);
     if (end === 'absent') {
       this.deny(peer, 'unable');
@@ -131,6 +133,7 @@ export class PageJob {
     this.stub = stub ?? this.stub;
     this.#pieces.push(content);
     this.rest = rest;
+    this.checksums = checksums;
     if (damaged !== undefined) this.copies.set(peer, damaged);
     if (end === 'unreadable') this.deny(peer, 'lacks');
     return (this.#bytes += content.length) <= MAX_CONTENT_BYTES;

@@ -1,4 +1,5 @@
-import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
+import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { PagedPool } from '../../bytes/paging/paged-pool.ts';
 import type { Place, PoolContent } from '../../bytes/paging/pool-content.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
@@ -28,6 +29,13 @@ export function storesOf(machine: Askable): Store[] {
       byName.set(name, byName.has(name) ? null : { name, owner: wordsFor(part), part, pool, content });
     }
   return [...byName.values()].filter((store) => store !== null);
+}
+
+/** See `PoolContent.checksumsOf`. Only the values of a user's machine need them: replicas may order their properties differently. */
+export function checksumsOf({ part, content }: Store, range: ContentRange): Uint8Array | null {
+  const checksums =
+    part.machine.isStable === true ? null : unlessLost(() => content.checksumsOf?.(range) ?? null);
+  return checksums instanceof UnreadablePage ? new Uint8Array(0) : checksums;
 }
 
 /** Says for people what is at a place. */

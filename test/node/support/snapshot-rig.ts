@@ -134,7 +134,7 @@ export class SnapshotRig {
       this.offsets.set(id, []);
     }
     this.transfers = new SnapshotTransfers({
-      core: { term: 3, snapshotFinished: (peer: number) => this.ended.push(peer) },
+      core: { role: 'leader', term: 3, snapshotFinished: (peer: number) => this.ended.push(peer) },
       log: this.leaderLog,
       transport: this.#transport(LEADER),
       runtime: this.runtime,

@@ -26,6 +26,8 @@ const AT_ONCE = 100;
 const MIN_ROUND_MS = 60_000;
 /** A patrol takes at most a hundredth of the time, also with long journals and many children. */
 const REST_FACTOR = 100;
+/** One that took longer has mostly waited for an outage to end. */
+const MAX_REST_MS = 600_000;
 /** They only raise a suspicion, which a transaction or the run's job confirms. */
 const LOCAL = { level: 'local' } as const;
 
@@ -42,7 +44,8 @@ export function patrol(context: WorkerContext, isOver: () => boolean): () => Pro
     let hasFound = false;
     for (const entry of entries) if (!isOver() && (await checkRun(context, entry, LOCAL))) hasFound = true;
     after = more ? entries.at(-1)!.key : undefined;
-    nextMs = startedMs + Math.max((runtime.now() - startedMs) * REST_FACTOR, more ? 0 : MIN_ROUND_MS);
+    const restMs = Math.min((runtime.now() - startedMs) * REST_FACTOR, MAX_REST_MS);
+    nextMs = startedMs + Math.max(restMs, more ? 0 : MIN_ROUND_MS);
     return hasFound;
   };
 }
