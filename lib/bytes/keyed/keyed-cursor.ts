@@ -1,10 +1,10 @@
 import { ByteWriter, copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
 import type { LongReader } from '../paging/long-reader.ts';
-import { LastView } from '../short-copy.ts';
+import { bytesOf, LastView } from '../short-copy.ts';
 import type { Slab } from '../slab-pool.ts';
 import { KeyedEntry } from './keyed-entry.ts';
 import type { KeyedMemory } from './keyed-memory.ts';
-import { cellAt, childAt, countOf, PAGE_BYTES, search } from './page.ts';
+import { CELL_HEADER_BYTES, cellAt, childAt, countOf, keyBytesAt, PAGE_BYTES, search } from './page.ts';
 import { baseOf, childIndex, type TreeRoot } from './page-tree.ts';
 import { wantRange } from './want-range.ts';
 
@@ -125,8 +125,9 @@ export class KeyedCursor {
     if (this.#hasKey) this.#moveBounds();
     this.#changes = this.#tree.changes;
     this.#epoch = this.#memory.views.epoch;
-    if (this.#reverse) this.#findLast();
-    else this.#findFirst();
+    let bound = this.#reverse ? this.#before : this.#from;
+    do bound = this.#reverse ? this.#findLast(bound) : this.#findFirst(bound!);
+    while (bound !== null);
   }
 
   #moveBounds(): void {
@@ -140,70 +141,76 @@ export class KeyedCursor {
     }
   }
 
-  #findFirst(): void {
+  /** Returns the key from which to search again, if this leaf has no more entries. A leaf beyond the range may be lost, and is not read. */
+  #findFirst(from: Uint8Array): Uint8Array | null {
     const { pool } = this.#memory;
-    const from = this.#from;
     const key = bounds.of(from);
     let slab = this.#tree.root;
-    /** The page that follows, as high in the tree as possible, and its height. */
+    /** The inner page that has the key at which the next leaf begins, and its index there. */
     let next: Slab = -1;
-    let nextHeight = 0;
+    let nextIndex = 0;
     for (let height = this.#tree.height; height > 0; height--) {
       const page = pool.view(slab);
       const base = baseOf(pool, slab);
       const index = childIndex(search(page, base, key, 0, from.length));
       if (index + 1 < countOf(page, base)) {
-        next = childAt(page, base, index + 1);
-        nextHeight = height - 1;
+        next = slab;
+        nextIndex = index + 1;
       }
       slab = childAt(page, base, index);
     }
-    let index = this.#enter(slab, key, from.length);
+    const index = this.#enter(slab, key, from.length);
     if (index === countOf(this.#page, this.#base) && next >= 0) {
-      for (; nextHeight > 0; nextHeight--) next = childAt(pool.view(next), baseOf(pool, next), -1);
-      this.#enter(next, key, 0);
-      index = 0;
+      const bound = this.#keyOf(next, nextIndex);
+      if (this.#before === null || Buffer.compare(bound, this.#before) < 0) return bound;
+      next = -1;
     }
     const count = countOf(this.#page, this.#base);
     const end = this.#before === null ? count : this.#indexOf(this.#before);
     this.#index = index;
     this.#left = Math.max(end - index, 0);
     this.#isLast = end < count || next < 0;
+    return null;
   }
 
-  #findLast(): void {
+  #findLast(before: Uint8Array | null): Uint8Array | null {
     const { pool } = this.#memory;
-    const before = this.#before;
     const key = bounds.of(before ?? NO_BYTES);
     const length = before === null ? 0 : before.length;
     let slab = this.#tree.root;
+    /** The same for the key at which this leaf begins. */
     let previous: Slab = -1;
-    let previousHeight = 0;
+    let previousIndex = 0;
     for (let height = this.#tree.height; height > 0; height--) {
       const page = pool.view(slab);
       const base = baseOf(pool, slab);
-      const index =
-        before === null ? countOf(page, base) - 1 : childIndex(search(page, base, key, 0, length));
+      const found = before === null ? countOf(page, base) : search(page, base, key, 0, length);
+      const index = (found >= 0 ? found : ~found) - 1;
       if (index >= 0) {
-        previous = childAt(page, base, index - 1);
-        previousHeight = height - 1;
+        previous = slab;
+        previousIndex = index;
       }
       slab = childAt(page, base, index);
     }
     let end = this.#enter(slab, key, length);
     if (before === null) end = countOf(this.#page, this.#base);
-    else if (end === 0 && previous >= 0) {
-      for (; previousHeight > 0; previousHeight--) {
-        const page = pool.view(previous);
-        previous = childAt(page, baseOf(pool, previous), countOf(page, baseOf(pool, previous)) - 1);
-      }
-      this.#enter(previous, key, 0);
-      end = countOf(this.#page, this.#base);
+    if (end === 0 && previous >= 0) {
+      const bound = this.#keyOf(previous, previousIndex);
+      if (Buffer.compare(this.#from, bound) < 0) return bound;
+      previous = -1;
     }
     const first = this.#indexOf(this.#from);
     this.#index = end - 1;
     this.#left = Math.max(end - first, 0);
     this.#isLast = first > 0 || previous < 0;
+    return null;
+  }
+
+  #keyOf(inner: Slab, index: number): Uint8Array {
+    const { pool } = this.#memory;
+    const page = pool.view(inner);
+    const cell = cellAt(page, baseOf(pool, inner), index);
+    return bytesOf(page, cell + CELL_HEADER_BYTES, cell + CELL_HEADER_BYTES + keyBytesAt(page, cell));
   }
 
   /** Moves to a leaf. Returns the index at which a key is found or would be inserted. */

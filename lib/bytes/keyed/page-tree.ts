@@ -109,11 +109,13 @@ export class PageTree implements TreeRoot {
   seek(key: DataView, start: number, end: number): number {
     const found = this.#find(key, start, end, false);
     const index = found >= 0 ? found : ~found;
-    return index < countOf(this.page, this.base) ? index : this.#toNextLeaf();
+    if (index < countOf(this.page, this.base)) return index;
+    while (this.#toNextLeaf()) if (countOf(this.page, this.base) > 0) return 0;
+    return -1;
   }
 
-  /** Moves to the leaf that follows, by the key that separates the two. Returns 0, or −1 if there is none. */
-  #toNextLeaf(): number {
+  /** Moves to the leaf that follows, by the key that separates the two. Returns false if there is none. */
+  #toNextLeaf(): boolean {
     const pool = this.#pool;
     for (let level = this.height - 1; level >= 0; level--) {
       const page = pool.view(this.#path[level]!);
@@ -123,9 +125,9 @@ export class PageTree implements TreeRoot {
       const cell = cellAt(page, base, index);
       const from = cell + CELL_HEADER_BYTES;
       this.#descend(page, from, from + keyBytesAt(page, cell), false);
-      return 0;
+      return true;
     }
-    return -1;
+    return false;
   }
 
   /** Same as `find`, but afterwards the leaf may be changed. */
@@ -398,10 +400,29 @@ export class PageTree implements TreeRoot {
     if (used >= SPARSE_BYTES) return;
     if (level === 0) this.#lowerRoot();
     else if (used === 0 && level === this.height) {
+      if (this.#hasBadHeir()) return;
       this.#pathAt = -1;
       this.#pool.deferFree(slab);
       this.#dropChild(level - 1);
     } else this.#join(level);
+  }
+
+  /**
+   * Whether a bad page would inherit the keys of the path's leaf. That then stays although it is empty. Otherwise one lost page of
+   * running jobs would stand for all queues as soon as the other jobs have ended.
+   */
+  #hasBadHeir(): boolean {
+    const pool = this.#pool;
+    if (pool.pager?.files?.mayHaveEmptyLeaves !== true || pool.pager.bad.count === 0) return false;
+    const cellsOf = (slab: Slab): number => countOf(pool.view(slab), baseOf(pool, slab));
+    const childOf = (slab: Slab, index: number): Slab => childAt(pool.view(slab), baseOf(pool, slab), index);
+    let level = this.#path.findLastIndex((slab, at) => at < this.height && cellsOf(slab) > 0);
+    if (level < 0) return false;
+    const index = this.#at[level]!;
+    let heir = childOf(this.#path[level]!, index < 0 ? 0 : index - 1);
+    while (++level < this.height && !pool.isBad(heir))
+      heir = childOf(heir, index < 0 ? -1 : cellsOf(heir) - 1);
+    return pool.isBad(heir);
   }
 
   /** Removes inner pages at the root that have only one child. */

@@ -55,6 +55,10 @@ class Draft {
  * Returns false, and changes nothing, if the entries are not those of such a tree.
  */
 export function rebuildSubtree(target: Target, slab: Slab, place: Place, content: Uint8Array): boolean {
+  const mayBeEmpty =
+    (place.key.length === 0 && place.before === null) ||
+    target.pool.pager?.files?.mayHaveEmptyLeaves === true;
+  if (content.length === 0 && !mayBeEmpty) return false;
   let level = leavesOf(content, target.headBytes, place);
   for (let height = 0; level !== null && height < place.height; height++) level = parentsOf(level);
   if (level?.length !== 1) return false;
@@ -101,8 +105,7 @@ function leavesOf(content: Uint8Array, headBytes: number, { key: from, before }:
     if (isLong) leaf.longValues.set(countOf(leaf.page, 0) - 1, isLost ? valueBytes : value);
     last = key;
   }
-  // Only the root of a tree can be empty.
-  return last === null && (from.length > 0 || before !== null) ? null : leaves;
+  return leaves;
 }
 
 function parentsOf(children: readonly Draft[]): Draft[] {

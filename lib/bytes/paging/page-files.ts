@@ -120,6 +120,8 @@ export class PageFiles {
   isFull = false;
   /** Whether a snapshot may name more files than earlier releases can read. */
   mayBeMany = false;
+  /** Whether a leaf other than a tree's root may be empty. In earlier releases, a scan would end there. */
+  mayHaveEmptyLeaves = false;
   /** The cleaner empties all files with a lower number. */
   firstKept = 0;
   /** After a `read` that returned null: whether the disk delivered all bytes. */

@@ -12,6 +12,7 @@ import { LastView } from '../../bytes/short-copy.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import {
   EFFECTS_LEVEL,
+  EMPTY_LEAVES_LEVEL,
   MANY_FILES_LEVEL,
   PAGE_FILES_LEVEL,
   REFUSALS_LEVEL,
@@ -522,6 +523,7 @@ export class ReplicatedState {
     if (!this.pager.isConnected) return;
     const { keyed, sessions } = this.#runner;
     this.pager.allowManyFiles(this.engineLevel >= MANY_FILES_LEVEL);
+    this.pager.files!.mayHaveEmptyLeaves = this.engineLevel >= EMPTY_LEAVES_LEVEL;
     this.pager.keepOnly([sessions.pool, keyed.store.pool, ...poolsOf(this.machine)]);
   }
 
