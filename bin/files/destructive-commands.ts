@@ -92,8 +92,13 @@ export class DestructiveCommands {
       end = at + 4 + readU32(bytes, at);
       const kind = bytes[at + 4];
       if (kind === DISCARD_KIND) {
-        const { namespace = DEFAULT_NAMESPACE, part } = decodeDiscard(bytes, at + WRITE_HEADER_BYTES, end);
-        this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
+        const {
+          namespace = DEFAULT_NAMESPACE,
+          onlyPauses,
+          part,
+        } = decodeDiscard(bytes, at + WRITE_HEADER_BYTES, end);
+        if (onlyPauses !== true)
+          this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
       }
       if (kind !== Kind.command && kind !== Kind.keyedCommand) continue;
       const body =

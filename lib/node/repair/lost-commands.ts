@@ -1,4 +1,4 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
+import { copyOf, readU32 } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { recordBodyBytes, recordKind, recordsIn } from '../../../protocol/record.ts';
@@ -32,7 +32,6 @@ type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options
   readonly undoneCommands: { readonly failed: FailureListener };
   readonly pageRepair: {
     readonly isOutOfService: boolean;
-    readonly surprises: number;
     hasRunBeyond(command: LoggedCommand): boolean;
     isOfJob(page: BadPage): boolean;
     missing(): readonly { readonly store: Store; readonly place: Place }[];
@@ -86,6 +85,8 @@ export class LostCommands {
   #refusals = { term: 0, count: 0 };
   /** Records from the entry `first` on, which the cache lacks after a restart. Null while they are being read. */
   #loaded: { readonly first: Index; bytes: Uint8Array | null } | undefined;
+  /** The last command that has held this node up, with its bytes if no forecast has told of that. */
+  #culprit: { readonly command: LoggedCommand; unforeseen: Uint8Array | null } | null = null;
   #damage = { changes: -1, untilMs: 0, byPart: new Map<Askable, Place[]>() };
   /** The command in flight that must run alone: the turn that admitted it, and an entry that is not before its own. */
   #lone: { readonly turn: number; index: Index } | null = null;
@@ -104,7 +105,10 @@ export class LostCommands {
       if (isAgreed)
         this.#refusals = { term, count: term === this.#refusals.term ? this.#refusals.count + 1 : 1 };
       this.#loaded = undefined;
-      this.#kinds.add(bytes.subarray(start, end));
+      const culprit = this.#culprit;
+      if (culprit?.command.index !== state.appliedIndex || culprit.unforeseen === null) return;
+      this.#kinds.add(culprit.unforeseen);
+      culprit.unforeseen = null;
     });
   }
 
@@ -112,19 +116,28 @@ export class LostCommands {
     return this.#kinds.expire() && this.#deps.state.pager.bad.count === 0;
   }
 
+  /** Called while the state is that before a command whose page nobody supplies. If forecasts work for it, its kind is innocent. */
+  standsBefore(command: LoggedCommand): void {
+    if (this.#culprit?.command === command || !this.#load(command.index)) return;
+    const { bytes } =
+      [...this.#commandsIn(command.index, command.index)].find(({ offset }) => offset === command.offset) ??
+      {};
+    const isForeseen = bytes === undefined || this.#forecast(bytes, 0, bytes.length, false) !== null;
+    this.#culprit = { command, unforeseen: isForeseen ? null : copyOf(bytes) };
+  }
+
   objectionTo(bytes: Uint8Array, start: number, end: number): Objection | null {
     const { core, pageRepair, state } = this.#deps;
     const objection = this.#judge(bytes, start, end);
     // This may be a retry, whose first copy is in the log and may yet run. Its client would never get the popped value.
     const isBehind = pageRepair.isOutOfService || state.appliedIndex < core.termStartIndex;
-    return (objection?.code === 'DATA_LOST' || objection === SUSPECT) && isBehind ? NOT_CAUGHT_UP : objection;
+    return objection?.status === Status.refused && isBehind ? NOT_CAUGHT_UP : objection;
   }
 
   #judge(bytes: Uint8Array, start: number, end: number): Objection | null {
-    const { connected, core, loop, options, pageRepair, state } = this.#deps;
+    const { connected, core, loop, options, state } = this.#deps;
     this.#followLone();
-    // The entry that cannot be applied may have this very command.
-    const forecast = pageRepair.isOutOfService ? null : this.#forecast(bytes, start, end, true);
+    const forecast = this.#forecast(bytes, start, end, true);
     const page = forecast === 'alone' ? null : forecast;
     if (page?.missing?.isLost === true) return { ...REFUSAL, message: page.missing.text };
     if (forecast !== null && core.config.members.some(({ id }) => id !== options.id && !connected.has(id))) {
@@ -223,7 +236,12 @@ export class LostCommands {
     if (!this.#load(index)) return null;
     const repeats: LoggedCommand[] = [];
     for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
-      if (isRepeat || this.#kinds.isSuspect(bytes) || this.#lostPageOf(bytes) !== null) repeats.push(command);
+      if (
+        (isRepeat && this.#culprit?.unforeseen !== null) ||
+        this.#kinds.isSuspect(bytes) ||
+        this.#lostPageOf(bytes) !== null
+      )
+        repeats.push(command);
       if (repeats.length === most) break;
     }
     return repeats;

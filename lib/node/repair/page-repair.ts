@@ -79,8 +79,6 @@ export class PageRepair {
   isOutOfService = false;
   /** The voters that would do better as the leader. */
   successors: readonly NodeId[] = [];
-  /** How often a command has met a page that was already known to be missing. */
-  surprises = 0;
   readonly rewind: Rewind;
   readonly #deps: PageRepairDeps;
   readonly #fetch: PageFetch;
@@ -115,6 +113,7 @@ export class PageRepair {
     this.#faults = new ReadFaults(deps);
     this.#awaited = new AwaitedFile(deps);
     this.#known = new KnownDamage(deps);
+    this.#isSurveying = this.#isActive = deps.state.pager.bad.isSearching;
     this.#successors = new Successors(deps, this.#notices);
   }
 
@@ -385,7 +384,8 @@ export class PageRepair {
     const advice = this.#awaited.advice(this.#culprit);
     if (advice !== null) return `: ${advice}`;
     const down = this.#down;
-    if (down.length === 0) return ' until all members agree to refuse it';
+    if (down.length === 0 || this.#deps.amendments.consentTo(this.#obstacle!, down) !== undefined)
+      return ' until the running members agree to refuse it';
     const commands = down.map((id) => `cordwood member remove ${id}`).join(', ');
     return `: start the members that are down, which may have a copy, or give that up with ${commands}`;
   }
@@ -406,7 +406,6 @@ export class PageRepair {
       const isOther = page.file.isRestored && page.address !== before?.page.address;
       const times =
         before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
-      if (page.missing !== null) this.surprises++;
       if (core.role === 'leader' && place.index > core.termStartIndex) this.#answered = place;
       if (!this.hasRunBeyond(place)) this.#furthest = place;
       const canSkip = state.losses.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
@@ -440,6 +439,7 @@ export class PageRepair {
     this.#isSurveying &&= state.pager.bad.isSearching && !state.pager.bad.isFull;
     lostAt = this.#lostAt();
     if (obstacle !== null && this.isStuck) obstacle.canSkip ??= fetch.isOfJob(this.#culprit!);
+    if (this.#deniedObstacle([]) !== null) this.#deps.lostCommands?.standsBefore(obstacle!);
     const standing =
       this.#isBlocked && obstacle !== null
         ? { consent: this.#consent(), answeredBefore: this.#answeredBefore(obstacle) }
@@ -459,7 +459,9 @@ export class PageRepair {
     if (this.isStuck && this.#hasKept(obstacle!) && fetch.isLackedBy(this.#culprit!, [])) this.rewind.undo();
     else if (fetch.needsRewind && this.rewind.reach < Infinity) this.rewind.begin();
     else if (fetch.needsRewind) this.#fetchSnapshot([...state.pager.bad.all()][0]);
-    else if (fetch.needsTransfer || isLeftBehind) repair.beginForPage(null);
+    else if (fetch.needsTransfer) repair.beginForPage(null);
+    // A leader that has yet to reach the entry would send the same damage.
+    else if (isLeftBehind) repair.beginForPage(null, 0, obstacle!.index);
     else if (repair.isForPage) repair.end();
     const needsLearner =
       repair.isForPage && this.isStuck && this.successors.length === 0 && !this.#hasKept(obstacle!);

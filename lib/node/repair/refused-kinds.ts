@@ -10,9 +10,7 @@ const MAX_KINDS = 1000;
 /** After so many rewinds in a row that no forecast has prevented, all commands of that operation are suspect. */
 const MAX_SURPRISES = 4;
 
-export type RefusedKindsDeps = Pick<CommonDeps, 'options' | 'state'> & {
-  readonly pageRepair: { readonly surprises: number };
-};
+export type RefusedKindsDeps = Pick<CommonDeps, 'options' | 'state'>;
 
 interface Operation {
   /** Those of its kinds that have caused such a rewind. */
@@ -21,7 +19,7 @@ interface Operation {
 }
 
 /**
- * Remembers for a while what sort of commands were refused for lost data. A *kind* is narrow, such as the takes from one queue.
+ * Remembers for a while what sort of commands have needed lost data without a forecast. A *kind* is narrow, such as the takes from one queue.
  * An *operation* is the last resort, such as one command of a user's machine in one namespace: calls with ever new arguments
  * would otherwise keep all namespaces waiting for rewinds.
  */
@@ -34,7 +32,6 @@ export class RefusedKinds {
   #badPages = 0;
   /** The same for `ReplicatedState.setAside`. */
   #setAside = 0;
-  #surprises = 0;
 
   constructor(deps: RefusedKindsDeps) {
     this.#deps = deps;
@@ -59,16 +56,14 @@ export class RefusedKinds {
   }
 
   add(command: Uint8Array): void {
-    const { options, pageRepair, state } = this.#deps;
+    const { options, state } = this.#deps;
     const kind = this.kindOf(command);
     const untilMs = options.runtime.now() + KEPT_OUT * options.electionTimeoutMs;
-    const isNew = !this.#kinds.delete(kind);
+    this.#kinds.delete(kind);
     if (this.#kinds.size === MAX_KINDS) this.#kinds.delete(this.#kinds.keys().next().value!);
     this.#kinds.set(kind, untilMs);
     this.#badPages = state.pager.bad.count;
     this.#setAside = state.setAside;
-    if (!isNew || pageRepair.surprises === this.#surprises) return;
-    this.#surprises = pageRepair.surprises;
     this.#forgetOperations();
     const name = this.#operationOf(command);
     const kinds = this.#operations.get(name)?.kinds ?? new Set();

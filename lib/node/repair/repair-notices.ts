@@ -23,7 +23,10 @@ export type RepairNoticesDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'options' | 'state' | 'transport' | 'connected' | 'registry'
 > & {
-  readonly lostCommands?: Pick<LostCommands, 'doomedAfter' | 'repeatsOf' | 'termEnd' | 'unansweredThrough'>;
+  readonly lostCommands?: Pick<
+    LostCommands,
+    'doomedAfter' | 'repeatsOf' | 'standsBefore' | 'termEnd' | 'unansweredThrough'
+  >;
 };
 
 /** What a node says of itself, as far as its own repair knows that. */

@@ -45,14 +45,14 @@ export class StateRepair {
   }
 
   /** Like `begin`, unless that has been called. The node stops only if it leads for `mayLeadMs`, and there is a `failure`. */
-  beginForPage(failure: Error | null, mayLeadMs = 0): void {
+  beginForPage(failure: Error | null, mayLeadMs = 0, fromIndex: Index = 0): void {
     if (this.wantedIndex > 0) return;
     this.#deps.options.logger.warn(
       {},
       "a damaged page cannot be repaired by itself, so this node fetches the leader's data",
     );
     this.isForPage = true;
-    this.#keepAsking(failure, mayLeadMs);
+    this.#keepAsking(failure, mayLeadMs, fromIndex);
   }
 
   /** Whether the snapshot of `index` replaces the state, even if this node has applied that entry. */

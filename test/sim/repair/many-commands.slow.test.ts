@@ -1,7 +1,7 @@
 // Hundreds of different commands need one lost page. They must not cost a rewind each.
 import t from 'tap';
 import { collection, defineMachine } from '../../../lib/index.ts';
-import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { rot } from '../support/rot.ts';
 
 const codeOf = (call: Promise<unknown>): Promise<string> =>
@@ -52,4 +52,34 @@ t.test('without a forecast, their operation is suspended, and others go on', asy
   t.ok(cluster.count('rewinds') <= 24, `${cluster.count('rewinds')} rewinds`);
   await cluster.one(cluster.client.admin.discardLost());
   t.equal(await cluster.one(codeOf(shop.send('doomed', 'new'))), 'ok');
+});
+
+t.test('a lost page of running jobs costs only those, also when all others have ended', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const [before, queue, after] = ['before', 'q', 'after'].map((name) => cluster.client.queue(name));
+  await cluster.one(before!.push(0));
+  await cluster.one(queue!.pushMany(upTo(100).map((n) => keyOf(n).padEnd(300))));
+  const jobs = await cluster.one(queue!.takeMany(100, { leaseMs: 3_600_000 }));
+  await cluster.saveAll();
+  for (const node of cluster.nodes) {
+    crashAndRot(node, Buffer.from(keyOf(50)));
+    node.start();
+  }
+  const codes = await cluster.done(
+    jobs.map((job) => codeOf(job.ack())),
+    false,
+  );
+  const unreadable = await cluster.done(
+    jobs.map(({ id }) => codeOf(queue!.job(id))),
+    false,
+  );
+  t.strictSame(codes, unreadable);
+  t.equal(codes.filter((code) => code !== 'ok').length, 11, 'the jobs of one page');
+  for (const other of [before!, after!]) {
+    await cluster.one(other.push(1));
+    await cluster.one((await cluster.one(other.take()))!.ack());
+  }
+  t.equal((await cluster.lostInBackup())?.length, 1);
+  await cluster.one(cluster.client.admin.discardLost());
+  await cluster.healed();
 });
