@@ -34,6 +34,7 @@ export function discardRanges(map: KeyedMap, ranges: readonly LostRange[]): void
   map.count = map.bytes = 0;
   for (const cursor = map.cursor(); cursor.next(); map.count++)
     map.bytes += cursor.entry.keyBytes + map.headBytes + cursor.entry.valueBytes;
+  if (map.count === 0) map.tree.shed();
 }
 
 /** A page that is cut out leaves its keys to a neighbour, which must not reach out of its own range then. */

@@ -27,6 +27,7 @@ export function* writeEntries(map: KeyedMapView, out: ByteWriter): Chunks {
   const leaf = new Uint8Array(PAGE_BYTES);
   const page = viewOf(leaf);
   let lacksKeys = false;
+  let unwritten = map.count;
   let reads = pool.pager?.reads;
 
   const writeGap = (kind: number, key: Uint8Array, valueBytes: number): ByteWriter =>
@@ -41,6 +42,7 @@ export function* writeEntries(map: KeyedMapView, out: ByteWriter): Chunks {
 
   function* writeLeaf(): Chunks {
     const count = countOf(page, 0);
+    unwritten -= count;
     const values: Slab[] = [];
     for (let index = 0; index < count; index++) {
       entry.moveTo(page, cellAt(page, 0, index));
@@ -78,6 +80,8 @@ export function* writeEntries(map: KeyedMapView, out: ByteWriter): Chunks {
   function* writeBranches(branches: readonly Branch[]): Chunks {
     const slabs = branches.map(({ slab }) => slab);
     for (const [i, branch] of branches.entries()) {
+      // Only empty leaves follow, and a reader expects no gap after the last entry.
+      if (unwritten === 0) return;
       const bytes = yield* scanSlab(pool, slabs, i);
       if (bytes === null) {
         const before = branch.before ?? NO_KEY;

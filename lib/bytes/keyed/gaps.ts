@@ -1,6 +1,5 @@
 import { copyOf, readU32, readU64, viewOf } from '../../../protocol/byte-writer.ts';
 import { damaged } from '../chunk-reader.ts';
-import { NO_KEY } from './branch.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from './keyed-map.ts';
 
 /**
@@ -25,7 +24,7 @@ export class Gaps {
   isOpen = false;
   readonly #map: KeyedMap;
   readonly #count: number;
-  /** The lost keys at the end of the map. Until the next entry is there, their leaf has a placeholder. */
+  /** The lost keys at the end of the map. The next gap may continue them. */
   #last: { readonly from: Uint8Array; before: Uint8Array } | null = null;
 
   constructor(map: KeyedMap, count: number) {
@@ -48,31 +47,25 @@ export class Gaps {
     const map = this.#map;
     if (kind === Gap.end) {
       if (!this.isOpen || value.length !== 8) throw damaged('a map ends too early');
-      this.#loseLast();
+      this.close();
       [map.count, map.bytes, this.isOpen] = [this.#count, readU64(value, 0), false];
     } else if (value.length > MAX_KEY_BYTES) throw damaged('a key is too long');
-    else if (this.#last !== null) this.#last.before = copyOf(value);
+    else if (this.#last !== null && Buffer.compare(this.#last.before, key) === 0)
+      this.#last.before = copyOf(value);
     else {
+      this.close();
       this.isOpen = true;
       this.#last = { from: copyOf(key), before: copyOf(value) };
-      map.set(key, 0, key.length, NO_KEY, 0, 0);
-      map.tree.beginLeafAt(viewOf(this.#last.from));
     }
   }
 
-  /** Called after each entry that is there. */
-  follow(): void {
-    if (this.#last === null) return;
-    this.#map.tree.beginLeafAt(viewOf(this.#last.before));
-    this.#loseLast();
-  }
-
-  #loseLast(): void {
+  /** Called before each entry that is there. */
+  close(): void {
     if (this.#last === null) return;
     const { memory, tree } = this.#map;
-    const { from } = this.#last;
+    const { from, before } = this.#last;
     this.#last = null;
-    // It may have been evicted while the next entry was read.
+    for (const bound of [from, before]) if (bound.length > 0) tree.appendLeaf(viewOf(bound));
     tree.open(viewOf(from), 0, from.length);
     memory.pool.lose(tree.leafAtHand(viewOf(from), 0, from.length));
   }

@@ -162,6 +162,7 @@ export class KeyedMap {
     this.bytes -= entry.keyBytes + this.headBytes + entry.valueBytes;
     entry.freeValue();
     tree.removeFromLeaf(index);
+    if (this.count === 0) tree.shed();
     return true;
   }
 
@@ -185,6 +186,7 @@ export class KeyedMap {
     this.count--;
     this.bytes -= end - start + this.headBytes + valueBytes;
     tree.removeFromLeaf(index);
+    if (this.count === 0) tree.shed();
     target.count++;
     target.bytes += end - start + target.headBytes + valueBytes;
     const place = ~target.tree.open(key, start, end);

@@ -84,6 +84,7 @@ function readEntries(reader: ChunkReader, map: KeyedMap, count: number, gaps: Ga
       gaps.read(gap, buffer.subarray(head - keyBytes, head), buffer.subarray(value, next));
       continue;
     }
+    gaps.close();
     const isNew =
       gap === Gap.value
         ? gaps.setLost(buffer.subarray(head - keyBytes, head), buffer.subarray(value, next))
@@ -91,7 +92,6 @@ function readEntries(reader: ChunkReader, map: KeyedMap, count: number, gaps: Ga
     if (!isNew) throw damaged('a key is there twice');
     const { page, headAt } = map.entry;
     for (let i = 0; i < map.headBytes; i++) page.setUint8(headAt + i, buffer[head + i]!);
-    gaps.follow();
   }
   return 0;
 }

@@ -286,24 +286,25 @@ export class PageTree implements TreeRoot {
     return separator;
   }
 
-  /** Makes the last leaf of the tree begin at `key`. Only the last entry may have that key or a higher one. */
-  beginLeafAt(key: DataView): void {
-    const found = this.open(LAST_KEY, 0, LAST_KEY.byteLength);
-    const { page, base } = this;
-    const index = ~found - 1;
+  /** Adds an empty leaf for all keys from `key` on, which must be above all entries and separators. */
+  appendLeaf(key: DataView): void {
+    this.open(LAST_KEY, 0, LAST_KEY.byteLength);
     this.#pathAt = -1;
-    if (index > 0) {
-      const leaf = this.#newPage();
-      appendCells(this.#pool.view(leaf), baseOf(this.#pool, leaf), page, base, index, index + 1);
-      compact(page, base, index);
-      this.#addChild(this.height - 1, key, leaf);
-    } else if (this.height > 0) {
-      // The entry has begun a leaf by itself, under the last separator of the parent.
-      const level = this.height - 1;
-      const parent = this.#path[level]!;
-      removeCell(this.#pool.view(parent), baseOf(this.#pool, parent), this.#at[level]!--);
-      this.#addChild(level, key, this.#path[this.height]!);
-    }
+    this.#addChild(this.height - 1, key, this.#newPage());
+  }
+
+  /** Called when no entry is left. Frees the empty leaves that have stayed: a snapshot expects only the root. */
+  shed(): void {
+    if (this.height === 0) return;
+    const pool = this.#pool;
+    const free = (slab: Slab, height: number): void => {
+      if (height > 0 && !pool.isBad(slab))
+        for (let index = -1; index < this.#cellsOf(slab); index++)
+          free(this.#childOf(slab, index), height - 1);
+      pool.deferFree(slab);
+    };
+    free(this.root, this.height);
+    this.replant();
   }
 
   /** Takes the page at `height` on the way to `key` out of the tree, with all below it. None of them is read or freed. */
@@ -414,15 +415,21 @@ export class PageTree implements TreeRoot {
   #hasBadHeir(): boolean {
     const pool = this.#pool;
     if (pool.pager?.files?.mayHaveEmptyLeaves !== true || pool.pager.bad.count === 0) return false;
-    const cellsOf = (slab: Slab): number => countOf(pool.view(slab), baseOf(pool, slab));
-    const childOf = (slab: Slab, index: number): Slab => childAt(pool.view(slab), baseOf(pool, slab), index);
-    let level = this.#path.findLastIndex((slab, at) => at < this.height && cellsOf(slab) > 0);
+    let level = this.#path.findLastIndex((slab, at) => at < this.height && this.#cellsOf(slab) > 0);
     if (level < 0) return false;
     const index = this.#at[level]!;
-    let heir = childOf(this.#path[level]!, index < 0 ? 0 : index - 1);
+    let heir = this.#childOf(this.#path[level]!, index < 0 ? 0 : index - 1);
     while (++level < this.height && !pool.isBad(heir))
-      heir = childOf(heir, index < 0 ? -1 : cellsOf(heir) - 1);
+      heir = this.#childOf(heir, index < 0 ? -1 : this.#cellsOf(heir) - 1);
     return pool.isBad(heir);
+  }
+
+  #cellsOf(slab: Slab): number {
+    return countOf(this.#pool.view(slab), baseOf(this.#pool, slab));
+  }
+
+  #childOf(slab: Slab, index: number): Slab {
+    return childAt(this.#pool.view(slab), baseOf(this.#pool, slab), index);
   }
 
   /** Removes inner pages at the root that have only one child. */

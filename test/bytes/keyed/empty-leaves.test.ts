@@ -31,6 +31,7 @@ t.test('cursors and seeks pass the empty leaves that stay beside bad pages', (t)
             else map.delete(keyOf(n));
             model[kind === 'set' ? 'add' : 'delete'](n);
           }
+          if (model.size === 0) assert.equal(map.tree.height, 0);
           const all = [...model].sort((x, y) => x - y);
           for (const reverse of [false, true])
             for (const isBounded of [false, true]) {
@@ -54,8 +55,6 @@ t.test('cursors and seeks pass the empty leaves that stay beside bad pages', (t)
             all.find((n) => n >= from),
           );
         }
-        if (every === 1 && steps.every(([kind]) => kind !== 'pack'))
-          assert.ok(map.tree.height > 1, 'all leaves have stayed');
       },
     ),
     { numRuns: 60 },

@@ -4,12 +4,12 @@ import t from 'tap';
 import { ChunkReader } from '../../../lib/bytes/chunk-reader.ts';
 import { readMap, writeMap } from '../../../lib/bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';
-import { UnreadablePage } from '../../../lib/bytes/paging/bad-pages.ts';
+import { unlessLost, UnreadablePage } from '../../../lib/bytes/paging/bad-pages.ts';
 import { positionOf } from '../../../lib/bytes/paging/page-record.ts';
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import { ViewReader } from '../../../lib/bytes/paging/view-reader.ts';
 import { pageFilePath } from '../../../lib/log/pages/page-directory.ts';
-import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.ts';
 import { randomFrom } from '../../support/random.ts';
 import { PagedDisk, SMALL_FILES } from '../paging/paged-disk.ts';
 
@@ -90,4 +90,27 @@ for (const [seed, oneIn] of [30, 8, 8, 3, 1].entries())
       t.strictSame([restored.map.count, restored.map.bytes], [old.map.count, old.map.bytes]);
       from = restored;
     }
+
+    old.pager.files!.mayHaveEmptyLeaves = true;
+    const lostKeys = ({ map }: Replica): number[] =>
+      [...expected.keys()].filter((n) => unlessLost(() => map.find(keyOf(n))) instanceof UnreadablePage);
+    const lost = lostKeys(old);
+    for (const n of expected.keys()) if (!lost.includes(n)) old.map.delete(keyOf(n));
+    t.equal(lostKeys(old).join(), lost.join(), 'no lost range has grown');
+    const restored = new Replica();
+    await readMap(new ChunkReader(Readable.from(old.backup())), restored.map);
+    t.equal(lostKeys(restored).join(), lost.join(), 'nor in a restore');
   });
+
+t.test('a lost empty leaf after the last entry is no gap', async (t) => {
+  const [old, restored] = [new Replica(), new Replica()];
+  const { tree } = old.map;
+  old.map.set(keyOf(1), 0, 500, valueOf(1), 0, 200);
+  tree.appendLeaf(viewOf(keyOf(2)));
+  old.store.pool.lose(tree.leafAtHand(viewOf(keyOf(2)), 0, 500));
+  const reader = new ChunkReader(Readable.from(old.backup()));
+  await readMap(reader, restored.map);
+  t.ok(await reader.atEnd());
+  old.map.delete(keyOf(1));
+  t.equal(tree.height, 0);
+});
