@@ -19,7 +19,7 @@ import type { Pager } from '../../bytes/paging/pager.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import { combinationsOf } from '../../log/segments/correct-record.ts';
 import { findFlippedBit, flip } from '../../log/segments/flipped-bit.ts';
-import type { PageJob } from './page-job.ts';
+import type { Denial, PageJob } from './page-job.ts';
 import { checksumsOf } from './stores.ts';
 
 /*
@@ -63,17 +63,17 @@ export function* combinePage(
 }
 
 /**
- * Whether a peer's part of a value fits between this node's other parts. Spliced together, two encodings of the same object
- * would make a wrong one. It does if the record verifies with it, or if all parts that this node can read are equal to the peer's.
+ * Checks a peer's part of a value: spliced together, two encodings of the same object would make a wrong one. Returns null if the
+ * record verifies with it, or if all parts that this node can read are equal to the peer's. Otherwise, what that peer counts as.
  */
-export function fitsValue(pager: Pager, { checksums, content, page, place, store }: PageJob): boolean {
-  if (checksums === undefined) return true;
-  if (combinePage(pager, page, place!, content, []).next().value instanceof Uint8Array) return true;
+export function misfitOf(pager: Pager, { checksums, content, page, place, store }: PageJob): Denial | null {
+  if (checksums === undefined) return null;
+  if (combinePage(pager, page, place!, content, []).next().value instanceof Uint8Array) return null;
   const own = checksumsOf(store!, place!);
-  if (own?.length !== checksums.length || own.length === 0) return false;
-  for (let at = 0; at < own.length; at += 4)
-    if (readU32(own, at) !== 0 && readU32(own, at) !== readU32(checksums, at)) return false;
-  return true;
+  if (own?.length !== checksums.length || own.length === 0) return 'unable';
+  const theirs = Array.from({ length: own.length / 4 }, (_, i) => readU32(checksums, 4 * i));
+  if (theirs.every((checksum, i) => [0, checksum].includes(readU32(own, 4 * i)))) return null;
+  return theirs.includes(0) ? 'lacks' : 'unable';
 }
 
 /** Whether a peer has sent the same page, and not one above it that is in its way. A wrong answer only costs time or a try. */

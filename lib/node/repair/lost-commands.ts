@@ -122,7 +122,9 @@ export class LostCommands {
     const { bytes } =
       [...this.#commandsIn(command.index, command.index)].find(({ offset }) => offset === command.offset) ??
       {};
-    const isForeseen = bytes === undefined || this.#forecast(bytes, 0, bytes.length, false) !== null;
+    const isForeseen =
+      bytes === undefined ||
+      (this.#forecast(bytes, 0, bytes.length, false) !== null && this.#kinds.excuse(bytes));
     this.#culprit = { command, unforeseen: isForeseen ? null : copyOf(bytes) };
   }
 

@@ -8,7 +8,7 @@ import { pageFilePath } from '../../log/pages/page-directory.ts';
 import { SKIPS_VALUES } from '../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import { combinePage, fitsValue, isSamePage } from './damaged-copies.ts';
+import { combinePage, isSamePage, misfitOf } from './damaged-copies.ts';
 import { PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
 import { describePlace, type Store, storesOf } from './stores.ts';
@@ -279,6 +279,7 @@ export class PageFetch {
     if (now >= job.roundMs) {
       job.roundMs = Infinity;
       job.isHidden = false;
+      job.rejected.clear();
       // To answer for an earlier entry, a peer gives up its cache. It should not do so again and again for nothing.
       for (const [peer, denial] of job.denials)
         if (last === null || denial !== 'lacks') job.asked.delete(peer);
@@ -310,9 +311,14 @@ export class PageFetch {
     const isThere = holds(store!, page, place!);
     if (isThere === false) job.locate(null, 0);
     if (isThere !== true) return;
+    const misfit = misfitOf(state.pager, job);
+    if (misfit !== null) {
+      job.reject(misfit);
+      return;
+    }
     const content = job.slab ?? job.content;
     const replacement = { place: place!, content, isSlab: job.slab !== null };
-    if (!fitsValue(state.pager, job) || !this.#replace(store!, page, replacement)) {
+    if (!this.#replace(store!, page, replacement)) {
       job.abandon(this.#questions.peers);
       return;
     }

@@ -59,6 +59,9 @@ export class PageJob {
   stub: EntryStub | null = null;
   /** See `RepairPiece.checksums`. */
   checksums: Uint8Array | undefined;
+  #supplier: NodeId = 0;
+  /** The peers whose pieces have not fitted in this round. */
+  readonly rejected: Map<NodeId, Denial> = new Map();
   #pieces: Uint8Array[] = [];
   #bytes = 0;
 
@@ -106,6 +109,13 @@ export class PageJob {
     for (const peer of peers) this.deny(peer, 'unable');
   }
 
+  /** Drops what the last peer has supplied, and goes on with the others. */
+  reject(denial: Denial): void {
+    this.rejected.set(this.#supplier, denial);
+    this.locate(this.place, this.placedAt);
+    for (const [peer, each] of this.rejected) this.deny(peer, each);
+  }
+
   /** Takes the `stub` for its entry, and goes on with the next key. */
   skipValue(): void {
     const rest = this.rest!;
@@ -134,6 +144,7 @@ export class PageJob {
     this.#pieces.push(content);
     this.rest = rest;
     this.checksums = checksums;
+    this.#supplier = peer;
     if (damaged !== undefined) this.copies.set(peer, damaged);
     if (end === 'unreadable') this.deny(peer, 'lacks');
     return (this.#bytes += content.length) <= MAX_CONTENT_BYTES;

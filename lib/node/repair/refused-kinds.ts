@@ -9,6 +9,8 @@ const KEPT_OUT = 20;
 const MAX_KINDS = 1000;
 /** After so many rewinds in a row that no forecast has prevented, all commands of that operation are suspect. */
 const MAX_SURPRISES = 4;
+/** So many rewinds in a row for one kind are put down to commands that were in flight when the damage was found. */
+const MAX_EXCUSES = 2;
 
 export type RefusedKindsDeps = Pick<CommonDeps, 'options' | 'state'>;
 
@@ -32,6 +34,7 @@ export class RefusedKinds {
   #badPages = 0;
   /** The same for `ReplicatedState.setAside`. */
   #setAside = 0;
+  #excused = { kinds: [] as string[], untilMs: 0 };
 
   constructor(deps: RefusedKindsDeps) {
     this.#deps = deps;
@@ -53,6 +56,18 @@ export class RefusedKinds {
     }
     this.#forgetOperations();
     return this.#kinds.size === 0;
+  }
+
+  /**
+   * Called for a command that has caused a rewind, although a forecast tells of that by now. Returns whether to go on trusting
+   * the forecasts for its kind. They cannot allow for all commands in flight, such as a pop of the last readable value.
+   */
+  excuse(command: Uint8Array): boolean {
+    const { electionTimeoutMs, runtime } = this.#deps.options;
+    const kind = this.kindOf(command);
+    const kinds = runtime.now() < this.#excused.untilMs ? this.#excused.kinds.slice(-MAX_KINDS) : [];
+    this.#excused = { kinds: [...kinds, kind], untilMs: runtime.now() + 2 * KEPT_OUT * electionTimeoutMs };
+    return kinds.filter((each) => each === kind).length < MAX_EXCUSES;
   }
 
   add(command: Uint8Array): void {
