@@ -42,6 +42,9 @@ export const TIMERS_BY_VERSION_LEVEL = 4;
 /** A snapshot may name more than 4,095 page files. */
 export const MANY_FILES_LEVEL = 4;
 
+/** A snapshot by reference says how old its records are. */
+export const AGES_LEVEL = 4;
+
 /** A tree keeps an empty leaf beside a bad page. */
 export const EMPTY_LEAVES_LEVEL = 4;
 

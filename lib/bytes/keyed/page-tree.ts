@@ -455,9 +455,8 @@ export class PageTree implements TreeRoot {
       if (index < 0) setChild(page, base, -1, childAt(page, base, 0));
       removeCell(page, base, Math.max(index, 0));
       // A neighbour inherits the range without being changed, and so do the pages along its edge.
-      const heir = childAt(page, base, Math.max(index, 0) - 1);
       if (this.#pool.hasSpilled)
-        this.#pool.pager?.files?.noteMove(level === this.height - 1 ? this.#pool.addressOf(heir) : null);
+        this.#noteHeirs(childAt(page, base, Math.max(index, 0) - 1), level + 1, index < 0);
       this.#shrink(level);
       return;
     }
@@ -467,6 +466,14 @@ export class PageTree implements TreeRoot {
       this.root = this.#newPage();
       this.height = 0;
     }
+  }
+
+  #noteHeirs(slab: Slab, level: number, isLeftEdge: boolean): void {
+    const pool = this.#pool;
+    const isKnown = level === this.height || pool.isInMemory(slab);
+    pool.pager?.files?.noteMove(isKnown ? pool.addressOf(slab) : null);
+    if (isKnown && level < this.height)
+      this.#noteHeirs(this.#childOf(slab, isLeftEdge ? -1 : this.#cellsOf(slab) - 1), level + 1, isLeftEdge);
   }
 
   /** Merges the sparse page at `level` with a neighbour under the same parent, if both fit into one page. */

@@ -1,5 +1,6 @@
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { RecordAges } from '../record-ages.ts';
 import { addParity, Corrector, parityBytes } from './block-parity.ts';
 import { allocate } from './chunk.ts';
 import { MAX_TRANSFER_BYTES, type PageDevice } from './page-device.ts';
@@ -74,34 +75,6 @@ interface Block {
   readonly position: number;
   readonly memory: Uint8Array;
   bytes: number;
-}
-
-/**
- * Knows since which entry of the log the records of a file have had their content and their places. A peer that cannot get
- * beyond an earlier entry than this node's may then still supply one. It is not saved, so a restart knows only its snapshot's entry.
- */
-export class RecordAges {
-  /** The entry that is being applied, or was last; `Infinity` while a state is restored. */
-  index: number = Infinity;
-  readonly #byFile = new WeakMap<PageFile, number>();
-  #ofAll = 0;
-
-  since(file: PageFile): number {
-    return Math.max(this.#byFile.get(file) ?? Infinity, this.#ofAll);
-  }
-
-  /** Called when a record is added to a file, or one of its records stands for other keys from now on. Null: any file. */
-  noteChange(file: PageFile | null): void {
-    if (file === null) this.#ofAll = Math.max(this.#ofAll, this.index);
-    else this.#byFile.set(file, Math.max(this.#byFile.get(file) ?? 0, this.index));
-  }
-
-  /** Called when the state is that of a snapshot of the entry `index`. */
-  restored(index: number, files: Iterable<PageFile>): void {
-    this.index = index;
-    if (this.#ofAll === Infinity) this.#ofAll = index;
-    for (const file of files) if (this.since(file) === Infinity) this.#byFile.set(file, index);
-  }
 }
 
 /** Append-only files of checksummed slabs. A file is removed when none of its records is in use, and nothing pins it. */
@@ -240,14 +213,14 @@ export class PageFiles {
     file.bytes += length;
     this.bytes += length;
     this.claim(file, bytes, 1);
-    this.ages.noteChange(file);
+    this.ages.noteAppend(file);
     return address;
   }
 
   /** Called when a slab stands for other keys from now on. 0: it has no record. Null: it is not known which slabs do. */
   noteMove(address: Address | null): void {
-    if (address === null) this.ages.noteChange(null);
-    else if (slotOf(address) > 0) this.ages.noteChange(this.fileOf(address));
+    if (address === null) this.ages.noteMove(null);
+    else if (slotOf(address) > 0) this.ages.noteMove(this.fileOf(address), positionOf(address));
   }
 
   /** Returns an address for a slab of `bytes` that can never be read. */

@@ -11,6 +11,7 @@ import { Pager } from '../../bytes/paging/pager.ts';
 import { LastView } from '../../bytes/short-copy.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import {
+  AGES_LEVEL,
   EFFECTS_LEVEL,
   EMPTY_LEAVES_LEVEL,
   MANY_FILES_LEVEL,
@@ -423,7 +424,9 @@ export class ReplicatedState {
 
   /** @internal Like `snapshot`, but the machine's pools are saved in the page files of `checkpoint`. */
   snapshotByReference(checkpoint: Checkpoint): SnapshotView {
-    return this.#viewWith(() => checkpoint.capture(() => this.machine.snapshot()));
+    const { ages, byNumber } = checkpoint.files;
+    const saved = this.engineLevel >= AGES_LEVEL ? ages.save([...byNumber.values()]) : undefined;
+    return this.#viewWith(() => checkpoint.capture(() => this.machine.snapshot()), this.#runner, saved);
   }
 
   /** @internal Like `snapshot`, with one namespace only. It has no sessions and no keys, whose answers may be of any. */
@@ -437,6 +440,7 @@ export class ReplicatedState {
   #viewWith(
     viewOfMachine: () => SnapshotView,
     { sessions, keyed }: Pick<CommandRunner, 'sessions' | 'keyed'> = this.#runner,
+    ages?: Uint8Array,
   ): SnapshotView {
     if (this.pager.failure !== null) throw this.pager.failure;
     this.#failure.check();
@@ -455,6 +459,7 @@ export class ReplicatedState {
         restored: { idFloor, restoredRevision, pending },
         pauses: this.#changes.pauses.list,
         refusals: this.refusals,
+        ages,
       },
       sessions,
       keyed,
@@ -490,7 +495,7 @@ export class ReplicatedState {
     this.#runner.restore(sessions, keyed, head.timeMs);
     const isSkipped = head.appliedIndex > this.#appliedIndex;
     this.#appliedIndex = head.appliedIndex;
-    pager.files?.ages.restored(head.appliedIndex, pager.files.byNumber.values());
+    pager.files?.ages.restored(head.appliedIndex, [...pager.files.byNumber.values()], head.ages);
     this.#batches.answersHash = head.answersHash;
     this.refusals = head.refusals ?? NO_REFUSALS;
     this.#changes.restore(head.revision, head.features, head.restored);

@@ -29,7 +29,8 @@ import type { TimerPause } from '../timer-pauses.ts';
  * `| offset u32 | untilMs u64 |` for each, while timers stand still for lost data.
  * Format 5 adds `| forgottenIndex u64 | refusals u32 |`, and `| index u64 | offset u32 |` for each.
  * Format 6 adds `| ranges u32 |` for each pause, and `| owner u32 | key | before |` for each range. These two are
- * `| bytes u32 | … |`, and an empty `before` is the end.
+ * `| bytes u32 | … |`, and an empty `before` is the end. Format 7 is that of a snapshot by reference, and adds
+ * `| bytes u32 | … |` for `RecordAges`.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;
@@ -38,6 +39,7 @@ const FORMAT_RESTORED = 3;
 const FORMAT_PAUSED = 4;
 const FORMAT_REFUSALS = 5;
 const FORMAT_NARROW_PAUSES = 6;
+const FORMAT_AGES = 7;
 /** A restore may add a refusal for each second of a month. */
 const MAX_HEAD_BYTES = 32 << 20;
 /** Far above what the limits allow for one session; a longer record is damage. */
@@ -55,6 +57,7 @@ export interface StateHead {
   readonly restored?: Restored;
   readonly pauses?: readonly TimerPause[];
   readonly refusals?: Refusals;
+  readonly ages?: Uint8Array | undefined;
 }
 
 /** The head also says how many records follow, and how the tables continue their numbers. */
@@ -123,7 +126,8 @@ function encodeHead(head: StoredHead): Uint8Array {
   const isRestored = restored.idFloor > 0 || restored.pending > 0;
   const usual = isRestored ? FORMAT_RESTORED : features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
   const ofLoss = refusals.commands.length > 0 ? FORMAT_REFUSALS : pauses.length > 0 ? FORMAT_PAUSED : usual;
-  const format = pauses.some(({ ranges }) => ranges !== undefined) ? FORMAT_NARROW_PAUSES : ofLoss;
+  const ofState = pauses.some(({ ranges }) => ranges !== undefined) ? FORMAT_NARROW_PAUSES : ofLoss;
+  const format = head.ages === undefined ? ofState : FORMAT_AGES;
   out.u32(0).u32(MAGIC).u32(format).u64(head.appliedIndex).u64(head.timeMs);
   out.u64(head.sessions).u64(head.nextSession).u64(head.useOrder).u64(head.keyed).u64(head.nextKeyed);
   out.u32(head.answersHash).u32(head.version).u8(name.length).bytes(name);
@@ -145,6 +149,7 @@ function encodeHead(head: StoredHead): Uint8Array {
       for (const bytes of [key, before ?? new Uint8Array(0)]) out.u32(bytes.length).bytes(bytes);
     }
   }
+  if (head.ages !== undefined) out.u32(head.ages.length).bytes(head.ages);
   out.patchU32(0, out.position - 4);
   return out.take();
 }
@@ -277,7 +282,7 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const fields = await readFields(reader, MAX_HEAD_BYTES);
   if (fields.u32() !== MAGIC) throw damaged('it does not begin like a snapshot');
   const format = fields.u32();
-  if (format < FORMAT || format > FORMAT_NARROW_PAUSES) throw damaged(`format ${format} is unknown`);
+  if (format < FORMAT || format > FORMAT_AGES) throw damaged(`format ${format} is unknown`);
   const numbers = {
     appliedIndex: fields.u64(),
     timeMs: fields.u64(),
@@ -304,8 +309,9 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const refusals = format >= FORMAT_REFUSALS ? readRefusals(fields) : NO_REFUSALS;
   if (format >= FORMAT_NARROW_PAUSES)
     for (const [i, pause] of pauses.entries()) pauses[i] = withRanges(pause, fields);
+  const ages = format >= FORMAT_AGES ? Buffer.from(fields.bytes(fields.u32())) : undefined;
   fields.done();
-  return { ...numbers, machine, revision, features, restored, pauses, refusals };
+  return { ...numbers, machine, revision, features, restored, pauses, refusals, ages };
 }
 
 function withRanges(pause: TimerPause, fields: FieldReader): TimerPause {

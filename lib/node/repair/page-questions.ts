@@ -158,7 +158,7 @@ export class PageQuestions {
   #unchangedSince({ page, store }: PageJob): Index {
     return store!.content.layout === 'stacks'
       ? Infinity
-      : this.#deps.state.pager.files!.ages.since(page.file);
+      : this.#deps.state.pager.files!.ages.since(page.file, page.position);
   }
 
   #send(question: Question, now: number): void {

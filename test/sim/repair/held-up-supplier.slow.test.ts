@@ -6,48 +6,58 @@ import { caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { isLeafOf, recordsOf, rot } from '../support/rot.ts';
 
-for (const widens of [false, true])
-  t.test(`the page has inherited the range of a deleted neighbour: ${widens}`, async (t) => {
-    const cluster = new DamagedCluster(3);
-    const { client, nodes } = cluster;
-    const map = client.map('v');
-    await cluster.done(upTo(100).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
-    for (const n of upTo(40)) await cluster.one(client.push('filler', valueOf(n)));
-    await cluster.one(client.counter('c').add(1));
-    await cluster.saveAll();
-    const behind = nodes[cluster.leader.id % 3]!;
-    const others = nodes.filter((node) => node !== behind);
-    let secondLeaf = 0;
-    rot(others[0]!, (place, { owner }) => {
-      if (owner === '"map"' && isLeafOf(place, 0, ''))
-        secondLeaf = upTo(100).find(
-          (n) => keyOf(n) >= /key.*/.exec(Buffer.from(place.before!).toString())![0],
-        )!;
-      return false;
-    });
-    t.ok(secondLeaf > 0);
-    const counters = recordsOf(behind, (_, { owner }) => owner === '"counter"');
-    await cluster.one(client.counter('c').add(1));
-    if (widens) for (const n of upTo(secondLeaf)) await cluster.one(map.delete(keyOf(n)));
-    for (const node of others) await cluster.save(node);
-    for (const node of others)
-      t.ok(rot(node, (place, { owner }) => owner === '"map"' && isLeafOf(place, 0, '')));
-    // What was read ahead would still be a good copy.
-    for (const files of others.map(({ raft }) => raft!.state.pager.files!))
-      Object.assign(files, { readAhead: new ReadAhead(files.device) });
-    behind.crash(false);
-    behind.storage.tainted = true;
-    for (const [path, offset] of counters) behind.storage.disk.corrupt(path, offset + 20, 3);
-    behind.start();
-    await caughtUp(cluster, behind);
+for (const [widens, allCrash] of [
+  [false, false],
+  [true, false],
+  [false, true],
+  [true, true],
+])
+  t.test(
+    `the page has inherited the range of a deleted neighbour: ${widens}, all crash: ${allCrash}`,
+    async (t) => {
+      const cluster = new DamagedCluster(3);
+      const { client, nodes } = cluster;
+      const map = client.map('v');
+      await cluster.done(upTo(100).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
+      for (const n of upTo(40)) await cluster.one(client.push('filler', valueOf(n)));
+      await cluster.one(client.counter('c').add(1));
+      await cluster.saveAll();
+      const behind = nodes[cluster.leader.id % 3]!;
+      const others = nodes.filter((node) => node !== behind);
+      let secondLeaf = 0;
+      rot(others[0]!, (place, { owner }) => {
+        if (owner === '"map"' && isLeafOf(place, 0, ''))
+          secondLeaf = upTo(100).find(
+            (n) => keyOf(n) >= /key.*/.exec(Buffer.from(place.before!).toString())![0],
+          )!;
+        return false;
+      });
+      t.ok(secondLeaf > 0);
+      const counters = recordsOf(behind, (_, { owner }) => owner === '"counter"');
+      await cluster.one(client.counter('c').add(1));
+      if (widens) for (const n of upTo(secondLeaf)) await cluster.one(map.delete(keyOf(n)));
+      for (const node of others) await cluster.save(node);
+      for (const node of others)
+        t.ok(rot(node, (place, { owner }) => owner === '"map"' && isLeafOf(place, 0, '')));
+      // What was read ahead would still be a good copy.
+      for (const files of others.map(({ raft }) => raft!.state.pager.files!))
+        Object.assign(files, { readAhead: new ReadAhead(files.device) });
+      behind.crash(false);
+      behind.storage.tainted = true;
+      for (const [path, offset] of counters) behind.storage.disk.corrupt(path, offset + 20, 3);
+      if (allCrash) for (const node of others) node.crash(false);
+      for (const node of nodes) node.start();
+      await cluster.simulation.until('a leader', () => cluster.simulation.leader !== undefined, 5000);
+      await caughtUp(cluster, behind);
 
-    // The old copy would bring the deleted keys back.
-    if (widens) await t.rejects(cluster.one(map.get(keyOf(0))), { code: 'DATA_LOST' });
-    else {
-      t.equal(await cluster.one(map.get(keyOf(0))), 'x'.repeat(300));
-      await cluster.healed();
-    }
-  });
+      // The old copy would bring the deleted keys back.
+      if (widens) await t.rejects(cluster.one(map.get(keyOf(0))), { code: 'DATA_LOST' });
+      else {
+        t.equal(await cluster.one(map.get(keyOf(0))), 'x'.repeat(300));
+        await cluster.healed();
+      }
+    },
+  );
 
 for (const voters of [[1], [1, 2]])
   t.test(`only a learner's snapshot has an answered command, voters: ${voters.length}`, async (t) => {
