@@ -36,6 +36,7 @@ export interface DiscardDeps extends Pick<
 /** How often a discard follows a job that has moved. */
 const MAX_REPEATS = 3;
 
+const INNER = ' (an inner page: all keys below it go, and those may be very many)';
 const UNCHECKED = 'jobs that have moved meanwhile may still be there: try again';
 const NOT_ENDED = 'the repair of the damaged pages has not ended';
 const UNDECIDED = 'not all members have said that they lack it: see cordwood explain, and try again';
@@ -123,7 +124,10 @@ async function discardPages(
     const ranges = places.map((place) => store.content.rangeOf?.(place) ?? rangeOf(place));
     // Afterwards, a job may have no name any more.
     const names = new Set(
-      places.map((place, i) => describePlace(store, place) + effectOf(store, ranges[i]!, ranges)),
+      places.map(
+        (place, i) =>
+          describePlace(store, place) + effectOf(store, ranges[i]!, ranges) + (place.height > 0 ? INNER : ''),
+      ),
     );
     const objection =
       objectionOf(store, ranges) ?? (dryRun ? null : await propose(deps, store, ranges, limits));

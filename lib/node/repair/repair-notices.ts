@@ -91,7 +91,8 @@ export class RepairNotices {
     const heard = [...this.#heard.values()];
     // All wait for a peer that needs the leader's next snapshot. That still has the state for those who stand where it does.
     const isAwaited =
-      this.#deps.core.role === 'leader' && heard.some(({ notice }) => notice.index <= this.#storedIndex);
+      this.#deps.core.role === 'leader' &&
+      heard.some(({ notice }) => notice.index <= this.#storedIndex || this.#isLeftBehind(notice));
     return heard.some(
       ({ notice, sinceMs }) =>
         !(isAwaited && notice.index === this.#own.index) &&

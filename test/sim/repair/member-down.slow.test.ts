@@ -134,6 +134,31 @@ for (const isDown of [true, false])
     },
   );
 
+t.test(
+  'a leader that is held up takes a snapshot at once for a member that stands further back',
+  async (t) => {
+    const cluster = new DamagedCluster(3);
+    const map = cluster.client.map('v');
+    await cluster.done(upTo(100).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
+    await cluster.saveAll();
+    const { leader, nodes, simulation } = cluster;
+    const behind = nodes.find((node) => node !== leader);
+    for (const node of nodes)
+      rot(
+        node,
+        (place, { owner }) =>
+          owner === '"map"' && (node === behind ? place.height > 0 : isLeafOf(place, 0, '')),
+      );
+    const sinceMs = simulation.nowMs;
+    t.equal(
+      await cluster.one(codeOf(map.put(keyOf(99), 'new').then(() => map.put(keyOf(0), 'new')))),
+      'DATA_LOST',
+    );
+    t.equal(await cluster.one(map.get(keyOf(99))), 'new');
+    t.ok(simulation.nowMs - sinceMs < 4000, `after ${simulation.nowMs - sinceMs} simulated ms`);
+  },
+);
+
 for (const role of ['leader', 'follower'])
   t.test(`a command is not refused without a ${role} that has run it`, async (t) => {
     const cluster = await withStacks(3);
