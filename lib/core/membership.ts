@@ -107,6 +107,7 @@ export function proposeDecisions(s: CoreState, decisions: readonly Decision[]): 
   return proposeSettings(s, { decisions });
 }
 
+/** @internal */
 export function proposeAmendment(s: CoreState, amendment: Amendment): Index | ConfigRefusal {
   return proposeSettings(s, { amendment });
 }
