@@ -36,7 +36,7 @@ t.test('code with a further collection replays a discard', async (t) => {
         ...(version > 1 && { aaa: collection() }),
         accounts: collection(),
         notes: collection(),
-      } as Record<'accounts' | 'notes', ReturnType<typeof collection>>,
+      },
       commands: {
         add({ accounts, notes }, key: string) {
           accounts.set(key, 1);
