@@ -45,8 +45,6 @@ export interface RepairPiece {
   readonly damaged?: DamagedCopy;
   /** After `unreadable`, if only the value of the entry at `rest` is: what its leaf says about that entry. */
   readonly stub?: EntryStub;
-  /** With a part of a value that replicas may encode differently: see `PoolContent.checksumsOf`. */
-  readonly checksums?: Uint8Array;
 }
 
 export interface EntryStub {
@@ -150,7 +148,6 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
       rest: rest && rangeOf(rest),
       ...copy,
       ...entry,
-      ...(piece.has('checksums') && { checksums: bytesOf(piece, 'checksums') }),
     };
   });
   return {

@@ -1,5 +1,4 @@
-import { ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.ts';
-import { crc32 } from '../../../protocol/crc.ts';
+import { type ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.ts';
 import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
 import { KeyedEntry } from './keyed-entry.ts';
 import { type Branch, childrenOf, copyOfPage, keyAt, type Root, rootOf } from './branch.ts';
@@ -151,16 +150,11 @@ export class TreeContent implements PoolContent {
     }
   }
 
-  checksumsOf({ owner, key, span }: ContentRange): Uint8Array | null {
-    const valueBytes = span === null ? 0 : (this.#entryOf(owner, key)?.valueBytes ?? 0);
-    if (valueBytes <= MAX_SLAB_BYTES) return null;
-    const [checksums, piece] = [new ByteWriter(), new ByteWriter(MAX_SLAB_BYTES)];
-    for (let i = 0; i * MAX_SLAB_BYTES < valueBytes; i++) {
-      piece.clear();
-      const { end } = this.copy(pieceAt(owner, key, valueBytes, i), piece, () => false);
-      checksums.u32(end === 'all' ? crc32(piece.buffer.subarray(0, piece.position)) : 0);
-    }
-    return checksums.take();
+  partsOf({ owner, key }: Place): { slab: Slab; place: Place }[] {
+    const { valueBytes, valueSlab } = this.#entryOf(owner, key)!;
+    return this.#memory.longValues
+      .slabsOf(valueSlab, valueBytes)
+      .map((slab, i) => ({ slab, place: pieceAt(owner, key, valueBytes, i) }));
   }
 
   refill(slab: Slab, place: Place, content: Uint8Array): boolean {

@@ -52,8 +52,8 @@ export interface PoolContent {
   refill(slab: Slab, place: Place, content: Uint8Array): boolean;
   /** Returns a copy of the page of keys at which a range begins; null if that cannot be read. */
   leafAt?(range: ContentRange): Uint8Array | null;
-  /** For a part of a value of several slabs: a u32 for each of them, its CRC-32, or 0 if it cannot be read. Otherwise null. */
-  checksumsOf?(range: ContentRange): Uint8Array | null;
+  /** For a place in a value: all slabs of that value, in order. Throws `UnreadablePage`. */
+  partsOf?(place: Place): { readonly slab: Slab; readonly place: Place }[];
   /** For an owner without keys: how a discard names a place. */
   rangeOf?(place: Place): Pick<ContentRange, 'owner' | 'key' | 'before'>;
   /** Returns words for people. */

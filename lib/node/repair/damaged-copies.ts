@@ -19,8 +19,6 @@ import type { Pager } from '../../bytes/paging/pager.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import { combinationsOf } from '../../log/segments/correct-record.ts';
 import { findFlippedBit, flip } from '../../log/segments/flipped-bit.ts';
-import type { Denial, PageJob } from './page-job.ts';
-import { checksumsOf } from './stores.ts';
 
 /*
  * A slab holds up to hundreds of values. So it may be damaged on every node although each value has a good copy. Then the
@@ -60,20 +58,6 @@ export function* combinePage(
     yield;
   }
   return null;
-}
-
-/**
- * Checks a peer's part of a value: spliced together, two encodings of the same object would make a wrong one. Returns null if the
- * record verifies with it, or if all parts that this node can read are equal to the peer's. Otherwise, what that peer counts as.
- */
-export function misfitOf(pager: Pager, { checksums, content, page, place, store }: PageJob): Denial | null {
-  if (checksums === undefined) return null;
-  if (combinePage(pager, page, place!, content, []).next().value instanceof Uint8Array) return null;
-  const own = checksumsOf(store!, place!);
-  if (own?.length !== checksums.length || own.length === 0) return 'unable';
-  const theirs = Array.from({ length: own.length / 4 }, (_, i) => readU32(checksums, 4 * i));
-  if (theirs.every((checksum, i) => [0, checksum].includes(readU32(own, 4 * i)))) return null;
-  return theirs.includes(0) ? 'lacks' : 'unable';
 }
 
 /** Whether a peer has sent the same page, and not one above it that is in its way. A wrong answer only costs time or a try. */

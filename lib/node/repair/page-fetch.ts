@@ -8,11 +8,12 @@ import { pageFilePath } from '../../log/pages/page-directory.ts';
 import { SKIPS_VALUES } from '../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import { combinePage, isSamePage, misfitOf } from './damaged-copies.ts';
+import { combinePage, isSamePage } from './damaged-copies.ts';
 import { PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
 import { describePlace, type Store, storesOf } from './stores.ts';
 import type { UnchangedSlabs } from './unchanged-slabs.ts';
+import { isPartOf, refillValue, wholeBytesFor } from './value-parts.ts';
 
 // All times here are counted in election timeouts.
 
@@ -46,11 +47,11 @@ export interface LostPage {
   readonly mayBePartial: boolean;
 }
 
-/** What takes the place of a bad page: its content as peers copy it, or with `isSlab` its own bytes. */
+/** What takes the place of a bad page: its content as peers copy it, its own bytes, or the whole value of which it is a part. */
 interface Replacement {
   readonly place: Place;
   readonly content: Uint8Array;
-  readonly isSlab: boolean;
+  readonly kind: 'content' | 'slab' | 'value';
 }
 
 interface Search {
@@ -210,8 +211,8 @@ export class PageFetch {
       if (!this.#jobs.has(page)) this.#jobs.set(page, new PageJob(page, now, this.#unchanged.until(page)));
     this.#reread(now, frozen);
     const settled = this.#current().filter(({ page }) => page !== frozen && this.isSettled(page));
-    for (const job of settled) this.#prepare(job, now, last);
-    for (const job of settled) if (job.isComplete) this.#refill(job);
+    for (const job of settled) if (bad.has(job.page)) this.#prepare(job, now, last, frozen);
+    for (const job of settled) if (job.isComplete) this.#refill(job, frozen);
     const wanting = this.#current().filter((job) => job.rest !== null && job.roundMs === Infinity);
     this.#questions.turn(now, wanting, last);
     for (const job of settled)
@@ -261,7 +262,7 @@ export class PageFetch {
     }
   }
 
-  #prepare(job: PageJob, now: number, last: Index | null): void {
+  #prepare(job: PageJob, now: number, last: Index | null, frozen: BadPage | null): void {
     const { applier, state } = this.#deps;
     const { page } = job;
     if (page.hasMoved === true) {
@@ -275,7 +276,7 @@ export class PageFetch {
       state.pager.markDamaged(page.file.number, page.position);
       job.store = this.#storeOf(page);
     }
-    if (job.store === null || this.#recall(job, job.store)) return;
+    if (job.store === null || this.#recall(job, job.store, frozen)) return;
     if (now >= job.roundMs) {
       job.roundMs = Infinity;
       job.isHidden = false;
@@ -294,16 +295,17 @@ export class PageFetch {
   }
 
   /** Repeats a repair that a rewind has undone. Returns whether it did. */
-  #recall({ page }: PageJob, store: Store): boolean {
+  #recall({ page }: PageJob, store: Store, frozen: BadPage | null): boolean {
     const known = this.#remembered.get(recordOf(page));
     if (known === undefined || this.#deps.snapshots.counts.running) return false;
     // More of a stack's slab may have been in use at the time of the snapshot. An address without a file may be another slab's now.
     if ((known.place.span !== null || page.file.number === 0) && holds(store, page, known.place) !== true)
       return false;
+    if (known.kind === 'value' && isPartOf(store, known.place, frozen)) return false;
     return this.#replace(store, page, known);
   }
 
-  #refill(job: PageJob): void {
+  #refill(job: PageJob, frozen: BadPage | null): void {
     const { applier, options, snapshots, state } = this.#deps;
     const { page, place, store } = job;
     // A snapshot that is being written has listed its slabs, and would lack those that the new page refers to.
@@ -311,15 +313,18 @@ export class PageFetch {
     const isThere = holds(store!, page, place!);
     if (isThere === false) job.locate(null, 0);
     if (isThere !== true) return;
-    const misfit = misfitOf(state.pager, job);
-    if (misfit !== null) {
-      job.reject(misfit);
+    const wholeBytes = wholeBytesFor(state.pager, job);
+    if (wholeBytes > 0) {
+      job.widen(wholeBytes);
       return;
     }
     const content = job.slab ?? job.content;
-    const replacement = { place: place!, content, isSlab: job.slab !== null };
-    if (!this.#replace(store!, page, replacement)) {
-      job.abandon(this.#questions.peers);
+    const kind = job.slab !== null ? 'slab' : job.isWidened ? 'value' : 'content';
+    const replacement: Replacement = { place: place!, content, kind };
+    const isFrozen = kind === 'value' && isPartOf(store!, place!, frozen);
+    if (isFrozen || !this.#replace(store!, page, replacement)) {
+      if (kind === 'value') job.reject(isFrozen ? 'lacks' : 'unable');
+      else job.abandon(this.#questions.peers);
       return;
     }
     if (this.#rememberedBytes + content.length <= MAX_REMEMBERED_BYTES) {
@@ -332,11 +337,13 @@ export class PageFetch {
       options.logger.info({ ...this.counts }, 'the damaged pages have been repaired from other nodes');
   }
 
-  #replace(store: Store, page: BadPage, { place, content, isSlab }: Replacement): boolean {
+  #replace(store: Store, page: BadPage, { place, content, kind }: Replacement): boolean {
     const { bad, files } = this.#deps.state.pager;
     const { voids } = files!;
-    if (isSlab) store.pool.refill(page.slab, content);
-    else if (!store.content.refill(page.slab, place, content)) return false;
+    if (kind === 'slab') store.pool.refill(page.slab, content);
+    else if (kind === 'value') {
+      if (!refillValue(store, page, place, content)) return false;
+    } else if (!store.content.refill(page.slab, place, content)) return false;
     if (files!.voids > voids) bad.check(files!.void);
     if (place.span === null) {
       this.#unswept.set(store.pool, store);

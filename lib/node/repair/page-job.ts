@@ -57,8 +57,8 @@ export class PageJob {
   slab: Uint8Array | null = null;
   /** The first entry of `rest`, if a peer has all of it but its value. */
   stub: EntryStub | null = null;
-  /** See `RepairPiece.checksums`. */
-  checksums: Uint8Array | undefined;
+  /** Whether peers are asked for the whole value of which the page is a part. */
+  isWidened = false;
   #supplier: NodeId = 0;
   /** The peers whose pieces have not fitted in this round. */
   readonly rejected: Map<NodeId, Denial> = new Map();
@@ -88,7 +88,7 @@ export class PageJob {
   locate(place: Place | null, index: Index): void {
     this.place = this.rest = place;
     this.placedAt = this.readAt = this.askedFrom = index;
-    this.isHidden = false;
+    this.isHidden = this.isWidened = false;
     this.#pieces = [];
     this.#bytes = 0;
     this.copies.clear();
@@ -116,6 +116,15 @@ export class PageJob {
     for (const [peer, each] of this.rejected) this.deny(peer, each);
   }
 
+  /** Drops what has been supplied, and asks for the whole value instead. */
+  widen(valueBytes: number): void {
+    this.rest = { ...this.place!, span: { offset: 0, bytes: valueBytes } };
+    this.isWidened = true;
+    this.#pieces = [];
+    this.#bytes = 0;
+    for (const [peer, each] of this.rejected) this.deny(peer, each);
+  }
+
   /** Takes the `stub` for its entry, and goes on with the next key. */
   skipValue(): void {
     const rest = this.rest!;
@@ -128,8 +137,14 @@ export class PageJob {
   }
 
   /** Takes what `peer` has copied after the entry `index`. Returns false if it is too much. */
-  take(peer: NodeId, index: Index, { checksums, content, end, rest, damaged, stub }: RepairPiece): boolean {
+  take(peer: NodeId, index: Index, { content, end, rest, damaged, stub }: RepairPiece): boolean {
     this.readAt = Math.max(this.readAt, index);
+    this.#supplier = peer;
+    // The next peer may have a part that verifies.
+    if (this.isWidened && end !== 'all') {
+      this.reject(end === 'absent' ? 'unable' : 'lacks');
+      return true;
+    }
     if (end === 'absent') {
       this.deny(peer, 'unable');
       return true;
@@ -143,8 +158,6 @@ export class PageJob {
     this.stub = stub ?? this.stub;
     this.#pieces.push(content);
     this.rest = rest;
-    this.checksums = checksums;
-    this.#supplier = peer;
     if (damaged !== undefined) this.copies.set(peer, damaged);
     if (end === 'unreadable') this.deny(peer, 'lacks');
     return (this.#bytes += content.length) <= MAX_CONTENT_BYTES;

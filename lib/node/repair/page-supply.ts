@@ -16,7 +16,7 @@ import { KEYS_DIFFER } from '../../machine/abilities.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { damagedRecordOf } from './damaged-copies.ts';
 import type { Rewind } from './rewind.ts';
-import { checksumsOf, storesOf } from './stores.ts';
+import { storesOf } from './stores.ts';
 
 /** An answer ends after so many bytes, or so many reads, because clients wait meanwhile. */
 const ANSWER_BYTES = 512 << 10;
@@ -125,15 +125,7 @@ export class PageSupply {
         damagedBytes += damaged?.bytes.length ?? 0;
         const rest = copied.end === 'all' ? null : copied.rest;
         const stub = copied.end === 'unreadable' ? copied.stub : undefined;
-        const checksums = copied.end === 'all' ? checksumsOf(store!, range) : null;
-        pieces.push({
-          content,
-          end: copied.end,
-          rest,
-          ...(damaged && { damaged }),
-          ...(stub && { stub }),
-          ...(checksums && { checksums }),
-        });
+        pieces.push({ content, end: copied.end, rest, ...(damaged && { damaged }), ...(stub && { stub }) });
       }
       if (isEnough()) break;
     }

@@ -1,4 +1,3 @@
-import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
 import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { PagedPool } from '../../bytes/paging/paged-pool.ts';
 import type { Place, PoolContent } from '../../bytes/paging/pool-content.ts';
@@ -31,13 +30,6 @@ export function storesOf(machine: Askable): Store[] {
   return [...byName.values()].filter((store) => store !== null);
 }
 
-/** See `PoolContent.checksumsOf`. Only the values of a user's machine need them: replicas may order their properties differently. */
-export function checksumsOf({ part, content }: Store, range: ContentRange): Uint8Array | null {
-  const checksums =
-    part.machine.isStable === true ? null : unlessLost(() => content.checksumsOf?.(range) ?? null);
-  return checksums instanceof UnreadablePage ? new Uint8Array(0) : checksums;
-}
-
 /** Says for people what is at a place. */
 export function describePlace({ part, content, owner }: Store, place: Place | null): string {
   if (place === null) return `a value below another damaged page of ${owner}`;
@@ -48,11 +40,7 @@ export function describePlace({ part, content, owner }: Store, place: Place | nu
 }
 
 function nameOf({ machine }: PagedPart, place: Place): string | null {
-  try {
-    return machine[NAME_KEYS]?.(place, place.span !== null) ?? null;
-  } catch (error) {
-    // The name may be on a bad page, too.
-    if (error instanceof UnreadablePage) return null;
-    throw error;
-  }
+  // The name may be on a bad page, too.
+  const name = unlessLost(() => machine[NAME_KEYS]?.(place, place.span !== null) ?? null);
+  return name instanceof UnreadablePage ? null : name;
 }

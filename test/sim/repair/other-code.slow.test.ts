@@ -4,18 +4,50 @@ import { collection, defineMachine } from '../../../lib/index.ts';
 import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { isLeafOf, rot } from '../support/rot.ts';
 
+const LONG = { a: 'a'.repeat(200_000), b: 'b'.repeat(200_000) };
+
+/** The value has two parts, and the nodes `reversed` encode it differently. */
+async function withLongValue(reversed: readonly number[]): Promise<DamagedCluster> {
+  const machine = (id = 0) =>
+    defineMachine({
+      name: 'long',
+      collections: { values: collection<object>() },
+      commands: {
+        put: ({ values }) => void values.set('k', reversed.includes(id) ? { b: LONG.b, a: LONG.a } : LONG),
+      },
+    });
+  const cluster = new DamagedCluster(3, { machine });
+  await cluster.one(cluster.client.for(machine).send('put'));
+  await cluster.saveAll();
+  return cluster;
+}
+
+for (const other of [2, 3])
+  t.test(`two parts of a value do not mix the encoding of node ${other} with the own one`, async (t) => {
+    const cluster = await withLongValue([other]);
+    const [own, same] = [cluster.nodes[0]!, cluster.nodes[4 - other]!];
+    for (const node of [own, same]) rot(node, ({ span }) => span?.offset === 0, -16, 0x55, 64);
+    // This part still verifies with the bytes of `same`.
+    for (const node of [own, cluster.nodes[other - 1]!])
+      rot(node, ({ span }) => (span?.offset ?? 0) > 0, 100, 0x55, 20_000);
+    for (const { raft } of cluster.nodes) t.throws(() => raft!.state.hash());
+    await cluster.simulation.run(3000);
+    t.throws(() => own.raft!.state.hash(), 'no node has a whole encoding');
+  });
+
+t.test('all parts of a value come from one peer', async (t) => {
+  const cluster = await withLongValue([1]);
+  t.equal(
+    rot(cluster.nodes[0]!, ({ span }) => span !== null, -16, 0x55, 20_000),
+    2,
+  );
+  await cluster.healed();
+  t.equal(cluster.count('snapshots installed'), 0);
+});
+
 for (const differs of [true, false])
   t.test(`a part of a long value is repaired, the order of properties differs: ${differs}`, async (t) => {
-    const [a, b] = ['a'.repeat(200_000), 'b'.repeat(200_000)];
-    const machine = (id = 0) =>
-      defineMachine({
-        name: 'long',
-        collections: { values: collection<object>() },
-        commands: { put: ({ values }) => void values.set('k', differs && id === 1 ? { b, a } : { a, b }) },
-      });
-    const cluster = new DamagedCluster(3, { machine });
-    await cluster.one(cluster.client.for(machine).send('put'));
-    await cluster.saveAll();
+    const cluster = await withLongValue(differs ? [1] : []);
     // With its header, so that the record's checksum is of no help.
     t.equal(
       rot(cluster.nodes[0]!, ({ span }) => span?.offset === 0, -32, 0x55, 64),
