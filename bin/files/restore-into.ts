@@ -16,6 +16,8 @@ import { whileConnected } from '../../lib/command-line/with-client.ts';
 import { workflowCopy } from '../../lib/data/workflows/copy.ts';
 import { storeName, upkeepName } from '../../lib/data/workflows/layout.ts';
 import type { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
+import { withRefusals } from '../../lib/machine/sessions/state-snapshot.ts';
+import { amendmentsIn, refusedBy } from '../../lib/node/repair/amendments.ts';
 import { type CopyOptions, type CopySource, type DataCopy } from '../../lib/operations/data-copy.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
@@ -185,12 +187,21 @@ async function withContent(
     const entries = describeLostEntries(backup, index);
     if (entries !== null)
       toStderr(`this backup lacks ${entries}: ${WITHOUT_ENTRIES}. --to can stop before them`);
+    // An amendment comes after the commands that it refuses, so those beyond `index` count, too.
+    const amendments = amendmentsIn(backup.entries());
+    const last = amendments.at(-1)?.config.amendment;
+    if (last?.outcome === null && last.index <= index)
+      toStderr(
+        `the cluster may have refused commands from entry ${last.index} on, which run here: --to ${last.index - 1} stops before them`,
+      );
+    const refused = [...refusedBy(amendments).values()].flat();
+    const content = (): AsyncIterable<Uint8Array> => Readable.from(backup.content());
     await use({
       machine: origin.machine,
       features: backup.end.config.features ?? [],
       hasAnswers: false,
       bytes,
-      content: () => Readable.from(backup.content()),
+      content: () => (refused.length === 0 ? content() : withRefusals(content(), refused)),
       entries: () => backup.entries(index),
     });
     return { text: `a backup of cluster ${clusterId} at entry ${index}`, clusterId, index };

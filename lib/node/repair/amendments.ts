@@ -1,11 +1,15 @@
+import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
 import {
   decodeCommands,
   encodeCommands,
   type LoggedCommand,
   type RepairNotice,
 } from '../../../protocol/peer/peer-repair.ts';
+import { recordBodyBytes, recordIndex, recordKind, recordsIn } from '../../../protocol/record.ts';
 import type { ConfigAt } from '../../core/config-stack.ts';
-import type { Amendment, Config, Index, NodeId } from '../../core/types.ts';
+import { type Amendment, type Config, EntryKind, type Index, type NodeId } from '../../core/types.ts';
+import type { LogSlice } from '../../log/log-store.ts';
 import { AMENDMENTS_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { LostCommands } from './lost-commands.ts';
@@ -28,6 +32,19 @@ export function refusedBy(configs: readonly ConfigAt[]): Map<Index, LoggedComman
       refused.get(command.index)!.push(command);
     }
   return refused;
+}
+
+/** Returns the configurations with amendments among these records. */
+export function amendmentsIn(slices: Iterable<LogSlice>): ConfigAt[] {
+  const found: ConfigAt[] = [];
+  for (const { bytes } of slices)
+    for (const at of recordsIn(bytes)) {
+      if (recordKind(bytes, at) !== EntryKind.config) continue;
+      const body = at + RECORD_HEADER_BYTES;
+      const config = decodeConfig(bytes, body, body + recordBodyBytes(bytes, at));
+      if (config.amendment !== undefined) found.push({ index: recordIndex(bytes, at), config });
+    }
+  return found;
 }
 
 /**
