@@ -12,17 +12,19 @@ export interface KnownDamageDeps extends Pick<CommonDeps, 'core' | 'options' | '
  */
 export class KnownDamage {
   readonly #deps: KnownDamageDeps;
-  /** What the disk has, joined with commas; null if that is unknown. */
-  #written: string | null;
+  /** What the disk has, joined with commas; null until a write has succeeded. The first one reserves the space. */
+  #written: string | null = null;
   /** `BadPages.changes` at the last look. */
   #seen = -1;
   #retryMs = 0;
+  /** False as long as the node has nothing that could be damaged. */
+  #isNeeded: boolean;
 
   constructor(deps: KnownDamageDeps) {
     this.#deps = deps;
     const { bad, files } = deps.state.pager;
     const numbers = attempt(() => deps.environment.savedStates?.readDamaged() ?? []);
-    this.#written = numbers?.join() ?? null;
+    this.#isNeeded = numbers?.length !== 0;
     for (const number of numbers ?? []) {
       const file = files?.byNumber.get(number);
       if (file !== undefined) bad.check(file);
@@ -32,8 +34,9 @@ export class KnownDamage {
   /** Called in each turn in which all bad pages have an outcome. */
   turn(now: number): void {
     const { core, environment, options, state } = this.#deps;
-    const { bad } = state.pager;
-    if (bad.changes === this.#seen || now < this.#retryMs || core.installing) return;
+    const { bad, files } = state.pager;
+    this.#isNeeded ||= bad.count > 0 || (files !== null && files.bytes > 0);
+    if (!this.#isNeeded || bad.changes === this.#seen || now < this.#retryMs || core.installing) return;
     const numbers = [...new Set(Array.from(bad.all(), ({ file }) => file.number))].sort((a, b) => a - b);
     const write = (): void => environment.savedStates?.writeDamaged(numbers);
     if (numbers.join() !== this.#written && attempt(write) === null) {

@@ -1,7 +1,8 @@
 // What a node keeps in case it is the last copy must not keep the node from healing.
 import t from 'tap';
+import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
 import { DamagedCluster } from '../support/damaged-cluster.ts';
-import { adviceOf, caughtUp, leaveBehind } from '../support/left-behind.ts';
+import { adviceOf, caughtUp, leaveBehind, rotValue } from '../support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from '../support/log-rot.ts';
 import { rot } from '../support/rot.ts';
 
@@ -68,4 +69,18 @@ t.test('a kept state makes room for the replay', async (t) => {
   const helper = others.find(isBack)!;
   helper.storage.fill(1_000_000);
   await caughtUp(cluster, helper);
+});
+
+t.test('damage that is found on a full disk is known after a restart', async (t) => {
+  const cluster = await new DamagedCluster(1).withValues(60);
+  const { leader, simulation } = cluster;
+  t.ok(rotValue(leader, 7));
+  const { disk } = leader.storage;
+  const { capacityBytes } = disk;
+  disk.capacityBytes = 0;
+  t.strictSame(await cluster.unread(60), [7]);
+  await simulation.run(500);
+  leader.crash(true);
+  disk.capacityBytes = capacityBytes;
+  t.equal(new SavedStates(disk, 'data').readDamaged().length, 1);
 });
