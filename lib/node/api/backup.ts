@@ -1,6 +1,7 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
+import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { journalSnapshotMeta } from '../../log/journal-format.ts';
 import { encodeBackupEnd, type LogTail, originOfTail } from '../../log/snapshots/backup-file.ts';
@@ -80,9 +81,7 @@ export class Backups {
       throw new CordwoodError('BUSY', 'this node is already making a backup: try again later');
     this.#running = true;
     try {
-      await this.#catchUp(options);
-      // In the same turn in which the state was found to be up to date, so that the views show exactly that state.
-      return this.#freeze(options);
+      return await this.#freezeWhenCurrent(options);
     } catch (error) {
       this.#running = false;
       throw error;
@@ -95,7 +94,8 @@ export class Backups {
   }
 
   /** Waits until this node has everything that was acknowledged before the call. */
-  async #catchUp({ timeoutMs = 5_000, signal: stop }: BackupOptions): Promise<void> {
+  async #freezeWhenCurrent(options: BackupOptions): Promise<Backup> {
+    const { timeoutMs = 5_000, signal: stop } = options;
     const { core, loop, state } = this.#deps;
     const deadlineMs = loop.now + timeoutMs;
     for (;;) {
@@ -107,7 +107,7 @@ export class Backups {
         if ((state.refusals.commands.at(-1)?.index ?? 0) > state.appliedIndex)
           throw new CordwoodError('BUSY', 'this node has yet to apply commands that were refused: try again');
         // While a leader's snapshot is replacing the state, there is no state to look at.
-        if (!core.installing) return;
+        if (!core.installing) return this.#freeze(options);
         if (loop.now >= deadlineMs)
           throw new CordwoodError('TIMEOUT', 'a snapshot was being installed the whole time');
       } catch (error) {
@@ -140,7 +140,7 @@ export class Backups {
     const journal = hasJournal ? this.#deps.services.backup() : null;
     let view: SnapshotView;
     try {
-      view = viewOf(state, namespace);
+      view = isBehind ? viewOf(state, namespace) : usualViewOf(state, namespace);
     } catch (error) {
       journal?.release();
       throw error;
@@ -217,6 +217,17 @@ async function* snapshotFile(encoder: SnapshotEncoder, contents: Pieces, check: 
       check();
     }
   for (const rest of encoder.finish().bytes) yield copyOf(rest);
+}
+
+/** Locks get past a bad page only with a format that earlier releases cannot read. That is of no concern once it is lost. */
+function usualViewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
+  const { bad } = state.pager;
+  bad.lastMissed = null;
+  const view = viewOf(state, namespace);
+  const missed = bad.lastMissed as BadPage | null;
+  if (missed === null || missed.missing?.isLost === true) return view;
+  view.release();
+  throw new CordwoodError('BUSY', 'this node is repairing a page: try again, or ask another node');
 }
 
 /** Returns a view of the state. This fails if the machine holds something that it cannot save. */

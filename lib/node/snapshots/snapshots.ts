@@ -1,6 +1,6 @@
 import { basename } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogDamage } from '../../log/log-store.ts';
 import { versionsOf } from '../../machine/questions.ts';
@@ -285,7 +285,12 @@ export class Snapshots {
     const checkpoint = state.savesByReference
       ? state.pager.checkpoint((file, from) => log.snapshots.syncPages(file, from))
       : undefined;
+    const { bad } = state.pager;
+    bad.lastMissed = null;
     const view = checkpoint === undefined ? state.snapshot() : state.snapshotByReference(checkpoint);
+    // Locks get past a bad page only with a format that earlier releases cannot read, and this one may be back in a moment.
+    const missed = bad.lastMissed as BadPage | null;
+    const isPremature = missed?.missing === null && bad.has(missed);
     const { bytesAtOnce: bytes = 0 } = view;
     if (bytes >= this.#reportFromBytes) {
       this.#reportFromBytes = 2 * bytes;
@@ -301,7 +306,8 @@ export class Snapshots {
       // Only the usual reason leaves time.
       pauseMs:
         checkpoint !== undefined && reason === 'long log' && !space.low ? this.#schedule.pace() : undefined,
-      isCancelled: () => reason !== 'shutdown' && (this.#isClosed || pageRepair.holdsSnapshots),
+      isCancelled: () =>
+        isPremature || (reason !== 'shutdown' && (this.#isClosed || pageRepair.holdsSnapshots)),
     });
     if (isWritten) this.#schedule.written(checkpoint?.savedBytes ?? 0);
     return isWritten;
