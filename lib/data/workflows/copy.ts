@@ -23,6 +23,7 @@ import {
   type StepRecord,
   storeName,
   REMOVING,
+  TAKEN,
   type UpkeepJob,
   upkeepName,
 } from './layout.ts';
@@ -36,7 +37,7 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
 /**
  * A run is copied whole, or not at all if the cluster has one with its id. Key by key, a live run would get back the events
  * that it has received, and the steps of an earlier run with its id. So each key is written only while the run has no head, and
- * the heads come last: until then, no worker sees the run. Its entry in the lists comes with the head, or it would look lost.
+ * the heads come last: until then, no worker sees the run. Its entries in the lists and ids come with the head, or it would look lost.
  */
 const runs: DataCopy = {
   ...mapCopy,
@@ -63,16 +64,17 @@ const runs: DataCopy = {
     function* put({ key, value, endMs }: Result): Generator<CopyStep> {
       const ttlMs = typeof endMs === 'number' ? endMs - source.nowMs : undefined;
       if (ttlMs !== undefined && ttlMs <= 0) return;
-      const listed = isHead({ key }) ? listingOf(as, key as string, value as Uint8Array) : undefined;
+      const listed = isHead({ key }) ? listingOf(as, key as string, value as Uint8Array) : [];
       const body = putUnlessLive(as, key as string, value as Uint8Array, ttlMs, listed);
-      const items = listed === undefined ? 1 : 2;
+      const items = 1 + listed.length;
       yield { body, items, kept: ({ status }) => (status === Status.conflict ? items : 0) };
     }
     const all = entries((what) => onGap(`${what}, and with that the whole run`));
     let hasParents = false;
     for (const entry of inOrderOfArrival(source, name, all)) {
       hasParents ||= waitingParent(entry) !== undefined;
-      if (!isHead(entry) && !(entry['key'] as string).startsWith(LISTS)) yield* put(entry);
+      if (!isHead(entry) && ![LISTS, TAKEN].some((prefix) => (entry['key'] as string).startsWith(prefix)))
+        yield* put(entry);
     }
     let waits = true;
     for (const entry of entries(ignore)) {
@@ -151,10 +153,15 @@ function withoutJob(bytes: Uint8Array): Uint8Array {
   return failedJob === undefined ? bytes : encodeValue(head);
 }
 
-/** Returns the change of a `transact` that lists the run with this head. */
-function listingOf(map: string, key: string, bytes: Uint8Array): unknown[] | undefined {
+/** Returns the changes of a `transact` that list the run with this head. */
+function listingOf(map: string, key: string, bytes: Uint8Array): unknown[][] {
   const head = decodeValue(bytes) as Head;
-  return head.isRemoved === true ? undefined : [map, listKey(idOf(key)!, head), listedOf(head)];
+  if (head.isRemoved === true) return [];
+  const id = idOf(key)!;
+  return [
+    [map, listKey(id, head), listedOf(head)],
+    [map, new RunKeys(id).taken, head.startedMs],
+  ];
 }
 
 /** Encodes a `transact` that puts a key unless the map has that, or the head of its run. */
@@ -163,14 +170,14 @@ function putUnlessLive(
   key: string,
   value: Uint8Array,
   ttlMs: number | undefined,
-  listed: unknown[] | undefined,
+  listed: readonly unknown[][],
 ): Uint8Array {
   const out = new ByteWriter(256 + value.length);
   writeArrayHeader(out, 3);
   const absent = [...new Set([key, keysOf(key)?.head ?? key])].map((each) => [map, each, 0]);
   writeValue(out.u8(MapOp.transact), absent);
-  writeArrayHeader(out, listed === undefined ? 1 : 2);
-  if (listed !== undefined) writeValue(out, listed);
+  writeArrayHeader(out, 1 + listed.length);
+  for (const change of listed) writeValue(out, change);
   writeArrayHeader(out, ttlMs === undefined ? 3 : 4);
   writeValue(out, map);
   writeValue(out, key);

@@ -38,7 +38,7 @@ export function parsePlace(place: string): { round: number; kind: StepKind; coun
   return { round: Number(round), kind: kind as StepKind, count: Number(count), name: name.join('/') };
 }
 
-/** The keys of one run in the map. All but `seen` begin with `range`, which a worker reads with one list. */
+/** The keys of one run in the map. All but `seen` and `taken` begin with `range`, which a worker reads with one list. */
 export class RunKeys {
   readonly range: string;
   /** A `Head`. */
@@ -55,6 +55,8 @@ export class RunKeys {
    * the two, so no lost range of keys takes both and leaves the run.
    */
   readonly marks: string;
+  /** The time of its start. It keeps the id if the whole range is lost, and sorts on the other side of that than the lists. */
+  readonly taken: string;
 
   constructor(id: string) {
     const range = (this.range = `run/${id}${END}`);
@@ -64,6 +66,7 @@ export class RunKeys {
     this.inbox = `${range}inbox/`;
     this.seen = `seen/${id}${END}`;
     this.marks = `${range}has/`;
+    this.taken = TAKEN + id + END;
   }
 
   /** For the key of a record or a message, or a prefix of such keys. */
@@ -74,6 +77,12 @@ export class RunKeys {
 
 export const RUN_STATES: readonly RunState[] = ['running', 'done', 'failed', 'cancelled'];
 
+export const TAKEN = 'taken/';
+
+export function takenId(key: string): string {
+  return key.slice(TAKEN.length, -END.length);
+}
+
 export const LISTS = 'list/';
 
 export function listPrefix(state: RunState): string {
@@ -83,7 +92,7 @@ export function listPrefix(state: RunState): string {
 const LAST_MS = 10 ** 13 - 1;
 
 /** The key of a `Listed`. The newest run sorts first. */
-export function listKey(id: string, { state, startedMs }: Head): string {
+export function listKey(id: string, { state, startedMs }: Pick<Head, 'state' | 'startedMs'>): string {
   return `${listPrefix(state)}${String(LAST_MS - startedMs).padStart(13, '0')}/${id}`;
 }
 
@@ -274,8 +283,10 @@ export type UpkeepJob =
   | { readonly task: 'report'; readonly run: string; readonly info: RunInfo }
   /** Gives a run that has been restored the ends of its children, and reports those that are gone. */
   | { readonly task: 'rejoin'; readonly run: string }
-  /** Gives a job to each run that has lost its own, and looks for lost data. `after` is a key of the lists. */
+  /** Gives a job to each run that has lost its own, and looks for lost data. `after` is a key of the lists, or of `TAKEN`. */
   | { readonly task: 'mend'; readonly after?: string | undefined }
+  /** Looks for what one run has lost. */
+  | { readonly task: 'check'; readonly run: string }
   /** Wakes all runs, because new code may not wait for what they do. */
   | { readonly task: 'wake'; readonly after?: string | undefined };
 

@@ -71,6 +71,7 @@ t.test('runs without a head can be deleted, and no later run takes over their st
   await first.stop();
   await Promise.all([lose('ghost', 'deleted'), lose('ghost', 'again', 'head'), lose('ghost', 'done')]);
   t.strictSame([await flow.delete('deleted'), await flow.delete('deleted')], [true, false]);
+  await client.map('workflow:ghost').clear('taken/again');
   await clock.advance(10);
   await flow.start(false, { id: 'again' });
   await reported(working(t, flow), 'after its end');
@@ -78,6 +79,40 @@ t.test('runs without a head can be deleted, and no later run takes over their st
   await t.rejects(flow.result('done'), LOST);
   await until('each is listed once', async () => (await all(flow.list())).length === 2);
 });
+
+t.test(
+  'a run that has lost its whole range keeps its id, and those without an entry in the lists are found',
+  async (t) => {
+    const calls: string[] = [];
+    const flow = client.workflow('bare', async (run, id: string) => {
+      await run.step('charge', () => calls.push(id));
+      await run.waitFor('go');
+    });
+    const map = client.map('workflow:bare');
+    const ids = ['gone', 'in transaction', 'repeated', 'unlisted'];
+    const worker = working(t, flow);
+    for (const id of ids) await flow.start(id, { id });
+    await parked(flow);
+    await map.clear('list/');
+    for (const id of ids.slice(0, 3)) await lose('bare', id);
+    await flow.start('again', { id: 'repeated' });
+    await client.transaction((tx) => tx.workflow(flow).start('again', { id: 'in transaction' }));
+    await reported(worker, '"repeated"');
+    await reported(worker, '"in transaction"');
+    await mend('bare');
+    await reported(worker, '"gone"');
+    await until('all are listed', async () => (await all(flow.list())).length === ids.length);
+    for (const id of ids.slice(0, 3)) await t.rejects(flow.result(id), LOST);
+    t.match(await all(flow.list({ state: 'running' })), [{ id: 'unlisted' }]);
+    t.strictSame(calls.sort(), ids);
+
+    await map.clear('taken/');
+    await mend('bare');
+    await until('the ids are taken again', async () => (await map.count('taken/')) === ids.length);
+    for (const id of ids) await flow.delete(id);
+    t.equal(await map.count('taken/'), 0);
+  },
+);
 
 for (const [name, part] of Object.entries({ journal: 'step/', record: '' }))
   t.test(`the parent of a child that has lost its ${name} waits for a decision`, async (t) => {

@@ -64,7 +64,7 @@ export async function gatherRemains(
     async (edit) => {
       if ((await edit.readAnyHead()) !== undefined) return undefined;
       edit.cancelJobs({ ...head, failedJob });
-      for (const key of [...listed, edit.keys.input]) edit.map.delete(key);
+      for (const key of [...listed, edit.keys.input, edit.keys.taken]) edit.map.delete(key);
       edit.map.put(edit.keys.head, head);
       edit.map.put(REMOVING + id, true);
       return head;
@@ -74,7 +74,11 @@ export async function gatherRemains(
 }
 
 async function hasKeys(store: RunStore, id: string, query: QueryOptions | undefined): Promise<boolean> {
-  return (await store.page(new RunKeys(id).range, undefined, 1, query, false)).entries.length > 0;
+  const { range, taken } = new RunKeys(id);
+  const pages = await Promise.all(
+    [range, taken].map((prefix) => store.page(prefix, undefined, 1, query, false)),
+  );
+  return pages.some(({ entries }) => entries.length > 0);
 }
 
 /** Without one that is taken, which may have been cancelled. */

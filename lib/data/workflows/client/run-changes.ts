@@ -10,7 +10,6 @@ import {
   awaitsChild,
   hasFailed,
   type Head,
-  listKey,
   type Message,
   type Parent,
   parsePlace,
@@ -44,7 +43,7 @@ export async function startRun(
     return await store.edit(
       id,
       (edit) => {
-        edit.requireHead(0);
+        edit.requireFreeId();
         edit.create(input, store.wallNow(), options);
         return { id, started: true };
       },
@@ -263,7 +262,7 @@ export async function removeRun(
         edit.cancelJobs(head);
         edit.map.put(edit.keys.head, rest);
         edit.map.delete(edit.keys.input);
-        edit.map.delete(listKey(id, head));
+        edit.unlist(head);
         // If the caller dies, a worker does the rest.
         if (hasRoom) edit.plan('expire', TAKE_OVER_MS);
         else edit.map.put(REMOVING + id, true);

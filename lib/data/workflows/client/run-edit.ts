@@ -101,6 +101,25 @@ export class RunEdit {
     this.#attempt.require(Maps.expect, { name: this.map.name, key: this.keys.head, revision });
   }
 
+  requireFreeId(): void {
+    this.requireHead(0);
+    this.#attempt.require(Maps.expect, { name: this.map.name, key: this.keys.taken, revision: 0 });
+  }
+
+  /** Also true for a run that has lost its head, which a worker then looks at. */
+  async isTaken(): Promise<boolean> {
+    const [head, startedMs] = await Promise.all([this.readAnyHead(), this.map.get(this.keys.taken)]);
+    if (head === undefined && startedMs !== undefined)
+      this.upkeep.push({ task: 'check', run: this.#id }, { key: `check/${this.#id}` });
+    return head !== undefined || startedMs !== undefined;
+  }
+
+  /** Deletes the keys by which a run without a head would count as lost. */
+  unlist(head: Head): void {
+    this.map.delete(listKey(this.#id, head));
+    this.map.delete(this.keys.taken);
+  }
+
   /** Puts a value that is encoded already. The transaction's own reads do not see it. */
   putEncoded(key: string, value: Uint8Array): void {
     this.#attempt.change(Maps.put, { name: this.map.name, key, value });
@@ -144,16 +163,17 @@ export class RunEdit {
     // the start, instead of taking a run that could not go on.
     this.map.put(this.keys.head, head, { keepTtl: true });
     this.map.put(listKey(this.#id, head), listedOf(head));
+    this.map.put(this.keys.taken, startedMs);
     this.wake(head);
   }
 
   /** Resolves to false if the id is taken. */
   async start(input: unknown, startedMs: number, options: NewRun): Promise<boolean> {
-    const head = await this.readAnyHead();
-    if (head?.isRemoved === true)
+    const isTaken = await this.isTaken();
+    if (isTaken && (await this.readAnyHead())?.isRemoved === true)
       throw new CordwoodError('CONFLICT', `${this.#run} is being deleted: call delete, then start it again`);
-    if (head === undefined) this.create(input, startedMs, options);
-    return head === undefined;
+    if (!isTaken) this.create(input, startedMs, options);
+    return !isTaken;
   }
 
   /** Returns `hasInput` for the head. */

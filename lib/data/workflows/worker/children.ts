@@ -75,13 +75,13 @@ async function startChild(
     for (let taken = 0; ; taken++) {
       const id = options.id ?? defaultId(journal, place, taken);
       const child = new RunEdit(attempt, workflow, id);
-      const [stored, head] = await Promise.all([
+      const [stored, isTaken] = await Promise.all([
         edit.map.get(key) as Promise<StepRecord | undefined>,
-        child.readAnyHead(),
+        child.isTaken(),
       ]);
       if (stored?.child !== undefined) return stored;
-      if (head !== undefined && options.id === undefined) continue;
-      if (head !== undefined)
+      if (isTaken && options.id === undefined) continue;
+      if (isTaken)
         return failureOf(
           new CordwoodError(
             'CONFLICT',

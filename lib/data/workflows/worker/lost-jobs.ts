@@ -8,7 +8,7 @@ import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import { Queues } from '../../queues/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
-import type { RunStore } from '../client/run-store.ts';
+import type { Entry, RunStore } from '../client/run-store.ts';
 import {
   CODE_KEY,
   type Deployed,
@@ -19,12 +19,14 @@ import {
   MEND_KEY,
   RUN_STATES,
   REMOVING,
+  TAKEN,
+  takenId,
   type UpkeepJob,
   upkeepKey,
   upkeepName,
 } from '../layout.ts';
 import type { WorkerContext } from './context.ts';
-import { checkRun, patrol } from './lost-runs.ts';
+import { checkRun, patrol, relist, retake } from './lost-runs.ts';
 
 /*
  * Each run that is running has a job in the queue of the runs, and each that has ended has one in the other queue. Anybody
@@ -128,12 +130,21 @@ function openJobs(status: QueueStatus | undefined): number {
   return status === undefined ? 0 : status.waiting + status.delayed + status.taken;
 }
 
-/** Goes through a page of the runs. A push without `debounce` does nothing for a run that has its job. */
+/**
+ * Goes through a page of the lists, and after those through the ids that are taken. A push without `debounce` does nothing for
+ * a run that has its job.
+ */
 export async function mendRuns(context: WorkerContext, job: Job, after: string | undefined): Promise<void> {
   const { store } = context;
-  const { entries, more } = await store.page<Listed>(LISTS, after, AT_ONCE);
+  const isOfIds = after?.startsWith(TAKEN) === true;
+  const { entries, more } = await store.page<Listed>(isOfIds ? TAKEN : LISTS, after, AT_ONCE);
+  const check = async ({ key }: Entry): Promise<void> => {
+    if (isOfIds) return relist(context, takenId(key));
+    await checkRun(context, { key });
+    return retake(context, idInList(key));
+  };
   for (let at = 0; at < entries.length; at += CHECKED_AT_ONCE)
-    await Promise.all(entries.slice(at, at + CHECKED_AT_ONCE).map((entry) => checkRun(context, entry)));
+    await Promise.all(entries.slice(at, at + CHECKED_AT_ONCE).map(check));
   await store.commit((attempt) => {
     const upkeep = new QueueInTransaction<UpkeepJob>(attempt, job.queueName);
     const runs = new QueueInTransaction(attempt, store.name);
@@ -141,11 +152,16 @@ export async function mendRuns(context: WorkerContext, job: Job, after: string |
     for (const {
       key,
       value: { group, priority },
-    } of entries) {
+    } of isOfIds ? [] : entries) {
       const run = idInList(key);
       if (key.startsWith(listPrefix('running'))) runs.push({ run }, { key: run, group, priority });
       else upkeep.push({ task: 'close', run }, { key: upkeepKey(run) });
     }
-    if (more) upkeep.push({ task: 'mend', after: entries.at(-1)!.key }, { key: MEND_KEY, delayMs: 250 });
+    if (more)
+      upkeep.push(
+        { task: 'mend', after: entries.at(-1)!.key },
+        { key: isOfIds ? TAKEN : MEND_KEY, delayMs: 250 },
+      );
+    else if (!isOfIds) upkeep.push({ task: 'mend', after: TAKEN }, { key: TAKEN, debounce: true });
   });
 }

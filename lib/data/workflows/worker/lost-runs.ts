@@ -2,7 +2,7 @@ import type { QueryOptions } from '../../../client/options.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { failedJobOf } from '../client/remains.ts';
 import { openChildren } from '../client/run-changes.ts';
-import { isChildOf } from '../client/run-edit.ts';
+import { isChildOf, listedOf } from '../client/run-edit.ts';
 import type { Entry, RunStore } from '../client/run-store.ts';
 import { lossOf, lostRun } from '../errors.ts';
 import {
@@ -13,6 +13,7 @@ import {
   listKey,
   LISTS,
   LOST_NONCE,
+  RUN_STATES,
   RunKeys,
   stateInList,
 } from '../layout.ts';
@@ -53,7 +54,7 @@ export function patrol(context: WorkerContext, isOver: () => boolean): () => Pro
 /** Brings to light what a listed run has lost. Resolves to whether that was its head. */
 export async function checkRun(
   context: WorkerContext,
-  { key }: Entry<Listed>,
+  { key }: Pick<Entry, 'key'>,
   query?: QueryOptions,
 ): Promise<boolean> {
   const { store } = context;
@@ -67,10 +68,43 @@ export async function checkRun(
       await store.edit(id, (edit) => edit.wake(head));
     else if (await lacksChild(store, id, head, query)) await store.edit(id, (edit) => edit.planRejoin());
   } catch (error) {
-    // One run that cannot be read must not keep the others from being checked.
-    if (!hasCode(error, 'DATA_LOST', 'UNAUTHORIZED', 'UNSUPPORTED')) throw error;
+    passOver(error);
   }
   return false;
+}
+
+/** One run that cannot be read must not keep the others from being checked. */
+function passOver(error: unknown): undefined {
+  if (!hasCode(error, 'DATA_LOST', 'UNAUTHORIZED', 'UNSUPPORTED')) throw error;
+  return undefined;
+}
+
+/** Lists a run again whose id is taken, and checks it if it had lost that entry or its head. */
+export async function relist(context: WorkerContext, id: string): Promise<void> {
+  const key = await context.store
+    .edit(id, async (edit) => {
+      const [head, taken] = await Promise.all([edit.readAnyHead(), edit.map.get(edit.keys.taken)]);
+      if (typeof taken !== 'number' || head?.isRemoved === true) return undefined;
+      // Nothing tells whether a run that has lost both had ended, so it counts as running, and fails.
+      const keys = (head ? [head] : RUN_STATES.map((state) => ({ state, startedMs: taken }))).map((one) =>
+        listKey(id, one),
+      );
+      for (const each of keys) if ((await edit.map.get(each)) !== undefined) return head ? undefined : each;
+      edit.map.put(keys[0]!, head ? listedOf(head) : ({ startedMs: taken } satisfies Listed));
+      return keys[0];
+    })
+    .catch(passOver);
+  if (key !== undefined) await checkRun(context, { key });
+}
+
+/** Marks the id of a listed run as taken, if it has lost that key. */
+export async function retake({ store }: WorkerContext, id: string): Promise<void> {
+  await store
+    .edit(id, async (edit) => {
+      const head = (await edit.map.get(edit.keys.taken)) === undefined ? await edit.readHead() : undefined;
+      if (head !== undefined) edit.map.put(edit.keys.taken, head.startedMs);
+    })
+    .catch(passOver);
 }
 
 async function lacksChild(store: RunStore, id: string, head: Head, query?: QueryOptions): Promise<boolean> {

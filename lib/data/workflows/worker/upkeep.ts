@@ -13,7 +13,6 @@ import {
   type Deployed,
   type Head,
   isKnownFormat,
-  listKey,
   type RunJob,
   RunKeys,
   type StepRecord,
@@ -27,6 +26,7 @@ import type { WorkerContext } from './context.ts';
 import { wakeRuns } from './deployments.ts';
 import { RunLost } from './journal.ts';
 import { mendRuns } from './lost-jobs.ts';
+import { relist } from './lost-runs.ts';
 import { postpone } from './postpone.ts';
 import { rejoinChildren } from './restored-parents.ts';
 import { failRun } from './run-job.ts';
@@ -71,6 +71,8 @@ async function carryOut(context: WorkerContext, job: Job<UpkeepJob>): Promise<vo
       return wakeRuns(context, job, value.after);
     case 'mend':
       return mendRuns(context, job, value.after);
+    case 'check':
+      return relist(context, value.run);
     case 'report':
       return report(context, job, value.info);
     case 'rejoin': {
@@ -151,7 +153,7 @@ async function expire({ store }: WorkerContext, job: Job, { id, head, revision }
         edit.upkeep.ack(job, undefined);
         edit.map.clear(edit.keys.range);
         edit.map.clear(edit.keys.seen);
-        edit.map.delete(listKey(id, head));
+        edit.unlist(head);
         return true;
       })
       .catch((error: unknown) => {
