@@ -28,8 +28,8 @@ export function copyOfPage(pool: SlabPool, slab: Slab): DataView {
   return viewOf(copyOf(pool.bytesOf(slab, 0, PAGE_BYTES, true)));
 }
 
-export function keyAt(page: DataView, index: number): Uint8Array {
-  const cell = cellAt(page, 0, index);
+export function keyAt(page: DataView, index: number, base = 0): Uint8Array {
+  const cell = cellAt(page, base, index);
   return new Uint8Array(page.buffer, page.byteOffset + cell + CELL_HEADER_BYTES, keyBytesAt(page, cell));
 }
 

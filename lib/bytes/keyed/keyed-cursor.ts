@@ -1,10 +1,11 @@
 import { ByteWriter, copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
 import type { LongReader } from '../paging/long-reader.ts';
-import { bytesOf, LastView } from '../short-copy.ts';
+import { LastView } from '../short-copy.ts';
 import type { Slab } from '../slab-pool.ts';
+import { keyAt } from './branch.ts';
 import { KeyedEntry } from './keyed-entry.ts';
 import type { KeyedMemory } from './keyed-memory.ts';
-import { CELL_HEADER_BYTES, cellAt, childAt, countOf, keyBytesAt, PAGE_BYTES, search } from './page.ts';
+import { cellAt, childAt, countOf, PAGE_BYTES, search } from './page.ts';
 import { baseOf, childIndex, type TreeRoot } from './page-tree.ts';
 import { wantRange } from './want-range.ts';
 
@@ -161,7 +162,7 @@ export class KeyedCursor {
     }
     const index = this.#enter(slab, key, from.length);
     if (index === countOf(this.#page, this.#base) && next >= 0) {
-      const bound = this.#keyOf(next, nextIndex);
+      const bound = keyAt(pool.view(next), nextIndex, baseOf(pool, next));
       if (this.#before === null || Buffer.compare(bound, this.#before) < 0) return bound;
       next = -1;
     }
@@ -195,7 +196,7 @@ export class KeyedCursor {
     let end = this.#enter(slab, key, length);
     if (before === null) end = countOf(this.#page, this.#base);
     if (end === 0 && previous >= 0) {
-      const bound = this.#keyOf(previous, previousIndex);
+      const bound = keyAt(pool.view(previous), previousIndex, baseOf(pool, previous));
       if (Buffer.compare(this.#from, bound) < 0) return bound;
       previous = -1;
     }
@@ -204,13 +205,6 @@ export class KeyedCursor {
     this.#left = Math.max(end - first, 0);
     this.#isLast = first > 0 || previous < 0;
     return null;
-  }
-
-  #keyOf(inner: Slab, index: number): Uint8Array {
-    const { pool } = this.#memory;
-    const page = pool.view(inner);
-    const cell = cellAt(page, baseOf(pool, inner), index);
-    return bytesOf(page, cell + CELL_HEADER_BYTES, cell + CELL_HEADER_BYTES + keyBytesAt(page, cell));
   }
 
   /** Moves to a leaf. Returns the index at which a key is found or would be inserted. */

@@ -1,8 +1,9 @@
 import { copyOf, viewOf } from '../../../protocol/byte-writer.ts';
 import { unlessLost, UnreadablePage } from '../paging/bad-pages.ts';
+import { keyAt } from './branch.ts';
 import type { KeyedCursor } from './keyed-cursor.ts';
 import type { KeyedMap } from './keyed-map.ts';
-import { CELL_HEADER_BYTES, cellAt, childAt, countOf, keyBytesAt, search } from './page.ts';
+import { childAt, countOf, search } from './page.ts';
 import { baseOf, childIndex } from './page-tree.ts';
 
 /**
@@ -36,11 +37,7 @@ function endOfPage({ memory: { pool }, tree }: KeyedMap, key: Uint8Array): Uint8
     if (page instanceof UnreadablePage) break;
     const base = baseOf(pool, slab);
     const index = childIndex(search(page, base, viewOf(key), 0, key.length));
-    if (index + 1 < countOf(page, base)) {
-      const cell = cellAt(page, base, index + 1);
-      const at = page.byteOffset + cell + CELL_HEADER_BYTES;
-      end = copyOf(new Uint8Array(page.buffer), at, at + keyBytesAt(page, cell));
-    }
+    if (index + 1 < countOf(page, base)) end = copyOf(keyAt(page, index + 1, base));
     slab = childAt(page, base, index);
   }
   return end;

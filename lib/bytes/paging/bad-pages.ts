@@ -63,11 +63,8 @@ export function tryReading(pager: { isChanging: boolean } | null, read: () => vo
   const wasChanging = pager?.isChanging === true;
   try {
     if (wasChanging) pager.isChanging = false;
-    read();
-    return null;
-  } catch (error) {
-    if (error instanceof UnreadablePage) return error.page;
-    throw error;
+    const result: unknown = unlessLost(read);
+    return result instanceof UnreadablePage ? result.page : null;
   } finally {
     if (wasChanging) pager.isChanging = true;
   }

@@ -3,7 +3,7 @@ import t from 'tap';
 import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
 import { WorkerCalls } from '../../../lib/data/bullmq/client/worker-calls.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
-import { beforeFinalizing, crashAndRot, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
+import { beforeFinalizing, codeOf, crashAndRot, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
 import { rot } from '../support/rot.ts';
 
 const LOST = 'lost '.repeat(600);
@@ -11,11 +11,6 @@ const SHORT = LOST.slice(0, 200);
 const CONSUMER = ['token', 600_000, null, null, null];
 const SOON = { timeoutMs: 1000 };
 
-const codeOf = (call: Promise<unknown>): Promise<string> =>
-  call.then(
-    () => 'ok',
-    (error: unknown) => (error as { code: string }).code,
-  );
 const bull = (
   { client }: DamagedCluster,
   name: string,

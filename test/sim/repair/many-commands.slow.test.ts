@@ -1,14 +1,8 @@
 // Hundreds of different commands need one lost page. They must not cost a rewind each.
 import t from 'tap';
 import { collection, defineMachine } from '../../../lib/index.ts';
-import { crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { rot } from '../support/rot.ts';
-
-const codeOf = (call: Promise<unknown>): Promise<string> =>
-  call.then(
-    () => 'ok',
-    (error: unknown) => (error as { code: string }).code,
-  );
 
 t.test('those in the log are refused together, and no others', async (t) => {
   const cluster = new DamagedCluster(3);

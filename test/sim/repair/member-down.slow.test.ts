@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { Amendment } from '../../../lib/core/types.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { codeOf, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { isLeafOf, isValueOf, rot } from '../support/rot.ts';
@@ -12,11 +12,6 @@ const STACKS = ['a', 'b', 'c'];
 const WAITING_JOBS = 2;
 const VALUES = 4;
 
-const codeOf = (call: Promise<unknown>): Promise<string> =>
-  call.then(
-    () => 'ok',
-    (error: unknown) => (error as { code: string }).code,
-  );
 const amendmentsOf = (nodes: readonly SimNode[]): Amendment[] =>
   nodes.flatMap(({ raft }) => raft?.core.config.amendment ?? []);
 

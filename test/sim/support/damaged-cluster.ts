@@ -9,6 +9,11 @@ import { PagedCluster, pageFilesOf, valueOf } from './paged-cluster.ts';
 
 export const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
 export const upTo = (count: number): number[] => [...Array(count).keys()];
+export const codeOf = (call: Promise<unknown>): Promise<string> =>
+  call.then(
+    () => 'ok',
+    (error: unknown) => (error as { code: string }).code,
+  );
 
 /** Returns the features of a cluster whose engine is still at the level of 0.2.0. */
 export function beforeFinalizing(): string[] {
