@@ -67,11 +67,12 @@ export class TimerPauses {
     ]);
   }
 
-  /** If the timers of a part pause, lets all run but those of these keys, which pause anew. */
+  /** If the timers of a part pause, lets all run but those of these keys, which pause anew. Without keys, the pause ends. */
   narrow(part: PagedPart, ranges: readonly LostRange[], nowMs: number): void {
     const offset = offsetOf(part);
     const others = this.list.filter((pause) => pause.offset !== offset);
-    if (others.length < this.list.length)
+    if (ranges.length === 0) this.end(part);
+    else if (others.length < this.list.length)
       this.set([...others, { offset, untilMs: nowMs + PAUSE_MS, ranges }]);
   }
 

@@ -36,6 +36,7 @@ export const MapOp = {
   expect: 35,
   expectRange: 36,
   listBack: 37,
+  listUpTo: 38,
 } as const;
 export type MapOp = (typeof MapOp)[keyof typeof MapOp];
 
@@ -173,7 +174,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     list: read([name, prefix, after, limit, withValues], {
       summary: 'list keys, or all maps',
-      includes: ['expectRange', 'listBack'],
+      includes: ['expectRange', 'listBack', 'listUpTo'],
       help: 'Lists the keys of a map, and with --values their values. Without a map, it lists all maps.',
       variants: { maps: (fields) => !('name' in fields) },
       answers: [revision, flag('more'), list('entries', entry)],
@@ -227,6 +228,10 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     listBack: read([name, prefix, after, last, limit], {
       summary: 'list a range from its last key down',
+      answers: [revision, flag('more'), list('entries', entry)],
+    }),
+    listUpTo: read([name, prefix, after, last, limit], {
+      summary: 'list a range up to its last key',
       answers: [revision, flag('more'), list('entries', entry)],
     }),
     transact: write([conditions, changes, ifLock], {

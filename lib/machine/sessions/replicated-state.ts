@@ -122,7 +122,7 @@ export class ReplicatedState {
   }
 
   /** @internal */
-  get timerPauses(): Pick<TimerPauses, 'list' | 'ofParts' | 'owners'> {
+  get timerPauses(): Pick<TimerPauses, 'allUntilMs' | 'list' | 'ofParts' | 'owners'> {
     return this.#changes.pauses;
   }
 

@@ -118,11 +118,20 @@ function correctPage(
     );
   };
   const content = Buffer.from(own.subarray(RECORD_HEADER_BYTES));
+  // An empty leaf has no cells to compare. Its header says so twice, and a peer's own flip leaves one of the two.
+  if (height === 0 && signsOfEmptiness(content) === 2)
+    return entries.length === 0 && pages.some((page) => signsOfEmptiness(page) > 0) ? own : null;
   const unknown = cellsOf(content, height)?.filter((cell) => !isKnown(cell));
   if (unknown === undefined || unknown.length > 1) return null;
   const isNearlyKnown = (cell: Buffer): boolean =>
     pages.some((page) => hasAllButOneBit(page, cell, correctedAt - (cell.byteOffset - content.byteOffset)));
   return unknown.every(isNearlyKnown) ? own : null;
+}
+
+function signsOfEmptiness(bytes: Buffer): number {
+  if (bytes.length !== PAGE_BYTES) return 0;
+  const count = countOf(viewOf(bytes), 0);
+  return Number(count === 0) + Number(usedBytes(viewOf(bytes), 0) === count * SLOT_BYTES);
 }
 
 /** Whether `page` has the bytes of `cell` with one flipped bit, which is not in the byte `exactAt`. */

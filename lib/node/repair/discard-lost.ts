@@ -8,6 +8,7 @@ import type { Place } from '../../bytes/paging/pool-content.ts';
 import { DISCARD, DISCARDS_VALUES, EFFECT_OF_LOSS, SET_ASIDE } from '../../machine/abilities.ts';
 import { DISCARD_LEVEL } from '../../machine/engine-levels.ts';
 import { encodeDiscard } from '../../machine/sessions/discard-frame.ts';
+import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Sink } from '../loop/replies.ts';
 import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
@@ -25,7 +26,7 @@ export interface DiscardResult {
 
 export interface DiscardDeps extends Pick<
   CommonDeps,
-  'connected' | 'core' | 'id' | 'logger' | 'loop' | 'state'
+  'connected' | 'core' | 'id' | 'logger' | 'loop' | 'options' | 'state'
 > {
   readonly pageRepair: Pick<PageRepair, 'hasOutcomes' | 'lost' | 'missing'>;
   readonly pipeline: {
@@ -94,7 +95,25 @@ export async function discardLost(
     // While a view holds a discarded page, it is still listed, and its keys may be in use again.
     lost = pageRepair.lost().filter((page) => isOfJob(page) && !tried.has(page.place));
   }
+  if (!dryRun && discarded.size > 0) await settle(deps, left.size === 0, limits.deadlineMs);
   return { discarded: [...discarded], left: [...left] };
+}
+
+/**
+ * Waits a moment, so that an `explain` after the answer no longer names the data. Followers learn of the commit with the next
+ * heartbeat, and a snapshot that is being written holds the pages.
+ */
+async function settle(
+  { loop, options, state }: DiscardDeps,
+  isAll: boolean,
+  deadlineMs: number,
+): Promise<void> {
+  const stepMs = 2 * options.heartbeatMs;
+  const untilMs = Math.min(loop.now + 2 * options.electionTimeoutMs, deadlineMs - 2 * stepMs);
+  while (!loop.stopped && loop.runtime.now() < untilMs) {
+    await pause(loop.runtime, stepMs);
+    if (!isAll || state.pager.bad.count === 0) return;
+  }
 }
 
 function isOfJob({ place, store }: LostPage): boolean {

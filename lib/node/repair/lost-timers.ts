@@ -2,6 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
 import { DISCARD_LEVEL } from '../../machine/engine-levels.ts';
+import type { PagedPart } from '../../machine/paged-parts.ts';
 import { encodeDiscard } from '../../machine/sessions/discard-frame.ts';
 import { PAUSE_MS } from '../../machine/timer-pauses.ts';
 import { type DiscardDeps, rangeOf } from './discard-lost.ts';
@@ -12,7 +13,7 @@ const CHECK_MS = 200;
 
 /**
  * On the leader: narrows the pause of a part's timers to those of its lost keys, and renews that for as long as they are
- * lost. A refused tick cannot say which keys it needed, because the pages of replicas differ. So this goes through the log.
+ * lost. Then it ends the pause. A refused tick cannot say which keys it needed, because the pages of replicas differ. So this goes through the log.
  */
 export class LostTimers {
   readonly #deps: DiscardDeps;
@@ -46,8 +47,8 @@ export class LostTimers {
       const ranges = own.filter(({ owner }) => keyedAlike.includes(owner));
       // No timer could run, and `explain` must go on saying so.
       const isAll = ranges.some(({ key, before }) => key.length === 0 && before === null);
-      if (isAll || own.some(({ owner }) => owner === at) || ranges.length === 0 || ranges.length > MAX_RANGES)
-        continue;
+      const canNarrow = !isAll && own.every(({ owner }) => owner !== at) && ranges.length > 0;
+      if (!this.#isWhole(part) && (!canNarrow || ranges.length > MAX_RANGES)) continue;
       const frame = encodeDiscard({ namespace, part: machine.name ?? '', ranges, onlyPauses: true });
       const [crc, last] = [crc32(frame), before.get(offset)];
       // If a tick was refused in spite of these ranges, they would only cause the next rewind.
@@ -57,5 +58,13 @@ export class LostTimers {
       pipeline.batcher.add(frame, 0, frame.length, { out: new ByteWriter(), flush: () => undefined });
       loop.wake();
     }
+  }
+
+  /** The end of a part's pause also ends that of all timers, which may be for other data. */
+  #isWhole({ machine }: PagedPart): boolean {
+    const { pager, timerPauses } = this.#deps.state;
+    if (timerPauses.allUntilMs > 0) return pager.bad.isEmpty;
+    const pools = new Set<object>(poolsOf(machine));
+    return ![...pager.bad.all()].some(({ pool }) => pools.has(pool));
   }
 }

@@ -99,11 +99,9 @@ export class RangeInTransaction {
 
   async fetch(): Promise<void> {
     this.close();
-    const { name, prefix, after, reverse } = this.#range;
+    const { name, prefix } = this.#range;
     const [from, limit] = [this.#position, this.#pageLength];
-    const page = await (reverse
-      ? this.#attempt.read(Maps.listBack, { name, prefix, after, last: from, limit }, decodePage)
-      : this.#attempt.read(Maps.list, { name, prefix, after: from, limit }, decodePage));
+    const page = await this.#read(from, limit);
     this.#page = page;
     this.#attempt.dependsOnTimers ||= page.entries.some(({ endMs }) => endMs !== undefined);
     this.#at = 0;
@@ -118,6 +116,18 @@ export class RangeInTransaction {
   close(): void {
     if (this.#isOpen) this.#attempt.unchecked--;
     this.#isOpen = false;
+  }
+
+  #read(from: string | undefined, limit: number): Promise<Page> {
+    const { name, prefix, after, before, reverse } = this.#range;
+    const attempt = this.#attempt;
+    if (reverse) return attempt.read(Maps.listBack, { name, prefix, after, last: from, limit }, decodePage);
+    const fields = { name, prefix, after: from, limit };
+    const unbounded = (): Promise<Page> => attempt.read(Maps.list, fields, decodePage);
+    if (before === undefined) return unbounded();
+    return attempt
+      .read(Maps.listUpTo, { ...fields, last: before }, decodeIfKnown)
+      .then((page) => page ?? unbounded());
   }
 
   #nextOwn(): string | undefined {
@@ -164,7 +174,15 @@ export class RangeInTransaction {
 const decodePage: Decode<Page> = (status, bytes, start, end) => {
   if (status === Status.ok)
     return readAnswer(Maps.list.answers!, copyOf(bytes, start, end), 0, end - start, AS_BYTES) as Page;
-  if (status === Status.badCommand && decodePlain(bytes, start, end) === 'Unknown operation.')
+  if (isUnknown(status, bytes, start, end))
     throw new CordwoodError('UNSUPPORTED', 'this node cannot list a map in this way: upgrade all nodes');
   throw machineError(status, bytes, start, end);
 };
+
+/** Null from a node of version 0.2.0. */
+const decodeIfKnown: Decode<Page | null> = (status, bytes, start, end) =>
+  isUnknown(status, bytes, start, end) ? null : decodePage(status, bytes, start, end);
+
+function isUnknown(status: number, bytes: Uint8Array, start: number, end: number): boolean {
+  return status === Status.badCommand && decodePlain(bytes, start, end) === 'Unknown operation.';
+}

@@ -232,6 +232,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
       case MapOp.get:
       case MapOp.list:
       case MapOp.listBack:
+      case MapOp.listUpTo:
         return this.#readEntries(this.#entries.entries, op, out, meta);
       case MapOp.changes:
         if (!this.#command.completeKey(this.#command.prefix)) break;
@@ -257,7 +258,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
   [OPEN_VIEW](meta: ChangeMeta): PartView {
     return new KeyedPartView(this.#entries.entries, (entries, bytes, start, end, out) => {
       const op = this.#command.reader.query(bytes, start, end);
-      const isServed = op === MapOp.get || op === MapOp.list || op === MapOp.listBack;
+      const isServed =
+        op === MapOp.get || op === MapOp.list || op === MapOp.listBack || op === MapOp.listUpTo;
       return isServed ? this.#readEntries(entries, op, out, meta) : null;
     });
   }

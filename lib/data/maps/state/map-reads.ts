@@ -29,7 +29,7 @@ export function getEntry(entries: KeyedReader, { bytes, end }: EntryKey, out: By
   return Status.ok;
 }
 
-/** Answers the `list` or `listBack` that `reader` has read: `[revision, more, [[key, revision, endMs or nil, value], …]]`. */
+/** Answers the `list`, `listBack` or `listUpTo` that `reader` has read: `[revision, more, [[key, revision, endMs or nil, value], …]]`. */
 export function listEntries(
   entries: KeyedReader,
   op: number,
@@ -38,12 +38,16 @@ export function listEntries(
   out: ByteWriter,
   revision: number,
 ): number {
-  const isBack = op === MapOp.listBack;
+  const isBounded = op !== MapOp.list;
   const cursor = entries.cursor(
-    isBack ? { ...rangeUpToLast(prefix, reader), reverse: true } : rangeOf(prefix, reader.slot('after')),
+    isBounded
+      ? { ...rangeUpToLast(prefix, reader), reverse: op === MapOp.listBack }
+      : rangeOf(prefix, reader.slot('after')),
   );
   const { isGiven, number } = reader.slot('withValues');
-  const withValues = isBack || !isGiven || number === 1;
+  const withValues = isBounded || !isGiven || number === 1;
+  // A transaction needs only the revision of its bound, and must not fail if that value is lost.
+  const last = isBounded && reader.slot('last').isGiven ? reader.slot('last').text : null;
   const { entry, key } = cursor;
   const keyStart = prefix.nameEnd + 1 - TIME_BYTES;
   writeArrayHeader(out, 3);
@@ -58,7 +62,9 @@ export function listEntries(
       writeStrBytes(out, key.buffer, keyStart, key.position);
       writeUint(out, getU64(page, headAt));
       writeEnd(out, getU64(page, headAt + 8));
-      if (withValues) entry.copyValue(out);
+      if (last !== null && key.buffer.compare(last, 0, last.length, keyStart, key.position) === 0)
+        writeNil(out);
+      else if (withValues) entry.copyValue(out);
     },
   );
   return Status.ok;

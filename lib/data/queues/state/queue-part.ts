@@ -67,7 +67,7 @@ import { reportQueues } from './queries/queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import type { LostRange } from '../../../bytes/keyed/discard.ts';
-import { nameOfJob, nameOfJobs } from './failed/lost-jobs.ts';
+import { nameOfPlace } from './failed/lost-jobs.ts';
 import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { runTimeOf } from '../../../machine/shared/due-times.ts';
 import { QueueForecast } from './mending/queue-forecast.ts';
@@ -154,8 +154,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [NAME_KEYS](range: LostRange, isValue: boolean): string | null {
-    const jobs = this.#jobs;
-    return isValue ? nameOfJob(jobs, jobs.store.maps[range.owner]!, range.key) : nameOfJobs(jobs, range);
+    return nameOfPlace(this.#jobs, range, isValue);
   }
 
   /** @internal */

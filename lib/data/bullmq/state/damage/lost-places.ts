@@ -1,13 +1,31 @@
 import type { LostRange } from '../../../../bytes/keyed/discard.ts';
+import { quoted } from '../../../../bytes/paging/pool-content.ts';
 import type { Tables } from '../store.ts';
 
+/** What the other tables hold, in words for an operator. */
+const CONTENTS: Readonly<Record<Exclude<keyof Tables, 'jobs' | 'contents'>, string>> = {
+  queues: 'list of queues',
+  settings: 'settings of queues',
+  lists: 'lists of jobs by state',
+  children: 'links from parents to their children',
+  logs: 'logs of jobs',
+  events: 'events',
+  metrics: 'metrics',
+  points: 'metrics by the minute',
+  schedulers: 'job schedulers',
+  successors: 'jobs that are yet to be added',
+  leases: 'deduplication ids and list of workers',
+  leaseEnds: 'timers',
+  general: 'counters for all queues',
+};
+
 /** Names a job, or the jobs on a page of keys. Returns null for other collections. */
-export function nameOfPlace(
-  table: keyof Tables,
-  { key, before }: LostRange,
-  isValue: boolean,
-): string | null {
-  if (table !== 'jobs' && table !== 'contents') return null;
+export function nameOfPlace(table: keyof Tables, { key, before }: LostRange, isValue: boolean): string {
+  if (table !== 'jobs' && table !== 'contents') {
+    const end = before === null ? 'on' : `up to ${quoted(before)}`;
+    const from = key.length === 0 ? 'the start' : quoted(key);
+    return `BullMQ's ${CONTENTS[table]} ${isValue ? `at ${from}` : `from ${from} ${end}`}`;
+  }
   if (isValue)
     return `${table === 'jobs' ? 'the state of ' : ''}${nameOfJob(key) ?? 'a job of BullMQ with a very long id'}`;
   const bound = (at: Uint8Array): string =>

@@ -3,6 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isRetryable } from '../../../../client/retry.ts';
 import { DEFERRABLE_LEVEL } from '../../../../machine/engine-levels.ts';
 import { soon } from '../../../../util/runtime.ts';
+import { warnOnce } from '../../../../util/warn-once.ts';
+import { describeFailure } from '../failure.ts';
 import { hasCode, PAUSE_MS } from '../insist.ts';
 import type { JobSource, Taker } from '../job-source.ts';
 import type { TakeJobOptions } from '../job-types.ts';
@@ -277,8 +279,13 @@ export class FreeSlots<Value> {
 
   #mayBeSetAside(error: unknown): boolean {
     if (!hasCode(error, 'DATA_LOST')) return false;
-    const { nowMs } = this.#deps.source;
-    if (this.#lostMs < 0) this.#lostMs = nowMs;
+    const { nowMs, queue } = this.#deps.source;
+    if (this.#lostMs < 0) {
+      this.#lostMs = nowMs;
+      // The user's `onError` expects a job.
+      const text = `a worker cannot take jobs from the queue "${queue}", and ends if that lasts for a minute`;
+      warnOnce('CORDWOOD_QUEUE_BLOCKED', `${text}: ${describeFailure(error)}`);
+    }
     return nowMs - this.#lostMs < LOST_MS;
   }
 }

@@ -1,12 +1,65 @@
 import { ByteWriter } from '../../../../../protocol/byte-writer.ts';
 import type { LostRange } from '../../../../bytes/keyed/discard.ts';
 import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
+import { unlessLost } from '../../../../bytes/paging/bad-pages.ts';
+import { quoted } from '../../../../bytes/paging/pool-content.ts';
 import { ID_AT, JOB_AT, JobKey, KEY_END } from '../job-key.ts';
 import type { JobStore } from '../job-store.ts';
+import type { JobTables } from '../job-tables.ts';
 import { STATES } from '../queue-head.ts';
 
+/** What each map holds, in words for an operator. */
+const CONTENTS: Readonly<Record<keyof JobTables, string>> = {
+  queues: 'the list of queues',
+  names: 'the names of queues',
+  waiting: 'the waiting jobs',
+  delayed: 'the delayed jobs',
+  taken: 'the taken jobs',
+  failed: 'the failed jobs',
+  keys: 'the index of job keys and schedule names',
+  timers: 'the timers of jobs and schedules',
+  schedules: 'the schedules',
+  dropped: 'the list of dropped queues',
+  ranked: 'the waiting jobs with a group or a priority',
+  results: 'the results of jobs',
+  extras: 'the groups and options of jobs',
+  rules: 'the limits of queues',
+  groups: 'the counts and limits of job groups',
+  groupIds: 'the names of job groups',
+  turns: 'the order in which job groups take turns',
+  ranks: 'the order of the jobs within their groups',
+  successors: 'the index of debounced jobs',
+  cancelled: 'the list of cancelled jobs',
+  runs: 'the last runs of schedules',
+  takes: 'the records of who has taken jobs',
+  records: 'the histories of jobs',
+  pausedGroups: 'the list of paused job groups',
+  policies: 'the settings of queues',
+  formerNames: 'the index of the keys of failed jobs',
+  retryable: 'the index of failed jobs that can be retried',
+  keyWaiters: 'the index of jobs that wait for their keys',
+  unreported: 'the list of failed jobs that wait for onFailed',
+  claimed: 'the list of failed jobs that onFailed is working on',
+  failedOrder: 'the order of the failed jobs',
+};
+
+/** See `NAME_KEYS`. The names of the queues may be lost, too. */
+export function nameOfPlace(jobs: JobStore, range: LostRange, isValue: boolean): string {
+  const map = jobs.store.maps[range.owner]!;
+  const [, content] = Object.entries(CONTENTS).find(
+    ([name]) => jobs.tables[name as keyof JobTables] === map,
+  )!;
+  const name = unlessLost(() =>
+    isValue ? nameOfJob(jobs, map, range.key) : nameOfJobs(jobs, range, content),
+  );
+  if (typeof name === 'string') return name;
+  if (!isValue && range.key.length === 0 && range.before === null) return content;
+  // The key tells one page from another.
+  return `a part of ${content}, at ${range.key.length === 0 ? 'the start' : quoted(range.key)}`;
+}
+
 /** Names the job, result or schedule that has this key. Returns null for anything else, and if its queue has been dropped. */
-export function nameOfJob(jobs: JobStore, map: KeyedMap, stored: Uint8Array): string | null {
+function nameOfJob(jobs: JobStore, map: KeyedMap, stored: Uint8Array): string | null {
   const isJob = map === jobs.ranked || STATES.some((state) => jobs.mapOf(state) === map);
   const isNote = map === jobs.extras || map === jobs.tables.records;
   if (
@@ -22,21 +75,13 @@ export function nameOfJob(jobs: JobStore, map: KeyedMap, stored: Uint8Array): st
   return `${isJob ? '' : isNote ? 'the history of ' : 'the result of '}job ${key.id} in the queue ${queue}`;
 }
 
-/** Names the jobs or results on a page of keys. Returns null for any other map. */
-export function nameOfJobs(jobs: JobStore, { owner, key, before }: LostRange): string | null {
-  const { waiting, ranked, delayed, taken, failed, results } = jobs.tables;
-  const kinds = new Map([
-    [waiting, 'waiting jobs'],
-    [ranked, 'waiting jobs with a group or a priority'],
-    [delayed, 'delayed jobs'],
-    [taken, 'taken jobs'],
-    [failed, 'failed jobs'],
-    [results, 'results of jobs'],
-  ]);
-  const kind = kinds.get(jobs.store.maps[owner]!);
-  if (kind === undefined) return null;
+/** Names the jobs at the ends of a page of keys. Returns null if the map has other keys. */
+function nameOfJobs(jobs: JobStore, { owner, key, before }: LostRange, content: string): string | null {
+  const { waiting, ranked, delayed, taken, failed, results, extras, records } = jobs.tables;
+  if (![waiting, ranked, delayed, taken, failed, results, extras, records].includes(jobs.store.maps[owner]!))
+    return null;
   const from = key.length === 0 ? 'the first one of all queues' : nameOfBound(jobs, key);
-  return `the ${kind} from ${from} up to ${before === null ? 'the last one of all queues' : nameOfBound(jobs, before)}`;
+  return `${content} from ${from} up to ${before === null ? 'the last one of all queues' : nameOfBound(jobs, before)}`;
 }
 
 /** The bound of a page is as short as can be, and goes on with zeros. */

@@ -1,0 +1,64 @@
+// What users and operators are told about lost data, and what goes on beside it.
+import { once } from 'node:events';
+import t from 'tap';
+import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
+import { all, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { valueOf } from '../support/paged-cluster.ts';
+import { isLeafOf, isValueOf, rot } from '../support/rot.ts';
+
+const lossesIn = ({ nodes }: DamagedCluster): string[] =>
+  nodes
+    .flatMap(({ raft }) => raft?.explain().findings ?? [])
+    .flatMap(({ code, message }) => (code === 'DATA_LOST' ? message : []));
+
+t.test('a worker warns of a blocked queue, and a discard names the page and ends the findings', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const queue = cluster.client.queue('q');
+  await cluster.one(queue.push(1, { group: 'g' }));
+  await cluster.withValues(20);
+  const { store, tables } = new JobStore();
+  for (const node of cluster.nodes)
+    rot(node, (place) => isLeafOf(place, store.maps.indexOf(tables.turns), ''), 20, 0x55, 20);
+  const stop = new AbortController();
+  let code: unknown;
+  void once(process, 'warning').then(([warning]) => ({ code } = warning as { code: unknown }));
+  const worker = queue.work(() => undefined, { signal: stop.signal });
+  await cluster.simulation.run(3000);
+  stop.abort();
+  await cluster.one(worker);
+  t.equal(code, 'CORDWOOD_QUEUE_BLOCKED');
+  const discarding = cluster.client.admin
+    .discardLost()
+    .then(({ discarded }) => [discarded, lossesIn(cluster)]);
+  t.strictSame(await cluster.one(discarding), [['the order in which job groups take turns'], []]);
+});
+
+t.test('timers go on as soon as their data is back', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const queue = cluster.client.queue('q');
+  await cluster.one(queue.push(valueOf(1), { delayMs: 6000 }));
+  await cluster.saveAll();
+  const [away, ...others] = cluster.nodes;
+  away!.crash(true);
+  for (const node of others) rot(node, ({ span }) => span !== null);
+  await cluster.simulation.run(9000);
+  t.match(lossesIn(cluster).join(), 'timers');
+  away!.start();
+  await cluster.simulation.run(4000);
+  t.strictSame(lossesIn(cluster), []);
+  t.ok(await cluster.one(queue.take()));
+});
+
+t.test('a list in a transaction reads no value beyond its range', async (t) => {
+  const cluster = await new DamagedCluster(1).withValues(60);
+  for (const n of [7, 8]) rot(cluster.leader, (place) => isValueOf(place, keyOf(n)));
+  t.strictSame(await cluster.unread(60), [7, 8]);
+  for (const reverse of [false, true]) {
+    const keys = cluster.client.transaction(async (tx) => {
+      const entries = await all(tx.map('v').list('', { before: keyOf(7), reverse }));
+      tx.map('other').put('k', 1);
+      return entries.map(({ key }) => key).sort();
+    });
+    t.strictSame(await cluster.one(keys), upTo(7).map(keyOf));
+  }
+});
