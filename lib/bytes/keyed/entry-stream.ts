@@ -55,6 +55,8 @@ export function* writeEntries(map: KeyedMapView, out: ByteWriter): Chunks {
       out.u32(keyBytes).u32(valueBytes);
       if (entry.valueSlab < 0) {
         entry.copyAll(out);
+        // A snapshot records where chunks end, and the leaves of equal maps end at different keys.
+        if (out.position >= CHUNK_BYTES) yield* flush(out);
         continue;
       }
       entry.copyKey(out);

@@ -114,3 +114,12 @@ t.test('a lost empty leaf after the last entry is no gap', async (t) => {
   old.map.delete(keyOf(1));
   t.equal(tree.height, 0);
 });
+
+t.test('where chunks end does not depend on the layout of the pages', async (t) => {
+  const [ordered, scattered] = [1, 97].map((step) => {
+    const replica = new Replica();
+    for (let i = 0; i < 1000; i++) replica.map.set(keyOf((i * step) % 1000), 0, 500, valueOf(1), 0, 200);
+    return replica.backup().flatMap(({ length }) => length || []);
+  });
+  t.strictSame(scattered, ordered);
+});
