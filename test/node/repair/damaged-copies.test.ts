@@ -1,7 +1,7 @@
 import t from 'tap';
 import { clearPage, insertCell, PAGE_BYTES } from '../../../lib/bytes/keyed/page.ts';
 import type { BadPage } from '../../../lib/bytes/paging/bad-pages.ts';
-import { RECORD_HEADER_BYTES, sealRecord } from '../../../lib/bytes/paging/page-record.ts';
+import { RECORD_HEADER_BYTES, recordBytes, sealRecord } from '../../../lib/bytes/paging/page-record.ts';
 import type { Pager } from '../../../lib/bytes/paging/pager.ts';
 import { combinePage } from '../../../lib/node/repair/damaged-copies.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
@@ -16,10 +16,12 @@ function emptyLeaf(): Buffer {
 
 /** Corrects an empty leaf with a flipped bit in the byte `at`. */
 function correct(at: number, peers: Uint8Array): unknown {
-  const record = Buffer.concat([Buffer.alloc(RECORD_HEADER_BYTES), emptyLeaf()]);
+  const record = Buffer.concat([Buffer.alloc(RECORD_HEADER_BYTES), emptyLeaf()], recordBytes(PAGE_BYTES));
   sealRecord(record, 0, 1, 1, PAGE_BYTES, 7);
   record[RECORD_HEADER_BYTES + at]! ^= 1;
-  const pager = { files: { device: { read: () => record } } } as unknown as Pager;
+  const pager = {
+    files: { device: { read: () => record.subarray(0, RECORD_HEADER_BYTES + PAGE_BYTES) } },
+  } as unknown as Pager;
   const file = { number: 1, seed: 7, writtenBytes: record.length };
   const page = { file, position: 0, bytes: PAGE_BYTES, isCorrupt: true } as BadPage;
   const place = { owner: 0, key: NOTHING, before: null, span: null, height: 0 };

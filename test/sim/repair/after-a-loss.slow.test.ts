@@ -1,5 +1,4 @@
 // What users and operators are told about lost data, and what goes on beside it.
-import { once } from 'node:events';
 import t from 'tap';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
 import { all, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
@@ -20,13 +19,12 @@ t.test('a worker warns of a blocked queue, and a discard names the page and ends
   for (const node of cluster.nodes)
     rot(node, (place) => isLeafOf(place, store.maps.indexOf(tables.turns), ''), 20, 0x55, 20);
   const stop = new AbortController();
-  let code: unknown;
-  void once(process, 'warning').then(([warning]) => ({ code } = warning as { code: unknown }));
+  const warnings = t.capture(process, 'emitWarning');
   const worker = queue.work(() => undefined, { signal: stop.signal });
   await cluster.simulation.run(3000);
   stop.abort();
   await cluster.one(worker);
-  t.equal(code, 'CORDWOOD_QUEUE_BLOCKED');
+  t.match(warnings.args(), [['the queue "q"', { code: 'CORDWOOD_QUEUE_BLOCKED' }]]);
   const discarding = cluster.client.admin
     .discardLost()
     .then(({ discarded }) => [discarded, lossesIn(cluster)]);
