@@ -258,6 +258,8 @@ export const PeerKind = {
   snapshotBegin: 0x30,
   snapshotChunk: 0x31,
   snapshotAck: 0x32,
+  /** Says at which entry the sender takes a snapshot, so that all nodes take theirs at the same one. */
+  snapshotRound: 0x33,
   /** Describes the CRDT data that the sender has. The receiver replies with what is missing. */
   mergedQuestion: 0x40,
   /** Changes of CRDTs, either new ones or the answer to a question. */

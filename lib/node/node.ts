@@ -262,7 +262,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.view.metrics();
   }
 
-  /** Takes a snapshot as soon as there is something new to save, whether or not one is due. */
+  /** Takes a snapshot as soon as there is something new to save, whether or not one is due. Peers with page files do so, too. */
   snapshot(): void {
     this.#driver.snapshots.ask();
   }

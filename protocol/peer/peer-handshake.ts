@@ -34,6 +34,8 @@ export const PeerFeature = {
   repair: 'repair',
   /** The node answers `entriesQuestion`. */
   entries: 'entries',
+  /** The node understands `snapshotRound`. */
+  rounds: 'rounds',
   /** The node understands the flags of a `report` about the workers in the sender's process. */
   workers: 'workers',
   /** The node has the option `holdVersion`. */

@@ -602,6 +602,7 @@ golden(
       ],
     }),
     peer('repairNotice', { index: 771, lostAt: 64, refused: [{ index: 771, offset: 0 }] }),
+    peer('snapshotRound', { index: 771, phase: 'busy', wants: false, stored: 512 }),
     peer('entriesQuestion', { token: 9, first: 770, last: 771, stuckAt: { index: 902, term: 6 } }),
     peer('entriesAnswer', {
       token: 9,

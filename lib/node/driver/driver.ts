@@ -78,6 +78,7 @@ import { WaitingQueries } from '../requests/waiting-queries.ts';
 import type { ServiceDefinition } from '../services/node-service.ts';
 import { Services } from '../services/services.ts';
 import { installSnapshot, SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
+import { SnapshotRounds } from '../snapshots/snapshot-rounds.ts';
 import { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import { Snapshots } from '../snapshots/snapshots.ts';
 import { TransferNotices } from '../snapshots/transfer-notices.ts';
@@ -191,6 +192,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly transferNotices: TransferNotices = new TransferNotices(this);
   readonly transfers: SnapshotTransfers = new SnapshotTransfers(this);
   readonly receiver: SnapshotReceiver = new SnapshotReceiver(this, (stored) => installSnapshot(stored, this));
+  readonly rounds: SnapshotRounds = new SnapshotRounds(this);
   readonly snapshots: Snapshots = new Snapshots(this);
   readonly reinstall = (own: StoredSnapshot): Promise<boolean> => installSnapshot(own, this, true);
   readonly pageRepair: PageRepair = new PageRepair(this);
@@ -369,7 +371,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   /** Transfers leadership, if this node has it. Services go first, because they may need a leader. */
   async #resign(): Promise<void> {
     await this.services.leave();
-    if (this.answers.isOfUser) await this.lastEntries.awaitLeader();
+    const isPaged = this.state.savesByReference;
+    if (this.answers.isOfUser || isPaged) await this.lastEntries.awaitLeader();
     const hasLed = this.core.role === 'leader';
     await this.leadership.resign();
     // A node that has agreed with this one's last sum can stand in for it while it is down.
@@ -379,8 +382,10 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     if (!this.answers.isConfirmed)
       await waitUntil(this.loop, () => this.answers.isConfirmed, limits, '').catch(() => undefined);
     // A leader has applied what it answered. Its successor may run new code, whose entries would put this state in doubt.
-    if (this.answers.isOfUser && !hasLed) await this.lastEntries.apply();
+    if (this.answers.isOfUser ? !hasLed : isPaged && this.core.role !== 'leader')
+      await this.lastEntries.apply();
     if (this.answers.isOfUser) await this.lastEntries.awaitVerdict();
+    await this.rounds.leave();
   }
 
   /** Ends all turns. Every waiting client gets a correct answer about the outcome of its request. */

@@ -15,6 +15,8 @@ export interface LastEntriesDeps extends Pick<
  * Lets a follower of a user's machine apply all that it has stored before it closes. A leader answers before its followers
  * hear of the commit. If they left those entries to their next start, other code would run them with no record to check
  * against, and could serve another result while that leader is down.
+ *
+ * A node with page files does so, too. If all nodes close, a majority then has its snapshots at the same entry (`SnapshotRounds`).
  */
 export class LastEntries {
   readonly #deps: LastEntriesDeps;
@@ -34,9 +36,10 @@ export class LastEntries {
    * entry commits what the last one has answered.
    */
   async awaitLeader(): Promise<void> {
-    const { connected, core, id: own } = this.#deps;
+    const { connected, core, id: own, state } = this.#deps;
     const isOver = (): boolean =>
-      core.commitIndex >= core.lastIndex ||
+      // The next leader must get as far as this node, for its snapshot to be of the same entry.
+      (core.commitIndex >= core.lastIndex && !state.savesByReference) ||
       core.termAt(core.commitIndex) === core.term ||
       !canWrite(core.config, (id) => id === own || connected.has(id));
     await this.#waitUntil(isOver);

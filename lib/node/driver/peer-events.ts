@@ -10,6 +10,7 @@ import {
 } from '../../../protocol/peer/peer-effects.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { decodeClock, decodeReport } from '../../../protocol/peer/peer-report.ts';
+import { decodeRoundNotice } from '../../../protocol/peer/peer-round.ts';
 import { decodeWatch } from '../../../protocol/peer/peer-summary.ts';
 import {
   decodeForward,
@@ -78,6 +79,7 @@ export class PeerEvents implements TransportEvents {
       core.peerReached(peer);
     }
     if (lane === Lane.bulk) transfers.announce(peer);
+    else this.#driver.rounds.peerUp(peer);
     // Messages sent before are certainly lost, so there is no need to wait for the next heartbeat's answer to find out.
     // The peer may also be another process with older files, while its old data lane has not been found broken yet.
     if (lane !== Lane.bulk && core.role === 'leader') core.peerLost(peer);
@@ -99,6 +101,7 @@ export class PeerEvents implements TransportEvents {
     }
     if (lane !== Lane.data) return;
     peerSender.lost(peer);
+    this.#driver.rounds.peerDown(peer);
     core.peerLost(peer);
     forwarder.lost(peer);
     admin.relay.lost(peer);
@@ -185,6 +188,9 @@ export class PeerEvents implements TransportEvents {
       case PeerKind.snapshotWanted:
         if (!answers.holdsSnapshots)
           this.#driver.repair.handleWanted(from, decodeSnapshotWanted(bytes, start, end));
+        break;
+      case PeerKind.snapshotRound:
+        this.#driver.rounds.handle(from, decodeRoundNotice(bytes, start, end));
         break;
       case PeerKind.clock:
         this.#driver.wallClocks.handleReading(from, decodeClock(bytes, start, end));

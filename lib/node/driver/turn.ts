@@ -76,7 +76,9 @@ export class Turn implements TurnSteps {
     replies.flush();
     transport.flush();
     driver.admission.turn();
-    if (!driver.answers.holdsSnapshots) driver.snapshots.maybeTake();
+    if (driver.answers.holdsSnapshots) driver.rounds.withdraw();
+    else driver.snapshots.maybeTake();
+    driver.rounds.turn(now);
     driver.loop.callWatchers();
     // Entries committed in this turn have made room in the pipeline after its batches were sealed.
     if (core.role === 'leader' && pipeline.isReady(now)) driver.loop.wake();
@@ -158,11 +160,11 @@ export class Turn implements TurnSteps {
   /** Applies what is committed, and answers the reads that waited for it. */
   #apply(now: number): Unserved {
     const { core, applier, giveWay, loop, reads, state, waiters, waiting } = this.#driver;
-    const { answers, applyBatching, pageRepair } = this.#driver;
+    const { answers, applyBatching, pageRepair, reclaimer, rounds } = this.#driver;
     if (core.installing || answers.holdsState) return 'nothing';
     const { applied } = applier;
     if (!giveWay.pauses(applied, core.commitIndex, now) && !applyBatching.holds(applied, now))
-      applier.advance(Math.min(core.commitIndex, pageRepair.limit, this.#driver.reclaimer.limit));
+      applier.advance(Math.min(core.commitIndex, pageRepair.limit, reclaimer.limit, rounds.limit));
     // The entries just applied may have shown a difference.
     if ((answers.holdsState as boolean) || pageRepair.isOutOfService) return 'nothing';
     waiting.turn(loop.now);

@@ -154,11 +154,8 @@ export class PageQuestions {
     return true;
   }
 
-  /** Nothing records when a slab of a stack gets another offset. */
-  #unchangedSince({ page, store }: PageJob): Index {
-    return store!.content.layout === 'stacks'
-      ? Infinity
-      : this.#deps.state.pager.files!.ages.since(page.file, page.position);
+  #unchangedSince({ page }: PageJob): Index {
+    return this.#deps.state.pager.files!.ages.since(page.file, page.position);
   }
 
   #send(question: Question, now: number): void {

@@ -80,8 +80,6 @@ interface Writing {
   readonly runtime: Runtime;
   /** Asked before each piece. */
   readonly isCancelled?: () => boolean;
-  /** The snapshot becomes valid only after this has resolved. */
-  readonly after?: Promise<void>;
   /** For a view that refers to page files. */
   readonly checkpoint?: Checkpoint | undefined;
   /** If there is no hurry: returns how long to pause after a step of the checkpoint. */
@@ -103,7 +101,7 @@ export async function draftSnapshot(
   snapshots: SnapshotStore,
   meta: SnapshotMeta,
   view: SnapshotView,
-  { runtime, isCancelled, after, checkpoint, pauseMs }: Writing,
+  { runtime, isCancelled, checkpoint, pauseMs }: Writing,
 ): Promise<DraftSnapshot | null> {
   const unpin = (): void => checkpoint?.release();
   let draft: DraftSnapshot | null = null;
@@ -121,7 +119,6 @@ export async function draftSnapshot(
         const forMs = pauseMs?.(checkpoint?.savedBytes ?? 0) ?? 0;
         await (forMs > 0 ? pause(runtime, forMs) : yieldToIo(runtime));
       }
-      await after;
       const pages = checkpoint && (await checkpoint.finish());
       if (pages !== undefined && isCancelled?.() === true) {
         await writer.abort();

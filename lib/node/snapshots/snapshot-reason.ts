@@ -30,6 +30,8 @@ export type SnapshotReason =
   | 'long log'
   /** Only the last snapshot still needs many of the page files. */
   | 'unused page files'
+  /** Other members take one at this entry, or have a newer one. See `SnapshotRounds`. */
+  | 'with other nodes'
   /** The node has been closed, and its next start should have nothing to replay. */
   | 'shutdown';
 
@@ -45,6 +47,8 @@ export interface SnapshotFacts {
   /** `through` is the last entry of the data to replace. An older snapshot cannot replace it. */
   readonly renewal: { readonly reason: RenewalReason; readonly through: number } | null;
   readonly request: RequestReason | null;
+  /** See `SnapshotRounds.isDue`. */
+  readonly isDueForPeers?: boolean;
   /** See `SnapshotSchedule`. */
   readonly costs: {
     readonly isStartSlow: boolean;
@@ -63,6 +67,7 @@ export function snapshotReason(facts: SnapshotFacts): SnapshotReason | null {
   if (hasNewEntries(facts) && costs.isStartSlow) return 'slow start';
   if (hasNewEntries(facts) && costs.isGrown) return 'long log';
   if (!facts.hasFailed && freesPages(facts) && costs.freesMuch) return 'unused page files';
+  if (facts.isDueForPeers === true && index > storedIndex) return 'with other nodes';
   return null;
 }
 

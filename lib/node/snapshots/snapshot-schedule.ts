@@ -10,7 +10,7 @@ import type { Applier } from '../loop/applier.ts';
 const SNAPSHOT_RATIO = 2;
 /** However full the disk is, no snapshot is taken before the log has grown by this much. */
 const MIN_LOG_BYTES = 1 << 20;
-/** Replicas apply the same entries, so without a spread all of them would write their snapshots at the same moment. */
+/** Replicas apply the same entries, so without a spread all of them would copy their states at the same moment. */
 const SPREAD = 0.5;
 /**
  * A start must repeat the work since the last snapshot, and a short log can hold minutes of it if commands wait for the

@@ -15,7 +15,7 @@ import { type CompactionDeps, LogCompaction } from './log-compaction.ts';
 import { type LastAttempt, LowDiskTimer } from './low-disk-timer.ts';
 import { ParityWatch } from './parity-watch.ts';
 import { Renewal } from './renewal.ts';
-import { type DraftSnapshot, draftSnapshot, writeSnapshot } from './snapshot-content.ts';
+import { type DraftSnapshot, draftSnapshot } from './snapshot-content.ts';
 import { codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
 import {
   freesPages,
@@ -25,6 +25,7 @@ import {
   type SnapshotReason,
   snapshotReason,
 } from './snapshot-reason.ts';
+import type { SnapshotRounds } from './snapshot-rounds.ts';
 import { SnapshotSchedule } from './snapshot-schedule.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');
@@ -32,8 +33,6 @@ const failedChannel = eventChannel('cordwood:snapshot:failed');
 
 /** A snapshot is taken to need at least this share of the data's size, which includes allowances. */
 const CERTAIN_SHARE = 0.9;
-/** Followers learn of a commit within one heartbeat. */
-const PEER_HEARTBEATS = 2;
 /** States from this size on are reported if the machine writes them in one piece. */
 const LARGE_STATE_BYTES = 10_000_000;
 
@@ -48,6 +47,7 @@ export interface SnapshotCounts {
 export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' | 'wake'> {
   readonly applier: Applier;
   readonly space: SpaceGuard;
+  readonly rounds: SnapshotRounds;
   readonly pageRepair: {
     readonly awaitsCopy: boolean;
     readonly holdsSnapshots: boolean;
@@ -90,6 +90,16 @@ export class Snapshots {
     return { ...this.#counts, running: this.#running !== null };
   }
 
+  get isRunning(): boolean {
+    return this.#running !== null;
+  }
+
+  /** Whether this node takes a snapshot that only others need. */
+  get mayJoin(): boolean {
+    const { space, state } = this.#deps;
+    return state.savesByReference && !space.low && !this.hasFailed && !this.#preventsRollback;
+  }
+
   /** See `SnapshotSchedule.freedBytes`. */
   get freedBytes(): number {
     return this.#schedule.freedBytes;
@@ -108,7 +118,7 @@ export class Snapshots {
   get trouble(): Finding | null {
     const { failure } = this.#last;
     if (failure !== null) return failedSnapshots(failure.error, failure.inARow);
-    return this.#running !== null && this.#schedule.isGrown
+    return this.#running !== null && !this.#deps.rounds.isWaiting && this.#schedule.isGrown
       ? warning('node', 'SNAPSHOT_SLOW', TOO_SLOW)
       : null;
   }
@@ -140,9 +150,12 @@ export class Snapshots {
 
   /** Called in each turn: takes a snapshot if one is due. */
   maybeTake(): void {
-    const { core, applier, space, state } = this.#deps;
-    if (this.#running !== null || this.#isClosed || core.installing || state.pager.failure !== null) return;
-    if (this.#deps.pageRepair.holdsSnapshots) return;
+    const { core, applier, pageRepair, rounds, space, state } = this.#deps;
+    if (this.#running !== null || this.#isClosed) return;
+    if (core.installing || state.pager.failure !== null || pageRepair.holdsSnapshots) {
+      rounds.withdraw();
+      return;
+    }
     this.#compaction.turn();
     const index = applier.applied;
     // Entries that are applied but not durable here must not come back as a snapshot that is ahead of the log. The term
@@ -152,11 +165,15 @@ export class Snapshots {
     this.#renewal.noteVersion(state.versionIndex);
     const isPressed = this.#renewal.due !== null || this.#request !== null || this.#last.failure !== null;
     // Most turns end here.
-    if (!isPressed && !space.low && !this.#schedule.hasChanged()) return;
+    if (!isPressed && !space.low && !rounds.isWanted && !rounds.isDue && !this.#schedule.hasChanged()) return;
 
     const reason = snapshotReason(this.#factsAt(index));
-    if (reason !== null) this.#begin(reason);
-    else if (!this.#lowDisk.isSet && this.#mayMakeRoom(index))
+    if (reason !== null) {
+      if (rounds.admits()) this.#begin(reason);
+      return;
+    }
+    rounds.withdraw();
+    if (!this.#lowDisk.isSet && this.#mayMakeRoom(index))
       this.#lowDisk.set(this.#last, () => {
         if (!this.#mayMakeRoom(index)) return false;
         this.ask('disk nearly full');
@@ -196,12 +213,10 @@ export class Snapshots {
    */
   async takeLast(): Promise<void> {
     const { applier, core, log, options, state } = this.#deps;
-    const { appliedIndex: index, effects, features, machine } = state;
+    const { appliedIndex: index, effects } = state;
     if ((state.savesByReference ? index : (effects?.changedIndex ?? 0)) <= this.#storedIndex) return;
     if (core.installing || index !== applier.applied || this.#deps.pageRepair.holdsSnapshots) return;
-    // The way back to the version in force must stay open.
-    if (versionsOf(machine).some((own) => !own.savesEarlier && versionIn(features, own.prefix) < own.version))
-      return;
+    if (this.#preventsRollback) return;
     const { electionTimeoutMs, runtime } = options;
     const untilMs = runtime.now() + electionTimeoutMs;
     // See `maybeTake` for why the log must have the entries first.
@@ -224,6 +239,14 @@ export class Snapshots {
     }
   }
 
+  /** Whether the version of the machine that is in force could not read a snapshot of this code. */
+  get #preventsRollback(): boolean {
+    const { features, machine } = this.#deps.state;
+    return versionsOf(machine).some(
+      (own) => !own.savesEarlier && versionIn(features, own.prefix) < own.version,
+    );
+  }
+
   get #storedIndex(): Index {
     return this.#deps.log.snapshots.latest?.meta.index ?? 0;
   }
@@ -239,6 +262,7 @@ export class Snapshots {
       hasFailed: this.#last.failure !== null,
       renewal: due !== null && isHeldUp ? { ...due, through: index } : due,
       request: this.#request,
+      isDueForPeers: this.#deps.rounds.isDue,
       costs: this.#schedule,
     };
   }
@@ -262,12 +286,14 @@ export class Snapshots {
     const meta = core.snapshotMetaAt(index);
     this.#triedIndex = index;
     this.#schedule.begun();
+    this.#deps.rounds.begun(index);
     const startedMs = options.runtime.now();
     const end = (report: () => void): void => {
       const endedMs = options.runtime.now();
       this.#running = null;
       this.#last = { ...this.#last, endedMs, tookMs: endedMs - startedMs };
       if (!this.#isClosed) report();
+      this.#deps.rounds.ended();
       if (this.#deps.space.low) this.#deps.wake();
     };
     this.#running = this.#write(meta, startedMs, reason).then(
@@ -277,7 +303,7 @@ export class Snapshots {
   }
 
   async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<boolean> {
-    const { log, pageRepair, space, state } = this.#deps;
+    const { log, pageRepair, rounds, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
     this.#deps.undoneCommands?.beforeSnapshot();
     this.#checkRoom();
@@ -297,30 +323,26 @@ export class Snapshots {
       const forMs = Math.round(runtime.now() - startedMs);
       logger.warn({ machine: state.machine.name, bytes, forMs }, TOO_LARGE);
     }
-    const isWritten = await writeSnapshot(log.snapshots, meta, view, {
+    const isCancelled = (): boolean =>
+      isPremature || (reason !== 'shutdown' && (this.#isClosed || pageRepair.holdsSnapshots));
+    const hasTime =
+      checkpoint !== undefined && (reason === 'long log' || reason === 'with other nodes') && !space.low;
+    const pace = hasTime ? this.#schedule.pace() : undefined;
+    const draft = await draftSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,
-      ...(this.#waitsForPeers(reason) && {
-        after: pause(runtime, PEER_HEARTBEATS * this.#deps.options.heartbeatMs),
-      }),
-      // Only the usual reason leaves time.
-      pauseMs:
-        checkpoint !== undefined && reason === 'long log' && !space.low ? this.#schedule.pace() : undefined,
-      isCancelled: () =>
-        isPremature || (reason !== 'shutdown' && (this.#isClosed || pageRepair.holdsSnapshots)),
+      pauseMs: pace && ((savedBytes) => (rounds.isAwaited ? 0 : pace(savedBytes))),
+      isCancelled,
     });
-    if (isWritten) this.#schedule.written(checkpoint?.savedBytes ?? 0);
-    return isWritten;
-  }
-
-  /**
-   * A peer that has not applied the last entries yet may meet a bad page in them. It then needs an earlier state of this node,
-   * and if this node needs one of its pages in turn, neither could go on. Its notice cancels the snapshot.
-   */
-  #waitsForPeers(reason: SnapshotReason): boolean {
-    const { core, space, state } = this.#deps;
-    const isUrgent = reason === 'shutdown' || reason === 'damage' || space.low;
-    return !isUrgent && state.savesByReference && state.pager.isBeyondCache && core.config.members.length > 1;
+    if (draft === null) return false;
+    if (checkpoint !== undefined) {
+      // A peer may yet meet a bad page before this entry, and need an earlier state of this node.
+      await rounds.written();
+      if (isCancelled()) return draft.abort().then(() => false);
+    }
+    await draft.commit();
+    this.#schedule.written(checkpoint?.savedBytes ?? 0);
+    return true;
   }
 
   /**
@@ -362,7 +384,7 @@ export class Snapshots {
   #onPutOff(reason: SnapshotReason): void {
     this.#triedIndex = 0;
     if (reason === this.#renewal.begunFor) this.#renewal.need(this.#renewal.begunFor);
-    else this.#request ??= 'requested';
+    else if (reason !== 'with other nodes') this.#request ??= 'requested';
     this.#deps.wake();
   }
 

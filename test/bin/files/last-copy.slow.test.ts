@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import t from 'tap';
 import { RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { DamagedCluster, keyOf } from '../../sim/support/damaged-cluster.ts';
+import { DamagedCluster, keyOf, withoutRounds } from '../../sim/support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, loseValue, VALUE } from '../../sim/support/left-behind.ts';
 import { pageFilesOf } from '../../sim/support/paged-cluster.ts';
 import { rot } from '../../sim/support/rot.ts';
@@ -71,6 +71,7 @@ for (const base of ['no snapshot', 'a snapshot with a gap'])
   });
 
 await t.test('a command that an amendment has refused does not run', async (t) => {
+  withoutRounds(t);
   const dir = testDir(t);
   const cluster = new DamagedCluster(3);
   const { client, simulation } = cluster;

@@ -2,6 +2,7 @@ import t from 'tap';
 
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
+import { SnapshotRounds } from '../../../lib/node/snapshots/snapshot-rounds.ts';
 import { Snapshots, type SnapshotsDeps } from '../../../lib/node/snapshots/snapshots.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { config } from '../../log/support/log-model.ts';
@@ -84,7 +85,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
     },
   };
   return {
-    parts: parts as unknown as SnapshotsDeps,
+    parts: Object.assign(parts, { rounds: new SnapshotRounds(parts as never) }) as unknown as SnapshotsDeps,
     compacted,
     receive: () => (snapshots.latest = { meta: RECEIVED, sizeBytes: 1 }),
     finish: () => finish(),

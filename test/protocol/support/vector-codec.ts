@@ -21,6 +21,7 @@ import {
 import * as introductions from '../../../protocol/peer/introduction.ts';
 import * as entries from '../../../protocol/peer/peer-log-repair.ts';
 import * as repair from '../../../protocol/peer/peer-repair.ts';
+import * as round from '../../../protocol/peer/peer-round.ts';
 import * as effects from '../../../protocol/peer/peer-effects.ts';
 import * as handshake from '../../../protocol/peer/peer-handshake.ts';
 import {
@@ -163,6 +164,8 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
       return repair.encodeRepairAnswer(withBytes(rest) as repair.RepairAnswer);
     case 'repairNotice':
       return repair.encodeRepairNotice(rest as repair.RepairNotice);
+    case 'snapshotRound':
+      return round.encodeRoundNotice(rest as round.RoundNotice);
     case 'entriesQuestion':
       return entries.encodeEntriesQuestion(rest as entries.EntriesQuestion);
     case 'entriesAnswer':
@@ -237,6 +240,8 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
       return { kind: 'repairAnswer', ...withHex(repair.decodeRepairAnswer(bytes, 0, end)) };
     case PeerKind.repairNotice:
       return { kind: 'repairNotice', ...repair.decodeRepairNotice(bytes, 0, end) };
+    case PeerKind.snapshotRound:
+      return { kind: 'snapshotRound', ...round.decodeRoundNotice(bytes, 0, end) };
     case PeerKind.entriesQuestion:
       return { kind: 'entriesQuestion', ...entries.decodeEntriesQuestion(bytes, 0, end) };
     case PeerKind.entriesAnswer:

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import type { RecordReport } from '../../../lib/log/directory/inspect-directory.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';
 import {
   changeBytes,
   clearSector,
@@ -147,6 +147,7 @@ t.test('the last entry, which only two nodes have, does not pass for a torn writ
 t.test(
   'nodes that know where their logs ended elect one that is behind, and has only a snapshot of the entry',
   async (t) => {
+    withoutRounds(t);
     const cluster = await filled(3);
     const [whole, ...others] = cluster.nodes;
     for (let i = 0; i < 2; i++) {

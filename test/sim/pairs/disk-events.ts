@@ -9,7 +9,7 @@ import { pick } from '../../../lib/testing/scenario.ts';
 import { crashAndRot } from '../support/damaged-cluster.ts';
 import { rotAllLogs } from '../support/log-rot.ts';
 import { beginFault, type FaultCode } from '../support/passing-fault.ts';
-import { isValueOf, rot, rotSnapshot } from '../support/rot.ts';
+import { isValueOf, recordsOf, rot, rotSnapshot } from '../support/rot.ts';
 import type { Deployment } from './deployment.ts';
 import type { ClusterEvent } from './pair-run.ts';
 
@@ -47,6 +47,43 @@ export const diskEvents: readonly ClusterEvent[] = [
         for (const [i, node] of nodes.entries())
           rot(node, ({ owner }, { name }) => (owner + name.length + shift) % nodes.length !== i);
         await deployment.sleep(1000);
+      });
+    },
+  },
+  {
+    name: 'rot on all nodes in a crash',
+    snapshotLogBytes: 1 << 30,
+    isBrief: true,
+    losesNodes: true,
+    emptiesCaches: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes, rng } = deployment;
+      await withoutCaches(deployment, nodes, async () => {
+        const shift = Math.floor(rng.between(0, nodes.length));
+        // The replay needs the pages as the snapshots have them, which the programs keep replacing.
+        const doomed = nodes.map(() => new Map<string, [path: string, offset: number]>());
+        for (const asked of nodes) {
+          asked.run(() => asked.raft!.snapshot());
+          for (const forMs of [10, 20, 100]) {
+            for (const [i, node] of nodes.entries())
+              for (const hit of recordsOf(
+                node,
+                ({ owner }, { name }) => (owner + name.length + shift) % nodes.length === i,
+              ))
+                doomed[i]!.set(hit.join(), hit);
+            await deployment.sleep(forMs);
+          }
+        }
+        for (const [i, node] of nodes.entries()) {
+          const { disk } = node.storage;
+          node.crash(false);
+          node.storage.tainted = true;
+          for (const [path, offset] of doomed[i]!.values())
+            if (disk.files().includes(path)) disk.corrupt(path, offset + 20, 3);
+        }
+        for (const node of nodes) node.start();
+        await deployment.ready();
       });
     },
   },

@@ -12,7 +12,7 @@ import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
 import type { JobTables } from '../../../lib/data/queues/state/job-tables.ts';
 import { workOf } from '../../../lib/machine/questions.ts';
-import { beforeFinalizing, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { beforeFinalizing, DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';
 import { isLeafOf, rot } from '../support/rot.ts';
 
 const HOUR_MS = 3_600_000;
@@ -99,6 +99,7 @@ for (const [isOwn, isFinalized] of [
   t.test(
     `a page of claims is repaired after a snapshot of ${isOwn ? 'its node' : 'the peers'}, finalized: ${isFinalized}`,
     async (t) => {
+      withoutRounds(t);
       const cluster = new DamagedCluster(3, isFinalized ? {} : { features: beforeFinalizing });
       const acquire = (name: string): Promise<HeldLock> =>
         cluster.one(cluster.client.lock(name).acquire({ ttlMs: HOUR_MS }));

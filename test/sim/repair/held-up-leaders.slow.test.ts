@@ -2,8 +2,10 @@
 import t from 'tap';
 import { HandOver } from '../../../lib/node/members/hand-over.ts';
 import { Snapshots } from '../../../lib/node/snapshots/snapshots.ts';
-import { crashAndRot, DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
 import { isValueOf, rot } from '../support/rot.ts';
+
+withoutRounds(t);
 
 const valueIn = (stack: string): Buffer => Buffer.alloc(3000, `<${stack}>`);
 
@@ -131,7 +133,7 @@ t.test('a discard waits for the word of a member that has just come back', async
   await t.rejects(cluster.one(client.queue('q').job(id)), { code: 'DATA_LOST' });
   await simulation.run(300);
   nodes[0]!.start();
-  await simulation.run(600);
+  await simulation.until('the member', () => nodes[0]!.raft?.core.leader === cluster.leader.id, 5000);
   t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
 });
 

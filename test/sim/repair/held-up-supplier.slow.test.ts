@@ -1,10 +1,12 @@
 // The only good copy of a page is on a node that is held up before the snapshots of the others.
 import t from 'tap';
 import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
-import { crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';
 import { caughtUp } from '../support/left-behind.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 import { isLeafOf, recordsOf, rot } from '../support/rot.ts';
+
+withoutRounds(t);
 
 for (const [widens, allCrash] of [
   [false, false],
@@ -58,6 +60,20 @@ for (const [widens, allCrash] of [
       }
     },
   );
+
+t.test('it also supplies a part of a stack', async (t) => {
+  const cluster = new DamagedCluster(2);
+  const { client, nodes } = cluster;
+  await cluster.one(client.push('s', valueOf(1)));
+  await cluster.one(client.push('other', valueOf(2)));
+  await cluster.saveAll();
+  await cluster.one(client.pop('other'));
+  const { leader } = cluster;
+  await cluster.save(leader);
+  for (const node of nodes) crashAndRot(node, valueOf(node === leader ? 1 : 2).subarray(0, 1000));
+  t.ok(valueOf(1).equals((await cluster.done([client.pop('s')]))[0] as Buffer));
+  await cluster.healed();
+});
 
 for (const voters of [[1], [1, 2]])
   t.test(`only a learner's snapshot has an answered command, voters: ${voters.length}`, async (t) => {

@@ -3,8 +3,10 @@ import type { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
 import { DISCARD_LEVEL } from '../../../lib/machine/engine-levels.ts';
+import { PeerRegistry } from '../../../lib/node/peers/peer-registry.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import type { SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { PagedCluster, pageFilesOf, valueOf } from './paged-cluster.ts';
 
 export const keyOf = (n: number): string => `key ${String(n).padStart(4, '0')}`;
@@ -20,6 +22,15 @@ export function beforeFinalizing(): string[] {
   return [...supportedFeatures(builtInMachine()), ...CLUSTER_FEATURES].map((feature) =>
     feature.startsWith(engineFeature(2).slice(0, -1)) ? engineFeature(DISCARD_LEVEL - 1) : feature,
   );
+}
+
+/** Lets each node take its snapshots alone until the test ends, as if all had missed each other's rounds. */
+export function withoutRounds(t: { teardown(end: () => void): void }): void {
+  const supports = Reflect.get(PeerRegistry.prototype, 'supports');
+  PeerRegistry.prototype.supports = function (this: PeerRegistry, id, feature): boolean {
+    return feature !== PeerFeature.rounds && supports.call(this, id, feature);
+  };
+  t.teardown(() => (PeerRegistry.prototype.supports = supports));
 }
 
 export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {

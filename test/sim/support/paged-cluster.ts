@@ -32,7 +32,8 @@ export class PagedCluster {
   #first = 0;
 
   constructor(nodes: number, more: Partial<SimulationOptions> = {}) {
-    this.simulation = new Simulation({ seed: SEED, nodes, machine: () => builtInMachine(), ...more });
+    const trace = process.env['TRACE'] === undefined ? undefined : console.log;
+    this.simulation = new Simulation({ seed: SEED, nodes, trace, machine: () => builtInMachine(), ...more });
     this.#map = this.simulation.client({ timeoutMs: 60_000 }).map('m');
   }
 
@@ -75,7 +76,9 @@ export class PagedCluster {
   /** Resolves to the page files that a node's snapshot names, once that holds everything. */
   async save(node: SimNode): Promise<string[]> {
     await this.simulation.run(500);
-    node.run(() => node.raft!.snapshot());
+    // If it has joined the round of another node, the request would wait for the next entry.
+    if (this.simulation.nodes.length === 1 || node.raft!.status().snapshotIndex < node.core.lastIndex)
+      node.run(() => node.raft!.snapshot());
     await this.simulation.until(
       'the snapshot',
       () => node.raft!.status().snapshotIndex === node.core.lastIndex,

@@ -66,6 +66,8 @@ export function cutStacks(table: StackTable, ranges: readonly LostRange[]): void
     above.free();
     const successor = table.create(name, 0, name.length);
     kept.handOver(successor);
+    // A peer that stands before this command knows these slabs by the old id.
+    table.pool.pager?.files?.noteMove(null);
     successor.taken = stack.taken;
     table.bytes += successor.bytes;
   }

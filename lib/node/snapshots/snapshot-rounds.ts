@@ -1,0 +1,299 @@
+import { Lane } from '../../../protocol/constants.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import { encodeRoundNotice, type RoundNotice } from '../../../protocol/peer/peer-round.ts';
+import { canWrite } from '../../core/quorum.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import { waitUntil } from '../loop/turn-loop.ts';
+
+// All times here are counted in election timeouts.
+
+/** How long a node waits for a leader to begin a round, for the next entry on the way to it, and for word from a peer. */
+const SILENCE = 1;
+/** How long it waits for itself to get to a round's entry, and for a slower peer to write its snapshot. */
+const PATIENCE = 10;
+/** Rounds that fail to align the snapshots are repeated after twice as long each time, up to this. */
+const MAX_PAUSE = 256;
+
+type Step = 'applying' | 'writing' | 'ready' | 'out';
+
+export interface SnapshotRoundsDeps extends Pick<
+  CommonDeps,
+  'connected' | 'core' | 'log' | 'loop' | 'options' | 'registry' | 'state' | 'transport' | 'wake'
+> {
+  readonly applier: { readonly applied: Index };
+  readonly space: { readonly low: boolean };
+  readonly pageRepair: { readonly limit: Index; readonly holdsSnapshots: boolean };
+  readonly snapshots: { readonly isRunning: boolean; readonly mayJoin: boolean };
+}
+
+/**
+ * Lets all members take their snapshots by reference at the same entry. No node can go back before its snapshot. So with
+ * snapshots at 10 and 20, a node whose entry 15 needs a bad page gets no help, and never reaches 20 to help the other.
+ *
+ * The leader begins a round at its last entry. Each node writes a snapshot when it has applied that, and commits it once the
+ * others have written theirs. Every wait has a limit: then a node goes on alone, and a later round makes up for it.
+ */
+export class SnapshotRounds {
+  readonly #deps: SnapshotRoundsDeps;
+  readonly #heard = new Map<NodeId, RoundNotice & { readonly atMs: number }>();
+  #index: Index = 0;
+  #step: Step = 'out';
+  #isLeaving = false;
+  #beganMs = 0;
+  /** When this node last came closer to the round's entry. */
+  #progress = { applied: 0, atMs: 0 };
+  #wantsSinceMs = Infinity;
+  #waiting: { readonly sinceMs: number; readonly end: () => void } | null = null;
+  #behindSinceMs = Infinity;
+  #pause = SILENCE;
+  #sent: RoundNotice = { index: 0, phase: 'out', wants: false, stored: 0 };
+  #sentMs = 0;
+
+  constructor(deps: SnapshotRoundsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The last entry that may be applied. */
+  get limit(): Index {
+    return this.#step === 'applying' ? this.#index : Infinity;
+  }
+
+  /** Whether this node should take a snapshot because of the others. */
+  get isDue(): boolean {
+    const isCalled = this.limit === this.#deps.applier.applied;
+    return (isCalled || this.#hasLasted(this.#behindSinceMs, this.#pause)) && this.#deps.snapshots.mayJoin;
+  }
+
+  get isWanted(): boolean {
+    return this.#wantsSinceMs < Infinity;
+  }
+
+  /** Whether this node's snapshot is written, and waits for those of others. */
+  get isWaiting(): boolean {
+    return this.#waiting !== null;
+  }
+
+  /** The reverse. */
+  get isAwaited(): boolean {
+    return [...this.#heard.values()].some(({ index, phase }) => index === this.#index && phase === 'ready');
+  }
+
+  /** Called while a snapshot is due. Returns whether to begin it now, and otherwise asks for a round. */
+  admits(): boolean {
+    const { applier, core, log, options, pageRepair, space, state } = this.#deps;
+    const { applied } = applier;
+    if (!state.savesByReference || space.low || pageRepair.limit <= applied) return true;
+    if (applied === this.#index || applied === log.snapshots.latest?.meta.index) return true;
+    if (this.#step === 'applying') return false;
+    const peers = this.#peers;
+    const hasOldLeader = core.role !== 'leader' && core.leader !== 0 && !this.#knowsRounds(core.leader);
+    // A node that could not reach the last round would only hold up the next.
+    if (peers.length === 0 || hasOldLeader || applied < this.#index) return true;
+    this.#wantsSinceMs = Math.min(this.#wantsSinceMs, options.runtime.now());
+    return this.#hasLasted(this.#wantsSinceMs, SILENCE);
+  }
+
+  /** Called when no snapshot is due, or none can be taken. */
+  withdraw(): void {
+    this.#wantsSinceMs = Infinity;
+  }
+
+  /** Called when any snapshot is begun. */
+  begun(index: Index): void {
+    this.withdraw();
+    this.#backOff();
+    if (index === this.#index) this.#go('writing');
+  }
+
+  /** Called when it is written. Resolves when it is time to commit it, or to give it up. */
+  async written(): Promise<void> {
+    if (this.#step !== 'writing') return;
+    this.#go('ready');
+    await new Promise<void>((end) => (this.#waiting = { sinceMs: this.#deps.options.runtime.now(), end }));
+  }
+
+  /** Called when it has been committed, given up, or has failed. */
+  ended(): void {
+    const { log, state, wake } = this.#deps;
+    if (this.#step !== 'applying' && log.snapshots.latest?.meta.index !== this.#index) this.#step = 'out';
+    if (state.savesByReference) wake();
+  }
+
+  /** Called before the snapshot of a stop. If the others cannot write without this node, they stand at the same entry. */
+  async leave(): Promise<void> {
+    const { applier, connected, core, loop, options, state } = this.#deps;
+    if (!state.savesByReference || canWrite(core.config, (id) => connected.has(id))) return;
+    const index = (this.#index = applier.applied);
+    this.#isLeaving = true;
+    this.#go('ready');
+    const isKnown = (): boolean => this.#peers.every((peer) => this.#heard.get(peer)?.index === index);
+    await waitUntil(loop, isKnown, { deadlineMs: loop.now + options.heartbeatMs }, '').catch(() => undefined);
+  }
+
+  handle(peer: NodeId, notice: RoundNotice): void {
+    const { applier, options, snapshots, wake } = this.#deps;
+    const { index, phase } = notice;
+    this.#heard.set(peer, { ...notice, atMs: options.runtime.now() });
+    // A follower that stays out may say so before the leader's own notice arrives.
+    const isNext = index > this.#index && phase !== 'out';
+    // The entry of a later round may never be committed.
+    const isHere =
+      index < this.#index &&
+      phase === 'ready' &&
+      index === applier.applied &&
+      index > notice.stored &&
+      !snapshots.isRunning &&
+      index > this.#stored;
+    if ((isNext || isHere) && !this.#isLeaving) this.#enter(index);
+    wake();
+  }
+
+  peerUp(peer: NodeId): void {
+    if (this.#sent.index + this.#sent.stored > 0 && this.#knowsRounds(peer)) this.#send([peer], this.#sent);
+  }
+
+  peerDown(peer: NodeId): void {
+    this.#heard.delete(peer);
+  }
+
+  /** Called in each turn, after a snapshot may have been begun. */
+  turn(now: number): void {
+    const { core, snapshots, state } = this.#deps;
+    if (this.#index === 0 && this.#heard.size === 0 && !state.savesByReference) return;
+    if (this.#step === 'applying') this.#approach(now);
+    else if (core.role === 'leader' && core.lastIndex > this.#index && !snapshots.isRunning && this.#isAsked)
+      // No node has a later entry, and the notice travels ahead of those.
+      this.#enter(core.lastIndex);
+    if (this.#waiting !== null && !this.#waitsOn(this.#waiting.sinceMs)) this.#endWait();
+    this.#compare(now);
+    this.#announce(now);
+  }
+
+  nextTurnMs(now: number): number {
+    const { electionTimeoutMs, heartbeatMs } = this.#deps.options;
+    const alignMs = this.#behindSinceMs + this.#pause * electionTimeoutMs;
+    return this.#isActive ? now + heartbeatMs / 2 : Math.max(alignMs, now + heartbeatMs);
+  }
+
+  close(): void {
+    this.#step = 'out';
+    this.#endWait();
+  }
+
+  get #isActive(): boolean {
+    return this.#step === 'applying' || this.#step === 'writing' || this.isWaiting || this.isWanted;
+  }
+
+  get #isAsked(): boolean {
+    // The last round answers a request that was sent before it.
+    for (const { index, wants, atMs } of this.#heard.values())
+      if (wants && (index >= this.#index || this.#step === 'out') && atMs > this.#beganMs) return true;
+    return this.isWanted;
+  }
+
+  get #peers(): NodeId[] {
+    const { connected, core } = this.#deps;
+    return core.config.members.map(({ id }) => id).filter((id) => connected.has(id) && this.#knowsRounds(id));
+  }
+
+  /** A snapshot without page files holds up no replay. One on a nearly full disk is replaced too often to follow. */
+  get #stored(): Index {
+    const { latest } = this.#deps.log.snapshots;
+    return latest?.pages === undefined || this.#deps.space.low ? 0 : latest.meta.index;
+  }
+
+  #knowsRounds(peer: NodeId): boolean {
+    return this.#deps.registry.supports(peer, PeerFeature.rounds);
+  }
+
+  #enter(index: Index): void {
+    this.#endWait();
+    this.#index = index;
+    this.#beganMs = this.#deps.options.runtime.now();
+    this.#progress = { applied: -1, atMs: this.#beganMs };
+    this.#go('applying');
+  }
+
+  #go(step: Step): void {
+    this.#step = step;
+    this.#deps.wake();
+  }
+
+  #approach(now: number): void {
+    const { applier, log, options, pageRepair, snapshots } = this.#deps;
+    const { applied } = applier;
+    if (applied !== this.#progress.applied) this.#progress = { applied, atMs: now };
+    // At the entry, clients wait until it is durable here, and the last snapshot has ended.
+    const isOver =
+      applied === this.#index
+        ? now - this.#progress.atMs >= options.heartbeatMs ||
+          pageRepair.holdsSnapshots ||
+          !(snapshots.mayJoin || this.isWanted)
+        : applied > this.#index ||
+          this.#hasLasted(this.#progress.atMs, SILENCE) ||
+          this.#hasLasted(this.#beganMs, PATIENCE);
+    if (log.snapshots.latest?.meta.index === this.#index) this.#go('ready');
+    else if (isOver) {
+      this.#backOff();
+      this.#go('out');
+    }
+  }
+
+  #waitsOn(sinceMs: number): boolean {
+    const { core, pageRepair, space } = this.#deps;
+    if (space.low || pageRepair.holdsSnapshots || core.installing || this.#hasLasted(sinceMs, PATIENCE))
+      return false;
+    return this.#peers.some((peer) => {
+      const heard = this.#heard.get(peer);
+      return heard === undefined || heard.index < this.#index
+        ? !this.#hasLasted(this.#beganMs, SILENCE)
+        : heard.phase === 'busy' && !this.#hasLasted(heard.atMs, SILENCE);
+    });
+  }
+
+  #endWait(): void {
+    this.#waiting?.end();
+    this.#waiting = null;
+  }
+
+  #compare(now: number): void {
+    const own = this.#stored;
+    let [newest, oldest] = [own, own];
+    for (const { stored } of this.#heard.values()) {
+      newest = Math.max(newest, stored);
+      oldest = Math.min(oldest, stored || own);
+    }
+    const isBehind = own > 0 && own < newest && !this.#deps.snapshots.isRunning;
+    this.#behindSinceMs = isBehind ? Math.min(this.#behindSinceMs, now) : Infinity;
+    if (newest === oldest) this.#pause = SILENCE;
+  }
+
+  #backOff(): void {
+    if (!this.#hasLasted(this.#behindSinceMs, this.#pause)) return;
+    this.#pause = Math.min(2 * this.#pause, MAX_PAUSE);
+    this.#behindSinceMs = Infinity;
+  }
+
+  #announce(now: number): void {
+    const [index, stored, sent] = [this.#index, this.#stored, this.#sent];
+    const phase = this.#step === 'applying' || this.#step === 'writing' ? 'busy' : this.#step;
+    const wants = this.isWanted && phase !== 'busy';
+    const isSame =
+      index === sent.index && phase === sent.phase && wants === sent.wants && stored === sent.stored;
+    if (isSame && !(this.#isActive && this.#hasLasted(this.#sentMs, SILENCE / 4))) return;
+    this.#sentMs = now;
+    this.#send(this.#peers, (this.#sent = { index, phase, wants, stored }));
+  }
+
+  #send(peers: readonly NodeId[], notice: RoundNotice): void {
+    const { transport } = this.#deps;
+    for (const peer of peers) transport.send(peer, Lane.data, [encodeRoundNotice(notice)]);
+    transport.flush();
+  }
+
+  #hasLasted(sinceMs: number, timeouts: number): boolean {
+    const { electionTimeoutMs, runtime } = this.#deps.options;
+    return sinceMs < Infinity && runtime.now() - sinceMs >= timeouts * electionTimeoutMs;
+  }
+}
