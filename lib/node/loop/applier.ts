@@ -74,7 +74,8 @@ export class Applier {
 
   constructor(deps: ApplierDeps) {
     this.#deps = deps;
-    this.#applied = deps.state.appliedIndex;
+    // The replay of the start may have ended at a bad page. If that entry counted, peers would supply the page as it left it.
+    this.#applied = deps.state.appliedIndex - (deps.state.pager.lost ? 1 : 0);
     this.#appliedBytes = deps.replayedBytes ?? 0;
   }
 
