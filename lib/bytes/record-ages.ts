@@ -71,6 +71,8 @@ export class RecordAges {
     for (const [i, file] of files.entries()) {
       const ages = this.#byFile.get(file);
       if (ages === undefined || named.get(file.seed) !== file) continue;
+      // A new node writes pages before its first entry.
+      ages.latest = Math.min(ages.latest, this.index);
       if ((ages.marks.at(-1)?.position ?? 0) < file.bytes)
         ages.marks.push({ position: file.bytes, index: ages.latest });
       ages.marks = ages.marks.slice(i < files.length - NEWEST_FILES ? -1 : -MAX_MARKS);

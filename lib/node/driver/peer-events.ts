@@ -113,7 +113,9 @@ export class PeerEvents implements TransportEvents {
    */
   onRedialled(peer: NodeId, lane: Lane): void {
     if (lane === Lane.control) this.#driver.core.answersLost(peer);
-    if (lane === Lane.data) this.#driver.admin.relay.endWaits((leader) => leader === peer);
+    if (lane !== Lane.data) return;
+    this.#driver.admin.relay.endWaits((leader) => leader === peer);
+    this.#driver.rounds.peerUp(peer);
   }
 
   onRefused(peer: NodeId): void {

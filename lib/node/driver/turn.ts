@@ -76,8 +76,7 @@ export class Turn implements TurnSteps {
     replies.flush();
     transport.flush();
     driver.admission.turn();
-    if (driver.answers.holdsSnapshots) driver.rounds.withdraw();
-    else driver.snapshots.maybeTake();
+    driver.snapshots.maybeTake();
     driver.rounds.turn(now);
     driver.loop.callWatchers();
     // Entries committed in this turn have made room in the pipeline after its batches were sealed.

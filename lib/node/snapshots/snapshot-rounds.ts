@@ -23,8 +23,8 @@ export interface SnapshotRoundsDeps extends Pick<
 > {
   readonly applier: { readonly applied: Index };
   readonly space: { readonly low: boolean };
-  readonly pageRepair: { readonly limit: Index; readonly holdsSnapshots: boolean };
-  readonly snapshots: { readonly isRunning: boolean; readonly mayJoin: boolean };
+  readonly pageRepair: { readonly limit: Index };
+  readonly snapshots: { readonly isRunning: boolean; readonly isHeld: boolean; readonly mayJoin: boolean };
 }
 
 /**
@@ -41,6 +41,10 @@ export class SnapshotRounds {
   #step: Step = 'out';
   #isLeaving = false;
   #beganMs = 0;
+  /** When this node last dropped out of a round that it had asked for. */
+  #missedMs = -Infinity;
+  /** The newest snapshot of any peer. */
+  #newest: Index = 0;
   /** When this node last came closer to the round's entry. */
   #progress = { applied: 0, atMs: 0 };
   #wantsSinceMs = Infinity;
@@ -76,22 +80,25 @@ export class SnapshotRounds {
 
   /** The reverse. */
   get isAwaited(): boolean {
-    return [...this.#heard.values()].some(({ index, phase }) => index === this.#index && phase === 'ready');
+    return (
+      this.#step === 'writing' &&
+      [...this.#heard.values()].some(({ index, phase }) => index === this.#index && phase === 'ready')
+    );
   }
 
   /** Called while a snapshot is due. Returns whether to begin it now, and otherwise asks for a round. */
-  admits(): boolean {
-    const { applier, core, log, options, pageRepair, space, state } = this.#deps;
+  admits(isForPeers: boolean): boolean {
+    const { applier, log, options } = this.#deps;
     const { applied } = applier;
-    if (!state.savesByReference || space.low || pageRepair.limit <= applied) return true;
     if (applied === this.#index || applied === log.snapshots.latest?.meta.index) return true;
-    if (this.#step === 'applying') return false;
-    const peers = this.#peers;
-    const hasOldLeader = core.role !== 'leader' && core.leader !== 0 && !this.#knowsRounds(core.leader);
-    // A node that could not reach the last round would only hold up the next.
-    if (peers.length === 0 || hasOldLeader || applied < this.#index) return true;
-    this.#wantsSinceMs = Math.min(this.#wantsSinceMs, options.runtime.now());
-    return this.#hasLasted(this.#wantsSinceMs, SILENCE);
+    if (isForPeers && applied === this.#newest) return true;
+    if (this.#mayAwaitRound()) {
+      this.#wantsSinceMs = Math.min(this.#wantsSinceMs, options.runtime.now());
+      return false;
+    }
+    // Taken alone, a snapshot for the sake of the others would be of yet another entry.
+    if (isForPeers) this.#stopAsking();
+    return !isForPeers;
   }
 
   /** Called when no snapshot is due, or none can be taken. */
@@ -101,8 +108,7 @@ export class SnapshotRounds {
 
   /** Called when any snapshot is begun. */
   begun(index: Index): void {
-    this.withdraw();
-    this.#backOff();
+    this.#stopAsking();
     if (index === this.#index) this.#go('writing');
   }
 
@@ -207,6 +213,17 @@ export class SnapshotRounds {
     return this.#deps.registry.supports(peer, PeerFeature.rounds);
   }
 
+  #mayAwaitRound(): boolean {
+    const { applier, core, pageRepair, space, state } = this.#deps;
+    if (!state.savesByReference || space.low || pageRepair.limit <= applier.applied) return false;
+    if (this.#step === 'applying') return true;
+    const hasOldLeader = core.role !== 'leader' && core.leader !== 0 && !this.#knowsRounds(core.leader);
+    // A node that has just missed a round would only hold up the next.
+    if (hasOldLeader || applier.applied < this.#index || !this.#hasLasted(this.#missedMs, SILENCE))
+      return false;
+    return this.#peers.length > 0 && !this.#hasLasted(this.#wantsSinceMs, SILENCE);
+  }
+
   #enter(index: Index): void {
     this.#endWait();
     this.#index = index;
@@ -221,29 +238,29 @@ export class SnapshotRounds {
   }
 
   #approach(now: number): void {
-    const { applier, log, options, pageRepair, snapshots } = this.#deps;
+    const { applier, log, options, snapshots } = this.#deps;
     const { applied } = applier;
     if (applied !== this.#progress.applied) this.#progress = { applied, atMs: now };
     // At the entry, clients wait until it is durable here, and the last snapshot has ended.
     const isOver =
       applied === this.#index
         ? now - this.#progress.atMs >= options.heartbeatMs ||
-          pageRepair.holdsSnapshots ||
+          snapshots.isHeld ||
           !(snapshots.mayJoin || this.isWanted)
         : applied > this.#index ||
           this.#hasLasted(this.#progress.atMs, SILENCE) ||
           this.#hasLasted(this.#beganMs, PATIENCE);
     if (log.snapshots.latest?.meta.index === this.#index) this.#go('ready');
     else if (isOver) {
-      this.#backOff();
+      if (this.isWanted) this.#missedMs = now;
+      this.#stopAsking();
       this.#go('out');
     }
   }
 
   #waitsOn(sinceMs: number): boolean {
-    const { core, pageRepair, space } = this.#deps;
-    if (space.low || pageRepair.holdsSnapshots || core.installing || this.#hasLasted(sinceMs, PATIENCE))
-      return false;
+    const { snapshots, space } = this.#deps;
+    if (space.low || snapshots.isHeld || this.#hasLasted(sinceMs, PATIENCE)) return false;
     return this.#peers.some((peer) => {
       const heard = this.#heard.get(peer);
       return heard === undefined || heard.index < this.#index
@@ -264,12 +281,15 @@ export class SnapshotRounds {
       newest = Math.max(newest, stored);
       oldest = Math.min(oldest, stored || own);
     }
-    const isBehind = own > 0 && own < newest && !this.#deps.snapshots.isRunning;
+    this.#newest = newest;
+    const { snapshots } = this.#deps;
+    const isBehind = own > 0 && own < newest && !snapshots.isRunning && snapshots.mayJoin;
     this.#behindSinceMs = isBehind ? Math.min(this.#behindSinceMs, now) : Infinity;
     if (newest === oldest) this.#pause = SILENCE;
   }
 
-  #backOff(): void {
+  #stopAsking(): void {
+    this.withdraw();
     if (!this.#hasLasted(this.#behindSinceMs, this.#pause)) return;
     this.#pause = Math.min(2 * this.#pause, MAX_PAUSE);
     this.#behindSinceMs = Infinity;

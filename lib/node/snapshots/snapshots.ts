@@ -48,6 +48,7 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
   readonly applier: Applier;
   readonly space: SpaceGuard;
   readonly rounds: SnapshotRounds;
+  readonly answers: { readonly holdsSnapshots: boolean; readonly isInDoubt: boolean };
   readonly pageRepair: {
     readonly awaitsCopy: boolean;
     readonly holdsSnapshots: boolean;
@@ -94,10 +95,20 @@ export class Snapshots {
     return this.#running !== null;
   }
 
+  /** Whether none may be begun, or committed after it has waited for the peers. */
+  get isHeld(): boolean {
+    const { answers, core, pageRepair, state } = this.#deps;
+    return (
+      core.installing || state.pager.failure !== null || pageRepair.holdsSnapshots || answers.holdsSnapshots
+    );
+  }
+
   /** Whether this node takes a snapshot that only others need. */
   get mayJoin(): boolean {
-    const { space, state } = this.#deps;
-    return state.savesByReference && !space.low && !this.hasFailed && !this.#preventsRollback;
+    const { answers, space, state } = this.#deps;
+    return (
+      state.savesByReference && !space.low && !this.hasFailed && !answers.isInDoubt && !this.#preventsRollback
+    );
   }
 
   /** See `SnapshotSchedule.freedBytes`. */
@@ -150,9 +161,9 @@ export class Snapshots {
 
   /** Called in each turn: takes a snapshot if one is due. */
   maybeTake(): void {
-    const { core, applier, pageRepair, rounds, space, state } = this.#deps;
+    const { core, applier, rounds, space, state } = this.#deps;
     if (this.#running !== null || this.#isClosed) return;
-    if (core.installing || state.pager.failure !== null || pageRepair.holdsSnapshots) {
+    if (this.isHeld) {
       rounds.withdraw();
       return;
     }
@@ -169,7 +180,7 @@ export class Snapshots {
 
     const reason = snapshotReason(this.#factsAt(index));
     if (reason !== null) {
-      if (rounds.admits()) this.#begin(reason);
+      if (rounds.admits(reason === 'with other nodes')) this.#begin(reason);
       return;
     }
     rounds.withdraw();
@@ -328,6 +339,7 @@ export class Snapshots {
     const hasTime =
       checkpoint !== undefined && (reason === 'long log' || reason === 'with other nodes') && !space.low;
     const pace = hasTime ? this.#schedule.pace() : undefined;
+    const replaced = log.snapshots.latest?.digest;
     const draft = await draftSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,
@@ -335,10 +347,12 @@ export class Snapshots {
       isCancelled,
     });
     if (draft === null) return false;
-    if (checkpoint !== undefined) {
+    if (checkpoint !== undefined && reason !== 'shutdown') {
       // A peer may yet meet a bad page before this entry, and need an earlier state of this node.
       await rounds.written();
-      if (isCancelled()) return draft.abort().then(() => false);
+      // The leader's snapshot may have arrived, and this one would replace it if both are of the same entry.
+      if (this.#isClosed || this.isHeld || log.snapshots.latest?.digest !== replaced)
+        return draft.abort().then(() => false);
     }
     await draft.commit();
     this.#schedule.written(checkpoint?.savedBytes ?? 0);

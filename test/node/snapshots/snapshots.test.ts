@@ -76,6 +76,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
       snapshotLogBytes: 64,
     },
     pageRepair: { holdsSnapshots: false, saved: () => undefined },
+    answers: { holdsSnapshots: false },
     services: { keepsLogAfter: () => Infinity },
     connected: new Set(),
     transfers: { pinned: Infinity },

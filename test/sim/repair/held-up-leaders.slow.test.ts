@@ -134,6 +134,8 @@ t.test('a discard waits for the word of a member that has just come back', async
   await simulation.run(300);
   nodes[0]!.start();
   await simulation.until('the member', () => nodes[0]!.raft?.core.leader === cluster.leader.id, 5000);
+  // Its lanes connect one by one.
+  await simulation.run(200);
   t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
 });
 
