@@ -54,7 +54,7 @@ export async function writePagedBase(
     state.startPaging(pages, CACHE_BYTES);
     await pages.open();
     await state.restore(content);
-    const checkpoint = state.pager.checkpoint(async (file, from) => files.syncPages(file, from));
+    const checkpoint = state.pager.checkpoint(async (...args) => files.syncPages(...args));
     const view = state.snapshotByReference(checkpoint);
     const handle = files.create(meta);
     for (const chunk of view.chunks()) {

@@ -1,3 +1,4 @@
+import type { SpaceNeeds } from '../bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../bytes/paging/page-record.ts';
 import type { DiskSpace } from './disk/disk.ts';
 import type { EntriesOffer, EntryRange, OfferedCopy } from '../../protocol/peer/peer-log-repair.ts';
@@ -338,7 +339,7 @@ export interface PagedSnapshotStore extends SnapshotStore, SnapshotParity {
   /** Pins page files until the next snapshot is complete. */
   pinUntilNext(numbers: readonly number[]): void;
   /** See `SyncPages`. */
-  syncPages(file: NamedPageFile, from: number): Promise<void>;
+  syncPages(file: NamedPageFile, from: number, needs: SpaceNeeds): Promise<void>;
 }
 
 export interface StoredSnapshot {

@@ -7,6 +7,7 @@ import {
   cellAt,
   cellBytesAt,
   childAt,
+  CHILD_BYTES,
   clearPage,
   compact,
   copyPage,
@@ -537,8 +538,6 @@ export function childIndex(found: number): number {
  * children.
  */
 
-/** Size of the tail in inner pages: the number of a page. */
-const CHILD_BYTES = 4;
 /** Size of a child in an inner page, without its key. */
 const CHILD_CELL_BYTES: number = CELL_HEADER_BYTES + CHILD_BYTES + SLOT_BYTES;
 

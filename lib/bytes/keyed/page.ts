@@ -33,6 +33,8 @@ const PREFIX = 16;
 const SLOTS = 20;
 export const CELL_HEADER_BYTES = 4;
 export const SLOT_BYTES = 4;
+/** Size of a tail in an inner page. */
+export const CHILD_BYTES = 4;
 /** Flag in the length of a tail. */
 export const MARK = 0x8000;
 
@@ -105,6 +107,26 @@ export function childAt(page: DataView, base: number, index: number): number {
 
 export function setChild(page: DataView, base: number, index: number, child: number): void {
   page.setUint32(index < 0 ? base + CHILD : childPlace(page, base, index), child, true);
+}
+
+/**
+ * Whether any `PAGE_BYTES` look like an inner page. True for all that are one, but also for an empty leaf, and for one whose tails
+ * are all different and as long as a child's number.
+ */
+export function mayBeInnerPage(page: DataView, base: number): boolean {
+  const count = countOf(page, base);
+  if (SLOTS + count * SLOT_BYTES > PAGE_BYTES) return false;
+  const end = base + PAGE_BYTES;
+  let bytes = 0;
+  for (let index = 0; index < count; index++) {
+    const cell = cellAt(page, base, index);
+    if (cell + CELL_HEADER_BYTES > end || page.getUint16(cell + 2, true) !== CHILD_BYTES) return false;
+    if (cell + cellBytesAt(page, cell) > end) return false;
+    bytes += cellBytesAt(page, cell) + SLOT_BYTES;
+  }
+  if (bytes !== usedBytes(page, base)) return false;
+  if (childAt(page, base, -1) !== 0) return true;
+  return new Set(Array.from({ length: count + 1 }, (_, i) => childAt(page, base, i - 1))).size > count;
 }
 
 function childPlace(page: DataView, base: number, index: number): number {

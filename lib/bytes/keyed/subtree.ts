@@ -4,6 +4,7 @@ import { LONG_VALUE_BYTES } from './keyed-entry.ts';
 import {
   CELL_HEADER_BYTES,
   cellAt,
+  CHILD_BYTES,
   clearPage,
   countOf,
   insertCell,
@@ -17,7 +18,6 @@ import type { Slab, SlabPool } from '../slab-pool.ts';
 import type { Place } from '../paging/pool-content.ts';
 
 const ENTRY_HEADER_BYTES = 8;
-const CHILD_BYTES = 4;
 /** Added to the `valueBytes` of an entry whose value is left out. */
 const LOST = 2 ** 31;
 

@@ -1,5 +1,5 @@
-import { readU32, writeU32 } from '../../../protocol/byte-writer.ts';
-import { MAX_TRANSFER_BYTES, type PageDevice } from './page-device.ts';
+import { copyOf, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
+import { COPY_BYTES, MAX_TRANSFER_BYTES, type PageDevice } from './page-device.ts';
 import {
   isIntact,
   type NamedPageFile,
@@ -72,7 +72,7 @@ interface Corrected {
   readonly bytes: Uint8Array | null;
 }
 
-/** Corrects damaged records from the parity of their blocks. */
+/** Corrects damaged records from the parity of their blocks, or from their second copies. */
 export class Corrector {
   /** How many records it has corrected. */
   count = 0;
@@ -111,10 +111,25 @@ export class Corrector {
     if (isSure && block.bytes === null)
       this.#withoutParity.set(file, (this.#withoutParity.get(file) ?? new Set<number>()).add(position));
     if (!isRight) return null;
+    this.note(file, position);
+    return record.subarray(RECORD_HEADER_BYTES, RECORD_HEADER_BYTES + bytes);
+  }
+
+  /** Returns the second copy of that slab, or null. Inner pages of trees have one, once a snapshot names them. */
+  copyAt(file: NamedPageFile, position: number, bytes: number): Uint8Array | null {
+    if (RECORD_HEADER_BYTES + bytes !== COPY_BYTES) return null;
+    const copies = this.#device.readCopies(file.number, position);
+    for (let at = 0; at < copies.length; at += COPY_BYTES)
+      if (isIntact(copies, at, bytes, seedAt(file, position)))
+        return copyOf(copies, at + RECORD_HEADER_BYTES, at + COPY_BYTES);
+    return null;
+  }
+
+  /** Counts a record as corrected. */
+  note(file: NamedPageFile, position: number): void {
     const counted = this.#counted.get(file) ?? new Set();
     if (!counted.has(position)) this.count++;
     this.#counted.set(file, counted.add(position));
-    return record.subarray(RECORD_HEADER_BYTES, RECORD_HEADER_BYTES + bytes);
   }
 }
 

@@ -1,14 +1,16 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { BadPage } from './bad-pages.ts';
+import type { SpaceNeeds } from './page-device.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
 import { type NamedPageFile, NARROW_SLOTS } from './page-record.ts';
 
-/** Makes a file durable up to its `bytes`, and reads it back from `from` on. Rejects if either fails. */
-export type SyncPages = (file: NamedPageFile, from: number) => Promise<void>;
+/** Makes a file durable up to its `bytes`, and reads it back from `from` on. Rejects if either fails. It also copies the inner pages. */
+export type SyncPages = (file: NamedPageFile, from: number, needs: SpaceNeeds) => Promise<void>;
 
 /** What a checkpoint needs of the `Pager`. */
 export interface CheckpointPager {
   capturing: Checkpoint | null;
+  readonly unsavedBytes: number;
   pin(numbers: readonly number[]): () => void;
   flush(): void;
   until(isDone: () => boolean): Promise<void>;
@@ -116,8 +118,10 @@ export class Checkpoint {
   }
 
   async #syncTo(file: PageFile, bytes: number): Promise<void> {
+    const { bytes: pageBytes, unwrittenBytes } = this.files;
+    const needs = { pageBytes, comingBytes: this.#pager.unsavedBytes + unwrittenBytes };
     try {
-      if (!file.isDamaged) await this.#sync(named(file, bytes), file.syncedBytes);
+      if (!file.isDamaged) await this.#sync(named(file, bytes), file.syncedBytes, needs);
     } catch (cause) {
       // A second sync may report success for data that the kernel has dropped. So the records must move to another file.
       this.files.markDamaged(file, file.syncedBytes);

@@ -14,6 +14,18 @@ export const MAX_TRANSFER_BYTES: number = 512 * 1024;
 /** The most ranges that are read at once. */
 export const MAX_READS = 64;
 
+/** Size of the record of a tree's page. Only these may have second copies. */
+export const COPY_BYTES = 4112;
+/** The most copies of one record that are tried. There are several only if earlier ones are bad. */
+export const MAX_COPIES = 4;
+
+/** What has a better claim to the disk than second copies. */
+export interface SpaceNeeds {
+  /** Size of all page files, and of what must still be written to them. */
+  readonly pageBytes: number;
+  readonly comingBytes: number;
+}
+
 export interface PageRange {
   readonly file: number;
   readonly position: number;
@@ -44,6 +56,8 @@ export interface PageDevice {
    * `insists`: a read that fails is repeated for a moment, if the device can wait.
    */
   read(file: number, position: number, length: number, insists?: boolean): Uint8Array;
+  /** Like `read`, for the second copies of the record at `position`. They follow each other, and have not been verified. */
+  readCopies(file: number, position: number): Uint8Array;
   /** Returns null if the file is long enough for this range, or if the disk does not say. */
   absenceOf(range: PageRange): Absence | null;
   /** Like `read`, for several ranges at once. Those that would take long come back empty. */

@@ -248,10 +248,17 @@ export class PageFiles {
     }
     let record = this.readAhead.read(file.number, position, length, file.writtenBytes);
     if (isIntact(record, 0, bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
+    const copy = this.corrector.copyAt(file, position, bytes);
     // The bad sector may have been elsewhere in a larger read, and what was read ahead may be from a passing fault.
-    record = this.device.read(file.number, position, length, insists);
+    record = this.device.read(file.number, position, length, insists && copy === null);
     this.wasReadWhole = record.length === length;
     if (isIntact(record, 0, bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
+    if (copy !== null) {
+      // A read that fails may be a passing fault. If it is not, the scrubber reports the file.
+      if (this.wasReadWhole) this.markDamaged(file, position);
+      if (file.isDamaged) this.corrector.note(file, position);
+      return copy;
+    }
     if (this.sizes.hasParity !== true) return null;
     const slab = this.corrector.slabAt(file, position, bytes, this.wasReadWhole);
     if (slab !== null) this.markDamaged(file, position);

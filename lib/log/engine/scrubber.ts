@@ -2,13 +2,15 @@ import { posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import { attempt, diskErrorCode, UNREADABLE } from '../disk/disk-error.ts';
+import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { LogDamage } from '../log-store.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
 import type { Segment } from '../segments/log-image.ts';
-import { offsetOfDamage, PageFileReader } from '../pages/named-pages.ts';
+import { InnerCopies } from '../pages/inner-copies.ts';
+import { offsetOfDamage, pageBytesOf, PageFileReader } from '../pages/named-pages.ts';
 import { checkParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import { dataPathOf, SnapshotFileReader } from '../snapshots/snapshot-file.ts';
 import { snapshotsIn } from '../snapshots/snapshot-files.ts';
@@ -155,17 +157,22 @@ export class Scrubber {
   *#checkPages(): Generator<void, void> {
     const { path = '', pages = [] } = this.#newest() ?? {};
     this.#isInPages = pages.length > 0;
+    const needs = { pageBytes: pageBytesOf({ pages }), comingBytes: 0 };
     for (const file of pages) {
       const reader = new PageFileReader(this.#disk, dataPathOf(path), file);
-      yield* this.#check(reader.path, this.#readPages(reader));
+      yield* this.#check(reader.path, this.#readPages(reader, needs));
     }
     this.#isInPages = false;
   }
 
-  *#readPages(reader: PageFileReader): Generator<void, null> {
+  /** Also makes up for the copies of inner pages that are missing or damaged. It leaves their sync to the kernel: appends would wait. */
+  *#readPages(reader: PageFileReader, needs: SpaceNeeds): Generator<void, null> {
+    const copies = new InnerCopies(this.#disk, reader.path, reader.file);
+    const areKnown = yield* copies.load();
     try {
       while (reader.position < reader.file.bytes) {
-        reader.skip(PIECE_BYTES);
+        const piece = reader.skip(PIECE_BYTES);
+        if (areKnown) copies.add(piece, needs);
         yield;
         // The space of a removed file is freed only when it is closed.
         if (!this.#disk.exists(reader.path)) break;

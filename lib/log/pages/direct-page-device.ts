@@ -1,4 +1,11 @@
-import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
+import {
+  COPY_BYTES,
+  type JobState,
+  MAX_COPIES,
+  type PageDevice,
+  type PageJob,
+  type PageRange,
+} from '../../bytes/paging/page-device.ts';
 import type { Disk } from '../disk/disk.ts';
 import { attempt, diskError } from '../disk/disk-error.ts';
 import { absenceOf, PageDirectory, pageFilesIn, RETRY_MS } from './page-directory.ts';
@@ -60,6 +67,11 @@ export class DirectPageDevice implements PageDevice {
     } catch (error) {
       throw diskError(error);
     }
+  }
+
+  readCopies(file: number, position: number): Uint8Array {
+    const bytes = new Uint8Array(MAX_COPIES * COPY_BYTES);
+    return bytes.subarray(0, this.#directory.readCopies(file, position, bytes));
   }
 
   readMany(ranges: readonly PageRange[]): Uint8Array[] {

@@ -1,8 +1,10 @@
 import { ByteWriter, readU32, readU64 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import { MAX_FILE_BYTES, type NamedPageFile, RecordChecker, SLOTS } from '../../bytes/paging/page-record.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import { type Disk, readFully, sizeOfFile, withFile, writeFully } from '../disk/disk.ts';
+import { InnerCopies } from './inner-copies.ts';
 import { isLoss, pageFilePath } from './page-directory.ts';
 
 /*
@@ -105,9 +107,9 @@ export class PageFileReader {
     );
   }
 
-  /** Verifies the next `bytes`, at most `PIECE_BYTES`. */
-  skip(bytes: number): void {
-    this.next((scratch ??= new Uint8Array(PIECE_BYTES)).subarray(0, bytes));
+  /** Verifies the next `bytes`, at most `PIECE_BYTES`. They are valid until any reader's next call. */
+  skip(bytes: number): Uint8Array {
+    return this.next((scratch ??= new Uint8Array(PIECE_BYTES)).subarray(0, bytes));
   }
 
   skipTo(end: number): void {
@@ -128,19 +130,37 @@ export function offsetOfDamage(reason: string): number {
 let scratch: Uint8Array | null = null;
 
 /** Reads a file from the record at `from` to its end. Throws `SNAPSHOT_DAMAGED`. */
-export function verifyPageFile(disk: Disk, dataPath: string, file: NamedPageFile, from = 0): void {
+export function verifyPageFile(
+  disk: Disk,
+  dataPath: string,
+  file: NamedPageFile,
+  from = 0,
+  onPiece?: (piece: Uint8Array) => void,
+): void {
   const reader = new PageFileReader(disk, dataPath, file, from);
   try {
-    reader.skipTo(file.bytes);
+    while (reader.position < file.bytes) {
+      const piece = reader.skip(PIECE_BYTES);
+      onPiece?.(piece);
+    }
   } finally {
     reader.close();
   }
 }
 
 /** See `SyncPages`. */
-export function syncPageFile(disk: Disk, dataPath: string, file: NamedPageFile, from: number): void {
-  withFile(disk, disk.open(pageFilePath(dataPath, file.number), 'write'), (fd) => disk.datasync(fd));
-  verifyPageFile(disk, dataPath, file, from);
+export function syncPageFile(
+  disk: Disk,
+  dataPath: string,
+  file: NamedPageFile,
+  from: number,
+  needs: SpaceNeeds,
+): void {
+  const path = pageFilePath(dataPath, file.number);
+  withFile(disk, disk.open(path, 'write'), (fd) => disk.datasync(fd));
+  const copies = new InnerCopies(disk, path, file, from);
+  verifyPageFile(disk, dataPath, file, from, (piece) => copies.add(piece, needs));
+  copies.sync();
 }
 
 /** Reads a snapshot's page files as one run of bytes, for another node or directory. It is quickest from start to end. */
@@ -151,6 +171,7 @@ export class PageStreamReader {
   readonly #dataPath: string;
   readonly #files: readonly NamedPageFile[];
   #reader: PageFileReader | null = null;
+  #copies: InnerCopies | null = null;
 
   constructor(disk: Disk, dataPath: string, files: readonly NamedPageFile[]) {
     this.#disk = disk;
@@ -164,12 +185,7 @@ export class PageStreamReader {
     if (place === null) return into.subarray(0, 0);
     const { file, position } = place;
     if (this.damagedSlots.includes(file.slot))
-      return readDamaged(
-        this.#disk,
-        pageFilePath(this.#dataPath, file.number),
-        position,
-        into.subarray(0, file.bytes - position),
-      );
+      return this.#readMended(file, position, into.subarray(0, file.bytes - position));
     if (this.#reader?.file !== file || this.#reader.position > position) {
       this.close();
       this.#reader = new PageFileReader(this.#disk, this.#dataPath, file);
@@ -181,6 +197,17 @@ export class PageStreamReader {
   close(): void {
     this.#reader?.close();
     this.#reader = null;
+  }
+
+  /** The second copies are not sent, so they take the places of their records. */
+  #readMended(file: NamedPageFile, position: number, into: Uint8Array): Uint8Array {
+    const path = pageFilePath(this.#dataPath, file.number);
+    if (this.#copies?.file !== file) {
+      this.#copies = new InnerCopies(this.#disk, path, file);
+      Array.from(this.#copies.load());
+    }
+    this.#copies.mend(readDamaged(this.#disk, path, position, into), position);
+    return into;
   }
 }
 
@@ -213,6 +240,8 @@ export class PageStreamWriter {
   #index = 0;
   #fd: number | null = null;
   #position = 0;
+  #copies: InnerCopies | null = null;
+  readonly #needs: { readonly pageBytes: number; comingBytes: number };
   readonly #damagedSlots: readonly number[];
 
   constructor(
@@ -221,6 +250,8 @@ export class PageStreamWriter {
     files: readonly NamedPageFile[],
     damagedSlots: readonly number[] = [],
   ) {
+    const pageBytes = pageBytesOf({ pages: files });
+    this.#needs = { pageBytes, comingBytes: pageBytes };
     this.#damagedSlots = damagedSlots;
     this.#disk = disk;
     this.#dataPath = dataPath;
@@ -238,15 +269,20 @@ export class PageStreamWriter {
       if (file === undefined) throw new RangeError('more bytes than the page files have');
       if (this.#fd === null) {
         disk.mkdir(`${this.#dataPath}/${PAGE_DIRECTORY}`);
-        this.#fd = disk.openDirect(pageFilePath(this.#dataPath, file.number), 'create');
+        const path = pageFilePath(this.#dataPath, file.number);
+        this.#fd = disk.openDirect(path, 'create');
+        this.#copies = new InnerCopies(disk, path, file);
       }
       const piece = bytes.subarray(0, file.bytes - this.#position);
       bytes = bytes.subarray(piece.length);
       this.#position += writeFully(disk, this.#fd, [piece], this.#position);
+      this.#needs.comingBytes -= piece.length;
+      this.#copies!.add(piece, this.#needs);
       if (this.#position < file.bytes) continue;
       disk.datasync(this.#fd);
       this.close();
       if (!this.#damagedSlots.includes(file.slot)) verifyPageFile(disk, this.#dataPath, file);
+      this.#copies!.sync();
       this.#index++;
       this.#position = 0;
     }

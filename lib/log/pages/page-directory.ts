@@ -1,14 +1,25 @@
 import {
   type Absence,
+  COPY_BYTES,
   type JobState,
+  MAX_COPIES,
   MAX_READS,
   type PageJob,
   type PageRange,
 } from '../../bytes/paging/page-device.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
-import { type Disk, readFully, removeForRoom, sizeOfFile, writeFully } from '../disk/disk.ts';
+import {
+  type Disk,
+  type OpenMode,
+  readFully,
+  removeForRoom,
+  sizeOfFile,
+  withFile,
+  writeFully,
+} from '../disk/disk.ts';
 import { attempt, diskErrorCode, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
 import { isSharingViolation } from '../disk/sharing.ts';
+import { copiesPathOf, CopyIndex } from './inner-copies.ts';
 
 /** Few, because the limit of open files is shared with clients' connections. */
 const FEW_FILES = MAX_READS;
@@ -31,29 +42,35 @@ const OF_ONE_FILE: readonly unknown[] = [
   'EPERM',
 ];
 
-const NAME = /^([1-9]\d*)\.pages$/;
+const NAME = /^([1-9]\d*)\.(?:pages|inner)$/;
 
 export function pageFilePath(dataPath: string, number: number): string {
   return `${dataPath}/${PAGE_DIRECTORY}/${number}.pages`;
 }
 
-/** Returns the number of the page file at `path`; null for any other file. */
+/** Returns the number of the page file that `path` is, or has the copies of; null for any other file. */
 export function pageFileNumber(path: string): number | null {
   const match = NAME.exec(path.slice(path.lastIndexOf('/') + 1));
   return match && Number(match[1]);
 }
 
-/** Returns the numbers of the page files in a data directory. */
+/** Returns the numbers of the page files in a data directory, and of those that have left their copies behind. */
 export function pageFilesIn(disk: Disk, dataPath: string): number[] {
   const directory = `${dataPath}/${PAGE_DIRECTORY}`;
-  return disk.exists(directory) ? disk.readdir(directory).flatMap((name) => pageFileNumber(name) ?? []) : [];
+  const names = disk.exists(directory) ? disk.readdir(directory) : [];
+  return [...new Set(names.flatMap((name) => pageFileNumber(name) ?? []))];
+}
+
+/** Returns false if the disk is too full even for that. The copies go last: see `InnerCopies`. */
+function removeWithCopies(disk: Disk, pagePath: string): boolean {
+  return [pagePath, copiesPathOf(pagePath)].every((path) => !disk.exists(path) || removeForRoom(disk, path));
 }
 
 /** Leaves the files that cannot be removed now. The next start finds them. */
 export function removePageFiles(disk: Disk, dataPath: string, numbers: readonly number[]): void {
   for (const number of numbers)
     try {
-      removeForRoom(disk, pageFilePath(dataPath, number));
+      removeWithCopies(disk, pageFilePath(dataPath, number));
     } catch (error) {
       if (!mayPass(error) && !isLoss(error)) throw error;
     }
@@ -97,6 +114,8 @@ export class PageDirectory {
   readonly #open = new Map<number, Descriptor>();
   /** Files that could not be removed. They hold only garbage, so nothing waits for that. */
   readonly #leftovers = new Set<number>();
+  /** By file. Each of the thousands of leaves in a lost file is looked for among its copies. */
+  readonly #indexes = new Map<number, CopyIndex>();
   #retries = 0;
 
   constructor(disk: Disk, dataPath: string, moreFiles = 0) {
@@ -146,6 +165,23 @@ export class PageDirectory {
     }
   }
 
+  /** See `PageDevice.readCopies`. Returns how many bytes they have. Once `isLate`, a read that fails ends the search. */
+  readCopies(file: number, position: number, into: Uint8Array, isLate = (): boolean => false): number {
+    const disk = this.#disk;
+    let bytes = 0;
+    const read = (fd: number): void => {
+      let index = this.#indexes.get(file);
+      if (index?.bytes !== disk.size(fd) || index.failures > 0) {
+        this.#indexes.set(file, (index = new CopyIndex()));
+        for (const _ of index.read(disk, fd)) if (index.failures > 0 && isLate()) break;
+      }
+      for (const offset of index.offsets.get(position)?.slice(0, MAX_COPIES) ?? [])
+        bytes += readFully(disk, fd, into, bytes, COPY_BYTES, offset);
+    };
+    attempt(() => withFile(disk, this.#openFile(copiesPathOf(this.#pathOf(file)), 'read'), read));
+    return bytes;
+  }
+
   /** Returns a descriptor that stays open until it is given back; null if the file is lost. */
   borrow(file: number): { readonly fd: number; giveBack(): void } | null {
     try {
@@ -166,9 +202,10 @@ export class PageDirectory {
   #remove(file: number): boolean {
     const path = this.#pathOf(file);
     this.#leftovers.delete(file);
+    this.#indexes.delete(file);
     try {
       this.#close(file);
-      return !this.#disk.exists(path) || removeForRoom(this.#disk, path);
+      return removeWithCopies(this.#disk, path);
     } catch (error) {
       if (!mayPass(error) && !isLoss(error)) throw error;
       this.#leftovers.add(file);
@@ -183,7 +220,7 @@ export class PageDirectory {
   #descriptorOf(file: number, isNew: boolean): Descriptor {
     const open = this.#open;
     const descriptor = open.get(file) ?? {
-      fd: this.#openFile(file, isNew),
+      fd: this.#openFile(this.#pathOf(file), isNew ? 'create' : 'write'),
       users: 1,
     };
     open.delete(file);
@@ -193,10 +230,10 @@ export class PageDirectory {
   }
 
   /** The program around an embedded node may have used up all descriptors, and cannot close any while a command waits. */
-  #openFile(file: number, isNew: boolean): number {
+  #openFile(path: string, mode: OpenMode): number {
     for (;;)
       try {
-        return this.#disk.open(this.#pathOf(file), isNew ? 'create' : 'write');
+        return this.#disk.open(path, mode);
       } catch (error) {
         if (!isOutOfFiles(error) || this.#open.size === 0) throw error;
         this.#close(this.#open.keys().next().value!);

@@ -1,4 +1,5 @@
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
@@ -120,8 +121,8 @@ export class RemoteSnapshots implements PagedSnapshotStore {
     };
   }
 
-  async syncPages(file: NamedPageFile, from: number): Promise<void> {
-    await this.#call('syncPages', file, from);
+  async syncPages(file: NamedPageFile, from: number, needs: SpaceNeeds): Promise<void> {
+    await this.#call('syncPages', file, from, needs);
   }
 
   async open({ meta }: StoredSnapshot, damagedSlots: readonly number[] = []): Promise<SnapshotReader> {

@@ -1,5 +1,6 @@
 import { basename, posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
@@ -222,8 +223,8 @@ export class SnapshotFiles {
     writer.pageWriter.write(bytes.subarray(content.length));
   }
 
-  syncPages(file: NamedPageFile, from: number): void {
-    syncPageFile(this.#disk, this.#dataPath, file, from);
+  syncPages(file: NamedPageFile, from: number, needs: SpaceNeeds): void {
+    syncPageFile(this.#disk, this.#dataPath, file, from, needs);
   }
 
   /**

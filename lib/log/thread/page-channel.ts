@@ -17,9 +17,11 @@ export const Word = {
 
 /**
  * The ranges of the requests, by number. For a job, a length of −1 asks to remove the file. A read gets back how much it
- * has read.
+ * has read, and one that is alone may ask for `COPIES`.
  */
 export const JOB_RANGE: number = MAX_READS;
+/** As a length: the second copies of the record at that position. */
+export const COPIES = -2;
 const RANGE_FIELDS = 3;
 
 /** After `failed`, the error is the last message on the port. */

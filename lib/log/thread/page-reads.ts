@@ -2,11 +2,14 @@ import fs from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { MAX_READS, MAX_TRANSFER_BYTES, type PageRange } from '../../bytes/paging/page-device.ts';
 import type { PageDirectory } from '../pages/page-directory.ts';
+import { COPIES } from './page-channel.ts';
 
 /** A read that takes longer has not come from the kernel's cache. */
 const COLD_MS = 0.025;
 /** After this time the remaining reads are left out, so that a slow disk is not taken for one that hangs. */
 const MAX_MS = 50;
+/** The same for a search among copies, some of which cannot be read. */
+const MAX_SEARCH_MS = 1000;
 
 /**
  * Reads several ranges on the page thread. Once some of them turn out to come from the disk, libuv's threads read the
@@ -25,6 +28,7 @@ export class PageReads {
 
   /** Reads the ranges into consecutive parts of `into`. Returns how many bytes of each it has read. */
   read(ranges: readonly PageRange[], into: Uint8Array): number[] {
+    if (ranges[0]?.length === COPIES) return [this.#readCopies(ranges[0], into)];
     const found = ranges.map(() => 0);
     const untilMs = performance.now() + MAX_MS;
     let end = ranges.reduce((sum, { length }) => sum + length, 0);
@@ -41,6 +45,11 @@ export class PageReads {
         for (const range of ranges.slice(0, i)) this.#hint(range);
     }
     return found;
+  }
+
+  #readCopies({ file, position }: PageRange, into: Uint8Array): number {
+    const untilMs = performance.now() + MAX_SEARCH_MS;
+    return this.#directory.readCopies(file, position, into, () => performance.now() > untilMs);
   }
 
   #hint({ file, position, length }: PageRange): void {

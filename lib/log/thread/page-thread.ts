@@ -9,7 +9,7 @@ import { diskError, lackedDescriptors, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { absenceOf, pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
 import { readLater } from '../pages/read-later.ts';
-import { JOB_RANGE, PageChannel, Stage, Word } from './page-channel.ts';
+import { COPIES, JOB_RANGE, PageChannel, Stage, Word } from './page-channel.ts';
 import { fromPlainError, type PlainError } from './thread-messages.ts';
 import { WorkerThread } from './worker-thread.ts';
 
@@ -83,6 +83,10 @@ export class PageThread implements PageDevice {
       if (bytes.length === length || !insists || waitedMs >= INSIST_MS) return bytes;
       this.#channel().waitWhile(Word.read, Stage.done, RETRY_MS);
     }
+  }
+
+  readCopies(file: number, position: number): Uint8Array {
+    return this.readMany([{ file, position, length: COPIES }])[0]!;
   }
 
   absenceOf(range: PageRange): Absence | null {

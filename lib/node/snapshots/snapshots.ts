@@ -197,7 +197,7 @@ export class Snapshots {
     const { applier, core, log, options, state } = this.#deps;
     this.#checkRoom();
     const meta = core.snapshotMetaAt(applier.applied);
-    const checkpoint = state.pager.checkpoint((file, from) => log.snapshots.syncPages(file, from));
+    const checkpoint = state.pager.checkpoint((...args) => log.snapshots.syncPages(...args));
     checkpoint.isDraft = true;
     const writing = draftSnapshot(log.snapshots, meta, state.snapshotByReference(checkpoint), {
       runtime: options.runtime,
@@ -320,7 +320,7 @@ export class Snapshots {
     this.#checkRoom();
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
     const checkpoint = state.savesByReference
-      ? state.pager.checkpoint((file, from) => log.snapshots.syncPages(file, from))
+      ? state.pager.checkpoint((...args) => log.snapshots.syncPages(...args))
       : undefined;
     const { bad } = state.pager;
     bad.lastMissed = null;

@@ -29,6 +29,7 @@ function filled(mayBeMany: boolean): { files: Map<number, Uint8Array>; pager: Pa
     },
     state: () => 'done',
     read: (file, position, length) => files.get(file)!.subarray(position, position + length),
+    readCopies: () => new Uint8Array(0),
     absenceOf: () => null,
     readMany: () => [],
     readLater: () => Promise.resolve([]),

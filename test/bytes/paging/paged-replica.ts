@@ -63,7 +63,7 @@ export class PagedReplica {
 
   save(): Promise<unknown> {
     const { snapshots } = this.#log;
-    const checkpoint = this.state.pager.checkpoint((file, from) => snapshots.syncPages(file, from));
+    const checkpoint = this.state.pager.checkpoint((...args) => snapshots.syncPages(...args));
     const meta = { index: this.state.appliedIndex, term: 1, config, configIndex: 0 };
     const view = this.state.snapshotByReference(checkpoint);
     return writeSnapshot(snapshots, meta, view, { runtime: this.#runtime, checkpoint });

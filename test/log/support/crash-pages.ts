@@ -30,6 +30,8 @@ export class PageCrashes {
         [StackOp.drop, 's'],
         [StackOp.push, 's', value],
         [MapOp.put, 'm', 'k', value],
+        // Enough for an inner page.
+        ...[1, 2, 3, 4].map((n) => [MapOp.put, 'm', `${n}`.repeat(512), `${round}`.repeat(500)]),
       ];
       applyAll(
         leader.state,

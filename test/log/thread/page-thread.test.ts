@@ -49,6 +49,20 @@ t.test('ranges of more files than stay open are read at once, and a lost one com
   t.match(missing, [{ file: 1 }]);
 });
 
+t.test('the second copies of a record come back, newest first, in the format of version 1', async (t) => {
+  const path = testDir(t);
+  const entryOf = (version: number, position: number, fill: string): Buffer =>
+    Buffer.concat([Buffer.from('CWIN'), Buffer.of(version, 0, 0, 0, position)], 4128).fill(fill, 16);
+  fs.mkdirSync(`${path}/pages`);
+  const entries = [entryOf(1, 32, 'a'), entryOf(1, 64, 'b'), entryOf(2, 32, 'c'), entryOf(1, 32, 'd')];
+  fs.writeFileSync(`${path}/pages/1.inner`, Buffer.concat(entries));
+  const thread = new PageThread(path, 60_000);
+  t.teardown(() => thread.close());
+  await thread.open();
+  t.equal(Buffer.from(thread.readCopies(1, 32)).toString(), 'd'.repeat(4112) + 'a'.repeat(4112));
+  t.strictSame([thread.readCopies(1, 0).length, thread.readCopies(2, 32).length], [0, 0]);
+});
+
 t.test('an error of the disk reaches the command that waits', async (t) => {
   const path = testDir(t);
   const thread = new PageThread(path, 60_000);

@@ -9,7 +9,7 @@ import { pick } from '../../../lib/testing/scenario.ts';
 import { crashAndRot } from '../support/damaged-cluster.ts';
 import { rotAllLogs } from '../support/log-rot.ts';
 import { beginFault, type FaultCode } from '../support/passing-fault.ts';
-import { isValueOf, recordsOf, rot, rotSnapshot } from '../support/rot.ts';
+import { isValueOf, recordsOf, rot, rotInnerPages, rotSnapshot } from '../support/rot.ts';
 import type { Deployment } from './deployment.ts';
 import type { ClusterEvent } from './pair-run.ts';
 
@@ -136,6 +136,25 @@ export const diskEvents: readonly ClusterEvent[] = [
           );
         await deployment.administer(async (client) => {
           for (const key of keys) assert.ok(valueOf(key).equals((await client.map(MAP).get(key)) as Buffer));
+          for (const key of keys) await client.map(MAP).delete(key);
+        });
+      });
+    },
+  },
+  {
+    name: 'inner pages on all nodes',
+    isBrief: true,
+    losesNodes: true,
+    emptiesCaches: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes } = deployment;
+      const keys = Array.from({ length: 12 }, (_, n) => `${n}`.padStart(500, '-'));
+      await deployment.administer((client) => Promise.all(keys.map((key, n) => client.map(MAP).put(key, n))));
+      await withoutCaches(deployment, nodes, async () => {
+        for (const node of nodes) rotInnerPages(node);
+        await deployment.administer(async (client) => {
+          for (const [n, key] of keys.entries()) assert.equal(await client.map(MAP).get(key), n);
           for (const key of keys) await client.map(MAP).delete(key);
         });
       });

@@ -2,6 +2,7 @@
 import { positionOf, RECORD_HEADER_BYTES } from '../../../lib/bytes/paging/page-record.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { SNAPSHOT_DIRECTORY } from '../../../lib/log/directory-layout.ts';
+import { copiesPathOf, CopyIndex } from '../../../lib/log/pages/inner-copies.ts';
 import { pageFilePath } from '../../../lib/log/pages/page-directory.ts';
 import { snapshotsIn } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { type Store, storesOf } from '../../../lib/node/repair/stores.ts';
@@ -29,7 +30,29 @@ export function recordsOf(
   return hits;
 }
 
-/** Flips bits of `count` bytes from this `byte` on in each slab on a node's disk whose place `isHit`. Returns how many there were. */
+/** Returns where the second copies of these slabs begin. */
+function copiesOf({ storage }: SimNode, records: [string, number][]): [path: string, offset: number][] {
+  const disk = storage.disk.clone();
+  return records.flatMap(([pages, offset]) => {
+    const [path, index] = [copiesPathOf(pages), new CopyIndex()];
+    if (disk.exists(path)) Array.from(index.read(disk, disk.open(path, 'read')));
+    const copies = index.offsets.get(offset - RECORD_HEADER_BYTES) ?? [];
+    return copies.map((at): [string, number] => [path, at + RECORD_HEADER_BYTES]);
+  });
+}
+
+/** Destroys all inner pages in a node's page files, but not their second copies. Returns how many there were. */
+export function rotInnerPages(node: SimNode): number {
+  const { storage } = node;
+  const hits = recordsOf(node, ({ height }) => height > 0);
+  for (const [path, offset] of hits)
+    for (let i = 0; i < 4096; i++) storage.disk.corrupt(path, offset + i, 0x55);
+  storage.tainted = true;
+  storage.damages++;
+  return hits.length;
+}
+
+/** Flips bits of `count` bytes from this `byte` on in each slab on a node's disk whose place `isHit`, and in its copies. Returns how many there were. */
 export function rot(
   node: SimNode,
   isHit: (place: Place, store: Store) => boolean,
@@ -39,7 +62,7 @@ export function rot(
 ): number {
   const { storage } = node;
   const hits = recordsOf(node, isHit);
-  for (const [path, offset] of hits)
+  for (const [path, offset] of [...hits, ...copiesOf(node, hits)])
     for (let i = 0; i < count; i++) storage.disk.corrupt(path, offset + byte + i, mask);
   storage.tainted = true;
   storage.damages++;
