@@ -43,7 +43,10 @@ t.test(
       codes.filter((code) => code.startsWith('MEMORY')),
       [],
     );
-    const pages = (): string[] => readdirSync(`${node.dataDir}/pages`);
+    // By number: a page file may have a file of copies beside it.
+    const pages = (): number[] => [
+      ...new Set(readdirSync(`${node.dataDir}/pages`).map((name) => parseInt(name))),
+    ];
     t.ok(pages().length > 10);
     if (existsSync('/proc/self/status')) {
       const peakKib = /VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))![1];
@@ -92,7 +95,11 @@ t.test('page files survive kill -9, reach a follower, are repaired, and can be r
   for (const name of readdirSync(`${away.dataDir}/pages`)) {
     const path = `${away.dataDir}/pages/${name}`;
     const bytes = readFileSync(path);
-    bytes[bytes.length >> 1]! ^= 1;
+    // More than parity corrects.
+    bytes
+      .subarray(bytes.length >> 1)
+      .subarray(0, 13_000)
+      .fill('!');
     writeFileSync(path, bytes);
   }
   t.match(await cordwood(['inspect', away.dataDir]), {
