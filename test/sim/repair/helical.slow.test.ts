@@ -47,6 +47,7 @@ async function close(cluster: DamagedCluster, nodes: readonly SimNode[]): Promis
 const WAYS: Record<string, (cluster: DamagedCluster, nodes: SimNode[]) => Promise<void>> = {
   'lose power': () => Promise.resolve(),
   'lose power, and return one by one': () => Promise.resolve(),
+  'lose power, and keep crashing': () => Promise.resolve(),
   'close at once': close,
   async 'close in turn'(cluster, nodes) {
     for (const node of nodes) await close(cluster, [node]).then(() => cluster.simulation.run(30));
@@ -78,6 +79,11 @@ for (const seed of SEEDS)
       for (const node of way.endsWith('one by one') ? nodes : []) {
         node.start();
         await simulation.run(3000);
+      }
+      for (const i of upTo(way.endsWith('crashing') ? 8 : 0)) {
+        for (const node of nodes) node.start();
+        await simulation.run(100 + (((seed + 1) * (i + 3) * 7919) % 500));
+        for (const node of nodes) if ((((seed + i) * 5 + (seed >> 3)) >> (node.id - 1)) & 1) node.crash(true);
       }
       for (const [found, expected] of await cluster.done(working)) t.strictSame(found, expected);
       await cluster.healed();
