@@ -157,6 +157,12 @@ export class BadPages {
     this.changes++;
   }
 
+  /** Returns the result of `read`, and the last bad page that it has gone past. */
+  watch<T>(read: () => T): [result: T, missed: BadPage | null] {
+    this.lastMissed = null;
+    return [read(), this.lastMissed];
+  }
+
   /** Tries a page again. Returns whether it can be read now. */
   reread(files: PageFiles, page: BadPage): boolean {
     const isRead = files.read(page.address, page.bytes) !== null;

@@ -1,7 +1,6 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protocol/namespaces.ts';
-import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { journalSnapshotMeta } from '../../log/journal-format.ts';
 import { encodeBackupEnd, type LogTail, originOfTail } from '../../log/snapshots/backup-file.ts';
@@ -221,10 +220,7 @@ async function* snapshotFile(encoder: SnapshotEncoder, contents: Pieces, check: 
 
 /** Locks get past a bad page only with a format that earlier releases cannot read. That is of no concern once it is lost. */
 function usualViewOf(state: ReplicatedState, namespace: string | undefined): SnapshotView {
-  const { bad } = state.pager;
-  bad.lastMissed = null;
-  const view = viewOf(state, namespace);
-  const missed = bad.lastMissed as BadPage | null;
+  const [view, missed] = state.pager.bad.watch(() => viewOf(state, namespace));
   if (missed === null || missed.missing?.isLost === true) return view;
   view.release();
   throw new CordwoodError('BUSY', 'this node is repairing a page: try again, or ask another node');

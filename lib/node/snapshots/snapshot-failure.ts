@@ -5,7 +5,7 @@ import { type Finding, problem, warning } from '../../util/finding.ts';
 const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
   ['DISK_FULL', 'free up space on the disk of this node'],
   ['LOG_FAILED', 'look at the disk of this node, then restart it'],
-  ['SNAPSHOT_DAMAGED', 'look at the disk of this node: what it reads back differs from what it wrote'],
+  ['SNAPSHOT_DAMAGED', 'look at the disk of this node: a file on it is damaged'],
   ['MACHINE_FAILED', 'change the state machine so that its state can be saved'],
 ]);
 

@@ -1,6 +1,6 @@
 import { basename } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogDamage } from '../../log/log-store.ts';
 import { versionsOf } from '../../machine/questions.ts';
@@ -323,10 +323,10 @@ export class Snapshots {
       ? state.pager.checkpoint((...args) => log.snapshots.syncPages(...args))
       : undefined;
     const { bad } = state.pager;
-    bad.lastMissed = null;
-    const view = checkpoint === undefined ? state.snapshot() : state.snapshotByReference(checkpoint);
+    const [view, missed] = bad.watch(() =>
+      checkpoint === undefined ? state.snapshot() : state.snapshotByReference(checkpoint),
+    );
     // Locks get past a bad page only with a format that earlier releases cannot read, and this one may be back in a moment.
-    const missed = bad.lastMissed as BadPage | null;
     const isPremature = missed?.missing === null && bad.has(missed);
     const { bytesAtOnce: bytes = 0 } = view;
     if (bytes >= this.#reportFromBytes) {

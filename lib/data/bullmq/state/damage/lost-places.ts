@@ -19,7 +19,7 @@ const CONTENTS: Readonly<Record<Exclude<keyof Tables, 'jobs' | 'contents'>, stri
   general: 'counters for all queues',
 };
 
-/** Names a job, or the jobs on a page of keys. Returns null for other collections. */
+/** Names a job, the jobs on a page of keys, or a part of another table. */
 export function nameOfPlace(table: keyof Tables, { key, before }: LostRange, isValue: boolean): string {
   if (table !== 'jobs' && table !== 'contents') {
     const end = before === null ? 'on' : `up to ${quoted(before)}`;
