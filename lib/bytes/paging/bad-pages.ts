@@ -173,9 +173,8 @@ export class BadPages {
 
   /** Returns what `read` returns, unless it has caught the error of a bad page: then that is thrown after all. */
   strictly<T>(read: () => T): T {
-    this.lastMissed = null;
-    const result = read();
-    if ((this.lastMissed as BadPage | null) !== null) throw new UnreadablePage(this.lastMissed!);
+    const [result, missed] = this.watch(read);
+    if (missed !== null) throw new UnreadablePage(missed);
     return result;
   }
 

@@ -65,7 +65,7 @@ export class SnapshotSchedule {
     const { applier, options, log } = this.#deps;
     const againBytes = (log.snapshots.latest?.sizeBytes ?? 0) + this.#rewrittenBytes;
     const due = Math.min(Math.max(options.snapshotLogBytes, SNAPSHOT_RATIO * againBytes), this.roomForLog);
-    return applier.appliedBytes - this.#last.appliedBytes >= due * this.#spread;
+    return applier.appliedBytes - this.#last.appliedBytes >= due * this.#factor;
   }
 
   /** Whether a start would take long, although the log may be short. */
@@ -81,7 +81,7 @@ export class SnapshotSchedule {
       (applier.reads - last.reads) / dueReads,
       (applier.busyMs - last.busyMs) / REPLAY_MS,
     );
-    return share >= this.#spread;
+    return share >= this.#factor;
   }
 
   /** Size of the page files that the next snapshot would free. */
@@ -150,6 +150,11 @@ export class SnapshotSchedule {
   /** Called when it is complete, with the size of the slabs that it has written to page files. */
   written(savedBytes: number): void {
     this.#rewrittenBytes = Math.max(0, savedBytes - this.#grownBytes);
+  }
+
+  /** Snapshots by reference are taken in rounds, where the lowest draw of all nodes would count. */
+  get #factor(): number {
+    return this.#deps.state.savesByReference ? 1 + SPREAD / 2 : this.#spread;
   }
 
   #drawSpread(): number {
