@@ -21,6 +21,10 @@ export interface TimerPause {
   readonly ranges?: readonly LostRange[];
 }
 
+export function hasAllKeys({ key, before }: LostRange): boolean {
+  return key.length === 0 && before === null;
+}
+
 export function isOfTick(offset: number): boolean {
   return offset === ALL || offset >= FIRST_OF_PARTS;
 }
@@ -67,13 +71,19 @@ export class TimerPauses {
     ]);
   }
 
-  /** If the timers of a part pause, lets all run but those of these keys, which pause anew. Without keys, the pause ends. */
+  /**
+   * If the timers of a part pause, lets all run but those of these keys, which pause anew. Without keys, the pause ends. With all
+   * keys, the part gets no ticks, as after a refusal.
+   */
   narrow(part: PagedPart, ranges: readonly LostRange[], nowMs: number): void {
     const offset = offsetOf(part);
     const others = this.list.filter((pause) => pause.offset !== offset);
     if (ranges.length === 0) this.end(part);
     else if (others.length < this.list.length)
-      this.set([...others, { offset, untilMs: nowMs + PAUSE_MS, ranges }]);
+      this.set([
+        ...others,
+        { offset, untilMs: nowMs + PAUSE_MS, ...(ranges.some(hasAllKeys) ? {} : { ranges }) },
+      ]);
   }
 
   *ofParts(): Generator<TimerPause & { readonly part: PagedPart }> {

@@ -65,13 +65,12 @@ const SUSPECT: Objection = {
   status: Status.refused,
   code: 'BUSY',
   message:
-    'this operation is suspended for a moment, because it keeps needing lost data: run `cordwood explain`',
+    'this operation is suspended for a while, because it keeps needing lost data: run `cordwood explain`',
 };
 const REFUSAL: Objection = {
   status: Status.refused,
   code: 'DATA_LOST',
-  message:
-    'a moment ago, such a command needed data that no running node can read; `cordwood explain` names it',
+  message: 'the last such command needed data that no running node can read; `cordwood explain` names it',
 };
 
 /**
@@ -86,7 +85,12 @@ export class LostCommands {
   /** Records from the entry `first` on, which the cache lacks after a restart. Null while they are being read. */
   #loaded: { readonly first: Index; bytes: Uint8Array | null } | undefined;
   /** The last command that has held this node up, with its bytes if no forecast has told of that. */
-  #culprit: { readonly command: LoggedCommand; unforeseen: Uint8Array | null } | null = null;
+  #culprit: {
+    readonly command: LoggedCommand;
+    readonly page: BadPage;
+    readonly isForeseen: boolean;
+    unforeseen: Uint8Array | null;
+  } | null = null;
   #damage = { changes: -1, untilMs: 0, byPart: new Map<Askable, Place[]>() };
   /** The command in flight that must run alone: the turn that admitted it, and an entry that is not before its own. */
   #lone: { readonly turn: number; index: Index } | null = null;
@@ -107,7 +111,7 @@ export class LostCommands {
       this.#loaded = undefined;
       const culprit = this.#culprit;
       if (culprit?.command.index !== state.appliedIndex || culprit.unforeseen === null) return;
-      this.#kinds.add(culprit.unforeseen);
+      this.#kinds.add(culprit.unforeseen, culprit.page, culprit.isForeseen);
       culprit.unforeseen = null;
     });
   }
@@ -117,15 +121,14 @@ export class LostCommands {
   }
 
   /** Called while the state is that before a command whose page nobody supplies. If forecasts work for it, its kind is innocent. */
-  standsBefore(command: LoggedCommand): void {
+  standsBefore(command: LoggedCommand, page: BadPage): void {
     if (this.#culprit?.command === command || !this.#load(command.index)) return;
     const { bytes } =
       [...this.#commandsIn(command.index, command.index)].find(({ offset }) => offset === command.offset) ??
       {};
-    const isForeseen =
-      bytes === undefined ||
-      (this.#forecast(bytes, 0, bytes.length, false) !== null && this.#kinds.excuse(bytes));
-    this.#culprit = { command, unforeseen: isForeseen ? null : copyOf(bytes) };
+    const isForeseen = bytes !== undefined && this.#forecast(bytes, 0, bytes.length, false) !== null;
+    const isInnocent = bytes === undefined || (isForeseen && this.#kinds.excuse(bytes));
+    this.#culprit = { command, page, isForeseen, unforeseen: isInnocent ? null : copyOf(bytes) };
   }
 
   objectionTo(bytes: Uint8Array, start: number, end: number): Objection | null {

@@ -279,7 +279,7 @@ export class PageRepair {
       );
     const paused = this.#deps.state.timerPauses.owners.slice(0, MAX_FINDINGS).join(', ');
     if (paused !== '') {
-      const text = `the timers of ${paused} stand still, because one needs data that no node can read. They are tried once a minute: remove that data, or run cordwood discard`;
+      const text = `the timers of ${paused} stand still, because one needs data that no node can read. They are tried at growing intervals: remove that data, or run cordwood discard`;
       findings.unshift(problem('disk', 'DATA_LOST', text));
     }
     for (const { part, ranges } of this.#deps.state.timerPauses.ofParts())
@@ -439,7 +439,7 @@ export class PageRepair {
     this.#isSurveying &&= state.pager.bad.isSearching && !state.pager.bad.isFull;
     lostAt = this.#lostAt();
     if (obstacle !== null && this.isStuck) obstacle.canSkip ??= fetch.isOfJob(this.#culprit!);
-    if (this.#deniedObstacle([]) !== null) this.#deps.lostCommands?.standsBefore(obstacle!);
+    if (this.#deniedObstacle([]) !== null) this.#deps.lostCommands?.standsBefore(obstacle!, this.#culprit!);
     const standing =
       this.#isBlocked && obstacle !== null
         ? { consent: this.#consent(), answeredBefore: this.#answeredBefore(obstacle) }

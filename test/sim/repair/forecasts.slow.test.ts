@@ -206,6 +206,16 @@ for (const table of ['taken', 'keys', 'takes'] as const)
     t.equal(cluster.count('rewinds'), 0);
   });
 
+for (const table of ['extras', 'groups', 'turns', 'ranks'] as const)
+  t.test(`a queue with groups has lost its page of "${table}"`, async (t) => {
+    const cluster = new DamagedCluster(1);
+    const queue = cluster.client.queue('q');
+    await cluster.one(queue.push(1, { group: 'old' }));
+    await lose(cluster, 'queue', leaf(ownerOf(table), 'first'));
+    t.strictSame(await codesOf(cluster, [queue.take(), queue.push(2, { group: 'new' })]), ['DATA_LOST']);
+    t.equal(cluster.count('rewinds'), 0);
+  });
+
 t.test('pushes to a lost page, also as a later step of a transaction', async (t) => {
   const cluster = new DamagedCluster(1);
   const { client } = cluster;

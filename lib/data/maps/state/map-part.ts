@@ -318,6 +318,9 @@ export class MapPart extends LeveledMachine implements MachinePart {
   /** @internal */
   [READS](bytes: Uint8Array, start: number, end: number, damage?: unknown): void {
     const op = this.#command.reader.command(bytes, start, end);
+    const { ifLock } = this.#command;
+    const lock = op >= 0 && ifLock.isGiven ? readLock(bytes, ifLock) : null;
+    if (lock !== null && this.#locks?.isHeld(bytes, lock.start, lock.end, lock.token) !== true) return;
     readIndexes(this.#entries, this.#command, op, bytes, runTimeOf(this.#context, damage !== undefined));
   }
 

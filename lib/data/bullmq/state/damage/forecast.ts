@@ -1,9 +1,10 @@
 import type { Place } from '../../../../bytes/paging/pool-content.ts';
 import { readInput } from '../../../../machine/defined/read-input.ts';
 import { piecePrefix } from '../adding.ts';
-import { BullLevel, List, type NewJob, PAGE_JOBS } from '../calls.ts';
+import { BullLevel, List, type NewJob, PAGE_JOBS, Standing } from '../calls.ts';
 import { claimKey } from '../deduplication.ts';
 import { lastEventKey, listKey, numberedKey } from '../encoding.ts';
+import { hasChild, isLinked } from '../flows.ts';
 import { isKeyPart, type JobRow, numberAt, type QueueRecord, sortable, whole } from '../records.ts';
 import { slotKey, type Store, type Tables } from '../store.ts';
 
@@ -98,6 +99,7 @@ export function readAhead(
     const [name, inputs] = call;
     if (!TAKING.has(name)) continue;
     if (name === 'complete') readRetired(store, queue, List.completed, inputs, inputs[4]);
+    if (name === 'complete') readFamily(store, queue, inputs);
     if (name === 'fail') readRetired(store, queue, List.failed, inputs, inputs[5]);
     const atMs = inputs[TAKING.get(name)![0]];
     if (!mayTake(call) || typeof atMs !== 'number') continue;
@@ -118,6 +120,16 @@ export function readAhead(
   for (const list of [List.wait, List.prioritized, List.delayed])
     for (const job of store.jobs(queue, list, most, list === List.delayed ? { untilMs } : {}).slice(0, count))
       store.tables.contents.getEncoded(slotKey(job));
+}
+
+/** Reads what the completion of a running job needs of its flow. */
+function readFamily(store: Store, queue: QueueRecord, [id]: Call[1]): void {
+  const job = isId(id) ? store.job(queue, id) : undefined;
+  if (job?.state !== List.active) return;
+  if (hasChild(store, job, Standing.unprocessed) || hasChild(store, job, Standing.failed)) return;
+  const parent = store.jobAt(job.parentKey);
+  if (parent?.details?.isParent === true && isLinked(store, parent, Standing.unprocessed, job.key))
+    isLinked(store, parent, Standing.processed, job.key);
 }
 
 /** Reads the keys of the first job that an end removes. */

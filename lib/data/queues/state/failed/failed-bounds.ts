@@ -40,9 +40,20 @@ export class FailedBounds {
     this.plan(job);
   }
 
+  /** Reads the beginning of the order, if `add` would. */
+  readFirst(job: JobCursor): void {
+    const policy = this.#policies.find(job.key);
+    if (policy !== null) this.#dueMs(job, policy);
+  }
+
   /** Called for a job that is about to leave the failed ones. */
   remove({ key, timeMs }: JobCursor): void {
     if (this.#order.count > 0) this.#order.delete(this.#keyOf(key, timeMs), 0, ORDER_END);
+  }
+
+  /** Reads what `remove` would. */
+  read({ key, timeMs }: JobCursor): void {
+    if (this.#order.count > 0) this.#order.find(this.#keyOf(key, timeMs), 0, ORDER_END);
   }
 
   /** Sets the timer of the cursor's queue for the next thing to do. */

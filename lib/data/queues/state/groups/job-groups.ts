@@ -192,6 +192,31 @@ export class JobGroups {
     return null;
   }
 
+  /** Like `openNext`, only to read. It also returns null if the first group in the line has yet to leave it. */
+  findNext(job: JobCursor): GroupCursor | null {
+    const turns = this.#turns;
+    if (readyOf(job.queue.rules) === 0 || !turns.seek(job.key.bytes, JOB_AT, ID_AT)) return null;
+    const group = this.find(job, get48(turns.entry.page, turns.entry.headAt));
+    return this.#room(group) > 0 ? group : null;
+  }
+
+  /** Reads what `count` and `refresh` need when the job `job.key` begins to wait in a group that exists. */
+  readArrival(job: JobCursor, id: number, priority: number): void {
+    const group = this.find(job, id);
+    if (id !== UNGROUPED || priority !== 0)
+      this.#ranks.find(this.#rankKey(group, TOP_RANK - priority, job.key.id), 0, RANKED_END);
+    if (this.#room(group, 1) > 0 && group.get(Group.turn) === 0)
+      this.#turns.find(this.#keyOf(group, group.rules.get(Rule.lastTurn) + 1), JOB_AT, KEY_END);
+  }
+
+  /** The same for the first job of a new group. */
+  readFirstArrival(job: JobCursor): void {
+    const { group } = job;
+    this.#groups.find(pointTo(job, this.lastGroup + 1), JOB_AT, KEY_END);
+    this.#ranks.find(this.#rankKey(group, TOP_RANK, job.key.id), 0, RANKED_END);
+    this.#turns.find(this.#keyOf(group, job.queue.rules.get(Rule.lastTurn) + 1), JOB_AT, KEY_END);
+  }
+
   /** Ends the turn of a group, and counts an attempt that begins now. Call `refresh` afterwards. */
   useTurn(group: GroupCursor, nowMs: number, level: number): void {
     this.#leaveLine(group);
@@ -253,10 +278,10 @@ export class JobGroups {
     this.#timers.add(this.#timers.keyOf(Timer.review, key.queue), 0);
   }
 
-  #room(group: GroupCursor): number {
+  #room(group: GroupCursor, arriving = 0): number {
     if (this.isPaused(group)) return 0;
     return Math.min(
-      group.get(Group.waiting),
+      group.get(Group.waiting) + arriving,
       leftOf(group.limit(Group.maxTaken, Rule.groupMaxTaken), group.get(Group.taken)),
       leftOf(group.limit(Group.perMinute, Rule.groupPerMinute), group.get(Group.started)),
     );

@@ -5,7 +5,7 @@ import type { Place } from '../../../../bytes/paging/pool-content.ts';
 import type { RunTime } from '../../../../machine/shared/due-times.ts';
 import { QueueOp } from '../../operations.ts';
 import type { JobCursor } from '../job-cursor.ts';
-import { ID_AT, JOB_AT, JOB_IDS_END, KEY_END, type Text } from '../job-key.ts';
+import { ID_AT, JOB_AT, JOB_IDS_END, KEY_END, type Text, textOf, UNGROUPED } from '../job-key.ts';
 import { maxTriesOf } from '../job-moves.ts';
 import type { JobStore } from '../job-store.ts';
 import { faultOfCancel } from '../operator-commands.ts';
@@ -18,8 +18,8 @@ import { readIfWaiting } from './waiting-damage.ts';
 const NEXT_ID = JOB_IDS_END - 1;
 
 /**
- * Reads what a command would certainly read, and changes nothing (`READS`). It leaves out the indexes of groups and of failed
- * jobs. Bodies come last, because a command in the log can do without them, but not without a page of keys.
+ * Reads what a command would certainly read, and changes nothing (`READS`). Of a take it knows only the first job, and it leaves out
+ * the keys that a job frees by failing. Bodies come last, because a command in the log can do without them, but not without a page of keys.
  */
 export class QueueForecast {
   readonly #jobs: JobStore;
@@ -54,6 +54,9 @@ export class QueueForecast {
         break;
       case QueueOp.cancel:
         if (faultOfCancel(command) === null) this.#cancel(command);
+        break;
+      case QueueOp.retry:
+        this.#retry(command);
         break;
       case QueueOp.schedule:
       case QueueOp.unschedule:
@@ -101,8 +104,14 @@ export class QueueForecast {
       command.traceparent,
     ];
     if (isRanked || options.some(({ isGiven }) => isGiven)) this.#find(jobs.extras);
-    if (group.isGiven) jobs.groups.ids.idOf(job.key.queue, group);
+    const groupId = group.isGiven ? jobs.groups.ids.idOf(job.key.queue, group) : UNGROUPED;
+    const hasRules = isThere && job.queue.hasRules;
+    if (hasRules && groupId > 0) jobs.groups.find(job, groupId);
     if (op === QueueOp.push && command.maxWaitMs.isGiven) return;
+    if (hasRules && !runAtMs.isGiven && delayMs.number === 0) {
+      if (groupId > 0) jobs.groups.readArrival(job, groupId, priority.number);
+      else jobs.groups.readFirstArrival(job);
+    }
     if (!runAtMs.isGiven) this.#enter(delayMs.number, isRanked);
     else if (runAtMs.number <= this.#runTime[0]) this.#enter(0, isRanked);
     else if (runAtMs.number > this.#runTime[1]) {
@@ -114,10 +123,12 @@ export class QueueForecast {
   #take({ leaseMs }: QueueCommand, damage: readonly Place[]): void {
     const [jobs, job] = [this.#jobs, this.#job];
     for (const place of damage) readIfWaiting(jobs, job, place);
-    // Groups decide the next job only while they are changed.
-    if (job.queue.hasRules || job.queue.ready === 0) return;
-    job.key.id = job.queue.get(Head.first);
-    if (!jobs.readNext(job, State.waiting)) return;
+    if (job.queue.ready === 0) return;
+    const group = job.queue.hasRules ? jobs.groups.findNext(job) : null;
+    if (job.queue.hasRules && group === null) return;
+    const rankedId = group === null ? 0 : jobs.groups.firstRanked(group, jobs.tables.waiting);
+    job.key.id = rankedId || job.queue.get(Head.first);
+    if (!(rankedId === 0 ? jobs.readNext(job, State.waiting) : jobs.read(job, State.waiting))) return;
     this.#find(jobs.tables.taken);
     if (jobs.timeLimitMsOf(job) === 0)
       jobs.timers.readNew(job.key, this.#runTime, leaseMs.number || job.queue.get(Head.leaseMs));
@@ -139,6 +150,7 @@ export class QueueForecast {
         jobs.timers.readNew(key, this.#runTime, command.leaseMs.number || job.leaseMs);
       return;
     }
+    this.#readGroup();
     const stays = op !== QueueOp.ack && !extras.isCancelled && jobs.successors.partnerOf(key) === 0;
     if (op === QueueOp.ack && command.value.isGiven && !extras.isCancelled) this.#find(jobs.results);
     if (stays && op === QueueOp.fail) this.#fail(command);
@@ -152,9 +164,10 @@ export class QueueForecast {
     const [{ tables }, job] = [this.#jobs, this.#job];
     this.#find(tables.records);
     if (together.number > 1) return;
-    if (final.number === 1 || job.tries >= maxTriesOf(job))
+    if (final.number === 1 || job.tries >= maxTriesOf(job)) {
       for (const map of [tables.failed, tables.unreported]) this.#find(map);
-    else if (
+      this.#jobs.bounds.readFirst(job);
+    } else if (
       job.extras.backoffMs < 0 &&
       job.queue.get(Head.backoffMs) > 0 &&
       job.queue.get(Head.maxBackoffMs) > 0
@@ -169,6 +182,7 @@ export class QueueForecast {
     for (let i = 0; i < values.number; i += 2) {
       if (!this.#isTaken(next(), next()) || this.#jobs.keepResultMsOf(this.#job) > 0) continue;
       this.#leave();
+      this.#readGroup();
       this.#freeKey();
     }
   }
@@ -178,7 +192,25 @@ export class QueueForecast {
     job.key.id = key.isGiven ? jobs.keys.idOf(job.key.queue, key) : id.number;
     if (!jobs.readAny(job) || job.state === State.taken) return;
     this.#leave();
+    this.#readGroup();
     this.#freeKey();
+  }
+
+  #retry({ from, id, ofDelayed }: QueueCommand): void {
+    const [jobs, job] = [this.#jobs, this.#job];
+    if (from.isGiven || ofDelayed.number === 1 || id.number === 0 || id.number >= JOB_IDS_END) return;
+    job.key.id = id.number;
+    if (!jobs.readAny(job) || job.state !== State.failed) return;
+    this.#readGroup();
+    jobs.bounds.read(job);
+    const { key } = job.record.read();
+    if (
+      key.length > 0 &&
+      (jobs.formerKeys.isSuperseded(job) || jobs.keys.idOf(job.key.queue, textOf(key)) > 0)
+    )
+      return;
+    this.#enter(0, job.extras.isRanked);
+    if (job.queue.hasRules) jobs.groups.readArrival(job, job.extras.group, job.extras.priority);
   }
 
   #schedule(name: Text, mayAdd = false): void {
@@ -200,6 +232,10 @@ export class QueueForecast {
   #leave(): void {
     if (this.#job.state === State.taken) this.#jobs.takes.find(this.#job.token);
     this.#readTimer();
+  }
+
+  #readGroup(): void {
+    if (this.#job.queue.hasRules) this.#jobs.groups.find(this.#job, this.#job.extras.group);
   }
 
   #readTimer(): void {
