@@ -106,6 +106,12 @@ export class AnswerFiles {
     return [...found.values()].sort((a, b) => a.index - b.index);
   }
 
+  /** Yields the records that have been written so far of the entries from `first` on, in the order of writing. */
+  *from(first: Index): Generator<AnswerRecord, void, undefined> {
+    for (const name of [...this.#files.keys(), ...(this.#open === null ? [] : [this.#open.name])])
+      if (this.#files.has(name) || name === this.#open?.name) yield* this.#recordsIn(name, first);
+  }
+
   *#recordsIn(name: string, first: Index): Generator<AnswerRecord, void, undefined> {
     const bytes = readSmallFile(this.#disk, `${this.path}/${name}`, MAX_FILE_BYTES);
     for (let at = 0, end = 0; at + HEADER_BYTES <= bytes.length; at = end) {
@@ -202,6 +208,12 @@ export class AnswerFiles {
 
   /** Called when the state is right again: removes the records from `index` on, which are wrong, and then the note. */
   endDivergence(index: Index): void {
+    this.removeFrom(index);
+    if (this.#disk.exists(this.divergencePath)) this.#disk.unlink(this.divergencePath);
+  }
+
+  /** Removes the records from `index` on, and those that have not been flushed. */
+  removeFrom(index: Index): void {
     this.#pending.clear();
     this.close();
     const kept = [...this.read()].filter((record) => record.index < index);
@@ -209,7 +221,6 @@ export class AnswerFiles {
     for (const record of kept) this.add(record);
     this.flush();
     this.storeTails(this.readTails().filter(({ first, digests }) => first + digests.length <= index));
-    if (this.#disk.exists(this.divergencePath)) this.#disk.unlink(this.divergencePath);
   }
 
   /** Completes the file that is being written. */

@@ -234,7 +234,7 @@ export class AnswerCheck {
   /** Called when a snapshot has replaced the state. The node's own may be as wrong as that was. */
   installed(isOwn: boolean): void {
     if (isOwn && this.isWrong) return;
-    this.#deps.answerRecorder?.endDivergence();
+    this.#deps.answerRecorder?.installed(isOwn);
     this.#tails?.installed(isOwn);
     this.#deps.repair.end();
     this.#sums.clear();

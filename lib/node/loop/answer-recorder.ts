@@ -3,9 +3,20 @@ import type { Index, Term } from '../../core/types.ts';
 import type { AnswerFiles, AnswerRecord, Divergence } from '../../log/directory/answer-files.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { Effects } from '../../machine/effects.ts';
+import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Logger } from '../../util/logger.ts';
+import { compare, MAX_RECALLED } from './answer-records.ts';
+
+/** The records of an earlier process that its successor's start has not checked. */
+export interface Unchecked {
+  readonly through: Index;
+  /** What to do if this code differs. */
+  readonly nextStep: string;
+}
 
 export interface AnswerRecorderDeps {
+  readonly state: Pick<ReplicatedState, 'appliedIndex' | 'pager' | 'refusals' | 'refused'>;
+  readonly unchecked?: Unchecked;
   readonly files: AnswerFiles;
   readonly effects: Effects;
   readonly log: Pick<LogStore, 'snapshots'>;
@@ -25,23 +36,58 @@ export class AnswerRecorder {
   keepsAfter: () => Index = () => Infinity;
   readonly #deps: AnswerRecorderDeps;
   #coveredIndex: Index = 0;
+  /** While entries run again: the next record, and those after it. */
+  #earlier: { next: AnswerRecord; readonly rest: Iterator<AnswerRecord, void> } | null = null;
   #isFailing = false;
   #isUnreadable = false;
 
   constructor(deps: AnswerRecorderDeps) {
     this.#deps = deps;
     this.divergence = deps.divergence;
+    if (deps.unchecked !== undefined && deps.state.pager.lost === null) this.#reread();
   }
 
   get files(): Pick<AnswerFiles, 'path'> {
     return this.#deps.files;
   }
 
-  /** Called after the entry at `index`. If it is not whole, the machine has failed in it. */
-  add(index: Index, term: Term, isWhole: boolean, isAnswered: boolean): void {
-    const { effects, files } = this.#deps;
-    const digests = effects.digests.buffer.subarray(0, effects.digests.position);
-    if (isWhole || digests.length > 0) files.add({ index, term, isWhole, isAnswered, digests });
+  /** Whether this code may yet be refused, so that the code before it must be able to start. */
+  get isChecking(): boolean {
+    const { state, unchecked } = this.#deps;
+    return unchecked !== undefined && (state.pager.lost !== null || state.appliedIndex < unchecked.through);
+  }
+
+  /** Applies the entry at `index`, and records what it does unless that is known. */
+  run(index: Index, term: Term, isAnswered: boolean, apply: () => void): void {
+    const { effects, files, state, unchecked } = this.#deps;
+    // Without the refused command, all later ones may do something else, and a start would take that for other code.
+    if (state.refused[0]?.index === index) this.#dropFrom(index);
+    const earlier = this.#earlierOf(index, term);
+    let isWhole = false;
+    try {
+      if (earlier !== null && index <= (unchecked?.through ?? 0))
+        compare(apply, effects, earlier, unchecked!.nextStep);
+      else apply();
+      isWhole = true;
+    } finally {
+      const digests = effects.digests.buffer.subarray(0, effects.digests.position);
+      const isSame = isWhole && earlier?.isWhole === true && Buffer.compare(digests, earlier.digests) === 0;
+      if (isSame && earlier.isAnswered) effects.noteAnswered();
+      // A command that could not read a page has not done what it will do at the next start.
+      if (!isSame && state.pager.failure === null && (isWhole || digests.length > 0))
+        files.add({ index, term, isWhole, isAnswered, digests });
+    }
+  }
+
+  /** Called when a snapshot has replaced the state. `isOwn`: the log is now applied again. */
+  installed(isOwn: boolean): void {
+    const { appliedIndex, refusals } = this.#deps.state;
+    this.#earlier = null;
+    if (this.divergence !== null) {
+      this.divergence = null;
+      this.#try(() => this.#deps.files.endDivergence(0));
+    } else if (isOwn) this.#reread();
+    else if (refusals.commands.length > 0) this.#dropFrom(appliedIndex + 1);
   }
 
   /** See `AnswerFiles.between`. A file that cannot be read must not stop the backup of the entries themselves. */
@@ -83,13 +129,6 @@ export class AnswerRecorder {
     this.#try(() => this.#deps.files.noteDivergence(divergence));
   }
 
-  /** Called when another node's snapshot has replaced the state. */
-  endDivergence(): void {
-    if (this.divergence === null) return;
-    this.divergence = null;
-    this.#try(() => this.#deps.files.endDivergence(0));
-  }
-
   close(): void {
     this.#try(() => {
       this.#deps.files.close();
@@ -99,6 +138,43 @@ export class AnswerRecorder {
 
   get #unneededIndex(): Index {
     return Math.min(this.#deps.log.snapshots.latest?.meta.index ?? 0, this.keepsAfter());
+  }
+
+  /** A restore forgets which entries this node has answered, and in a dispute, that decides whose history counts. */
+  #reread(): void {
+    const { effects, files, state } = this.#deps;
+    this.#try(() => {
+      const last = state.appliedIndex;
+      const covered = files.between(Math.max(1, last - MAX_RECALLED), last);
+      // After a gap, the state may have come from another node.
+      for (const [i, { index, digests, isAnswered }] of covered.entries())
+        if (last - index === covered.length - 1 - i) effects.recall(index, digests, isAnswered);
+      this.#advance(files.from(last + 1));
+    });
+  }
+
+  #earlierOf(index: Index, term: Term): AnswerRecord | null {
+    while (this.#earlier !== null && this.#earlier.next.index <= index) {
+      const { next, rest } = this.#earlier;
+      this.#try(() => this.#advance(rest));
+      if (next.index === index && next.term === term) return next;
+    }
+    return null;
+  }
+
+  #advance(rest: Iterator<AnswerRecord, void>): void {
+    this.#earlier = null;
+    const { done, value } = rest.next();
+    if (done !== true) this.#earlier = { next: value, rest };
+  }
+
+  #dropFrom(index: Index): void {
+    const { files } = this.#deps;
+    this.#earlier = null;
+    this.flush();
+    this.#try(() => {
+      if (files.from(index).next().done !== true) files.removeFrom(index);
+    });
   }
 
   #try(action: () => void): void {

@@ -169,14 +169,13 @@ export class Applier {
     const { answerRecorder, answers, batchSize, proposals, replies, runtime, state } = this.#deps;
     const bodyBytes = recordBodyBytes(bytes, at);
     const runs = recordKind(bytes, at) === EntryKind.batch ? proposals.removeRuns(index) : NO_RUNS;
-    let isWhole = false;
     try {
-      applyRecord(state, index, bytes, at, runs);
-      isWhole = true;
+      if (answerRecorder)
+        answerRecorder.run(index, recordTerm(bytes, at), runs.length > 0, () =>
+          applyRecord(state, index, bytes, at, runs),
+        );
+      else applyRecord(state, index, bytes, at, runs);
     } finally {
-      // A command that could not read a page has not done what it will do at the next start.
-      if (state.pager.failure === null)
-        answerRecorder?.add(index, recordTerm(bytes, at), isWhole, runs.length > 0);
       // Do this after a failure, too, because all clients in `runs` have been answered.
       for (const { sink } of runs) if (sink !== null) replies.touch(sink);
     }

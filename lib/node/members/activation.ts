@@ -50,7 +50,10 @@ export interface ActivationRefusal {
 type ActivationDeps = Pick<
   CommonDeps,
   'id' | 'core' | 'loop' | 'machine' | 'registry' | 'connected' | 'options' | 'reports'
-> & { readonly answers: Pick<AnswerCheck, 'awaitsComparison' | 'holdsSnapshots'> };
+> & {
+  readonly answers: Pick<AnswerCheck, 'awaitsComparison' | 'holdsSnapshots'>;
+  readonly answerRecorder?: { readonly isChecking: boolean } | null;
+};
 
 /**
  * Activates features on the leader, by an entry that adds them to the configuration. From then on, every node refuses
@@ -114,7 +117,7 @@ export class Activation {
         ({ id }) => id !== own && (this.#lacks(id, feature) || (!connected.has(id) && this.#wasMet(id))),
       );
     const due = this.#versions.filter((feature) => !isHeldBack(feature));
-    if (due.length === 0 || this.#holdsVersion) {
+    if (due.length === 0 || this.#holdsVersion || this.#deps.answerRecorder?.isChecking === true) {
       this.#due = null;
       return null;
     }

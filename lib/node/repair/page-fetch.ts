@@ -69,7 +69,7 @@ export class PageFetch {
   needsTransfer = false;
   readonly #deps: PageFetchDeps;
   readonly #questions: PageQuestions;
-  readonly #unchanged: Pick<UnchangedSlabs, 'until'>;
+  readonly #unchanged: Pick<UnchangedSlabs, 'exclude' | 'until'>;
   readonly #jobs = new Map<BadPage, PageJob>();
   #search: Search | null = null;
   /** The jobs whose damaged copies are being combined, one after the other. */
@@ -85,7 +85,7 @@ export class PageFetch {
   /** `BadPages.changes` at the last look. */
   #seen = -1;
 
-  constructor(deps: PageFetchDeps, unchanged: Pick<UnchangedSlabs, 'until'>) {
+  constructor(deps: PageFetchDeps, unchanged: Pick<UnchangedSlabs, 'exclude' | 'until'>) {
     this.#unchanged = unchanged;
     this.#deps = deps;
     this.#questions = new PageQuestions(deps);
@@ -221,9 +221,7 @@ export class PageFetch {
 
     const jobs = this.#current();
     this.isPending = jobs.some(({ page, isMoving }) => page.missing === null || isMoving);
-    this.needsTransfer = jobs.some(
-      ({ page, denials }) => page.missing !== null && [...denials.values()].includes('unable'),
-    );
+    this.needsTransfer = jobs.some(isLeftToTransfer);
     // Pages that were found in this very turn have no job yet.
     this.#seen = jobs.length === bad.count ? bad.changes : -1;
     if (this.isDone || bad.isFull) this.#tell();
@@ -347,6 +345,8 @@ export class PageFetch {
     if (files!.voids > voids) bad.check(files!.void);
     if (place.span === null) {
       this.#unswept.set(store.pool, store);
+      // After a rewind, the old page may be readable again, and lead to the slabs that were below it.
+      if (!page.isCorrupt) this.#unchanged.exclude(store.pool);
       // The search would take the new slabs for unknown ones, and has missed the old ones.
       this.#search?.steps.return(false);
       this.#search = null;
@@ -518,7 +518,8 @@ export class PageFetch {
     const mayPass = !page.isCorrupt && this.#ageOf(page) < PATIENCE;
     if (mayPass) job.roundMs = now + (PATIENCE - this.#ageOf(page)) * electionTimeoutMs + 1;
     const said = [...denials.values()];
-    const isLost = !said.includes('unable') && (isHidden || silent.length === 0 || said.includes('lacks'));
+    const awaitsTransfer = isHidden ? this.#current().some(isLeftToTransfer) : said.includes('unable');
+    const isLost = !awaitsTransfer && (isHidden || silent.length === 0 || said.includes('lacks'));
     const what = store ? describePlace(store, place) : 'a page of the machine';
     const file = `${pageFilePath('.', page.file.number).slice(2)} of node ${id}`;
     const where =
@@ -539,6 +540,10 @@ export class PageFetch {
     if (text !== page.missing?.text) this.#untold.push({ page, what, text });
     page.missing = { text, isLost: isLost && !mayPass };
   }
+}
+
+function isLeftToTransfer({ page, denials }: PageJob): boolean {
+  return page.missing !== null && [...denials.values()].includes('unable');
 }
 
 function copiesOf({ copies }: PageJob): DamagedCopy[] {

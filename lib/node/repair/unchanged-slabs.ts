@@ -15,6 +15,12 @@ const MAX_STATES = 4;
 export class UnchangedSlabs {
   /** The latest first. A set of slabs for each number of a pool. */
   #states: { readonly index: Index; readonly pools: ReadonlyMap<number, Uint8Array> }[] = [];
+  readonly #excluded = new WeakSet<object>();
+
+  /** Called when a pool has slabs that nothing refers to. They stay as they are while their keys change. */
+  exclude(pool: object): void {
+    this.#excluded.add(pool);
+  }
 
   /** Called before the state, which has reached `index`, goes back to the snapshot that names the files `named`. */
   record(index: Index, pools: readonly SlabPool[], named: readonly NamedPageFile[]): void {
@@ -29,7 +35,8 @@ export class UnchangedSlabs {
       }
       return bits;
     };
-    const state = { index, pools: new Map(pools.map((pool) => [pool.number, unchangedIn(pool)])) };
+    const known = pools.filter((pool) => !this.#excluded.has(pool));
+    const state = { index, pools: new Map(known.map((pool) => [pool.number, unchangedIn(pool)])) };
     const others = this.#states.filter((each) => each.index !== index);
     this.#states = [...others, state].sort((a, b) => b.index - a.index).slice(0, MAX_STATES);
   }

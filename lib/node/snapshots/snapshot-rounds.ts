@@ -122,7 +122,8 @@ export class SnapshotRounds {
   /** Called when it has been committed, given up, or has failed. */
   ended(): void {
     const { log, state, wake } = this.#deps;
-    if (this.#step !== 'applying' && log.snapshots.latest?.meta.index !== this.#index) this.#step = 'out';
+    if (this.#step !== 'applying')
+      this.#step = log.snapshots.latest?.meta.index === this.#index ? 'ready' : 'out';
     if (state.savesByReference) wake();
   }
 

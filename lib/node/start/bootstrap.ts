@@ -177,10 +177,12 @@ async function assemble(
   const isRecorded = effects !== null && files !== undefined;
   // Code that lacks a feature would fail in the replay, for a reason that is harder to understand.
   if (isRecorded && log.recovery.damage === null) mustKnowFeatures(known, resolved.features);
-  const { bytes: replayedBytes, divergence } = isRecorded
+  const { bytes: replayedBytes, ...replayed } = isRecorded
     ? await replayChecked(state, effects, log, files, runtime, resolved.backup?.restoreIfEmpty)
     : { bytes: 0, divergence: null };
-  const answerRecorder = isRecorded ? new AnswerRecorder({ files, effects, log, logger, divergence }) : null;
+  const answerRecorder = isRecorded
+    ? new AnswerRecorder({ files, effects, log, logger, state, ...replayed })
+    : null;
   const core = openCore(resolved, log, bootstrap, state.appliedIndex);
   mustKnowFeatures(core.config, resolved.features);
   // The last process may have ended before it recorded this.

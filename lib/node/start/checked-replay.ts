@@ -1,26 +1,26 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { ChangeEffect } from '../../../protocol/peer/peer-effects.ts';
 import { recordBodyBytes, recordBytes } from '../../../protocol/record.ts';
 import type { Index, Term } from '../../core/types.ts';
 import type { AnswerFiles, AnswerRecord, Divergence } from '../../log/directory/answer-files.ts';
 import type { LogStore, Recovery } from '../../log/log-store.ts';
-import { type Effects, nameOfChange } from '../../machine/effects.ts';
+import type { Effects } from '../../machine/effects.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import { type Runtime, yieldToIo } from '../../util/runtime.ts';
 import { advice } from '../guards/divergence.ts';
+import type { Unchecked } from '../loop/answer-recorder.ts';
+import { compare, MAX_RECALLED } from '../loop/answer-records.ts';
 import { applyRecord } from '../loop/applier.ts';
 import { refusedBy } from '../repair/amendments.ts';
 
 const READ_BYTES = 1 << 18;
-/** More than `Effects` remembers. A backup whose store is down may keep a million records that the snapshot covers. */
-const MAX_RECALLED = 1 << 15;
 
 export interface Replayed {
   /** Bytes of log that were applied. */
   readonly bytes: number;
   /** Set if the state is known to be wrong, so that it must be fetched from another node. */
   readonly divergence: Divergence | null;
+  /** Set if entries are left for the running node to check. */
+  readonly unchecked?: Unchecked;
 }
 
 /**
@@ -43,9 +43,18 @@ export async function replayChecked(
   const divergence = files.readDivergence();
   if (divergence?.isUndecidable === true)
     throw new CordwoodError('STATE_DIVERGED', advice.undecidable(divergence, files.path));
+  const nextStep = adviceOf(files.path, restoresItself);
+  const leaveRest = (): Replayed => {
+    let through = 0;
+    for (const { index } of files.read()) through = Math.max(through, index);
+    return { bytes: 0, divergence, unchecked: { through, nextStep } };
+  };
+  // Only a node that has started lists the commands that fail after a refused one.
+  if (divergence === null && state.refusals.commands.some(({ index }) => index === state.appliedIndex))
+    return leaveRest();
   // Some may not be committed, but then the node has not applied the entries that they name.
   state.amended = refusedBy(log.recovery.configs);
-  const replay = new Replay(state, effects, log, runtime, adviceOf(files.path, restoresItself));
+  const replay = new Replay(state, effects, log, runtime, nextStep);
   try {
     if (divergence === null) await replay.check(files, Infinity);
     else if (await replay.mends(files, divergence)) files.endDivergence(divergence.index);
@@ -55,7 +64,7 @@ export async function replayChecked(
   } catch (error) {
     // Only a node that has started can fetch a page from its peers.
     if (state.pager.lost === null) throw error;
-    return { bytes: 0, divergence };
+    return leaveRest();
   } finally {
     state.amended = new Map();
   }
@@ -153,36 +162,6 @@ function termAt({ damage, lastIndex, termRuns }: Recovery, index: Index): Term {
   return termRuns.findLast(({ first }) => first <= index)?.term ?? 0;
 }
 
-function compare(apply: () => void, effects: Effects, record: AnswerRecord, nextStep: string): void {
-  const { index, digests, isWhole } = record;
-  const count = digests.length / 4;
-  effects.check = (place, digest, describe) => {
-    if (place < count ? readU32(digests, 4 * place) !== digest : isWhole)
-      throw differs(describe(), place, index, nextStep);
-  };
-  try {
-    apply();
-  } finally {
-    effects.check = null;
-  }
-  const made = effects.digests.position / 4;
-  if (made < count) throw differs(undefined, made, index, nextStep);
-}
-
-function differs(
-  change: ChangeEffect | undefined,
-  place: number,
-  index: Index,
-  nextStep: string,
-): CordwoodError {
-  const keys = (change?.writes ?? []).slice(0, 3).map(([key]) => key);
-  return new CordwoodError(
-    'INCOMPATIBLE_VERSION',
-    `With this code, ${nameOfChange(change, place, index)} would answer or write something else than when it ran` +
-      `${keys.length > 0 ? `; it now writes ${keys.join(', ')}` : ''}. Nothing was changed. ${nextStep}`,
-  );
-}
-
 function adviceOf(path: string, restoresItself: boolean): string {
   const accept =
     'If the code is the same, the command uses a clock or random numbers; to accept what it does now,';
@@ -193,6 +172,7 @@ function adviceOf(path: string, restoresItself: boolean): string {
     );
   return (
     'Start the node once with the code that it ran before, and stop it with node.close(): then nothing is left to replay. ' +
+    'If pages were being repaired, start all nodes like that, and first wait until they are ready. ' +
     `After a restore, that is the code of the restored time. ${accept} remove ${path}. What it answered then is lost. ` +
     'If other nodes stop with STATE_DIVERGED, stop all nodes first, and remove that directory of each.'
   );

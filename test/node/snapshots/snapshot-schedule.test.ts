@@ -29,13 +29,13 @@ t.test(
   'a snapshot is due when a start would wait for many reads, compute for long, or read all data',
   async (t) => {
     const { applier, latest, pager, schedule } = new Rig();
-    applier.reads = 29_999;
+    applier.reads = 37_499;
     t.notOk(schedule.isStartSlow);
     applier.reads++;
     t.ok(schedule.hasChanged() && schedule.isStartSlow);
     schedule.begun();
     t.notOk(schedule.isStartSlow);
-    applier.busyMs = 3000;
+    applier.busyMs = 3125;
     t.ok(schedule.isStartSlow);
     pager.isBeyondCache = false;
     t.notOk(schedule.isStartSlow, 'data that fits would be written again and again');
@@ -53,11 +53,11 @@ t.test('the log must grow by twice what the last snapshot wrote again, not by tw
   pager.slabBytes += 500 * MIB;
   schedule.begun();
   schedule.written(500 * MIB);
-  applier.appliedBytes += 256 * MIB;
+  applier.appliedBytes += 320 * MIB;
   t.ok(schedule.isGrown, 'new data is written once');
   schedule.begun();
   schedule.written(500 * MIB);
-  applier.appliedBytes += 1000 * MIB;
+  applier.appliedBytes += 1251 * MIB;
   t.notOk(schedule.isGrown);
   applier.appliedBytes += 2 * MIB;
   t.ok(schedule.isGrown);

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
-import { isLeafOf, recordsOf, rot } from '../support/rot.ts';
+import { isLeafOf, rot } from '../support/rot.ts';
 
 const LONG = { a: 'a'.repeat(200_000), b: 'b'.repeat(200_000) };
 
@@ -94,28 +94,4 @@ t.test('code with a further collection replays a discard', async (t) => {
   await cluster.done<unknown>([operator.close(), discarding], false);
   version = 2;
   t.strictSame(await cluster.done([bank.ask('sizes')]), [[40, 28]]);
-});
-
-t.test('a start whose replay meets a bad page takes the content from before that command', async (t) => {
-  const machine = () =>
-    defineMachine({
-      name: 'bank',
-      collections: { accounts: collection<number>() },
-      commands: { deposit: ({ accounts }) => void accounts.set('a', (accounts.get('a') ?? 0) + 1) },
-    });
-  const cluster = new DamagedCluster(3, { machine, onDiverged: (_, error) => t.error(error) });
-  const deposit = (): Promise<unknown> => cluster.one(cluster.client.for(machine).send('deposit'));
-  await deposit();
-  await cluster.saveAll();
-  const node = cluster.nodes[cluster.leader.id % 3]!;
-  const records = recordsOf(node, (place) => isLeafOf(place, 0, 'a'));
-  await deposit();
-  await cluster.simulation.run(300);
-  node.crash(false);
-  node.storage.tainted = true;
-  for (const [path, offset] of records) node.storage.disk.corrupt(path, offset + 20, 3);
-  node.start();
-  await cluster.simulation.run(2000);
-  t.equal(node.raft!.state.hash(), cluster.leader.raft!.state.hash());
-  t.equal(cluster.count('snapshots installed'), 0);
 });

@@ -1,0 +1,76 @@
+// A node of a user's machine replays its log while it starts, and may meet a bad page before it has any peer.
+import t from 'tap';
+import { collection, defineMachine } from '../../../lib/index.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { crashAndRot, DamagedCluster } from '../support/damaged-cluster.ts';
+
+const MARK = 'the account that rots';
+
+/** Has a deposit and a later command in its log that the snapshots lack. */
+async function bank(size: number) {
+  const code = { amount: 1 };
+  const errors: Error[] = [];
+  const machine = () => {
+    const { amount } = code;
+    return defineMachine({
+      name: 'bank',
+      collections: { accounts: collection<number>(), totals: collection<number>() },
+      commands: {
+        deposit({ accounts, totals }) {
+          accounts.set(MARK, (accounts.get(MARK) ?? 0) + amount);
+          totals.set('all', (totals.get('all') ?? 0) + amount);
+        },
+        total: ({ totals }) => totals.get('all'),
+      },
+    });
+  };
+  const cluster = new DamagedCluster(size, { machine, onDiverged: (_, error) => errors.push(error) });
+  const send = (name: 'deposit' | 'total') => cluster.one(cluster.client.for(machine).send(name));
+  await send('deposit');
+  await cluster.saveAll();
+  await send('deposit');
+  await send('total');
+  await cluster.simulation.run(300);
+  const restart = async (node: SimNode): Promise<void> => {
+    crashAndRot(node, Buffer.from(MARK));
+    node.start();
+    await cluster.simulation.run(2500);
+  };
+  return { cluster, code, errors, restart, send };
+}
+
+t.test('it gets the page as it was before that command, and still knows what it has answered', async (t) => {
+  const { cluster, errors, restart } = await bank(3);
+  const { leader } = cluster;
+  const { answeredIndex } = leader.raft!.state.effects!;
+  await restart(leader);
+  t.strictSame(errors, []);
+  t.equal(new Set(cluster.nodes.map(({ raft }) => raft!.state.hash())).size, 1);
+  t.equal(cluster.count('snapshots installed'), 0);
+  t.equal(leader.raft!.state.effects!.answeredIndex, answeredIndex);
+});
+
+t.test('other code is refused after the repair, and the old code starts again', async (t) => {
+  const { cluster, code, errors, restart, send } = await bank(3);
+  const { leader } = cluster;
+  code.amount = 5;
+  await restart(leader);
+  t.match(errors, [{ code: 'INCOMPATIBLE_VERSION', message: /"deposit"/ }]);
+  code.amount = 1;
+  leader.start();
+  await cluster.healed();
+  t.equal(await send('total'), 2);
+  t.equal(errors.length, 1);
+});
+
+t.test('the same code starts after an undone command has changed later answers', async (t) => {
+  const { cluster, errors, restart, send } = await bank(1);
+  const { leader } = cluster;
+  await restart(leader);
+  t.equal(await send('total'), 1);
+  leader.crash(false);
+  leader.start();
+  await cluster.simulation.run(1000);
+  t.strictSame(errors, []);
+  t.equal(await send('total'), 1);
+});
