@@ -77,8 +77,8 @@ export class Corrector {
   /** How many records it has corrected. */
   count = 0;
   readonly #device: PageDevice;
-  /** Records for which no parity was found. The search reads half a MiB, and a backup meets each of them again. */
-  readonly #withoutParity = new WeakMap<NamedPageFile, Set<number>>();
+  /** Records that parity has not corrected. Each attempt reads half a MiB and computes for long, and clients keep asking for them. */
+  readonly #hopeless = new WeakMap<NamedPageFile, Set<number>>();
   /** A record is corrected at each read, until a snapshot has moved it. */
   readonly #counted = new WeakMap<NamedPageFile, Set<number>>();
   /** All records of a ruined block would each read the whole of it. */
@@ -95,7 +95,7 @@ export class Corrector {
     bytes: number,
     isReadable: boolean,
   ): Uint8Array | null {
-    if (this.#withoutParity.get(file)?.has(position) === true) return null;
+    if (this.#hopeless.get(file)?.has(position) === true) return null;
     let block = this.#last;
     let isSure = true;
     if (block?.file !== file || position < block.start || position >= block.end) {
@@ -108,8 +108,8 @@ export class Corrector {
     const record = block.bytes?.subarray(position - block.start);
     const isRight = record !== undefined && isIntact(record, 0, bytes, seedAt(file, position));
     if (isRight || isSure) this.#last = block;
-    if (isSure && block.bytes === null)
-      this.#withoutParity.set(file, (this.#withoutParity.get(file) ?? new Set<number>()).add(position));
+    if (isSure && !isRight)
+      this.#hopeless.set(file, (this.#hopeless.get(file) ?? new Set<number>()).add(position));
     if (!isRight) return null;
     this.note(file, position);
     return record.subarray(RECORD_HEADER_BYTES, RECORD_HEADER_BYTES + bytes);
@@ -250,8 +250,14 @@ function correctBlock(memory: Uint8Array, bytes: number): void {
   const isOneWord = (cell: number): boolean => changesOf(cell).some((change) => undo(cell, [change]));
   // The same bit in two cells of a column cancels out in the row, and a lost sector hides it.
   const isOneBit = (cell: number): boolean => {
-    for (let bit = 0; bit < 32 * CELL_WORDS; bit++)
-      if (undo(cell, [{ word: bit >> 5, mask: 1 << (bit & 31) }])) return true;
+    const start = count - (cell + 1) * CELL_WORDS;
+    for (let at = Math.max(0, start); at < start + CELL_WORDS; at++)
+      for (let mask = 1; mask !== 0; mask <<= 1) {
+        words[at]! ^= mask;
+        const fits = !isBad(cell);
+        words[at]! ^= mask;
+        if (fits) return undo(cell, [{ word: at - start, mask }]);
+      }
     return false;
   };
   if (bad.length > MAX_BAD_CELLS) return;

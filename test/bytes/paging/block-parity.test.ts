@@ -60,6 +60,21 @@ t.test('4 KiB in a row cost nothing, wherever they are', async (t) => {
     t.strictSame(new Written().garble(start, start + 4096).lost(), [], `at ${start}`);
 });
 
+t.test('what parity cannot correct is tried only once', async (t) => {
+  const written = new Written();
+  for (const n of [3, 8])
+    written.garble(positionOf(written.addresses[n]!), positionOf(written.addresses[n]!) + 13_000);
+  t.strictSame(written.lost(), [3, 8]);
+  written.device.read = () => {
+    throw new Error('the block is read again');
+  };
+  for (const n of [3, 8])
+    t.equal(
+      written.files.corrector.slabAt(written.file, positionOf(written.addresses[n]!), SIZES[n]!, true),
+      null,
+    );
+});
+
 t.test('scattered bits cost nothing, also beside a lost sector', async (t) => {
   const random = randomFrom(1);
   const written = new Written();
