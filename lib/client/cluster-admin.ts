@@ -144,7 +144,8 @@ export class ClusterAdmin {
    * with `UNREACHABLE` while a member is down that may have a copy.
    */
   discardLost(options?: CommandOptions & Pick<ChangeCallOptions, 'dryRun'>): Promise<DiscardResult> {
-    return this.#change({ op: 'discard' }, options);
+    // A second attempt would report that nothing was lost.
+    return this.#change({ op: 'discard' }, options, options?.dryRun !== true);
   }
 
   /** Transfers leadership to `target`, or to the most up-to-date voter. Resolves to the id of the new leader. */
@@ -165,7 +166,11 @@ export class ClusterAdmin {
     return this.transferLeadershipTo(target, options);
   }
 
-  #change<Result = ChangeResult>(request: object, options: ChangeCallOptions = {}): Promise<Result> {
+  #change<Result = ChangeResult>(
+    request: object,
+    options: ChangeCallOptions = {},
+    isOnce = false,
+  ): Promise<Result> {
     const { dryRun, force, expectedConfigIndex, timeoutMs = CHANGE_TIMEOUT_MS, ...call } = options;
     const whole = {
       ...request,
@@ -177,7 +182,7 @@ export class ClusterAdmin {
       timeoutMs: Math.min(MAX_ADMIN_WAIT_MS, Math.max(1, Math.floor(timeoutMs * 0.9))),
     };
     // A change with `expectedConfigIndex` is sent once, because a second attempt would conflict with the first.
-    const route = expectedConfigIndex === undefined ? 'adminChange' : 'adminOnce';
+    const route = expectedConfigIndex === undefined && !isOnce ? 'adminChange' : 'adminOnce';
     return this.#send(whole, route, { ...call, timeoutMs }) as Promise<Result>;
   }
 }

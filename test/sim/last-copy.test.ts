@@ -3,7 +3,7 @@ import t from 'tap';
 import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
 import { readSmallFile, replaceSmallFile } from '../../lib/log/disk/disk.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { DamagedCluster, keyOf } from './support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keyOf } from './support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, loseValue, rotValue, VALUE } from './support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from './support/log-rot.ts';
 import { pageFilesOf, valueOf } from './support/paged-cluster.ts';
@@ -158,3 +158,18 @@ for (const why of ['is in quarantine', 'has not caught up'])
     await cluster.simulation.run(5000);
     t.match(said(), `Node ${away.id} may have a copy, but ${why}`);
   });
+
+t.test('unknown damage in a stack does not fail the first attempt', async (t) => {
+  const cluster = new DamagedCluster(3);
+  await cluster.one(cluster.client.push('cold', valueOf(1)));
+  await cluster.withValues(20);
+  const away = await leaveBehind(cluster);
+  crashAndRot(away, valueOf(1).subarray(0, 1000));
+  away.start();
+  await cluster.simulation.until(
+    'an outcome',
+    () => away.raft !== null && adviceOf(away) !== undefined,
+    30_000,
+  );
+  t.match(adviceOf(away), "has this node's data");
+});

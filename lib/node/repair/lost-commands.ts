@@ -32,6 +32,7 @@ type LostCommandsDeps = Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options
   readonly undoneCommands: { readonly failed: FailureListener };
   readonly pageRepair: {
     readonly isOutOfService: boolean;
+    readonly hasAsked: boolean;
     hasRunBeyond(command: LoggedCommand): boolean;
     isOfJob(page: BadPage): boolean;
     missing(): readonly { readonly store: Store; readonly place: Place }[];
@@ -238,7 +239,8 @@ export class LostCommands {
    * in a cluster that is recovered from a shorter log, the refusals would hit other commands. Null: ask again.
    */
   repeatsOf(index: Index, offsets: readonly number[], through: Index, most: number): LoggedCommand[] | null {
-    if (!this.#load(index)) return null;
+    // A command whose page has no outcome yet would cost all nodes another rewind.
+    if (!this.#load(index) || !this.#deps.pageRepair.hasAsked) return null;
     const repeats: LoggedCommand[] = [];
     for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
       if (

@@ -532,7 +532,7 @@ export class PageFetch {
       silent.length > 0
         ? this.#questions.describeSilence(silent)
         : isLost
-          ? 'No other node has a copy'
+          ? this.#questions.describeLack()
           : this.#questions.describeTransfer();
     const text = mayPass
       ? `Cannot read ${what}: the disk of node ${id} does not deliver it. That is tried again: check the disk, and the permissions of ${file}.`

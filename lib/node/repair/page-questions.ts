@@ -68,6 +68,12 @@ export class PageQuestions {
       .join('. ');
   }
 
+  describeLack(): string {
+    const hint =
+      '. If you have the directory of a removed member, keep it: `cordwood recover` may find one there';
+    return `No other node has a copy${(this.#deps.core.config.retired?.length ?? 0) > 0 ? hint : ''}`;
+  }
+
   /** Says what a page waits for that peers may have, but cannot send by itself. */
   describeTransfer(): string {
     const old = this.peers.filter((peer) => !this.#deps.registry.supports(peer, PeerFeature.repair));

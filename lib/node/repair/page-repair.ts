@@ -204,8 +204,13 @@ export class PageRepair {
   }
 
   /** Whether each bad page has been found and asked for. */
+  get hasAsked(): boolean {
+    return this.#fetch.isDone;
+  }
+
+  /** The same, in a state that is current. */
   get hasOutcomes(): boolean {
-    return this.#fetch.isDone && !this.isOutOfService;
+    return this.hasAsked && !this.isOutOfService;
   }
 
   lost(): ReturnType<PageFetch['lost']> {

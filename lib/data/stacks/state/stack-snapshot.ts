@@ -83,6 +83,8 @@ export class StackSnapshot implements SnapshotView {
     const { pool } = this.#table;
     const { bad, reader } = pool.pager ?? {};
     if (!(reader instanceof ViewReader)) return false;
+    // The cluster may be waiting for a last copy, which must not begin again for each part that turns out to be bad.
+    if (reader.givesUp !== 'lost') return true;
     const isLost = (slab: number): boolean =>
       pool.isBad(slab) && reader.passesOver(bad!.at(pool.addressOf(slab))!);
     return bad!.count > 0 && slabs.some(isLost);
