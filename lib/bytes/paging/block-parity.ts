@@ -83,6 +83,8 @@ export class Corrector {
   readonly #counted = new WeakMap<NamedPageFile, Set<number>>();
   /** All records of a ruined block would each read the whole of it. */
   #last: Corrected | null = null;
+  /** Whether all reads for it have succeeded. */
+  #isLastSure = true;
 
   constructor(device: PageDevice) {
     this.#device = device;
@@ -97,7 +99,7 @@ export class Corrector {
   ): Uint8Array | null {
     if (this.#hopeless.get(file)?.has(position) === true) return null;
     let block = this.#last;
-    let isSure = true;
+    let isSure = this.#isLastSure;
     if (block?.file !== file || position < block.start || position >= block.end) {
       const window = new Window(this.#device, file, position, isReadable ? PIECE_BYTES : SECTOR_BYTES);
       block = window.correctedBlock(file.writtenBytes);
@@ -107,7 +109,11 @@ export class Corrector {
     }
     const record = block.bytes?.subarray(position - block.start);
     const isRight = record !== undefined && isIntact(record, 0, bytes, seedAt(file, position));
-    if (isRight || isSure) this.#last = block;
+    if (isRight || isSure) [this.#last, this.#isLastSure] = [block, isSure];
+    else if (block === this.#last) {
+      this.#last = null;
+      return this.slabAt(file, position, bytes, isReadable);
+    }
     if (isSure && !isRight)
       this.#hopeless.set(file, (this.#hopeless.get(file) ?? new Set<number>()).add(position));
     if (!isRight) return null;

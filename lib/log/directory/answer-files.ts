@@ -219,6 +219,7 @@ export class AnswerFiles {
     const kept = [...this.read()].filter((record) => record.index < index);
     this.removeThrough(Infinity, 0);
     for (const record of kept) this.add(record);
+    if (this.#disk.exists(this.path)) this.#disk.syncDirectory(this.path);
     this.flush();
     this.storeTails(this.readTails().filter(({ first, digests }) => first + digests.length <= index));
   }

@@ -15,7 +15,7 @@ export interface Unchecked {
 }
 
 export interface AnswerRecorderDeps {
-  readonly state: Pick<ReplicatedState, 'appliedIndex' | 'pager' | 'refusals' | 'refused'>;
+  readonly state: Pick<ReplicatedState, 'appliedIndex' | 'pager'>;
   readonly unchecked?: Unchecked;
   readonly files: AnswerFiles;
   readonly effects: Effects;
@@ -60,8 +60,6 @@ export class AnswerRecorder {
   /** Applies the entry at `index`, and records what it does unless that is known. */
   run(index: Index, term: Term, isAnswered: boolean, apply: () => void): void {
     const { effects, files, state, unchecked } = this.#deps;
-    // Without the refused command, all later ones may do something else, and a start would take that for other code.
-    if (state.refused[0]?.index === index) this.#dropFrom(index);
     const earlier = this.#earlierOf(index, term);
     let isWhole = false;
     try {
@@ -81,13 +79,24 @@ export class AnswerRecorder {
 
   /** Called when a snapshot has replaced the state. `isOwn`: the log is now applied again. */
   installed(isOwn: boolean): void {
-    const { appliedIndex, refusals } = this.#deps.state;
     this.#earlier = null;
     if (this.divergence !== null) {
       this.divergence = null;
       this.#try(() => this.#deps.files.endDivergence(0));
     } else if (isOwn) this.#reread();
-    else if (refusals.commands.length > 0) this.#dropFrom(appliedIndex + 1);
+  }
+
+  /**
+   * Called before this node agrees to refuse a command of the entry `index`. Without that, all later ones may do something
+   * else, which a start would take for other code.
+   */
+  dropFrom(index: Index): void {
+    const { files } = this.#deps;
+    this.#earlier = null;
+    this.flush();
+    this.#try(() => {
+      if (files.from(index).next().done !== true) files.removeFrom(index);
+    });
   }
 
   /** See `AnswerFiles.between`. A file that cannot be read must not stop the backup of the entries themselves. */
@@ -166,15 +175,6 @@ export class AnswerRecorder {
     this.#earlier = null;
     const { done, value } = rest.next();
     if (done !== true) this.#earlier = { next: value, rest };
-  }
-
-  #dropFrom(index: Index): void {
-    const { files } = this.#deps;
-    this.#earlier = null;
-    this.flush();
-    this.#try(() => {
-      if (files.from(index).next().done !== true) files.removeFrom(index);
-    });
   }
 
   #try(action: () => void): void {

@@ -148,13 +148,18 @@ async function discardPages(
           describePlace(store, place) + effectOf(store, ranges[i]!, ranges) + (place.height > 0 ? INNER : ''),
       ),
     );
-    const objection =
-      objectionOf(store, ranges) ?? (dryRun ? null : await propose(deps, store, ranges, limits));
+    let objection = objectionOf(store, ranges);
+    if (objection === null && !dryRun) {
+      // This node may never learn the outcome.
+      deps.logger.warn({ discarding: [...names] }, 'lost keys are being given up');
+      objection = await propose(deps, store, ranges, limits);
+    }
     for (const name of names)
       if (objection === null) discarded.push(name);
       else left.push(`${name}: ${objection}`);
   }
-  if (!dryRun && discarded.length > 0) deps.logger.warn({ discarded }, 'lost keys have been given up');
+  if (!dryRun && discarded.length > 0)
+    deps.logger.warn({ count: discarded.length }, 'lost keys have been given up');
   return { discarded, left };
 }
 

@@ -240,7 +240,8 @@ export class LostCommands {
    */
   repeatsOf(index: Index, offsets: readonly number[], through: Index, most: number): LoggedCommand[] | null {
     // A command whose page has no outcome yet would cost all nodes another rewind.
-    if (!this.#load(index) || !this.#deps.pageRepair.hasAsked) return null;
+    const { pageRepair, state } = this.#deps;
+    if (!this.#load(index) || !(pageRepair.hasAsked || state.pager.bad.isFull)) return null;
     const repeats: LoggedCommand[] = [];
     for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
       if (

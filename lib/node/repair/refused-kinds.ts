@@ -135,7 +135,9 @@ export class RefusedKinds {
   }
 
   isSuspect(command: Uint8Array): boolean {
-    return this.#suspect(command) !== undefined;
+    // Only a leader calls `expire`, and any member may be the one that decides.
+    const page = this.#suspect(command)?.page;
+    return page !== undefined && this.#deps.state.pager.bad.at(page.address)?.file === page.file;
   }
 
   /**

@@ -23,6 +23,7 @@ export type RepairNoticesDeps = Pick<
   CommonDeps,
   'core' | 'log' | 'options' | 'state' | 'transport' | 'connected' | 'registry'
 > & {
+  readonly answerRecorder?: { dropFrom(index: Index): void } | null;
   readonly lostCommands?: Pick<
     LostCommands,
     'doomedAfter' | 'repeatsOf' | 'standsBefore' | 'termEnd' | 'unansweredThrough'
@@ -155,6 +156,7 @@ export class RepairNotices {
       index !== this.#own.index ||
       lostAt !== this.#own.lostAt ||
       more.consent?.after !== this.#own.consent?.after;
+    if (isNews && lostAt !== null) this.#deps.answerRecorder?.dropFrom(index);
     this.#own = { index, lostAt, ...more };
     const { members } = core.config;
     const peers = members.map(({ id }) => id).filter((id) => id !== options.id);

@@ -39,6 +39,7 @@ export async function replayChecked(
   files: AnswerFiles,
   runtime: Runtime,
   restoresItself = false,
+  hasUndone: () => boolean = () => false,
 ): Promise<Replayed> {
   const divergence = files.readDivergence();
   if (divergence?.isUndecidable === true)
@@ -49,9 +50,9 @@ export async function replayChecked(
     for (const { index } of files.read()) through = Math.max(through, index);
     return { bytes: 0, divergence, unchecked: { through, nextStep } };
   };
-  // Only a node that has started lists the commands that fail after a refused one.
-  if (divergence === null && state.refusals.commands.some(({ index }) => index === state.appliedIndex))
-    return leaveRest();
+  // Only a node that has started lists the commands that fail after an undone one.
+  const isAfterRefusal = state.refusals.commands.some(({ index }) => index === state.appliedIndex);
+  if (divergence === null && isAfterRefusal && hasUndone()) return leaveRest();
   // Some may not be committed, but then the node has not applied the entries that they name.
   state.amended = refusedBy(log.recovery.configs);
   const replay = new Replay(state, effects, log, runtime, nextStep);

@@ -10,6 +10,7 @@ t.test('reads and waits are repeated if their answers may be lost with a connect
     waits.push(...[1, 2].filter(mayBeLost));
   const lanes = new PeerEvents({
     core: { answersLost: (peer: number) => reads.push(peer) },
+    rounds: { peerUp: () => undefined },
     admin: { relay: { endWaits } },
   } as unknown as Driver);
   lanes.onRedialled(2, Lane.data);
