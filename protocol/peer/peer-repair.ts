@@ -24,12 +24,20 @@ export interface ContentRange {
   readonly span: { readonly offset: number; readonly bytes: number } | null;
 }
 
+/** The last committed entry that a node without a leader knows of, and the term that it is in. */
+export interface KnownCommit {
+  readonly index: number;
+  readonly term: number;
+  readonly currentTerm: number;
+}
+
 export interface RepairQuestion {
   readonly token: number;
   /** The ranges are wanted as they are after any entry from `first` to `last`. Null: any later one will do. */
   readonly first: number;
   readonly last: number | null;
   readonly ranges: readonly (ContentRange & { readonly store: string })[];
+  readonly committed?: KnownCommit;
 }
 
 const STATES = ['ready', 'later', 'unable'] as const;
@@ -66,6 +74,7 @@ export interface RepairAnswer {
   readonly index: number;
   /** For the first ranges of the question. */
   readonly pieces: readonly RepairPiece[];
+  readonly committed?: KnownCommit;
 }
 
 /** A command in the log: its entry, and the offset of its frame there. */
@@ -104,9 +113,15 @@ export interface RepairNotice {
   readonly refused: readonly LoggedCommand[];
 }
 
-export function encodeRepairQuestion({ token, first, last, ranges }: RepairQuestion): Uint8Array {
+export function encodeRepairQuestion({ token, first, last, ranges, committed }: RepairQuestion): Uint8Array {
   const listed = ranges.map((range) => ({ store: range.store, ...fieldsOf(range) }));
-  return mapFrame(PeerKind.repairQuestion, { token, first, last, ranges: listed });
+  return mapFrame(PeerKind.repairQuestion, {
+    token,
+    first,
+    last,
+    ranges: listed,
+    ...(committed && { committed }),
+  });
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
@@ -119,6 +134,7 @@ export function decodeRepairQuestion(bytes: Uint8Array, start: number, end: numb
     ranges: fields
       .list('ranges', MAX_REPAIR_RANGES)
       .map((range) => ({ store: range.string('store', MAX_STORE_LENGTH), ...rangeOf(range) })),
+    ...committedOf(fields),
   };
 }
 
@@ -155,6 +171,7 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
     state: oneOf(fields, 'state', STATES),
     index: fields.integer('index'),
     pieces,
+    ...committedOf(fields),
   };
 }
 
@@ -214,6 +231,18 @@ function rangeOf(fields: DecodedMap): ContentRange {
     key: bytesOf(fields, 'key'),
     before: fields.has('before') ? bytesOf(fields, 'before') : null,
     span: span && { offset: span.integer('offset'), bytes: span.integer('bytes', 1 << 20) },
+  };
+}
+
+function committedOf(frame: DecodedMap): { committed?: KnownCommit } {
+  const fields = frame.fields('committed');
+  if (fields === null) return {};
+  return {
+    committed: {
+      index: fields.integer('index'),
+      term: fields.integer('term'),
+      currentTerm: fields.integer('currentTerm'),
+    },
   };
 }
 

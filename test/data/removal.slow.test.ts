@@ -14,6 +14,7 @@ const DELETED = [
   ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
   // They check what damage, drops, the vacuum and a token's rate do to these two.
   ...['test/sim/repair/known-damage.slow.test.ts', 'test/sim/repair/forecasts.slow.test.ts'],
+  ...['test/sim/repair/retries.slow.test.ts', 'test/sim/support/lost-leaf.ts'],
   ...['test/bin/files/destructive-commands.test.ts', 'test/data/namespaces/state/namespace-part.test.ts'],
   ...['test/sim/vacuum.slow.test.ts', 'test/server/access/paced-clients.slow.test.ts'],
 ];

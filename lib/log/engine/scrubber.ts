@@ -35,6 +35,8 @@ export class Scrubber {
   #offset = 0;
   /** Damage that has been reported already. */
   readonly #reported = new Set<string>();
+  /** Set while the log is damaged. */
+  #piecesOfPages: Generator<void, void> | null = null;
   #rounds = 0;
   /** See `isInPages`. */
   #isInPages = false;
@@ -58,11 +60,27 @@ export class Scrubber {
 
   /** Checks the next piece. Never throws: damage is reported to the callback. */
   step(): void {
-    if (this.#engine.damage === null) this.#pieces.next();
+    if (this.#engine.damage === null) {
+      this.#piecesOfPages?.return();
+      this.#piecesOfPages = null;
+      this.#pieces.next();
+    }
+    // Nodes whose logs are beyond repair must still find their bad pages, before `recover` takes those of one.
+    else if (this.#piecesOfPages !== null || this.#newest()?.pages !== undefined)
+      (this.#piecesOfPages ??= this.#readPagesForever()).next();
   }
 
   close(): void {
     this.#pieces.return();
+    this.#piecesOfPages?.return();
+  }
+
+  *#readPagesForever(): Generator<void, void> {
+    for (;;) {
+      this.#rounds++;
+      yield* this.#checkPages();
+      yield;
+    }
   }
 
   /** Yields after each piece. */

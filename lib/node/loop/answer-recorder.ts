@@ -15,7 +15,7 @@ export interface Unchecked {
 }
 
 export interface AnswerRecorderDeps {
-  readonly state: Pick<ReplicatedState, 'appliedIndex' | 'pager'>;
+  readonly state: ReplicatedState;
   readonly unchecked?: Unchecked;
   readonly files: AnswerFiles;
   readonly effects: Effects;

@@ -7,6 +7,7 @@ import {
 } from '../../../protocol/peer/peer-repair.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { commitOf } from '../members/minority.ts';
 import type { PageJob } from './page-job.ts';
 
 /** In election timeouts: how long a peer may be silent, and how long it may take to get to an earlier entry. */
@@ -130,7 +131,8 @@ export class PageQuestions {
   }
 
   /** Returns whether the answer has ended the question. */
-  handle(peer: NodeId, { token, state, index, pieces }: RepairAnswer): boolean {
+  handle(peer: NodeId, { token, state, index, pieces, committed }: RepairAnswer): boolean {
+    if (committed) this.#deps.core.learnCommit(committed, committed.currentTerm);
     const open = this.#open;
     if (open?.token !== token || open.peer !== peer) return false;
     const { heartbeatMs, runtime } = this.#deps.options;
@@ -171,7 +173,9 @@ export class PageQuestions {
     const first = Math.max(...jobs.map(({ askedFrom }) => askedFrom));
     const ranges = jobs.map(({ store }, i) => ({ ...rests[i]!, store: store!.name }));
     question.repeatMs = now + options.electionTimeoutMs / 2;
-    transport.send(peer, Lane.data, [encodeRepairQuestion({ token, first, last, ranges })]);
+    transport.send(peer, Lane.data, [
+      encodeRepairQuestion({ token, first, last, ranges, ...commitOf(this.#deps) }),
+    ]);
     transport.flush();
   }
 }

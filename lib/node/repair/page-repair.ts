@@ -20,6 +20,7 @@ import type { StateRepair } from '../snapshots/state-repair.ts';
 import type { Amendments } from './amendments.ts';
 import { AwaitedFile } from './awaited-file.ts';
 import { KnownDamage, type KnownDamageDeps } from './known-damage.ts';
+import { isInMinority } from '../members/minority.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
 import { ReadFaults } from './read-faults.ts';
@@ -45,7 +46,7 @@ type OfParts = KnownDamageDeps & PageFetchDeps & PageSupplyDeps & RepairNoticesD
 
 export type PageRepairDeps = OfParts &
   Pick<CommonDeps, 'failed'> & {
-    readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage' | 'learner'>;
+    readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage' | 'source'>;
     readonly amendments: Pick<Amendments, 'consentTo' | 'limit'>;
     readonly receiver: { readonly isReceiving: boolean };
     readonly lastCopy: { findings(): Finding[] };
@@ -468,13 +469,19 @@ export class PageRepair {
     // A leader that has yet to reach the entry would send the same damage.
     else if (isLeftBehind) repair.beginForPage(null, 0, obstacle!.index);
     else if (repair.isForPage) repair.end();
-    const needsLearner =
-      repair.isForPage && this.isStuck && this.successors.length === 0 && !this.#hasKept(obstacle!);
+    const isAlone = repair.isForPage && isInMinority(this.#deps);
+    const needsSource =
+      repair.isForPage &&
+      this.isStuck &&
+      (isAlone || this.successors.length === 0) &&
+      !this.#hasKept(obstacle!);
     // They take turns, since one may have nothing to send.
-    if (!needsLearner) repair.learner = 0;
+    if (!needsSource) repair.source = 0;
     else if (!this.#deps.receiver.isReceiving) {
-      const able = core.config.learners.filter((id) => fetch.needsSnapshotOf(this.#culprit!, id));
-      repair.learner =
+      const able = (isAlone ? [...this.#deps.connected] : core.config.learners).filter((id) =>
+        fetch.needsSnapshotOf(this.#culprit!, id),
+      );
+      repair.source =
         able[Math.floor(now / (HAND_OVER * this.#deps.options.electionTimeoutMs)) % able.length] ?? 0;
     }
   }

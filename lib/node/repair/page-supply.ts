@@ -15,6 +15,7 @@ import type { Index, NodeId } from '../../core/types.ts';
 import { KEYS_DIFFER } from '../../machine/abilities.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { damagedRecordOf } from './damaged-copies.ts';
+import { commitOf, isInMinority } from '../members/minority.ts';
 import type { Rewind } from './rewind.ts';
 import { storesOf } from './stores.ts';
 
@@ -27,7 +28,7 @@ const ABSENT: RepairPiece = { content: new Uint8Array(0), end: 'absent', rest: n
 
 export interface PageSupplyDeps extends Pick<
   CommonDeps,
-  'core' | 'state' | 'options' | 'transport' | 'wake'
+  'connected' | 'core' | 'state' | 'options' | 'transport' | 'wake'
 > {
   readonly applier: { readonly applied: Index };
   readonly answers: { readonly mayDiffer: boolean };
@@ -70,12 +71,19 @@ export class PageSupply {
   }
 
   handle(peer: NodeId, question: RepairQuestion): void {
-    const { applier, transport, wake } = this.#deps;
+    const { applier, core, transport, wake } = this.#deps;
+    if (question.committed) core.learnCommit(question.committed, question.committed.currentTerm);
     let state = this.#prepare(peer, question);
     const pieces = state === 'ready' ? this.#copy(question) : [];
     if (state === 'ready' && pieces.length === 0) state = 'later';
     transport.send(peer, Lane.data, [
-      encodeRepairAnswer({ token: question.token, state, index: applier.applied, pieces }),
+      encodeRepairAnswer({
+        token: question.token,
+        state,
+        index: applier.applied,
+        pieces,
+        ...commitOf(this.#deps),
+      }),
     ]);
     transport.flush();
     wake();
@@ -87,8 +95,15 @@ export class PageSupply {
     const { rewind, isStuck } = this.#own;
     const isBroken = core.installing || state.pager.failure !== null;
     const isPast = last !== null && (applier.applied > last || state.pager.failure !== null);
-    if (answers.mayDiffer || core.quarantined || (isPast && rewind.reach > last)) return 'unable';
-    if (isStuck && applier.applied < first) return 'unable';
+    if (
+      answers.mayDiffer ||
+      (core.quarantined && (isBroken || applier.applied === 0)) ||
+      (isPast && rewind.reach > last)
+    )
+      return 'unable';
+    const cannotAdvance =
+      isStuck || core.quarantined || (core.commitIndex < first && isInMinority(this.#deps));
+    if (cannotAdvance && applier.applied < first) return 'unable';
     if (last !== null)
       this.#holds.set(peer, { last, untilMs: options.runtime.now() + options.electionTimeoutMs });
     if (isPast && !isBroken && !rewind.isWanted) {

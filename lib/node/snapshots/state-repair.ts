@@ -2,10 +2,11 @@ import { Lane } from '../../../protocol/constants.ts';
 import { encodeSnapshotWanted } from '../../../protocol/peer/peer-effects.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { isInMinority } from '../members/minority.ts';
 
 export interface StateRepairDeps extends Pick<
   CommonDeps,
-  'core' | 'log' | 'state' | 'options' | 'transport' | 'failed'
+  'connected' | 'core' | 'log' | 'state' | 'options' | 'transport' | 'failed'
 > {
   readonly snapshots: {
     ask(reason: 'repair of a peer'): void;
@@ -26,8 +27,8 @@ export class StateRepair {
   wantedIndex: Index = 0;
   /** Whether the reason is a bad page. Then all else in the state is right. */
   isForPage = false;
-  /** Whom this node asks while it leads, because only a learner has got past its bad page; else 0. */
-  learner: NodeId = 0;
+  /** Who has got past this node's bad page but cannot lead: a learner, or any member of a minority. Else 0. */
+  source: NodeId = 0;
   readonly #deps: StateRepairDeps;
   #cancel: (() => void) | null = null;
 
@@ -64,14 +65,14 @@ export class StateRepair {
   takesFrom(peer: NodeId, index: Index): boolean {
     const { core, state } = this.#deps;
     return (
-      peer === this.learner &&
+      peer === this.source &&
       index > state.appliedIndex &&
       index <= Math.min(core.commitIndex, core.durableIndex)
     );
   }
 
   end(): void {
-    this.wantedIndex = this.learner = 0;
+    this.wantedIndex = this.source = 0;
     this.isForPage = false;
     this.close();
   }
@@ -80,10 +81,11 @@ export class StateRepair {
     this.#cancel?.();
   }
 
-  /** Called each time that a follower asks the leader, or the leader a learner. */
+  /** Called each time that a follower asks the leader, or a node its `source`. */
   handleWanted(peer: NodeId, index: Index): void {
     const { core, log, snapshots, transfers } = this.#deps;
-    if (core.role !== 'leader' && (peer !== core.leader || core.state.isVoter)) return;
+    if (core.role !== 'leader' && (peer !== core.leader || core.state.isVoter) && !isInMinority(this.#deps))
+      return;
     if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer, true);
     else if (!snapshots.counts.running) snapshots.ask('repair of a peer');
   }
@@ -105,7 +107,7 @@ export class StateRepair {
         return;
       }
       this.#cancel = options.runtime.timer(options.heartbeatMs, ask);
-      const source = core.role === 'leader' ? this.learner : core.leader;
+      const source = core.role === 'leader' || core.leader === 0 ? this.source : core.leader;
       if (source === 0 || core.installing) return;
       // A snapshot that is older than this node's own would not count.
       const index = Math.max(this.wantedIndex, log.snapshots.latest?.meta.index ?? 0);

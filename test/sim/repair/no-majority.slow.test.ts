@@ -1,0 +1,69 @@
+// `recover` takes all pages from one directory, so nodes that can elect no leader must still repair each other.
+import t from 'tap';
+import { attempt } from '../../../lib/log/disk/disk-error.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
+import { entriesOnDisk, wipeEntry } from '../support/log-rot.ts';
+import { valueOf } from '../support/paged-cluster.ts';
+import { isValueOf, rot } from '../support/rot.ts';
+
+withoutRounds(t);
+
+/** Reading all data stands in for the scrubber, which is slow. */
+async function runOnly({ simulation }: DamagedCluster, nodes: readonly SimNode[]): Promise<void> {
+  for (const node of nodes) node.start();
+  for (let i = 0; i < 16; i++) {
+    await simulation.run(500);
+    for (const { raft } of nodes) if (!raft!.core.installing) attempt(() => raft!.state.hash());
+  }
+}
+
+const lose = (node: SimNode, n: number): void => crashAndRot(node, valueOf(n).subarray(0, 1000));
+const damaged = (nodes: readonly SimNode[]): number[] =>
+  nodes.filter(({ storage }) => storage.hasDamagedPages()).map(({ id }) => id);
+
+t.test('all are in quarantine for an entry that none has', async (t) => {
+  const cluster = await new DamagedCluster(3).withValues(10);
+  const { client, nodes } = cluster;
+  for (const n of [20, 21, 22]) await cluster.one(client.push('s', valueOf(n)));
+  await cluster.simulation.run(100);
+  for (const node of nodes) lose(node, node.id);
+  for (const node of nodes) wipeEntry(node, [...entriesOnDisk(node).values()].at(-2)!);
+  await runOnly(cluster, nodes);
+  t.ok(nodes.every(({ core }) => core.quarantined));
+  t.strictSame(damaged(nodes), []);
+});
+
+for (const isHeldUp of [false, true])
+  t.test(`two of five have different snapshots, and a page holds up the older: ${isHeldUp}`, async (t) => {
+    const cluster = new DamagedCluster(5);
+    const { client, nodes } = cluster;
+    const [ahead, behind] = [nodes[0]!, nodes[1]!];
+    await cluster.one(client.push('s', valueOf(30)));
+    await cluster.withValues(10);
+    await cluster.one(client.map('v').put('new', valueOf(20)));
+    await cluster.one(client.pop('s'));
+    await cluster.save(ahead);
+    for (const node of nodes) node.crash(true);
+    lose(ahead, isHeldUp ? 1 : 20);
+    lose(behind, isHeldUp ? 30 : 2);
+    await runOnly(cluster, [ahead, behind]);
+    t.strictSame(damaged([ahead, behind]), []);
+    t.equal(behind.raft!.state.hash(), ahead.raft!.state.hash());
+    await cluster.done([client.push('s', 1)]);
+    await cluster.healed();
+  });
+
+t.test('a value without a copy does not keep its page of keys from being repaired', async (t) => {
+  const cluster = await new DamagedCluster(5).withValues(10);
+  const [one, other] = [cluster.nodes[0]!, cluster.nodes[1]!];
+  rot(one, ({ owner, span }, store) => store.owner === '"map"' && owner === 0 && span === null, 20, 0x55, 20);
+  rot(other, (place) => isValueOf(place, keyOf(7)), 20, 0x55, 20);
+  for (const node of cluster.nodes) node.crash(true);
+  await runOnly(cluster, [one, other]);
+  const texts = Array.from(one.raft!.state.pager.bad.all(), ({ missing }) => missing?.text);
+  t.match(texts, { length: 1, 0: `the value of the key "${keyOf(7)}"` });
+  await cluster.done([cluster.client.push('s', 1)]);
+  await cluster.simulation.run(3000);
+  await cluster.healed();
+});
