@@ -3,6 +3,7 @@ import type { ChangeMeta, MachineContext, MachineVersion, SnapshotView } from '.
 import type { QueueReport } from '../../protocol/client/work-list.ts';
 import type { WorkContext } from './work-context.ts';
 import type { Footprint } from './write-holds.ts';
+import type { BadPage } from '../bytes/paging/bad-pages.ts';
 import type { Place } from '../bytes/paging/pool-content.ts';
 import type { LostRange } from '../bytes/keyed/discard.ts';
 
@@ -61,6 +62,15 @@ export interface Siding {
   move(keys: readonly Uint8Array[], isBack: boolean, nowMs: number): void;
 }
 
+/** @internal Behaves as its part would, but leaves that as it is. It is valid until the part changes. */
+export interface PartDraft {
+  /** Runs a command. If that needs a bad page, it has no effect, and the page is returned. */
+  apply(bytes: Uint8Array, start: number, end: number, meta: ChangeMeta): BadPage | 'unknown' | null;
+  dueMs(): number | null;
+  tick(meta: ChangeMeta): void;
+}
+
+export const DRAFT: unique symbol = Symbol.for('cordwood.draft');
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
 export const NEW_IDS: unique symbol = Symbol.for('cordwood.newIds');
 export const READS: unique symbol = Symbol.for('cordwood.reads');
@@ -103,6 +113,9 @@ export interface StorageAbilities {
    * reads those that commands in flight may bring within reach, or returns `alone` if it can tell only while there are none.
    */
   [READS]?(bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): unknown;
+
+  /** @internal For a part that can tell what commands read only by running them. Null if it has no drafts after all. */
+  [DRAFT]?(): PartDraft | null;
 
   /**
    * @internal For a part whose commands may take a job besides their other work: whether this one takes any. If damage is in

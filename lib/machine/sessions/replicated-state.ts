@@ -122,7 +122,7 @@ export class ReplicatedState {
   }
 
   /** @internal */
-  get timerPauses(): Pick<TimerPauses, 'allUntilMs' | 'list' | 'ofParts' | 'owners'> {
+  get timerPauses(): Pick<TimerPauses, 'allUntilMs' | 'list' | 'ofParts' | 'owners' | 'parts'> {
     return this.#changes.pauses;
   }
 

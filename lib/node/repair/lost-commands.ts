@@ -13,6 +13,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import { RefusedKinds } from './refused-kinds.ts';
+import { type LogRecord, Rehearsal } from './rehearsal.ts';
 import type { Store } from './stores.ts';
 
 /** The most commands that are compared with a refused one, in one turn. */
@@ -219,14 +220,23 @@ export class LostCommands {
     const { term, count } = this.#refusals;
     if (term !== core.termAt(index) || count < UNDONE_ONE_BY_ONE) return [];
     if (!this.#load(index)) return null;
+    const rehearsal = new Rehearsal(state, this.#recordsFrom(index), offsets);
+    // It would end at the first page that has no outcome yet.
+    if (!rehearsal.isOver && !(pageRepair.hasAsked || state.pager.bad.isFull)) return null;
     /** The topics with a command that may run, and make way for later ones. */
     const changed = new Set<number | null>();
     const doomed: LoggedCommand[] = [];
-    for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
+    for (const { bytes, isRepeat, isDoomed, ...command } of this.#following(
+      index,
+      offsets,
+      through,
+      rehearsal,
+    )) {
       const topic = state.topicOf(bytes, 0, bytes.length);
       const page = changed.has(topic) ? null : this.#lostPageOf(bytes);
       const needsLost = page !== null && !pageRepair.isOfJob(page);
-      if (needsLost || (isRepeat && (topic === null || state.stock(bytes) !== null))) doomed.push(command);
+      if (isDoomed ?? (needsLost || (isRepeat && (topic === null || state.stock(bytes) !== null))))
+        doomed.push(command);
       else if (topic !== null) changed.add(topic);
       if (doomed.length === most) break;
     }
@@ -242,12 +252,19 @@ export class LostCommands {
     // A command whose page has no outcome yet would cost all nodes another rewind.
     const { pageRepair, state } = this.#deps;
     if (!this.#load(index) || !(pageRepair.hasAsked || state.pager.bad.isFull)) return null;
+    const rehearsal = new Rehearsal(state, this.#recordsFrom(index), offsets);
     const repeats: LoggedCommand[] = [];
-    for (const { bytes, isRepeat, ...command } of this.#following(index, offsets, through)) {
+    for (const { bytes, isRepeat, isDoomed, ...command } of this.#following(
+      index,
+      offsets,
+      through,
+      rehearsal,
+    )) {
       if (
-        (isRepeat && this.#culprit?.unforeseen !== null) ||
-        this.#kinds.isSuspect(bytes) ||
-        this.#lostPageOf(bytes) !== null
+        isDoomed ??
+        ((isRepeat && this.#culprit?.unforeseen !== null) ||
+          this.#kinds.isSuspect(bytes) ||
+          this.#lostPageOf(bytes) !== null)
       )
         repeats.push(command);
       if (repeats.length === most) break;
@@ -264,26 +281,30 @@ export class LostCommands {
     index: Index,
     offsets: readonly number[],
     through: Index,
-  ): Generator<Command & { isRepeat: boolean }, void> {
+    rehearsal: Rehearsal,
+  ): Generator<Command & { isRepeat: boolean; isDoomed: boolean | undefined }, void> {
     if (this.#deps.state.engineLevel < REFUSALS_LEVEL) return;
     // A member has answered the commands before the one at which it stands.
     const lastOffset = Math.max(...offsets);
     const kinds = new Set<string>();
     const { pager } = this.#deps.state;
     const lastRead = pager.reads + MAX_READS;
+    const { electionTimeoutMs, runtime } = this.#deps.options;
+    const untilMs = runtime.now() + electionTimeoutMs / 4;
     let compared = 0;
     for (const command of this.#commandsIn(index, through)) {
       // Each forecast may wait for the disk, and this node must not miss its heartbeats.
       if (
         compared++ === MAX_COMPARED ||
         pager.reads > lastRead ||
+        (!rehearsal.isOver && runtime.now() > untilMs) ||
         (command.index > index && kinds.size === 0)
       )
         return;
       const kind = this.#kinds.kindOf(command.bytes);
       if (command.index === index && offsets.includes(command.offset)) kinds.add(kind);
       else if (command.index > index || command.offset > lastOffset)
-        yield { ...command, isRepeat: kinds.has(kind) };
+        yield { ...command, isRepeat: kinds.has(kind), isDoomed: rehearsal.isDoomed(command) };
     }
   }
 
@@ -300,7 +321,7 @@ export class LostCommands {
     return false;
   }
 
-  *#recordsFrom(index: Index): Generator<{ index: Index; bytes: Uint8Array; offset: number }, void> {
+  *#recordsFrom(index: Index): Generator<LogRecord, void> {
     const bytes = (this.#loaded?.first === index ? this.#loaded.bytes : null) ?? new Uint8Array(0);
     for (const offset of recordsIn(bytes)) yield { index: index++, bytes, offset };
     for (let record; (record = this.#deps.cache.get(index)) !== undefined; index++)

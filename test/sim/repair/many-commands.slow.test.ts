@@ -1,6 +1,6 @@
 // Hundreds of different commands need one lost page. They must not cost a rewind each.
 import t from 'tap';
-import { collection, defineMachine } from '../../../lib/index.ts';
+import { collection, defineMachine, wrapMachine } from '../../../lib/index.ts';
 import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { rot } from '../support/rot.ts';
 
@@ -28,7 +28,9 @@ t.test('without a forecast, their operation is suspended, and others go on', asy
         fine: ({ whole }, key: string) => void whole.set(key, 1),
       },
     });
-  const cluster = new DamagedCluster(3, { machine });
+  // Commands cannot be rehearsed past this wrapper.
+  const wrapped = (inner = machine()) => wrapMachine(inner, { apply: (...args) => inner.apply(...args) });
+  const cluster = new DamagedCluster(3, { machine: () => wrapped() });
   const shop = cluster.client.for(machine);
   await cluster.one(shop.send('doomed', 'first'));
   await cluster.saveAll();
