@@ -86,6 +86,8 @@ export class ReplicatedState {
   refusals: Refusals = NO_REFUSALS;
   /** @internal Those from before `REFUSALS_LEVEL`, which only this process remembers. */
   unsavedRefusals: Refusals = NO_REFUSALS;
+  /** @internal Where the batch that is being applied begins in its buffer. */
+  batchStart = 0;
   /** What is refused of the entry that is being applied; null if nothing is. */
   #refusedNow: readonly LoggedCommand[] | null = null;
   readonly #runner: CommandRunner;
@@ -254,6 +256,7 @@ export class ReplicatedState {
     runs: readonly ReplyRun[],
   ): void {
     this.#enter(meta);
+    this.batchStart = start;
     const bytes = this.#plain.of(batch);
     const view = this.#views.of(bytes);
     try {

@@ -48,7 +48,7 @@ export class UndoneCommands {
   #later: Unlisted | null = null;
   #laterText = '';
   /** A rewind runs them again. */
-  #listedRevision = 0;
+  #listed = { index: 0, place: 0 };
   /** Without one, each start would write the files again that the operator has deleted. */
   #needsSnapshot = false;
   /** Null until the directory has been read. */
@@ -61,19 +61,23 @@ export class UndoneCommands {
   /** See `FailureListener`. */
   failed(status: number, bytes: Uint8Array, start: number, end: number): void {
     const { options, pageRepair, state } = this.#deps;
+    // A machine has caught the error of a bad page. This entry will run again.
+    if (state.pager.failure !== null) return;
     const { appliedIndex: index, revision, timeMs } = state;
     const isFirst = index === pageRepair.undoneIndex && status === Status.refused;
-    const isRepeat = revision <= this.#listedRevision;
+    // A user's machine may have no revisions.
+    const place = revision > 0 ? revision : start - state.batchStart;
+    const isRepeat = (index - this.#listed.index || place - this.#listed.place) <= 0;
     if (!isFirst && (isRepeat || !this.#followsUndone(index))) return;
     const dropped = this.#dropped;
     if (isRepeat && dropped !== null && dropped.first <= index && index <= dropped.last) return;
-    // Without the revision, two equal commands of one entry would share a file.
-    const which = `A command of entry ${index} (revision ${revision}, ${new Date(timeMs).toISOString()})`;
+    // Without the place, two equal commands of one entry would share a file.
+    const which = `A command of entry ${index} (${revision > 0 ? 'revision' : 'byte'} ${place}, ${new Date(timeMs).toISOString()})`;
     const about = `${which} ${status === Status.refused ? UNDONE : FAILED}.`;
     const command = Buffer.from(bytes.subarray(start, end));
     const shown = inspect(readable(command, 0), { depth: null, maxArrayLength: null });
     const text = `${about}\n\n${shown}\n\nIn base64: ${command.toString('base64')}\n`;
-    this.#listedRevision = Math.max(this.#listedRevision, revision);
+    if (!isRepeat) this.#listed = { index, place };
     const one = { first: index, last: index, count: 1 };
     if (isFirst) {
       this.#unwritten.set(text, one);

@@ -11,7 +11,13 @@ import { Status } from '../../../protocol/constants.ts';
 function start(disk = new MemoryDisk()) {
   if (!disk.exists('/data')) disk.mkdir('/data');
   const savedStates = new SavedStates(disk, '/data');
-  const state = { appliedIndex: 7, revision: 0, timeMs: 0, losses: { followsLostEntries: true } };
+  const state = {
+    pager: { failure: null },
+    appliedIndex: 7,
+    revision: 0,
+    timeMs: 0,
+    losses: { followsLostEntries: true },
+  };
   const undone = new UndoneCommands({
     state,
     environment: { savedStates },

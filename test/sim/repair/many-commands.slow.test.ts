@@ -1,6 +1,7 @@
 // Hundreds of different commands need one lost page. They must not cost a rewind each.
 import t from 'tap';
-import { collection, defineMachine, wrapMachine } from '../../../lib/index.ts';
+import { collection, defineMachine } from '../../../lib/index.ts';
+import { DRAFT } from '../../../lib/machine/abilities.ts';
 import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { rot } from '../support/rot.ts';
 
@@ -28,9 +29,7 @@ t.test('without a forecast, their operation is suspended, and others go on', asy
         fine: ({ whole }, key: string) => void whole.set(key, 1),
       },
     });
-  // Commands cannot be rehearsed past this wrapper.
-  const wrapped = (inner = machine()) => wrapMachine(inner, { apply: (...args) => inner.apply(...args) });
-  const cluster = new DamagedCluster(3, { machine: () => wrapped() });
+  const cluster = new DamagedCluster(3, { machine: () => Object.assign(machine(), { [DRAFT]: () => null }) });
   const shop = cluster.client.for(machine);
   await cluster.one(shop.send('doomed', 'first'));
   await cluster.saveAll();

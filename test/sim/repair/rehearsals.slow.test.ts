@@ -51,3 +51,28 @@ t.test('they are undone together, and all others are kept', async (t) => {
   await cluster.healed();
   t.equal(new Set(cluster.nodes.map(({ raft }) => raft!.state.hash())).size, 1);
 });
+
+t.test('each is listed once, also if the machine has no revisions', async (t) => {
+  const plain = () =>
+    defineMachine({
+      name: 'plain',
+      collections: { lost: collection<number>() },
+      commands: { set: ({ lost }, n: number) => void lost.set(MARK, n) },
+    });
+  const cluster = new DamagedCluster(1, { machine: plain });
+  const set = (n: number) => cluster.client.for(plain).send('set', n);
+  await cluster.one(set(0));
+  await cluster.saveAll();
+  for (const n of upTo(10)) await cluster.done([set(2 * n), set(2 * n + 1)], false);
+  const { leader } = cluster;
+  crashAndRot(leader, Buffer.from(MARK));
+  leader.start();
+  await cluster.simulation.run(5000);
+  await cluster.one(cluster.client.admin.explain());
+  const { disk } = leader.storage;
+  const texts = disk
+    .files()
+    .filter((path) => path.includes('undone-'))
+    .map((path) => Buffer.from(disk.content(path)).toString());
+  t.equal(texts.join().match(/In base64/g)?.length, 20);
+});
