@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { CLASSIFY, DRAFT, LACKS_MAKES_ROOM, TOPIC_OF } from '../abilities.ts';
+import { CLASSIFY, DISCARD, DRAFT, LACKS_MAKES_ROOM, TOPIC_OF } from '../abilities.ts';
 import { adapt } from '../published/adapt.ts';
 import { having, MEMBER_FORMS } from '../published/member-forms.ts';
 import { INSIDE } from '../published/offered-members.ts';
@@ -52,8 +52,9 @@ export function wrapMachine(inner: StateMachine | MachinePart, own: Askable): As
   if ((own as Partial<StateMachine>).apply !== undefined || own.tick !== undefined || own.dueMs !== undefined)
     wrapper[DRAFT] = () => null;
   // Repairs must find the parts inside. They change these past the wrapper, so it must have no state that depends on them.
-  if (INSIDE in child && own.pools === undefined && own.snapshot === undefined)
-    Reflect.set(wrapper, INSIDE, { [CONTENTS]: contents });
+  if (own.pools !== undefined || own.snapshot !== undefined) return wrapper;
+  if (INSIDE in child) Reflect.set(wrapper, INSIDE, { [CONTENTS]: contents });
+  else if (child[DISCARD] !== undefined) wrapper[DISCARD] = child[DISCARD].bind(child);
   return wrapper;
 }
 

@@ -1,6 +1,6 @@
 // Repairs and discards, when replicas or replays have other code for a user's machine.
 import t from 'tap';
-import { collection, defineMachine } from '../../../lib/index.ts';
+import { collection, defineMachine, wrapMachine } from '../../../lib/index.ts';
 import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { isLeafOf, rot } from '../support/rot.ts';
 
@@ -94,4 +94,24 @@ t.test('code with a further collection replays a discard', async (t) => {
   await cluster.done<unknown>([operator.close(), discarding], false);
   version = 2;
   t.strictSame(await cluster.done([bank.ask('sizes')]), [[40, 28]]);
+});
+
+t.test('a discard reaches the collections inside a wrapper', async (t) => {
+  const inner = () =>
+    defineMachine({
+      name: 'bank',
+      collections: { accounts: collection<number>() },
+      commands: { open: ({ accounts }, key: string) => accounts.set(key, 0).size },
+    });
+  const cluster = new DamagedCluster(1, { machine: () => wrapMachine(inner(), {}) });
+  const open = (key: string): Promise<number> => cluster.one(cluster.client.for(inner).send('open', key));
+  await open('a');
+  await cluster.saveAll();
+  t.ok(rot(cluster.leader, (place) => isLeafOf(place, 0, 'a'), 20, 0x55, 20));
+  await t.rejects(open('b'), { code: 'DATA_LOST' });
+  t.match(await cluster.one(cluster.client.admin.discardLost()), {
+    discarded: { length: 1 },
+    left: { length: 0 },
+  });
+  t.equal(await open('b'), 1);
 });
