@@ -367,7 +367,7 @@ function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreI
   const advice = isLost
     ? 'remove the lost data and repeat the command, or restore under another name (--as)'
     : `${isRefused ? 'remove that obstacle, and ' : ''}repeat the command${pinned}, which ${effect}`;
-  const message = `${messageOf(error)}. A part may have been restored: ${advice}`;
+  const message = `${messageOf(error).replace(/\.$/, '')}. A part may have been restored: ${advice}`;
   throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {
     outcome: 'unknown',
     cause: error,

@@ -173,3 +173,35 @@ t.test('unknown damage in a stack does not fail the first attempt', async (t) =>
   );
   t.match(adviceOf(away), "has this node's data");
 });
+
+for (const comeBack of [true, false])
+  t.test(
+    `a member without most of its page files keeps the rest, and they come back: ${comeBack}`,
+    async (t) => {
+      const cluster = await new DamagedCluster(3).withValues(60);
+      // Otherwise its log could stand in for the snapshot.
+      await cluster.one(cluster.client.admin.vacuum());
+      const away = await leaveBehind(cluster);
+      const { disk } = away.storage;
+      const kept = pageFilesOf(away).filter((path) => Buffer.from(disk.content(path)).includes(valueOf(3)));
+      const gone = pageFilesOf(away).filter((path) => !kept.includes(path));
+      for (const path of gone) disk.rename(path, `${path}.away`);
+      away.storage.tainted = true;
+      let marker = '';
+      for (const start of ['first', 'second']) {
+        away.start();
+        await cluster.simulation.run(5000);
+        marker = /empty file data\/(\S+)\. /.exec(adviceOf(away)!)![1]!;
+        t.ok(
+          kept.some((path) => disk.exists(path)),
+          `after the ${start} start`,
+        );
+        away.crash(false);
+      }
+      if (comeBack) for (const path of gone) disk.rename(`${path}.away`, path);
+      else replaceSmallFile(disk, 'data', marker, new Uint8Array(0));
+      away.start();
+      await caughtUp(cluster, away);
+      if (comeBack) t.ok(Buffer.from(disk.content(adviceOf(away)!.split(' ')[0]!)).includes(VALUE));
+    },
+  );

@@ -60,9 +60,15 @@ export function checkPageSizes(
       if (!isLoss(error)) throw error;
       refusal ??= error as Error;
     }
-    if (tolerated-- === 0)
-      throw refusal ?? new CordwoodError('SNAPSHOT_DAMAGED', `${path} is missing or cut short`);
+    if (tolerated-- === 0) throw refusal ?? new CordwoodError('SNAPSHOT_DAMAGED', `${path} ${ABSENT}`);
   }
+}
+
+const ABSENT = 'is missing or cut short';
+
+/** Whether `checkPageSizes` has given this reason. */
+export function isAboutAbsentPages(reason: string): boolean {
+  return reason.includes(ABSENT);
 }
 
 /** Reads one page file from a record on, past the kernel's cache if possible, and verifies what it reads. */

@@ -12,6 +12,7 @@ import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Sink } from '../loop/replies.ts';
 import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
+import { cannotOpen, isAbsent } from '../snapshots/absent-files.ts';
 import { mustLead } from '../members/config-change.ts';
 import type { LostPage } from './page-fetch.ts';
 import type { PageRepair } from './page-repair.ts';
@@ -129,9 +130,11 @@ async function discardPages(
   const discarded: string[] = [];
   const left: string[] = [];
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
-  for (const { store, place, mayBePartial } of lost) {
+  for (const { page, store, place, mayBePartial } of lost) {
     const isValue = place.span !== null;
-    if (isValue && store.part.machine[DISCARDS_VALUES] !== true)
+    if (!page.isCorrupt && page.file.number !== 0 && isAbsent(deps.state.pager.files!, page.file))
+      left.push(`${describePlace(store, place)}: node ${deps.id} ${cannotOpen(page.file)}`);
+    else if (isValue && store.part.machine[DISCARDS_VALUES] !== true)
       left.push(`${describePlace(store, place)}: overwrite or remove it`);
     else if (mayBePartial) left.push(`${describePlace(store, place)}: ${PARTLY_READABLE}`);
     else if (byStore.has(store.name)) byStore.get(store.name)!.places.push(place);

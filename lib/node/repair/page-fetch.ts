@@ -42,6 +42,7 @@ export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'live
 }
 
 export interface LostPage {
+  readonly page: BadPage;
   readonly store: Store;
   readonly place: Place;
   /** Whether other members may be able to read much of what it holds. */
@@ -144,12 +145,12 @@ export class PageFetch {
         (Buffer.compare(rest.key, place.key) !== 0 || rest.span?.offset !== place.span?.offset);
       // Peers are asked no further than the first key that they lack. The gap of a backup is the same on all of them.
       const isUnasked = place.height > 0 && this.#questions.peers.length > 0 && page.file.number !== 0;
-      return { store, place, mayBePartial: isSupplied || isUnasked };
+      return { page, store, place, mayBePartial: isSupplied || isUnasked };
     });
   }
 
   /** Returns the pages whose place is known, and that no member has supplied. One that is down may still have them. */
-  missing(): Omit<LostPage, 'mayBePartial'>[] {
+  missing(): Pick<LostPage, 'place' | 'store'>[] {
     return [...this.#jobs.values()].flatMap(({ page, place, store }) =>
       this.isLackedBy(page, []) && place !== null && store ? { store, place } : [],
     );

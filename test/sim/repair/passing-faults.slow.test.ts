@@ -39,3 +39,25 @@ for (const code of ['EIO', 'EMFILE'] as const)
       await cluster.verify();
       t.equal(cluster.count('starts'), starts);
     });
+
+t.test('a discard leaves the pages of a file that may come back', async (t) => {
+  const cluster = new DamagedCluster(1);
+  const { client, simulation } = cluster;
+  const job = 'in a missing file '.repeat(200);
+  const id = await cluster.one(client.queue('q').push(job));
+  await cluster.withValues(60);
+  const node = cluster.leader;
+  const { disk } = node.storage;
+  node.crash(false);
+  node.storage.tainted = true;
+  const paths = disk
+    .files()
+    .filter((path) => path.endsWith('.pages') && Buffer.from(disk.content(path)).includes(job));
+  for (const path of paths) disk.rename(path, `${path}.away`);
+  node.start();
+  await t.rejects(cluster.one(client.queue('q').job(id)), { code: 'DATA_LOST' });
+  t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 0 }, left: [/cannot open/] });
+  for (const path of paths) disk.rename(`${path}.away`, path);
+  await simulation.run(5000);
+  t.equal((await cluster.one(client.queue('q').job(id)))?.value, job);
+});
