@@ -204,7 +204,9 @@ function show(
     printLine(
       `MAY BE LOST: what the damaged records in the page files of node ${best.identity.nodeId} held, unless their parity corrects it. ` +
         'The rest is kept, and `cordwood explain` will name the keys.' +
-        (plan.config.members.length > 1 ? ' Nodes that are started as they are repair each other.' : ''),
+        (plan.config.members.length > 1
+          ? ' Nodes that are started as they are repair each other: let them run until cordwood_verified_timestamp_seconds is later than their start, and a minute more.'
+          : ''),
     );
   for (const lost of best.lost) printLine(`LOST: the commands in ${describeLost(lost)}.`);
   for (const entry of best.doubtful) printLine(describeDoubt(entry));
