@@ -148,3 +148,13 @@ t.test('a backup waits for all missing files at once', async (t) => {
   t.ok((await cluster.lostInBackup())!.length >= 5);
   t.ok(simulation.nowMs - nowMs < 3000, `${simulation.nowMs - nowMs} ms`);
 });
+
+t.test('a transaction whose first read fails leaves no view behind', async (t) => {
+  const cluster = await new DamagedCluster(1).withValues(20);
+  t.ok(rot(cluster.leader, (place) => isValueOf(place, keyOf(7)), 20, 0x55, 20));
+  await t.rejects(cluster.one(cluster.client.transaction((tx) => tx.map('v').get(keyOf(7)))), {
+    code: 'DATA_LOST',
+  });
+  await cluster.simulation.run(100);
+  t.equal(cluster.leader.raft!.state.views.count, 0);
+});

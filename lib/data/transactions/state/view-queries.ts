@@ -1,6 +1,7 @@
 import { type ByteWriter, copyOf } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { writeArrayHeader, writeNil, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
 import { OPEN_VIEW } from '../../../machine/abilities.ts';
 import type { Siblings } from '../../../machine/combined/combine.ts';
 import { MAX_VIEW_AGE_MS, type PartView, ReadView, type ReadViews } from '../../../machine/read-views.ts';
@@ -45,7 +46,8 @@ export class ViewQueries {
     const { provisional } = views;
     // The query that opened it may have had to wait for a page, and come again after another node has taken over.
     let term = view?.provisionalTerm ?? 0;
-    if (view === undefined && index === null) {
+    const opens = view === undefined && index === null;
+    if (opens) {
       views.join(out, reader, (view = this.#open(scope, meta, timeMs)));
       if ((term = provisional.term) !== 0) view.provisionalTerm = term;
     }
@@ -62,10 +64,17 @@ export class ViewQueries {
     writeUint(out, (index === null && term) || provisional.term);
     const statusAt = out.position;
     writeNil(out);
-    const status =
-      view.index === meta.index
-        ? askMachine(owner as StateMachine, bytes, start, end, out, meta)
-        : (this.#viewOf(view, part)?.query(bytes, start, end, out) ?? null);
+    let status: number | null;
+    try {
+      status =
+        view.index === meta.index
+          ? askMachine(owner as StateMachine, bytes, start, end, out, meta)
+          : (this.#viewOf(view, part)?.query(bytes, start, end, out) ?? null);
+    } catch (error) {
+      // The client never learns of the view, which would keep a vacuum waiting until it is too old.
+      if (opens && error instanceof UnreadablePage) views.release(out, reader);
+      throw error;
+    }
     if (status !== null) {
       out.buffer[statusAt] = status;
       provisional.isTaken = true;
