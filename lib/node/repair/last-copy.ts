@@ -51,14 +51,15 @@ export class LastCopy {
   }
 
   /** Returns whether a damaged snapshot of the entry `index` may replace the state. If not, it begins to save that. */
-  release(index: Index, incomingBytes: number, isLogCurrent: boolean): boolean {
+  release(index: Index, incomingBytes: number, isLogCurrent: boolean, hasGaps: boolean): boolean {
     const { core, environment, failed, options, pageRepair, state } = this.#deps;
     const files = environment.savedStates;
     if (files !== undefined && this.#awaitsOperator(files)) return false;
     if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
     if (this.#awaitsFile()) return false;
     // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or is held up before it.
-    if (isLogCurrent && index < pageRepair.blockedIndex) return true;
+    // A gap may have been made while it was away.
+    if (isLogCurrent && !hasGaps && index < pageRepair.blockedIndex) return true;
     if (this.#dueMs === Infinity || core.installing) return false;
     this.#isLogCurrent = isLogCurrent;
     if (files.paths().includes(this.#pathIn(files))) return true;

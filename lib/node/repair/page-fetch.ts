@@ -9,7 +9,7 @@ import { SKIPS_VALUES } from '../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { combinePage, isSamePage } from './damaged-copies.ts';
-import { isInMinority } from '../members/minority.ts';
+import { hasLostMajority } from '../members/minority.ts';
 import { PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
 import { describePlace, type Store, storesOf } from './stores.ts';
@@ -459,7 +459,8 @@ export class PageFetch {
     const { bytes, file, isCorrupt, position } = job.page;
     // Earlier releases cannot read a snapshot with such a value.
     if (job.stub === null || !file.isRestored || state.engineLevel < LAST_COPY_LEVEL) return false;
-    const isAwaited = (peer: NodeId): boolean => this.#deps.connected.has(peer) || !isInMinority(this.#deps);
+    const isAwaited = (peer: NodeId): boolean =>
+      this.#deps.connected.has(peer) || !hasLostMajority(this.#deps);
     if (this.#questions.peers.some((peer) => job.denials.get(peer) !== 'lacks' && isAwaited(peer)))
       return false;
     const record = { file: file.number, position, length: RECORD_HEADER_BYTES + bytes };

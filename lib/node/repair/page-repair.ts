@@ -20,7 +20,7 @@ import type { StateRepair } from '../snapshots/state-repair.ts';
 import type { Amendments } from './amendments.ts';
 import { AwaitedFile } from './awaited-file.ts';
 import { KnownDamage, type KnownDamageDeps } from './known-damage.ts';
-import { isInMinority } from '../members/minority.ts';
+import { hasLostMajority } from '../members/minority.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
 import { ReadFaults } from './read-faults.ts';
@@ -469,7 +469,7 @@ export class PageRepair {
     // A leader that has yet to reach the entry would send the same damage.
     else if (isLeftBehind) repair.beginForPage(null, 0, obstacle!.index);
     else if (repair.isForPage) repair.end();
-    const isAlone = repair.isForPage && isInMinority(this.#deps);
+    const isAlone = repair.isForPage && hasLostMajority(this.#deps);
     const needsSource =
       repair.isForPage &&
       this.isStuck &&

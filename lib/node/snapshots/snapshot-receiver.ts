@@ -24,7 +24,9 @@ export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transp
   readonly answers?: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
   readonly repair?: Pick<StateRepair, 'takesFrom' | 'wants'>;
-  readonly lastCopy?: { release(index: Index, incomingBytes: number, isLogCurrent: boolean): boolean };
+  readonly lastCopy?: {
+    release(index: Index, incomingBytes: number, isLogCurrent: boolean, hasGaps: boolean): boolean;
+  };
 }
 
 /** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
@@ -220,7 +222,10 @@ export class SnapshotReceiver {
         core.dropDamagedLog(manifest.leaderTerm);
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
       const isCurrent = repair?.wants(meta.index) === true && core.termAt(meta.index) === meta.term;
-      if (mayLose && lastCopy?.release(meta.index, totalBytes, isCurrent) === false)
+      if (
+        mayLose &&
+        lastCopy?.release(meta.index, totalBytes, isCurrent, damagedSlots!.includes(0)) === false
+      )
         throw new CordwoodError('BUSY', 'the state has not been saved yet');
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
       const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });
