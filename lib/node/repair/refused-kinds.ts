@@ -3,6 +3,7 @@ import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { READS, TAKES_JOB, TOPIC_OF } from '../../machine/abilities.ts';
 import { ask, descend } from '../../machine/router.ts';
+import { setNewest } from '../../util/recently-used.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
 /** In election timeouts: how long commands like one that was refused are kept out of the log at first. */
@@ -103,12 +104,13 @@ export class RefusedKinds {
     const [isRetry, isOfKnownKind] = [own, kind].map((name) => this.#recall(this.#bans, name) !== undefined);
     const ban = (name: string, steps: readonly number[], least = 0): number => {
       const next = this.#after(this.#recall(this.#bans, name), page, isForeseen ? [KEPT_OUT] : steps, least);
-      setNewest(this.#bans, name, { ...next, topic });
+      setNewest(this.#bans, name, { ...next, topic }, MAX_KINDS);
       return next.step;
     };
     // One ack that is retried for ever says nothing about the other acks of its queue.
     ban(own, CERTAIN, own === kind || isRetry ? 0 : ban(kind, DOUBTFUL));
-    if (topic !== null) setNewest(this.#seen, topic, (this.#seen.get(topic) ?? new Set<string>()).add(kind));
+    if (topic !== null)
+      setNewest(this.#seen, topic, (this.#seen.get(topic) ?? new Set<string>()).add(kind), MAX_KINDS);
     // Nor do a few blocked queues say anything about the other queues.
     if (topic !== null && (isRetry || isOfKnownKind)) return;
     const name = this.#operationOf(command);
@@ -116,7 +118,7 @@ export class RefusedKinds {
     const kinds = before?.kinds ?? new Set();
     const next = this.#after(kinds.size === MAX_SURPRISES ? before : undefined, page, DOUBTFUL);
     if (kinds.size < MAX_SURPRISES) kinds.add(kind);
-    setNewest(this.#operations, name, { ...next, kinds });
+    setNewest(this.#operations, name, { ...next, kinds }, MAX_KINDS);
   }
 
   /** Returns why a command is kept out of the log; null if it is not. */
@@ -197,13 +199,6 @@ export class RefusedKinds {
     const isNamed = ops !== undefined && ops[0] === ops[1];
     return `${hashOf(command.subarray(0, start))} ${hashOf(firstElements(command, start, isNamed ? 2 : 1))}`;
   }
-}
-
-/** Drops the oldest entry of a full map. */
-function setNewest<K, V>(map: Map<K, V>, key: K, value: V): void {
-  map.delete(key);
-  if (map.size === MAX_KINDS) map.delete(map.keys().next().value!);
-  map.set(key, value);
 }
 
 /** Returns up to `count` elements of the array at `start`. The bytes may be anything. */
