@@ -87,7 +87,12 @@ t.test('replicas that started from snapshots are compared, too', async (t) => {
   });
   const node = await cluster.boot(behind);
   await cluster.push(200, 600);
-  await until('a sum of the node that was behind', () => compared > 200);
+  // Its last snapshot may cover all of those that are summed up.
+  let pushes = 600;
+  await until('a sum of the node that was behind', async () => {
+    await cluster.push(pushes, ++pushes);
+    return compared > 200;
+  });
   t.equal(node.failure, null);
   t.strictSame(
     cluster.errors.filter((line) => line.includes('differ')),
