@@ -24,6 +24,7 @@ export interface LastCopyDeps extends Pick<
 > {
   readonly environment: { readonly savedStates?: SavedStates };
   readonly backups: { ofOwnState(tail: LogTail | null): AsyncIterable<Uint8Array> & { close(): void } };
+  readonly repair: { readonly wantedIndex: Index };
   readonly space: { readonly markBytes: number };
   readonly pageRepair: { readonly cannotRewind: boolean; readonly blockedIndex: Index };
 }
@@ -41,8 +42,11 @@ export class LastCopy {
   #failure: { readonly path: string; readonly text: string } | null = null;
   /** `Infinity` during an attempt. */
   #dueMs = 0;
-  /** Whether the log leads up to the snapshot. It then keeps growing, and has nothing that the leader has not applied. */
-  #isLogCurrent = false;
+  /**
+   * Set if the log leads up to the snapshot. It then keeps growing, and so may the state. The file is named once for each request
+   * of a snapshot, or the node would save one state after the other.
+   */
+  #request: { readonly index: Index; readonly path: string } | null = null;
   #awaited = { text: '', untilMs: -Infinity };
 
   constructor(deps: LastCopyDeps) {
@@ -52,7 +56,7 @@ export class LastCopy {
 
   /** Returns whether a damaged snapshot of the entry `index` may replace the state. If not, it begins to save that. */
   release(index: Index, incomingBytes: number, isLogCurrent: boolean, hasGaps: boolean): boolean {
-    const { core, environment, failed, options, pageRepair, state } = this.#deps;
+    const { core, environment, failed, options, pageRepair, repair, state } = this.#deps;
     const files = environment.savedStates;
     if (files !== undefined && this.#awaitsOperator(files)) return false;
     if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
@@ -61,7 +65,12 @@ export class LastCopy {
     // A gap may have been made while it was away.
     if (isLogCurrent && !hasGaps && index < pageRepair.blockedIndex) return true;
     if (this.#dueMs === Infinity || core.installing) return false;
-    this.#isLogCurrent = isLogCurrent;
+    if (!isLogCurrent) this.#request = null;
+    else if (this.#request?.index !== repair.wantedIndex)
+      this.#request = {
+        index: repair.wantedIndex,
+        path: files.pathOf({ index: state.appliedIndex, term: core.termAt(state.appliedIndex) }),
+      };
     if (files.paths().includes(this.#pathIn(files))) return true;
     // A half changed state cannot be saved. A rewind will undo that, or else a start, which applies nothing unasked.
     if (state.pager.failure !== null) {
@@ -72,7 +81,9 @@ export class LastCopy {
     // Without the snapshot that it follows, a log makes no backup. An empty one would only raise hopes.
     const hasNoTail = (): boolean => files.damagedTail(core.snapshotMetaAt(0), core.term) === null;
     if (core.lastIndex === 0 && attempt(hasNoTail) === true) return true;
-    void this.#save(files, incomingBytes);
+    // The leader has applied the entries that hold up this node, but may have lost what they wrote.
+    const lastIndex = !isLogCurrent ? core.lastIndex : index < pageRepair.blockedIndex ? 0 : index;
+    void this.#save(files, incomingBytes, lastIndex);
     return false;
   }
 
@@ -121,12 +132,12 @@ export class LastCopy {
   }
 
   #pathIn(files: SavedStates): string {
-    const { core, state } = this.#deps;
-    const index = this.#isLogCurrent ? state.appliedIndex : core.lastIndex;
-    return files.pathOf({ index, term: core.termAt(index) });
+    const { core, repair } = this.#deps;
+    if (this.#request?.index === repair.wantedIndex) return this.#request.path;
+    return files.pathOf({ index: core.lastIndex, term: core.termAt(core.lastIndex) });
   }
 
-  async #save(files: SavedStates, incomingBytes: number): Promise<void> {
+  async #save(files: SavedStates, incomingBytes: number, lastIndex: Index): Promise<void> {
     const { backups, log, loop, options, space } = this.#deps;
     const path = this.#pathIn(files);
     this.#dueMs = Infinity;
@@ -136,7 +147,7 @@ export class LastCopy {
       // With less, the node would catch up only to refuse the leader's entries.
       const spareBytes = incomingBytes + fullMark(space.markBytes);
       files.checkRoom(spareBytes + (own === null ? 0 : own.sizeBytes + pageBytesOf(own)));
-      const backup = backups.ofOwnState(this.#tail(files));
+      const backup = backups.ofOwnState(this.#tail(files, lastIndex));
       await files.write(path, backup, spareBytes).finally(() => backup.close());
       this.#paths = this.#failure = null;
       this.#dueMs = 0;
@@ -154,11 +165,10 @@ export class LastCopy {
     }
   }
 
-  #tail(files: SavedStates): LogTail | null {
+  #tail(files: SavedStates, lastIndex: Index): LogTail | null {
     const { core, options, state } = this.#deps;
-    const end = core.snapshotMetaAt(core.lastIndex);
-    if (!this.#isLogCurrent && end.index > state.appliedIndex)
-      return { end, records: this.#records(state.appliedIndex + 1, end) };
+    const end = core.snapshotMetaAt(Math.max(lastIndex, state.appliedIndex));
+    if (end.index > state.appliedIndex) return { end, records: this.#records(state.appliedIndex + 1, end) };
     const salvaged = hasDamagedLog(core.state) ? files.damagedTail(end, core.term) : null;
     if (salvaged === null) return null;
     const { lost, slices } = salvaged;
