@@ -202,7 +202,7 @@ export class PeerEvents implements TransportEvents {
         telemetry.summaries.handleWatch(from, decodeWatch(bytes, start, end));
         break;
       case PeerKind.summary:
-        telemetry.summaries.handleSummary(bytes, start, end);
+        telemetry.summaries.handleSummary(from, bytes, start, end);
         break;
       case PeerKind.snapshotBegin: {
         const manifest = decodeSnapshotBegin(bytes, start, end);

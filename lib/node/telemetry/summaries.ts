@@ -109,7 +109,7 @@ export class Summaries {
   }
 
   /** Handles the frame of a summary, and passes it on to the watchers that are not connected to its node. */
-  handleSummary(bytes: Uint8Array, start: number, end: number): void {
+  handleSummary(from: NodeId, bytes: Uint8Array, start: number, end: number): void {
     const { core, runtime, transport } = this.#deps;
     const [summary, theirNowMs] = decodeSummary(bytes, start, end);
     const aheadMs = theirNowMs - Math.round(runtime.wallNow());
@@ -122,6 +122,8 @@ export class Summaries {
       atMs: runtime.now(),
       commitIndex: core.commitIndex,
     });
+    // Nodes that have asked each other for the same one would pass its summary back and forth, three of them ever more often.
+    if (from !== summary.id) return;
     for (const [peer, { beyond }] of this.#watchers)
       if (beyond.includes(summary.id)) transport.send(peer, Lane.control, [copyOf(bytes, start, end)]);
     transport.flush();

@@ -112,10 +112,12 @@ t.test('summaries are passed on to nodes that asked for them', async (t) => {
   sender.handleWatch(2, { forMs: 60_000 });
   const frame = frameOf({ ...summary, id: 3 }, 0);
   summaries();
-  sender.handleSummary(frame, 0, frame.length);
+  sender.handleSummary(3, frame, 0, frame.length);
   t.match(summaries(), [[2, { id: 3 }]], 'a question without a list keeps the old one');
+  sender.handleSummary(4, frame, 0, frame.length);
+  t.equal(sent.length, 0, 'a summary is passed on only once');
   sender.lost(2);
-  sender.handleSummary(frame, 0, frame.length);
+  sender.handleSummary(3, frame, 0, frame.length);
   t.equal(sent.length, 0);
 });
 
@@ -165,7 +167,7 @@ t.test('differences between clocks are corrected', async (t) => {
   const told = { ...summary, id: 2, startedAt: 13_600_000, events: [{ ...event, time: 13_600_000 }] };
   const take = (one: NodeSummary, nowMs: number): void => {
     const frame = frameOf(one, nowMs);
-    nodes.handleSummary(frame, 0, frame.length);
+    nodes.handleSummary(2, frame, 0, frame.length);
   };
   take(told, 13_610_000);
   t.match(nodes.of(2)?.summary, { startedAt: 9_990_000, events: [{ time: 9_990_000 }] });
