@@ -18,16 +18,10 @@ import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { isContinuous, refuseContinuousOptions } from './backup-source.ts';
 import type { InspectContinuousOptions } from './inspect-continuous.ts';
 import { nameEntries } from './lost-entries.ts';
-import { lostPagesOf } from './lost-pages.ts';
 import { inspectedBytes, ProgressDisk } from './progress-disk.ts';
 
 export interface InspectOptions extends InspectContinuousOptions {
   readonly records?: boolean;
-}
-
-interface Report extends DirectoryReport {
-  /** What the newest snapshot lacks, in words for people. */
-  readonly lostData: readonly string[];
 }
 
 /** `cordwood inspect PATH`. Resolves to the exit status. */
@@ -46,17 +40,16 @@ export async function inspect(given: string, options: InspectOptions): Promise<n
     return inspectBackup(target, options.json === true);
   }
   const report = await readLocked(target, options.records === true ? recordPrinter(options) : undefined);
-  if (options.json === true) printLine(JSON.stringify({ whole: isWhole(report), ...report }));
+  if (options.json === true) printLine(JSON.stringify({ whole: report.problems.length === 0, ...report }));
   else printReport(report);
-  return isWhole(report) ? ExitCode.ok : ExitCode.negative;
-}
-
-function isWhole({ problems, lostData }: Report): boolean {
-  return problems.length + lostData.length === 0;
+  return report.problems.length === 0 ? ExitCode.ok : ExitCode.negative;
 }
 
 /** Reads a directory while holding its lock, because a running node would change the files. */
-async function readLocked(directory: string, visit?: (record: RecordReport) => void): Promise<Report> {
+async function readLocked(
+  directory: string,
+  visit?: (record: RecordReport) => void,
+): Promise<DirectoryReport> {
   const disk = new ProgressDisk();
   refuseOtherDirectory(disk, directory);
   const lock = await lockDirectory(directory, true);
@@ -64,9 +57,8 @@ async function readLocked(directory: string, visit?: (record: RecordReport) => v
     const report = await disk.during(`checking ${directory}`, inspectedBytes(directory), () =>
       inspectDirectory(disk, directory, visit),
     );
-    const { names: lostData } = await lostPagesOf(disk, report);
     await lock.confirm();
-    return { ...report, lostData };
+    return report;
   } finally {
     await lock.release();
   }
@@ -81,7 +73,7 @@ function recordPrinter({ json }: InspectOptions): (record: RecordReport) => void
   };
 }
 
-function printReport(report: Report): void {
+function printReport(report: DirectoryReport): void {
   const { identity, hardState, votes, log, snapshots, config, peers, problems } = report;
   printLine(`directory   ${oneLine(report.path)}`);
   if (identity !== null) {
@@ -125,9 +117,8 @@ function printReport(report: Report): void {
   for (const { file, offset, reason } of problems) {
     printLine(`DAMAGED     ${oneLine(describeDamage({ file, offset, reason }))}`);
   }
-  for (const name of report.lostData) printLine(`LACKS       ${oneLine(name)}`);
   if (log.repair !== undefined) printLine(`repair      ${adviceOn(log.repair)}`);
-  printLine(isWhole(report) ? 'whole       every checksum is correct' : 'NOT WHOLE   see above');
+  printLine(problems.length === 0 ? 'whole       every checksum is correct' : 'NOT WHOLE   see above');
 }
 
 function adviceOn({ missing, ending }: RepairReport): string {
