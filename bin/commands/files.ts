@@ -65,6 +65,10 @@ function registerRestore(program: Command): void {
   );
   for (const kind of PART_OPTIONS)
     command.option(`--${kind} <name>`, `restore only the ${kind} data of this name`, once(`--${kind}`));
+  command.option(
+    '--lost',
+    'restore only the keys of maps that fail with DATA_LOST; use it before cordwood discard',
+  );
   const parts = command.options.slice(before);
   command
     .option('--as <name>', 'give it this name')
@@ -97,6 +101,8 @@ function registerRestore(program: Command): void {
         : 'a part of the data: add --namespace, --map or --queue';
       throw new UsageError(`${stray.long} is for ${use}`);
     }
+    const { refuseDirectory } = await import('../files/backup-source.ts');
+    refuseDirectory(source);
     process.exitCode = await (isPart
       ? import('../files/restore-into.ts').then(({ restoreInto }) => restoreInto(source, options))
       : import('../files/restore.ts').then(({ restore }) => restore(source, options)));

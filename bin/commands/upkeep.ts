@@ -7,6 +7,8 @@ import { oneLine } from '../../lib/util/text.ts';
 import { withAdmin } from './member.ts';
 
 const TIMEOUT_MS = 600_000;
+const RESTORE_FIRST =
+  'if a backup has these keys, do this before you discard them: cordwood restore BACKUP --lost';
 const MEND_RUNS = `now have the runs of each of these workflows checked: cordwood queue push workflow:NAME/upkeep '{"task":"mend"}' --json-value`;
 
 export function register(program: Command): void {
@@ -32,6 +34,9 @@ async function discard(options: ClusterOptions & { readonly dryRun?: boolean }):
   const lines = [
     ...result.discarded.map((text) => `${dryRun === true ? 'would discard' : 'discarded'} ${text}`),
     ...result.left.map((text) => `left ${text}`),
+    ...(dryRun === true && result.discarded.some((text) => /the map |all maps/.test(text))
+      ? [RESTORE_FIRST]
+      : []),
     ...(dryRun !== true && result.discarded.some((text) => text.includes('"workflow:')) ? [MEND_RUNS] : []),
   ];
   if (result.left.length > 0) process.exitCode = ExitCode.negative;

@@ -1,4 +1,4 @@
-import { existsSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { readKeyFile } from '../../lib/backup/backup-keys.ts';
 import { listText, type Target } from '../../lib/backup/choose-history.ts';
@@ -8,6 +8,8 @@ import { isUrl, openStore } from '../../lib/backup/stores/open-store.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { toStderr } from '../../lib/command-line/numbers.ts';
 import { isoTime } from '../../lib/command-line/print.ts';
+import { IDENTITY_FILE } from '../../lib/log/directory/identity.ts';
+import { attempt } from '../../lib/log/disk/disk-error.ts';
 
 /** The options of the commands that read a continuous backup. */
 export interface SourceOptions {
@@ -34,6 +36,26 @@ export function isContinuous(given: string): boolean {
   if (path.basename(histories) !== 'histories') return false;
   throw new UsageError(
     `${given} is a part of a backup: give ${path.dirname(histories)}, where --history chooses among histories`,
+  );
+}
+
+/** Refuses any directory but that of a continuous backup, and says what to do with it. */
+export function refuseDirectory(given: string): void {
+  if (isContinuous(given) || statSync(given, { throwIfNoEntry: false })?.isDirectory() !== true) return;
+  const inside = (attempt(() => readdirSync(given)) ?? []).sort().map((name) => path.join(given, name));
+  const isOfNode = (folder: string): boolean => existsSync(path.join(folder, IDENTITY_FILE));
+  const file = inside.findLast((name) => /\.backup(\.\d+\.gaps)?$/.test(name));
+  const nodes = isOfNode(given) ? [given] : inside.filter(isOfNode);
+  if (nodes.length > 0)
+    throw new UsageError(
+      `${given} holds the data of ${nodes.length === 1 ? 'a node' : 'nodes'}, and is not a backup. To make a new cluster from that, ` +
+        `use: cordwood recover ${nodes.join(' ')}${file === undefined ? '' : `. Or restore the file ${file}`}`,
+    );
+  if (file !== undefined)
+    throw new UsageError(`${given} is a directory of backup files: name one, such as ${file}`);
+  throw new UsageError(
+    `${given} is a directory without a continuous backup, which has a folder "histories": check that it is mounted, ` +
+      'and give the directory of --backup-to, or a file of cordwood backup',
   );
 }
 

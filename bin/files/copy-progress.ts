@@ -81,6 +81,6 @@ export class CopyProgress {
   }
 }
 
-function hashOf(what: unknown): string {
-  return createHash('sha256').update(JSON.stringify(what)).digest('hex').slice(0, 12);
+export function hashOf(what: unknown, digits = 12): string {
+  return createHash('sha256').update(JSON.stringify(what)).digest('hex').slice(0, digits);
 }

@@ -8,7 +8,7 @@ import type { CopyProgress } from './copy-progress.ts';
 
 /** Commands in flight. Few enough to leave the cluster to its other clients. */
 export const WINDOW = 512;
-const WINDOW_BYTES = 2 << 20;
+export const WINDOW_BYTES: number = 2 << 20;
 const TRANSACTION_STEPS = 128;
 const TRANSACTION_BYTES = 256 << 10;
 

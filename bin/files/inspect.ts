@@ -18,10 +18,16 @@ import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { isContinuous, refuseContinuousOptions } from './backup-source.ts';
 import type { InspectContinuousOptions } from './inspect-continuous.ts';
 import { nameEntries } from './lost-entries.ts';
+import { lostPagesOf } from './lost-pages.ts';
 import { inspectedBytes, ProgressDisk } from './progress-disk.ts';
 
 export interface InspectOptions extends InspectContinuousOptions {
   readonly records?: boolean;
+}
+
+interface Report extends DirectoryReport {
+  /** What the newest snapshot lacks, in words for people. */
+  readonly lostData: readonly string[];
 }
 
 /** `cordwood inspect PATH`. Resolves to the exit status. */
@@ -40,16 +46,17 @@ export async function inspect(given: string, options: InspectOptions): Promise<n
     return inspectBackup(target, options.json === true);
   }
   const report = await readLocked(target, options.records === true ? recordPrinter(options) : undefined);
-  if (options.json === true) printLine(JSON.stringify({ whole: report.problems.length === 0, ...report }));
+  if (options.json === true) printLine(JSON.stringify({ whole: isWhole(report), ...report }));
   else printReport(report);
-  return report.problems.length === 0 ? ExitCode.ok : ExitCode.negative;
+  return isWhole(report) ? ExitCode.ok : ExitCode.negative;
+}
+
+function isWhole({ problems, lostData }: Report): boolean {
+  return problems.length + lostData.length === 0;
 }
 
 /** Reads a directory while holding its lock, because a running node would change the files. */
-async function readLocked(
-  directory: string,
-  visit?: (record: RecordReport) => void,
-): Promise<DirectoryReport> {
+async function readLocked(directory: string, visit?: (record: RecordReport) => void): Promise<Report> {
   const disk = new ProgressDisk();
   refuseOtherDirectory(disk, directory);
   const lock = await lockDirectory(directory, true);
@@ -57,8 +64,9 @@ async function readLocked(
     const report = await disk.during(`checking ${directory}`, inspectedBytes(directory), () =>
       inspectDirectory(disk, directory, visit),
     );
+    const { names: lostData } = await lostPagesOf(disk, report);
     await lock.confirm();
-    return report;
+    return { ...report, lostData };
   } finally {
     await lock.release();
   }
@@ -73,7 +81,7 @@ function recordPrinter({ json }: InspectOptions): (record: RecordReport) => void
   };
 }
 
-function printReport(report: DirectoryReport): void {
+function printReport(report: Report): void {
   const { identity, hardState, votes, log, snapshots, config, peers, problems } = report;
   printLine(`directory   ${oneLine(report.path)}`);
   if (identity !== null) {
@@ -117,8 +125,9 @@ function printReport(report: DirectoryReport): void {
   for (const { file, offset, reason } of problems) {
     printLine(`DAMAGED     ${oneLine(describeDamage({ file, offset, reason }))}`);
   }
+  for (const name of report.lostData) printLine(`LACKS       ${oneLine(name)}`);
   if (log.repair !== undefined) printLine(`repair      ${adviceOn(log.repair)}`);
-  printLine(problems.length === 0 ? 'whole       every checksum is correct' : 'NOT WHOLE   see above');
+  printLine(isWhole(report) ? 'whole       every checksum is correct' : 'NOT WHOLE   see above');
 }
 
 function adviceOn({ missing, ending }: RepairReport): string {

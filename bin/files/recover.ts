@@ -20,6 +20,7 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printError, printLine } from '../../lib/command-line/print.ts';
 import { describeDoubt, describeLost, standInsFor } from './lost-entries.ts';
+import { type LostPages, lostPagesOf } from './lost-pages.ts';
 import {
   checkPausable,
   type NewCluster,
@@ -64,6 +65,12 @@ export async function recover(given: readonly string[], options: RecoverOptions)
         'BAD_OPTION',
         'none of these directories can be recovered: keep them, and give that of another node or restore a backup',
       );
+    const lacking = new Map<SalvagedLog, LostPages>();
+    for (const one of survivors) {
+      const pages = await lostPagesOf(disk, one.report, one.committedIndex);
+      one.lostPlaces = pages.names.length + (pages.isComplete ? 0 : one.damagedPageFiles);
+      lacking.set(one, pages);
+    }
     combineLogs(survivors);
     const plan = planRecovery(survivors);
     // Each node may have changes in its journal that no other one has, whatever has happened to its log.
@@ -72,9 +79,10 @@ export async function recover(given: readonly string[], options: RecoverOptions)
     );
     const cluster = clusterOf(plan, options);
     if (cluster !== null) checkPausable(cluster, plan.config);
-    if (options.json !== true || options.dryRun === true) show(plan, withJournals, cluster, options);
+    if (options.json !== true || options.dryRun === true) show(plan, lacking, withJournals, cluster, options);
+    const { names: lostData } = lacking.get(plan.ranked[0]!)!;
     if (plan.quorumLeft && options.force !== true) {
-      const isIntact = plan.ranked.every(({ damagedPageFiles }) => damagedPageFiles === 0);
+      const isIntact = plan.ranked.every((one) => one.damagedPageFiles + one.lostPlaces === 0);
       const what = isIntact ? 'an intact majority' : 'a majority, and damaged pages need no recovery';
       const when = isIntact ? '' : ', as is needed if each lacks half of its page files';
       printError(
@@ -88,7 +96,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       return ExitCode.negative;
     }
     for (const lock of locks) await lock.confirm();
-    await carryOut(disk, plan, withJournals, cluster, options);
+    await carryOut(disk, plan, lostData, withJournals, cluster, options);
     return ExitCode.ok;
   } finally {
     for (const lock of locks) await lock.release();
@@ -117,6 +125,7 @@ function tryRead(disk: NodeDisk, directory: string): SalvagedLog | null {
 async function carryOut(
   disk: ProgressDisk,
   plan: RecoveryPlan,
+  lostData: readonly string[],
   withJournals: readonly DirectoryReport[],
   cluster: NewCluster,
   options: RecoverOptions,
@@ -133,6 +142,7 @@ async function carryOut(
   };
   await writeCluster(cluster, options, {
     origin: `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`,
+    ...(lostData.length > 0 && { facts: { lostData } }),
     parent: plan.clusterId,
     machine: best.identity.machine,
     features: firstConfig(successor, config).features,
@@ -155,12 +165,13 @@ async function salvageJournals(
 
 function show(
   plan: RecoveryPlan,
+  lacking: ReadonlyMap<SalvagedLog, LostPages>,
   withJournals: readonly DirectoryReport[],
   cluster: NewCluster | null,
   options: RecoverOptions,
 ): void {
   const best = plan.ranked[0]!;
-  const isWhole = best.damagedPageFiles === 0 && best.lost.length + best.doubtful.length === 0;
+  const isWhole = best.lostPlaces === 0 && best.lost.length + best.doubtful.length === 0;
   if (options.json === true) {
     printLine(
       JSON.stringify({
@@ -174,6 +185,7 @@ function show(
           committedIndex: one.committedIndex,
           lastTimeMs: one.lastTimeMs,
           problems: one.report.problems,
+          lostData: lacking.get(one)!.names,
         })),
         lost: plan.lost,
         replaced: plan.replaced,
@@ -196,18 +208,12 @@ function show(
       printLine(`     certainly committed, by its snapshot: up to entry ${one.committedIndex}`);
     for (const { file, offset, reason } of one.report.problems)
       printLine(`     DAMAGED: ${oneLine(describeDamage({ file, offset, reason }))}`);
+    for (const name of lacking.get(one)!.names) printLine(`     LACKS: ${oneLine(name)}`);
     if (plan.replaced.includes(one.identity.nodeId))
       printLine('     ANOTHER DIRECTORY than the one the others know this node by: that one is lost');
   }
   if (plan.lost.length > 0) printLine(`not here: ${plan.lost.map((id) => `node ${id}`).join(', ')}`);
-  if (best.damagedPageFiles > 0)
-    printLine(
-      `MAY BE LOST: what the damaged records in the page files of node ${best.identity.nodeId} held, unless their parity corrects it. ` +
-        'The rest is kept, and `cordwood explain` will name the keys.' +
-        (plan.config.members.length > 1
-          ? ' Nodes that are started as they are repair each other: let them run until cordwood_verified_timestamp_seconds is later than their start, and a minute more.'
-          : ''),
-    );
+  if (best.lostPlaces > 0) showLostPages(plan, lacking.get(best)!);
   for (const lost of best.lost) printLine(`LOST: the commands in ${describeLost(lost)}.`);
   for (const entry of best.doubtful) printLine(describeDoubt(entry));
   if (best.lost.length > 0)
@@ -241,6 +247,29 @@ function show(
   printLine(
     `The new cluster ${cluster.clusterId} begins with all that node ${best.identity.nodeId} has: ${places}`,
   );
+}
+
+function showLostPages({ ranked, config, quorumLeft }: RecoveryPlan, { names, isComplete }: LostPages): void {
+  const { identity, damagedPageFiles } = ranked[0]!;
+  if (names.length > 0)
+    printLine(
+      `MAY BE LOST: all that node ${identity.nodeId} LACKS, unless its log overwrites or deletes that, and the commands in its log that need it. The rest is kept.`,
+    );
+  if (!isComplete && damagedPageFiles > 0)
+    printLine(
+      `MAY BE LOST: what the damaged records in the page files of node ${identity.nodeId} held, unless their parity corrects it. ` +
+        'The rest is kept, and `cordwood explain` will name the keys.',
+    );
+  if (config.members.length < 2 || quorumLeft) return;
+  printLine(
+    'All pages come from that one directory, and another may have this data. So first start all remaining nodes as they are: they repair ' +
+      'each other without a majority. Stop them a minute after `cordwood explain` has ceased to report PAGES_UNVERIFIED on each, and repeat this command.',
+  );
+  if (ranked.length > 1)
+    printLine(
+      'If data is still missing then, go on, and keep the other directories. Recover one of them alone to other addresses, start it, and run ' +
+        '`cordwood backup FILE` there. `cordwood restore FILE --lost` brings keys of maps into the new cluster, and --as other data.',
+    );
 }
 
 async function agreed(): Promise<boolean> {

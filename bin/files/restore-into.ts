@@ -38,12 +38,14 @@ import { CopySender, type Item, WINDOW } from './copy-sender.ts';
 import { importMachine } from './past-machine.ts';
 import { type PastContent, PastState } from './past-state.ts';
 import { ProgressDisk, StepProgress } from './progress-disk.ts';
+import { mergeLostValues, restoreLost } from './restore-lost.ts';
 
 export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
   readonly as?: string;
   readonly machine?: string;
   readonly replace?: boolean;
   readonly merge?: boolean;
+  readonly lost?: boolean;
   readonly paused?: boolean;
 }
 
@@ -58,9 +60,15 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
   if (second !== undefined) throw new UsageError(`give --${kind} or --${second}, not both`);
   if (options.replace === true && options.merge === true)
     throw new UsageError('give --replace or --merge, not both');
+  if (options.lost === true) {
+    const other = ['as', 'merge', 'replace', 'paused'].find((each) => each in options);
+    if (other !== undefined) throw new UsageError(`give --lost or --${other}, not both`);
+    if ((kind ?? 'map') !== 'map')
+      throw new UsageError(`--lost is for maps: restore the ${kind!} with --as, and copy what you need`);
+  }
   const named = connectOptions(options).namespace;
   try {
-    await restorePart(given, kind, named ?? DEFAULT_NAMESPACE, options);
+    return await restorePart(given, kind, named ?? DEFAULT_NAMESPACE, options);
   } catch (error) {
     // Only the refusal of a login tells the namespace of a token or a certificate.
     const [, own] =
@@ -73,9 +81,8 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
       const advice = `use a token that may write to ${kind === undefined ? (options.as ?? named) : named}${options.replace === true ? '' : `, or ${other}`}`;
       throw new CordwoodError(error.code, `${error.message}: ${advice}`, { cause: error });
     }
-    await restorePart(given, kind, own, options);
+    return restorePart(given, kind, own, options);
   }
-  return ExitCode.ok;
 }
 
 async function restorePart(
@@ -83,12 +90,12 @@ async function restorePart(
   kind: string | undefined,
   from: string,
   options: RestoreIntoOptions,
-): Promise<void> {
+): Promise<number> {
   const to = kind === undefined ? (options.as ?? from) : from;
   if (!isNamespace(to)) throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
   const machine = options.machine === undefined ? undefined : await importMachine(options.machine);
   // Connected first, so that a wrong address is not found out after an hour of reading.
-  await whileConnected({ ...options, namespace: to }, async (client) => {
+  return whileConnected({ ...options, namespace: to }, async (client) => {
     const past = new PastState();
     const forget = removeOnSignal(past.remove);
     try {
@@ -98,6 +105,12 @@ async function restorePart(
       const source = past.source(from, Date.now());
       const lost: string[] = [];
       const items = await itemsOf(source, kind, options, (what) => lost.push(what));
+      const read = { client, source, origin, items };
+      if (options.lost === true) {
+        for (const what of lost) toStderr(`the backup lacks ${what}`);
+        const needsPin = isContinuous(given) && options.to === undefined;
+        return await restoreLost(read, { namespace: to, needsPin, json: options.json === true });
+      }
       const target = [from, ...(kind === undefined ? [] : [kind, items[0]!.name, items[0]!.as])];
       const progress = new CopyProgress(client, target, origin);
       const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
@@ -112,6 +125,7 @@ async function restorePart(
         origin.clusterId === client.clusterId && to === from && items.every(({ as, name }) => as === name);
       const copying = { client, isInPlace, isPaused: options.paused === true, skipsIds };
       await copyAll(source, items, copying, progress, done ?? 0).catch(failed);
+      if (options.merge === true && to === from) await mergeLostValues(read).catch(failed);
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {
         toStderr(
@@ -125,6 +139,7 @@ async function restorePart(
         toStderr(
           'nothing was added from the latest state. For the state before a mistake, give --to: inspect shows it',
         );
+      return ExitCode.ok;
     } finally {
       forget();
       await past.close();
@@ -365,7 +380,7 @@ function partly(error: unknown, origin: Origin | null, { replace, to }: RestoreI
   const isRefused =
     CordwoodError.is(error) && ['DISK_FULL', 'MEMORY_FULL', 'UNAUTHORIZED'].includes(error.code);
   const advice = isLost
-    ? 'remove the lost data and repeat the command, or restore under another name (--as)'
+    ? 'for the keys of maps, use --lost first. Otherwise remove the lost data and repeat the command, or restore under another name (--as)'
     : `${isRefused ? 'remove that obstacle, and ' : ''}repeat the command${pinned}, which ${effect}`;
   const message = `${messageOf(error).replace(/\.$/, '')}. A part may have been restored: ${advice}`;
   throw new CordwoodError(CordwoodError.is(error) ? error.code : 'OUTCOME_UNKNOWN', message, {

@@ -23,3 +23,5 @@ export const ANSWERS_DIRECTORY = 'answers';
 export function ownerOf(of: { clusterId: string; nodeId: NodeId; incarnation: string }): number {
   return crc32(`${of.clusterId}\n${of.nodeId}\n${of.incarnation}`);
 }
+/** With this file, an operator gives up all page files that are missing at the next start. */
+export const PAGES_GONE_FILE = 'pages-gone';

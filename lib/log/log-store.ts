@@ -280,6 +280,17 @@ export interface Recovery {
   readonly lastTimeMs: number;
   /** @internal Page files that a snapshot may name which is unreadable or missing. They are kept until there is a new one. */
   readonly doubtfulPages?: readonly number[];
+  /** @internal */
+  readonly shortPages?: ShortPages;
+}
+
+/** @internal The page files of a snapshot that are missing, cut short or cannot be opened. */
+export interface ShortPages {
+  readonly numbers: readonly number[];
+  /** Whether they are half of its files or more. */
+  readonly areMost: boolean;
+  readonly areAllMissing: boolean;
+  readonly reason: string;
 }
 
 export interface LogDamage {

@@ -38,6 +38,7 @@ export const FindingCodes = [
   'PARITY_MISSING',
   'LAST_COPY',
   'PAGES_DAMAGED',
+  'PAGES_UNVERIFIED',
   'DATA_LOST',
   // writes
   'SATURATED',

@@ -53,6 +53,8 @@ export interface RepairPiece {
   readonly damaged?: DamagedCopy;
   /** After `unreadable`, if only the value of the entry at `rest` is: what its leaf says about that entry. */
   readonly stub?: EntryStub;
+  /** After `unreadable`, if the sender cannot open the page file, so that it may yet come back: its number. */
+  readonly awaitedFile?: number;
 }
 
 export interface EntryStub {
@@ -164,6 +166,7 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
       rest: rest && rangeOf(rest),
       ...copy,
       ...entry,
+      ...(piece.has('awaitedFile') && { awaitedFile: piece.integer('awaitedFile') }),
     };
   });
   return {

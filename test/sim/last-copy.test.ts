@@ -191,7 +191,7 @@ for (const comeBack of [true, false])
       for (const start of ['first', 'second']) {
         away.start();
         await cluster.simulation.run(5000);
-        marker = /empty file data\/(\S+)\. /.exec(adviceOf(away)!)![1]!;
+        marker = /create the empty file (\S+) /.exec(adviceOf(away)!)![1]!;
         t.ok(
           kept.some((path) => disk.exists(path)),
           `after the ${start} start`,
@@ -202,6 +202,7 @@ for (const comeBack of [true, false])
       else replaceSmallFile(disk, 'data', marker, new Uint8Array(0));
       away.start();
       await caughtUp(cluster, away);
-      if (comeBack) t.ok(Buffer.from(disk.content(adviceOf(away)!.split(' ')[0]!)).includes(VALUE));
+      t.notOk(disk.exists(`data/${marker}`));
+      t.ok(Buffer.from(disk.content(adviceOf(away)!.split(' ')[0]!)).includes(VALUE));
     },
   );

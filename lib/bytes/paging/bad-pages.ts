@@ -1,11 +1,15 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Absence } from './page-device.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
-import { type Address, positionOf } from './page-record.ts';
+import { type Address, positionOf, RECORD_HEADER_BYTES } from './page-record.ts';
 import type { PagedPool } from './paged-pool.ts';
 import type { Slab } from './slab-sizes.ts';
 
 /** Each takes some hundred bytes. The search for more goes on when some have been repaired. */
 const MAX_PAGES = 1 << 16;
+const FEW_PAGES = 1 << 12;
+/** This share more is for pages that somebody has asked for. Those that the search has found may all lie below these. */
+const SPARE_SHARE = 1 / 8;
 /** A step of that search ends after so many slabs, or so many reads. */
 const STEP_SLABS = 1 << 16;
 const STEP_READS = 64;
@@ -22,6 +26,8 @@ export interface BadPage {
   readonly pool: PagedPool;
   /** Whether its bytes were read and are wrong. An error of the disk, in contrast, may pass. */
   isCorrupt: boolean;
+  /** Why its last read has failed, if the reason is its file and not the disk. */
+  absence: Absence | null;
   /** The key whose value it is, if a lookup has told. */
   key: Uint8Array | null;
   /** Set when its value has gone to another map, until its repair has begun again. */
@@ -41,6 +47,16 @@ export function isGoneForGood({ file, isCorrupt, missing, position }: BadPage): 
   if (isCorrupt && missing?.isLost === true)
     gonePositions.set(file, (gonePositions.get(file) ?? new Set<number>()).add(position));
   return gonePositions.get(file)?.has(position) === true;
+}
+
+function absenceOf(files: PageFiles, address: Address, bytes: number): Absence | null {
+  const file = files.fileOf(address).number;
+  return files.device.absenceOf({ file, position: positionOf(address), length: RECORD_HEADER_BYTES + bytes });
+}
+
+/** Whether the file of a page is missing or may not be opened, so that an operator may yet bring it back. */
+export function mayComeBack({ absence, isCorrupt }: BadPage): boolean {
+  return !isCorrupt && absence !== null && absence !== 'cut';
 }
 
 /** Thrown by whatever reads a bad page. */
@@ -88,8 +104,19 @@ export class BadPages {
   changes = 0;
   /** How often the disk has not delivered a page at all. */
   failedReads = 0;
+  /** The last such page. */
+  lastFailed: Pick<BadPage, 'absence' | 'file'> | null = null;
+  /** Whether the search waits, because the state is about to be replaced. */
+  isPaused = false;
+  /** Whether it stops early for the same reason. A long list slows down a node that its peers may need. */
+  listsFew = false;
+  /** Tests lower it. */
+  maxPages: number = MAX_PAGES;
+  /** The last page that a command has needed. It is listed however many there are, also after a rewind. */
+  #obstacle: Pick<BadPage, 'address' | 'slab'> | null = null;
   readonly #pools: ReadonlySet<PagedPool>;
   readonly #pages = new Map<Address, BadPage>();
+  #hasDropped = false;
   #unchecked = new Set<PageFile>();
   #search: Generator<void, void, undefined> | null = null;
 
@@ -110,8 +137,21 @@ export class BadPages {
     return this.#pages.size;
   }
 
+  /** Whether the search has stopped for lack of room. */
   get isFull(): boolean {
-    return this.#pages.size >= MAX_PAGES;
+    return this.#pages.size >= this.#limit;
+  }
+
+  /** Whether more pages may be bad than are listed. */
+  get isPartial(): boolean {
+    return this.isFull || this.#hasDropped;
+  }
+
+  /** Makes room in a list that is too short. Nobody can reach these pages, and they must not keep others from being found. */
+  dropHidden(pages: readonly BadPage[]): void {
+    this.#hasDropped ||= pages.length > 0;
+    for (const { address, pool } of pages)
+      if (address !== this.#obstacle?.address) this.forget(address, pool);
   }
 
   all(): Iterable<BadPage> {
@@ -127,25 +167,25 @@ export class BadPages {
   }
 
   /** Called after `files.read` has failed. The page is remembered unless it belongs to a state that has been replaced. */
-  add(files: PageFiles, pool: PagedPool, slab: Slab): BadPage {
+  add(files: PageFiles, pool: PagedPool, slab: Slab, isForCommand = false): BadPage {
     const address = pool.addressOf(slab);
-    const file = files.fileOf(address);
-    const known = this.#pages.get(address);
-    const place = { file, position: positionOf(address), address, slab, bytes: pool.bytes(slab), pool };
-    const page = known?.pool === pool ? known : { ...place, isCorrupt: false, key: null, missing: null };
-    if (page !== known || page.missing === null) this.changes++;
-    this.lastMissed = page;
-    if (!files.wasReadWhole) this.failedReads++;
+    if (isForCommand) this.#obstacle = { address, slab };
+    const absence = files.wasReadWhole ? null : absenceOf(files, address, pool.bytes(slab));
+    const page = this.#note(files, pool, slab, absence);
+    if (!files.wasReadWhole) {
+      this.failedReads++;
+      this.lastFailed = { file: page.file, absence };
+    }
     page.isCorrupt ||= files.wasReadWhole;
-    if (!pool.isRetired && !this.isFull) this.#pages.set(address, page);
-    if (page.isCorrupt) files.markDamaged(file, page.position);
-    return page;
+    if (page.isCorrupt) files.markDamaged(page.file, page.position);
+    return (this.lastMissed = page);
   }
 
   /** Called when a record has been read after all, or `pool` no longer uses it. */
   forget(address: Address, pool: PagedPool): void {
     if (this.#pages.size === 0 || this.#pages.get(address)?.pool !== pool) return;
     this.#pages.delete(address);
+    this.#hasDropped &&= this.#pages.size > 0;
     this.changes++;
   }
 
@@ -168,6 +208,7 @@ export class BadPages {
     const isRead = files.read(page.address, page.bytes) !== null;
     if (isRead) this.forget(page.address, page.pool);
     else if (files.wasReadWhole) this.add(files, page.pool, page.slab);
+    else page.absence = absenceOf(files, page.address, page.bytes);
     return isRead;
   }
 
@@ -188,13 +229,14 @@ export class BadPages {
     for (const file of files.byNumber.values()) if (file.isDamaged) this.check(file);
     if (files.void.liveBytes > 0) this.check(files.void);
     this.#pages.clear();
+    this.#hasDropped = false;
     this.changes++;
     this.#search = null;
   }
 
   /** Goes on with the search. Returns whether there is more to do at once. */
   step(files: PageFiles): boolean {
-    if (!this.isSearching || this.isFull) return false;
+    if (!this.isSearching || this.isFull || this.isPaused) return false;
     if (this.#search === null) {
       this.#search = this.#searchIn(files, this.#unchecked);
       this.#unchecked = new Set();
@@ -203,11 +245,66 @@ export class BadPages {
       this.#search = null;
       this.changes++;
     }
+    if (this.count >= this.#limit) this.#findObstacle(files);
     return true;
+  }
+
+  get #limit(): number {
+    return Math.min(this.maxPages, this.listsFew ? FEW_PAGES : Infinity);
+  }
+
+  #note(files: PageFiles, pool: PagedPool, slab: Slab, absence: Absence | null): BadPage {
+    const address = pool.addressOf(slab);
+    const known = this.#pages.get(address);
+    const [file, position, bytes] = [files.fileOf(address), positionOf(address), pool.bytes(slab)];
+    const page =
+      known?.pool === pool
+        ? known
+        : { file, position, address, slab, bytes, pool, isCorrupt: false, absence, key: null, missing: null };
+    if (page !== known || page.missing === null) this.changes++;
+    page.absence = absence;
+    if (!pool.isRetired && page !== known) this.#list(page);
+    return page;
+  }
+
+  /** Without room, a lost page makes way, so that whoever asks for this one gets an answer. The search finds either again. */
+  #list(page: BadPage): void {
+    const pages = this.#pages;
+    if (pages.size >= (1 + SPARE_SHARE) * this.#limit && page.address !== this.#obstacle?.address) {
+      const [first, second] = pages.values();
+      const oldest = first!.address === this.#obstacle?.address ? second! : first!;
+      const left = oldest.missing?.isLost === true ? oldest : page;
+      this.check(left.file);
+      if (left === page) return;
+      pages.delete(left.address);
+    }
+    pages.set(page.address, page);
+  }
+
+  #findObstacle(files: PageFiles): void {
+    if (this.#obstacle === null || this.#pages.has(this.#obstacle.address)) return;
+    const { address, slab } = this.#obstacle;
+    for (const pool of this.#pools) {
+      const isThere = slab < pool.numbers && pool.addressOf(slab) === address && !pool.isInMemory(slab);
+      if (isThere && files.read(address, pool.bytes(slab)) === null) this.add(files, pool, slab);
+    }
+  }
+
+  /** A read that fails takes several calls of the disk. Behind the end of a file, only a second copy is worth a look. */
+  #probe(files: PageFiles, pool: PagedPool, slab: Slab, firstAbsent: Map<PageFile, BadPage>): void {
+    const [address, bytes] = [pool.addressOf(slab), pool.bytes(slab)];
+    const [file, position] = [files.fileOf(address), positionOf(address)];
+    const first = firstAbsent.get(file);
+    const isBehind = first !== undefined && (first.absence !== 'cut' || position > first.position);
+    if (isBehind && first.absence !== null && this.has(first) && position < file.syncedBytes) {
+      if (files.corrector.copyAt(file, position, bytes) === null)
+        this.#note(files, pool, slab, first.absence);
+    } else if (files.read(address, bytes) === null) firstAbsent.set(file, this.add(files, pool, slab));
   }
 
   /** It follows the tables and not the records, whose headers may be what is damaged. So it never reads garbage. */
   *#searchIn(files: PageFiles, wanted: ReadonlySet<PageFile>): Generator<void, void, undefined> {
+    const firstAbsent = new Map<PageFile, BadPage>();
     let reads = 0;
     let waits = files.readAhead.reads;
     for (const pool of this.#pools)
@@ -217,7 +314,7 @@ export class BadPages {
           // Its memory may be the last good copy, and must not be evicted unwritten.
           if (pool.isInMemory(slab)) pool.willChange(slab);
           else {
-            if (files.read(address, pool.bytes(slab)) === null) this.add(files, pool, slab);
+            this.#probe(files, pool, slab, firstAbsent);
             if (++reads % STEP_READS === 0 || files.readAhead.reads >= waits + STEP_WAITS || this.isFull) {
               yield;
               waits = files.readAhead.reads;

@@ -1,8 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { BadPage } from './bad-pages.ts';
+import type { BadPages } from './bad-pages.ts';
 import type { SpaceNeeds } from './page-device.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
-import { type NamedPageFile, NARROW_SLOTS } from './page-record.ts';
+import { type Address, type NamedPageFile, NARROW_SLOTS, positionOf } from './page-record.ts';
 
 /** Makes a file durable up to its `bytes`, and reads it back from `from` on. Rejects if either fails. It also copies the inner pages. */
 export type SyncPages = (file: NamedPageFile, from: number, needs: SpaceNeeds) => Promise<void>;
@@ -67,10 +67,12 @@ export class Checkpoint {
     return slot;
   }
 
-  mayKeep(page: BadPage | undefined): boolean {
-    return (
-      page !== undefined && (page.missing !== null || (this.isDraft && page.position < page.file.syncedBytes))
-    );
+  /** Whether a record of a damaged file is named as it is. */
+  mayKeep(bad: BadPages, address: Address): boolean {
+    const [page, file] = [bad.at(address), this.files.fileOf(address)];
+    const isDurable = positionOf(address) < file.syncedBytes;
+    if (page === undefined) return bad.isPartial && isDurable && (file.isRestored || this.isDraft);
+    return page.missing !== null || (this.isDraft && isDurable);
   }
 
   /** Names a damaged file for a page that no node could supply. It was durable before it was damaged. */

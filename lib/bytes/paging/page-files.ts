@@ -260,6 +260,9 @@ export class PageFiles {
       return copy;
     }
     if (this.sizes.hasParity !== true) return null;
+    // Parity follows its records, so it is absent with them.
+    if (!this.wasReadWhole && this.device.absenceOf({ file: file.number, position, length }) !== null)
+      return null;
     const slab = this.corrector.slabAt(file, position, bytes, this.wasReadWhole);
     if (slab !== null) this.markDamaged(file, position);
     return slab;

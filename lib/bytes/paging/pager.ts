@@ -466,13 +466,13 @@ export class Pager {
     const isChanging = this.isChanging && !this.#replaced.has(pool);
     let page: BadPage;
     try {
-      const insists = isChanging && (known?.missing ?? null) === null;
+      const insists = isChanging && (known?.missing ?? known?.absence ?? null) === null;
       const bytes = this.#files!.read(address, pool.bytes(slab), insists);
       if (bytes !== null) {
         this.bad.forget(address, pool);
         return bytes;
       }
-      page = this.bad.add(this.#files!, pool, slab);
+      page = this.bad.add(this.#files!, pool, slab, isChanging);
     } catch (error) {
       throw this.#fail(error);
     }

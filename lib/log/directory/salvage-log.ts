@@ -69,6 +69,8 @@ export class SalvagedLog {
   doubtful: readonly DoubtfulEntry[] = [];
   /** How many of the page files that a new directory would get have records that do not verify. */
   readonly damagedPageFiles: number;
+  /** How much the snapshot lacks. It begins as `damagedPageFiles`: only a machine can count the places, and see gaps. */
+  lostPlaces: number;
   readonly #disk: Disk;
   readonly #snapshot: Beginning['snapshot'];
   readonly #image: LogImage;
@@ -90,7 +92,7 @@ export class SalvagedLog {
     const { snapshot, recovered } = usableFiles(disk, path, ownerOf(identity), snapshots);
     const meta = snapshot?.meta ?? null;
     this.#snapshot = snapshot;
-    this.damagedPageFiles = snapshot?.incoming?.damagedSlots?.length ?? 0;
+    this.lostPlaces = this.damagedPageFiles = snapshot?.incoming?.damagedSlots?.length ?? 0;
     this.committedIndex = meta?.index ?? 0;
     const { image } = recovered;
     const follows = followsOn(image, meta);
@@ -157,6 +159,20 @@ export class SalvagedLog {
       this.lastTimeMs = Math.max(this.lastTimeMs, recordTimeMs(record, 0));
       if (recordKind(record, 0) === EntryKind.config) this.config = configIn(record);
     }
+  }
+
+  /** Lets the log go on to the end of `best`, unless an entry would then be lost or in doubt that is not so there. */
+  catchUpWith(best: SalvagedLog, others: readonly SalvagedLog[]): void {
+    const { lastIndex, lastTerm, lastTimeMs, config, lost, doubtful } = this;
+    if (lastIndex === best.lastIndex && lastTerm === best.lastTerm && this.#entries === null) return;
+    const entries = this.#entries;
+    this.completeFrom(others, { index: best.lastIndex, term: best.lastTerm });
+    const isAsGood =
+      this.lost.every((own) => best.lost.some(({ first, last }) => first <= own.first && own.last <= last)) &&
+      this.doubtful.every((own) => best.doubtful.some(({ index }) => index === own.index));
+    if (isAsGood) return;
+    this.#entries = entries;
+    Object.assign(this, { lastIndex, lastTerm, lastTimeMs, config, lost, doubtful });
   }
 
   /** Yields the records that were put together. Each is valid until the next is requested. */

@@ -4,7 +4,7 @@ import type { LogDamage, Recovery, StoredSnapshot } from '../log-store.ts';
 import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
 import { removeParity } from '../parity/parity-file.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
-import { type RecoveredLog, recoverFromSnapshot, recoverTail } from '../recovery/log-recovery.ts';
+import { type RecoveredLog, recoverFromSnapshot, recoverLog, recoverTail } from '../recovery/log-recovery.ts';
 import { isLossOfVotes, VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { LogRemains } from '../repair/log-remains.ts';
 import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
@@ -36,12 +36,19 @@ export function openLogFiles(
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
   disk.mkdir(path);
   disk.mkdir(snapshotDirectory);
-  const snapshots = recoverSnapshots(disk, snapshotDirectory, options.owner);
+  const snapshots = recoverSnapshots(disk, snapshotDirectory, options.owner, (index) => {
+    const log = reachesBack(disk, logDirectory, null) ? recoverLog(disk, logDirectory, options.owner) : null;
+    return log?.damage === null && log.image.lastIndex >= index;
+  });
+  const { shortPages } = snapshots;
+  // The directory may have been put together from copies of different ages.
+  const keepsUnnamed = shortPages?.areAllMissing === true;
   const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
   const unnamed = pageFilesIn(disk, path).filter((number) => !named.has(number));
   // They take the space that the restore may need. But a snapshot that is unreadable or missing now may name them.
   if (
     unnamed.length > 0 &&
+    !keepsUnnamed &&
     snapshots.unreadable.length === 0 &&
     reachesBack(disk, logDirectory, snapshots.latest)
   )
@@ -88,7 +95,7 @@ export function openLogFiles(
   const damage = damageOf(read) ?? remains?.doubtfulEnd ?? null;
   if (damage === null) {
     dropUnreadable(disk, snapshotDirectory, snapshots);
-    removePageFiles(disk, path, unnamed.splice(0));
+    if (!keepsUnnamed) removePageFiles(disk, path, unnamed.splice(0));
     finishInstall(engine, snapshots.latest);
   } else {
     engine.markDamaged(damage);
@@ -118,6 +125,7 @@ export function openLogFiles(
     ...(snapshots.repaired === undefined ? {} : { repaired: [snapshots.repaired] }),
     ...(corrected.length > 0 ? { mended: corrected } : {}),
     ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
+    ...(shortPages && { shortPages }),
     hardStateKnown: recovered.damage === null || typeof votes !== 'string',
   };
   const repaired = (log: RecoveredLog): Recovery => ({

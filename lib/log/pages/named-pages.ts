@@ -2,8 +2,10 @@ import { ByteWriter, readU32, readU64 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import { MAX_FILE_BYTES, type NamedPageFile, RecordChecker, SLOTS } from '../../bytes/paging/page-record.ts';
-import { PAGE_DIRECTORY } from '../directory-layout.ts';
+import { PAGE_DIRECTORY, PAGES_GONE_FILE } from '../directory-layout.ts';
 import { type Disk, readFully, sizeOfFile, withFile, writeFully } from '../disk/disk.ts';
+import { diskErrorCode } from '../disk/disk-error.ts';
+import type { ShortPages } from '../log-store.ts';
 import { InnerCopies } from './inner-copies.ts';
 import { isLoss, pageFilePath } from './page-directory.ts';
 
@@ -42,33 +44,48 @@ export function pageBytesOf({ pages = [] }: { readonly pages?: readonly NamedPag
 }
 
 /**
- * Throws `SNAPSHOT_DAMAGED` if more than `tolerated` files are missing or too short. Reads none of them. Files that cannot be
- * opened count, too, but then the system's error is thrown: a wrong permission is no reason to give up a snapshot.
+ * Returns the files that are missing, too short or cannot be opened; null if there are none. Reads none of them. Throws the
+ * system's error if half of them cannot be opened: a wrong permission is no reason to replace a node's data.
  */
-export function checkPageSizes(
+export function findShortPages(
   disk: Disk,
   dataPath: string,
   files: readonly NamedPageFile[],
-  tolerated = 0,
-): void {
-  let refusal: Error | undefined;
-  for (const file of files) {
-    const path = pageFilePath(dataPath, file.number);
+): ShortPages | null {
+  const numbers: number[] = [];
+  let [missing, refused] = [0, 0];
+  for (const { number, bytes } of files) {
     try {
-      if (disk.exists(path) && sizeOfFile(disk, path) >= file.bytes) continue;
+      if (sizeOfFile(disk, pageFilePath(dataPath, number)) >= bytes) continue;
     } catch (error) {
-      if (!isLoss(error)) throw error;
-      refusal ??= error as Error;
+      if (diskErrorCode(error) === 'ENOENT') missing++;
+      else if (!isLoss(error) || ++refused >= files.length / 2) throw error;
     }
-    if (tolerated-- === 0) throw refusal ?? new CordwoodError('SNAPSHOT_DAMAGED', `${path} ${ABSENT}`);
+    numbers.push(number);
   }
+  if (numbers.length === 0) return null;
+  const more = numbers.length > 1 ? `, like ${numbers.length - 1} more of ${files.length} page files` : '';
+  const what = refused > 0 ? `cannot be opened, or ${ABSENT}` : ABSENT;
+  return {
+    numbers,
+    areMost: numbers.length >= files.length / 2,
+    areAllMissing: missing === files.length,
+    reason: `${pageFilePath(dataPath, numbers[0]!)} ${what}${more}`,
+  };
 }
 
 const ABSENT = 'is missing or cut short';
 
-/** Whether `checkPageSizes` has given this reason. */
-export function isAboutAbsentPages(reason: string): boolean {
-  return reason.includes(ABSENT);
+/** Puts empty files in the place of missing ones if an operator has asked for that. It holds only once. */
+export function giveUpIfAsked(disk: Disk, dataPath: string, files: readonly NamedPageFile[]): void {
+  const [request, directory] = [`${dataPath}/${PAGES_GONE_FILE}`, `${dataPath}/${PAGE_DIRECTORY}`];
+  if (!disk.exists(request)) return;
+  disk.mkdir(directory);
+  for (const path of files.map(({ number }) => pageFilePath(dataPath, number)))
+    if (!disk.exists(path)) disk.close(disk.open(path, 'create'));
+  disk.syncDirectory(directory);
+  disk.unlink(request);
+  disk.syncDirectory(dataPath);
 }
 
 /** Reads one page file from a record on, past the kernel's cache if possible, and verifies what it reads. */

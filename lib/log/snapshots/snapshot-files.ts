@@ -2,12 +2,18 @@ import { basename, posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
-import type { SnapshotMeta } from '../../core/types.ts';
+import type { Index, SnapshotMeta } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
-import type { IncomingPages, StoredSnapshot } from '../log-store.ts';
-import { checkPageSizes, PageStreamWriter, syncPageFile, verifyPageFile } from '../pages/named-pages.ts';
+import type { IncomingPages, ShortPages, StoredSnapshot } from '../log-store.ts';
+import {
+  findShortPages,
+  giveUpIfAsked,
+  PageStreamWriter,
+  syncPageFile,
+  verifyPageFile,
+} from '../pages/named-pages.ts';
 import { pageFilePath } from '../pages/page-directory.ts';
 import { PARITY_SUFFIX, reinstate, removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
 import { dataPathOf, SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.ts';
@@ -21,6 +27,8 @@ export interface RecoveredSnapshots {
   readonly unreadable: readonly { readonly path: string; readonly reason: string; readonly index: number }[];
   /** The file of `latest`, if it was damaged and its parity has made up for that. */
   readonly repaired?: string;
+  /** Those of `latest`. */
+  readonly shortPages?: ShortPages;
 }
 
 /** One file in `snapshots/`, after it has been read to its end. */
@@ -33,27 +41,42 @@ export interface SnapshotReport {
   readonly problem: string | null;
   /** Set if the file is damaged, and its parity makes up for that. */
   readonly isMended?: true;
+  /** @internal Set only at a start. */
+  readonly shortPages?: ShortPages;
   /** Its page files that are missing or do not verify. The snapshot can be used, without what the bad records held. */
   readonly damagedPages: readonly { readonly slot: number; readonly path: string; readonly reason: string }[];
 }
 
 /**
  * Examines `snapshots/` at the start: removes unfinished files and finds the newest snapshot that verifies from first
- * to last byte, after a repair from its parity if need be. Most of its page files must be there, but they are verified only as they are read.
+ * to last byte, after a repair from its parity if need be. Its page files are verified only as they are read.
+ * One that lacks most of them counts as unreadable if the log can stand in for it.
  */
-export function recoverSnapshots(disk: Disk, directory: string, owner: number): RecoveredSnapshots {
+export function recoverSnapshots(
+  disk: Disk,
+  directory: string,
+  owner: number,
+  logHasAll: (through: Index) => boolean = () => false,
+): RecoveredSnapshots {
   removeUnfinished(disk, directory);
   const missing = missingSnapshot(disk, directory);
   if (missing !== null) reinstate(disk, missing);
   const reports: SnapshotReport[] = [];
   for (const path of snapshotsIn(disk, directory).reverse()) {
-    reports.push(readSnapshot(disk, path, owner, false));
+    const { shortPages, ...report } = readSnapshot(disk, path, owner, false);
+    if (shortPages?.areMost === true && logHasAll(report.snapshot!.meta.index))
+      reports.push({ ...report, snapshot: null, problem: shortPages.reason });
+    else reports.push({ ...report, ...(shortPages && { shortPages }) });
     if (reports.at(-1)!.snapshot !== null) break;
   }
   // A snapshot whose name survived only in the kernel's memory must not be relied on.
   disk.syncDirectory(directory);
   const last = reports.at(-1);
-  return { ...summarize(reports), ...(last?.isMended && { repaired: last.file }) };
+  return {
+    ...summarize(reports),
+    ...(last?.isMended && { repaired: last.file }),
+    ...(last?.shortPages && { shortPages: last.shortPages }),
+  };
 }
 
 /** Removes unfinished files of writers that no longer exist. */
@@ -114,8 +137,8 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
         `${file} does not match its file name, or belongs to another node`,
       );
     const { pages = [] } = snapshot;
-    // A few files are damage that can be repaired. If most are gone, the directory has not been copied or mounted whole.
-    if (!deep) checkPageSizes(disk, dataPathOf(file), pages, Math.ceil(pages.length / 2) - 1);
+    if (!deep) giveUpIfAsked(disk, dataPathOf(file), pages);
+    const shortPages = deep ? null : findShortPages(disk, dataPathOf(file), pages);
     const damagedPages = deep ? pages.flatMap((page) => damageOf(disk, dataPathOf(file), page)) : [];
     // While the file stays damaged, its parity is all that the next start has.
     const isSound = deep || (mended?.save() ?? true);
@@ -128,6 +151,7 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
       fileBytes,
       problem,
       damagedPages,
+      ...(shortPages && { shortPages }),
       ...(mended && isSound && { isMended: true }),
     };
   } catch (error) {
@@ -146,7 +170,8 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
 
 function damageOf(disk: Disk, dataPath: string, page: NamedPageFile): SnapshotReport['damagedPages'] {
   try {
-    checkPageSizes(disk, dataPath, [page]);
+    const short = findShortPages(disk, dataPath, [page]);
+    if (short !== null) throw new CordwoodError('SNAPSHOT_DAMAGED', short.reason);
     verifyPageFile(disk, dataPath, page);
     return [];
   } catch (error) {

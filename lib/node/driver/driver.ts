@@ -258,7 +258,11 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     super(options, opened, services);
     this.state.pager.onWork = this.wake;
     this.state.pager.onDamage = (file, offset) =>
-      this.snapshots.renew({ file: pageFilePath('.', file), offset, reason: 'a record does not verify' });
+      this.snapshots.renew({
+        file: pageFilePath('.', file),
+        offset,
+        reason: 'a record is missing or does not verify',
+      });
     this.replies.whyNoLeader = () => this.view.whyNoLeader();
     this.joiningNodes.listen(({ succeeds }) => {
       if (succeeds === this.incarnation) this.leadership.makeWay().catch(this.failed);

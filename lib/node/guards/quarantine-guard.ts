@@ -11,6 +11,10 @@ import type { PeerMemory } from '../peers/peer-registry.ts';
 /** After this many election timeouts without a leader, the log explains to the operator what that may mean. */
 const LONELY_TIMEOUTS = 10;
 
+const UNUSABLE_SNAPSHOT =
+  'the snapshot cannot be used. Check that the whole directory is mounted and readable, and start the node again. ' +
+  'If page files are gone for good, restore a backup, or save the rest with `cordwood recover --force`';
+
 /** Returns `<file> at offset <n>: <reason>`, the form of all reports of damage. */
 export function describeDamage(damage: LogDamage): string {
   const { file, offset, reason } = damage;
@@ -40,7 +44,10 @@ export function isAlone(id: NodeId, config: Config, memory: PeerMemory): boolean
  *   it has voted
  */
 export function quarantineReason(recovery: Recovery, alone: boolean, logger: Logger): string | null {
-  const { damage, doubt } = recovery;
+  const { damage, doubt, shortPages } = recovery;
+  if (alone && shortPages?.areAllMissing === true)
+    throw new CordwoodError('LOG_DAMAGED', `${UNUSABLE_SNAPSHOT}: ${shortPages.reason}`);
+  if (shortPages !== undefined) logger.error({ code: 'PAGES_DAMAGED' }, shortPages.reason);
   if (damage === null) {
     if (doubt === null) return null;
     if (!alone) return describeDamage(doubt);
@@ -56,14 +63,13 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone && parseSnapshotName(basename(damage.file)) !== undefined) {
-    // Otherwise its page files are missing, it is another node's, or the disk has failed to read it.
+    // Otherwise it is another node's, or the disk has failed to read it.
     const isRotten = [`${damage.file}: `, `${damage.file} is cut short`].some((start) =>
       damage.reason.startsWith(start),
     );
     const text = isRotten
       ? 'the snapshot is damaged beyond what its parity file can repair, and no other node has a copy: restore a backup'
-      : 'the snapshot cannot be used. Check that the whole directory is mounted and readable, and start the node again. ' +
-        'If page files are gone for good, restore a backup, or save the rest with `cordwood recover --force`';
+      : UNUSABLE_SNAPSHOT;
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone && recovery.prevIndex > (recovery.snapshot?.index ?? 0) && recovery.doubtfulPages !== undefined) {

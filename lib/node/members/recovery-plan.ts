@@ -41,6 +41,11 @@ export function combineLogs(survivors: readonly SalvagedLog[]): void {
   for (const one of ranked)
     if (one.committedIndex >= (lost[0]?.first ?? Infinity) && !replaced.includes(one.identity.nodeId))
       one.completeFrom(survivors, { index, term });
+  // All pages come from one directory, and one with a shorter log may have more of them.
+  const best = planRecovery(survivors).ranked[0]!;
+  for (const one of ranked)
+    if (one.lostPlaces < best.lostPlaces && !replaced.includes(one.identity.nodeId))
+      one.catchUpWith(best, survivors);
 }
 
 /**
@@ -55,6 +60,7 @@ export function planRecovery(survivors: readonly SalvagedLog[]): RecoveryPlan {
       b.lastIndex - a.lastIndex ||
       lostCount(a) - lostCount(b) ||
       a.doubtful.length - b.doubtful.length ||
+      a.lostPlaces - b.lostPlaces ||
       a.damagedPageFiles - b.damagedPageFiles,
   );
   const replaced = byLog.filter((one) => isReplaced(one, byLog));

@@ -130,10 +130,18 @@ async function discardPages(
   const discarded: string[] = [];
   const left: string[] = [];
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
-  for (const { page, store, place, mayBePartial } of lost) {
+  for (const {
+    page,
+    store,
+    place,
+    mayBePartial,
+    awaited: [absent],
+  } of lost) {
     const isValue = place.span !== null;
     if (!page.isCorrupt && page.file.number !== 0 && isAbsent(deps.state.pager.files!, page.file))
       left.push(`${describePlace(store, place)}: node ${deps.id} ${cannotOpen(page.file)}`);
+    else if (absent !== undefined)
+      left.push(`${describePlace(store, place)}: node ${absent.peer} ${cannotOpen(absent)}`);
     else if (isValue && store.part.machine[DISCARDS_VALUES] !== true)
       left.push(`${describePlace(store, place)}: overwrite or remove it`);
     else if (mayBePartial) left.push(`${describePlace(store, place)}: ${PARTLY_READABLE}`);

@@ -4,11 +4,11 @@ import type { EntryId, Index } from '../../core/types.ts';
 import type { SavedStates } from '../../log/directory/saved-states.ts';
 import { attempt } from '../../log/disk/disk-error.ts';
 import { fullMark } from '../../log/disk/disk.ts';
-import { isAboutAbsentPages, pageBytesOf } from '../../log/pages/named-pages.ts';
+import { pageBytesOf } from '../../log/pages/named-pages.ts';
 import type { LogTail } from '../../log/snapshots/backup-file.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import { AbsentFiles, cannotOpen } from '../snapshots/absent-files.ts';
+import { AbsentFiles, cannotOpen, GIVE_UP_ALL } from '../snapshots/absent-files.ts';
 
 /** In election timeouts: the pause after a failure. Each attempt reads all data. */
 const RETRY = 10;
@@ -58,7 +58,6 @@ export class LastCopy {
   release(index: Index, incomingBytes: number, isLogCurrent: boolean, hasGaps: boolean): boolean {
     const { core, environment, failed, options, pageRepair, repair, state } = this.#deps;
     const files = environment.savedStates;
-    if (files !== undefined && this.#awaitsOperator(files)) return false;
     if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
     if (this.#awaitsFile()) return false;
     // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or is held up before it.
@@ -100,22 +99,6 @@ export class LastCopy {
       : saved;
   }
 
-  /** A node that lacks half of its page files has no state to save, but `recover` can read the others. */
-  #awaitsOperator(files: SavedStates): boolean {
-    const { recovery, snapshots } = this.#deps.log;
-    const hasRemains =
-      (recovery.doubtfulPages?.length ?? 0) > 0 && isAboutAbsentPages(recovery.damage?.reason ?? '');
-    if (!hasRemains || snapshots.latest !== null) return false;
-    const path = this.#pathIn(files);
-    if (files.paths().includes(path)) return false;
-    const text =
-      'this node may have the last copy of damaged data, and cannot save that without its missing page files. Stop it, and put them back. ' +
-      `If they are gone, copy its directory elsewhere for cordwood recover, and create the empty file ${path}. Then start it`;
-    if (text !== this.#failure?.text) this.#deps.options.logger.error({ code: 'LAST_COPY' }, text);
-    this.#failure = { path, text };
-    return true;
-  }
-
   /** What a file holds that cannot be opened cannot be saved, and is of no use once the rest of the state has gone. */
   #awaitsFile(): boolean {
     const { options } = this.#deps;
@@ -123,7 +106,7 @@ export class LastCopy {
     const file = this.#absent.find();
     if (file === 'unknown') return true;
     if (file !== 'none') {
-      const text = `this node may have the last copy of damaged data, and does not catch up while it ${cannotOpen(file)}`;
+      const text = `this node may have the last copy of damaged data, and does not catch up while it ${cannotOpen(file)}. ${GIVE_UP_ALL}`;
       if (text !== this.#awaited.text) options.logger.error({ code: 'LAST_COPY' }, text);
       // Once it is back, its pages need time to be read again. The node may then do without the snapshot.
       this.#awaited = { text, untilMs: nowMs + 2 * RETRY * options.electionTimeoutMs };

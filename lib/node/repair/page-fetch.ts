@@ -1,18 +1,17 @@
-import { crc32 } from '../../../protocol/crc.ts';
-import type { DamagedCopy, RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
+import type { RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
 import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
-import { pageFilePath } from '../../log/pages/page-directory.ts';
 import { SKIPS_VALUES } from '../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../machine/engine-levels.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { combinePage, isSamePage } from './damaged-copies.ts';
 import { hasLostMajority } from '../members/minority.ts';
-import { PageJob } from './page-job.ts';
+import { LossReports } from './missing/loss-reports.ts';
+import { copiesOf, crcOfAll, PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
-import { describePlace, type Store, storesOf } from './stores.ts';
+import { type Store, storesOf } from './stores.ts';
 import type { UnchangedSlabs } from './unchanged-slabs.ts';
 import { isPartOf, refillValue, wholeBytesFor } from './value-parts.ts';
 
@@ -29,11 +28,10 @@ const COMBINATIONS = 8;
 /** How much of what was fetched is kept until a snapshot has it, and how much of the peers' damaged copies. */
 const MAX_REMEMBERED_BYTES = 32 << 20;
 
-const TOLD_ONE_BY_ONE = 10;
-const NAMES_IN_A_LINE = 100;
+/** With more jobs than a batch, looking at all of them takes at most a third of the time. */
+const BATCH_JOBS = 512;
+const LOOK_FACTOR = 3;
 
-const CHECK_FILE =
-  'check the disk, and that this is a file which the node may read and write: it is tried again';
 const COMBINED = 'a page is damaged on all nodes, and has been put together from their copies';
 
 export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'liveness' | 'state'> {
@@ -47,6 +45,7 @@ export interface LostPage {
   readonly place: Place;
   /** Whether other members may be able to read much of what it holds. */
   readonly mayBePartial: boolean;
+  readonly awaited: PageJob['awaited'];
 }
 
 /** What takes the place of a bad page: its content as peers copy it, its own bytes, or the whole value of which it is a part. */
@@ -69,10 +68,13 @@ export class PageFetch {
   /** Whether a page is left that the log may have, and one that a peer may have although it could not be asked. */
   needsRewind = false;
   needsTransfer = false;
+  /** Whether peers may have much more than they have supplied. */
+  peersMayHelp = false;
   readonly #deps: PageFetchDeps;
   readonly #questions: PageQuestions;
   readonly #unchanged: Pick<UnchangedSlabs, 'exclude' | 'until'>;
   readonly #jobs = new Map<BadPage, PageJob>();
+  readonly #hidden = new Set<PageJob>();
   #search: Search | null = null;
   /** The jobs whose damaged copies are being combined, one after the other. */
   readonly #combining = new Set<PageJob>();
@@ -81,8 +83,12 @@ export class PageFetch {
   /** By record. A rewind brings the damaged records back, and two nodes would take turns in undoing each other's repair. */
   readonly #remembered = new Map<string, Replacement>();
   #rememberedBytes = 0;
-  /** Pages that have been given up, and are not in the log yet. */
-  readonly #untold: { readonly page: BadPage; readonly what: string; readonly text: string }[] = [];
+  readonly #reports: LossReports;
+  /** With very many jobs, only these are looked at until `#batchUntilMs`. */
+  #batch: PageJob[] = [];
+  #queued: PageJob[] = [];
+  #batchUntilMs = 0;
+  readonly #stores = new Map<BadPage['pool'], Store | null>();
   #dueMs = Infinity;
   /** `BadPages.changes` at the last look. */
   #seen = -1;
@@ -91,6 +97,7 @@ export class PageFetch {
     this.#unchanged = unchanged;
     this.#deps = deps;
     this.#questions = new PageQuestions(deps);
+    this.#reports = new LossReports(deps);
   }
 
   get dueMs(): number {
@@ -100,7 +107,9 @@ export class PageFetch {
   /** Whether all pages that have been found have an outcome. */
   get isDone(): boolean {
     const { bad } = this.#deps.state.pager;
-    return !this.isPending && (bad.isEmpty || (!bad.isSearching && this.#seen === bad.changes));
+    return (
+      !this.isPending && (bad.isEmpty || ((!bad.isSearching || bad.isFull) && this.#seen === bad.changes))
+    );
   }
 
   get isIdle(): boolean {
@@ -137,7 +146,7 @@ export class PageFetch {
 
   /** Returns the pages whose place is known, and that no other member can supply in full. */
   lost(): LostPage[] {
-    return [...this.#jobs.values()].flatMap(({ page, place, rest, store }) => {
+    return [...this.#jobs.values()].flatMap(({ awaited, page, place, rest, store }) => {
       if (place === null || !store || !this.#deps.state.pager.bad.has(page) || !this.isLackedBy(page))
         return [];
       const isSupplied =
@@ -145,7 +154,13 @@ export class PageFetch {
         (Buffer.compare(rest.key, place.key) !== 0 || rest.span?.offset !== place.span?.offset);
       // Peers are asked no further than the first key that they lack. The gap of a backup is the same on all of them.
       const isUnasked = place.height > 0 && this.#questions.peers.length > 0 && page.file.number !== 0;
-      return { page, store, place, mayBePartial: isSupplied || isUnasked };
+      return {
+        page,
+        store,
+        place,
+        awaited: awaited.filter(({ peer }) => this.#questions.peers.includes(peer)),
+        mayBePartial: isSupplied || isUnasked,
+      };
     });
   }
 
@@ -187,9 +202,11 @@ export class PageFetch {
   reset(): void {
     this.#search?.steps.return(false);
     this.#search = null;
-    this.#tell();
+    this.#reports.tell();
+    this.#batchUntilMs = 0;
     this.#questions.cancel();
     this.#jobs.clear();
+    this.#hidden.clear();
     this.#combining.clear();
     this.#unswept.clear();
     this.#dueMs = 0;
@@ -209,33 +226,54 @@ export class PageFetch {
     if (this.#search !== null) this.#stepSearch(this.#search);
     if (this.#combining.size > 0) this.#stepCombining();
     if (now < this.dueMs && this.#seen === bad.changes) return;
+    const { peers } = this.#questions;
+    if (now < this.#batchUntilMs) {
+      this.#batch.push(...this.#queued.splice(0, BATCH_JOBS - this.#batch.length));
+      for (const job of this.#batch) if (job.isComplete && job.page !== frozen) this.#refill(job, frozen);
+      this.#batch = this.#batch.filter(
+        (job) => job.isWanting && bad.has(job.page) && job.asked.size < peers.length,
+      );
+      this.#questions.turn(now, this.#batch, last);
+      this.#dueMs = this.#batchUntilMs;
+      return;
+    }
     for (const page of bad.all())
       if (!this.#jobs.has(page)) this.#jobs.set(page, new PageJob(page, now, this.#unchanged.until(page)));
     this.#reread(now, frozen);
-    const settled = this.#current().filter(({ page }) => page !== frozen && this.isSettled(page));
-    for (const job of settled) if (bad.has(job.page)) this.#prepare(job, now, last, frozen);
-    for (const job of settled) if (job.isComplete) this.#refill(job, frozen);
-    const wanting = this.#current().filter((job) => job.rest !== null && job.roundMs === Infinity);
+    // A missing file is no passing fault of the disk, so peers are asked at once.
+    const due = this.#current().filter(
+      ({ page }) => page !== frozen && (page.absence !== null || this.isSettled(page)),
+    );
+    for (const job of due) if (bad.has(job.page)) this.#prepare(job, now, last, frozen);
+    this.#stores.clear();
+    for (const job of due) if (job.isComplete) this.#refill(job, frozen);
+    // A client waits for those that have a key.
+    const wanting = this.#current()
+      .filter((job) => job.isWanting)
+      .sort((a, b) => Number(a.page.key === null) - Number(b.page.key === null));
     this.#questions.turn(now, wanting, last);
-    for (const job of settled)
-      if (bad.has(job.page) && job.roundMs === Infinity) this.#judge(job, now, last !== null);
+    this.#judgeAll(due, now, last !== null);
+    [this.#batch, this.#queued] = [[], wanting.filter(({ asked }) => asked.size < peers.length)];
     if (this.#search === null && (!bad.isSearching || bad.isFull)) this.#beginSearch();
 
     const jobs = this.#current();
     this.isPending = jobs.some(({ page, isMoving }) => page.missing === null || isMoving);
-    this.needsTransfer = jobs.some(isLeftToTransfer);
+    this.needsTransfer = jobs.some((job) => job.isLeftToTransfer);
+    this.peersMayHelp = jobs.some((job) => job.mayBeElsewhere);
     // Pages that were found in this very turn have no job yet.
     this.#seen = jobs.length === bad.count ? bad.changes : -1;
-    if (this.isDone || bad.isFull) this.#tell();
+    if (this.isDone || bad.isFull) this.#reports.tell();
     this.needsRewind &&= jobs.length > 0;
     this.#dueMs = this.isIdle ? Infinity : now + options.heartbeatMs * (this.isPending ? 1 / 4 : 5);
+    if (jobs.length > BATCH_JOBS) this.#batchUntilMs = now + LOOK_FACTOR * (options.runtime.now() - now);
   }
 
   #current(): PageJob[] {
     const { bad } = this.#deps.state.pager;
-    for (const page of this.#jobs.keys()) {
+    for (const [page, job] of this.#jobs) {
       if (bad.has(page)) continue;
       this.#jobs.delete(page);
+      this.#hidden.delete(job);
       // The last snapshot keeps a damaged file for it.
       if (page.missing !== null) this.#deps.snapshots.renewPages();
     }
@@ -279,7 +317,8 @@ export class PageFetch {
     if (job.store === null || this.#recall(job, job.store, frozen)) return;
     if (now >= job.roundMs) {
       job.roundMs = Infinity;
-      job.isHidden = false;
+      // Each search would list other pages of keys in place of the known ones.
+      job.isHidden &&= state.pager.bad.isFull;
       job.rejected.clear();
       // To answer for an earlier entry, a peer gives up its cache. It should not do so again and again for nothing.
       for (const [peer, denial] of job.denials)
@@ -290,8 +329,14 @@ export class PageFetch {
   }
 
   #storeOf({ pool }: BadPage): Store | null {
-    for (const { store } of this.#jobs.values()) if (store?.pool === pool) return store;
-    return storesOf(this.#deps.state.machine).find((store) => store.pool === pool) ?? null;
+    if (!this.#stores.has(pool)) {
+      const known = [...this.#jobs.values()].find(({ store }) => store?.pool === pool)?.store;
+      this.#stores.set(
+        pool,
+        known ?? storesOf(this.#deps.state.machine).find((store) => store.pool === pool) ?? null,
+      );
+    }
+    return this.#stores.get(pool) ?? null;
   }
 
   /** Repeats a repair that a rewind has undone. Returns whether it did. */
@@ -352,7 +397,8 @@ export class PageFetch {
       // The search would take the new slabs for unknown ones, and has missed the old ones.
       this.#search?.steps.return(false);
       this.#search = null;
-      for (const job of this.#jobs.values()) job.isHidden = false;
+      for (const job of this.#hidden) job.isHidden = false;
+      this.#hidden.clear();
     }
     this.#deps.snapshots.renewPages();
     return true;
@@ -362,6 +408,8 @@ export class PageFetch {
   #beginSearch(): void {
     const { applier, wake } = this.#deps;
     const all = this.#current();
+    // Each page of keys that arrives would end the search.
+    if (all.length > BATCH_JOBS && all.some((job) => job.isWanting && job.place!.span === null)) return;
     const unplaced = all.filter(({ store, place, isHidden }) => store && place === null && !isHidden);
     const isIdle = all.every(({ page }) => page.missing !== null);
     const store = unplaced[0]?.store ?? (isIdle ? this.#unswept.values().next().value : undefined);
@@ -393,7 +441,29 @@ export class PageFetch {
       if (job.place !== null) continue;
       // Only a view still refers to it.
       else if (step.value) bad.forget(job.page.address, job.page.pool);
-      else job.isHidden = true;
+      else {
+        job.isHidden = true;
+        this.#hidden.add(job);
+      }
+  }
+
+  #judgeAll(jobs: readonly PageJob[], now: number, isHeldUp: boolean): void {
+    // A file may be back in a moment, here or on a peer.
+    const isDue = ({ awaited, page, roundMs }: PageJob): boolean =>
+      roundMs === Infinity &&
+      this.#deps.state.pager.bad.has(page) &&
+      ((page.isCorrupt && awaited.length === 0) || this.#ageOf(page) >= PASSING);
+    for (const job of jobs) if (!job.isHidden && isDue(job)) this.#judge(job, now, isHeldUp);
+    // Hidden pages share the outcome of the others.
+    const all = this.#current();
+    if (all.some(({ isHidden, page }) => !isHidden && page.missing === null)) return;
+    this.needsTransfer = all.some((job) => job.isLeftToTransfer);
+    for (const job of jobs) if (job.isHidden && isDue(job)) this.#judge(job, now, isHeldUp);
+    const { pager } = this.#deps.state;
+    // An entry would wait for the end of the search.
+    if (!pager.bad.isPartial || isHeldUp) return;
+    pager.bad.dropHidden(all.flatMap(({ isHidden, page }) => (isHidden && page.missing ? page : [])));
+    if (pager.bad.count < all.length) pager.onWork();
   }
 
   /** Ends a round in which no peer has supplied the next piece. */
@@ -401,10 +471,8 @@ export class PageFetch {
     const { applier, liveness, options } = this.#deps;
     const { page, place, store, denials } = job;
     const { peers } = this.#questions;
-    if (job.isHidden) {
-      if (this.#current().some((other) => !other.isHidden && other.page.missing === null)) return;
-    } else if (store === null) for (const peer of peers) job.deny(peer, 'unable');
-    else {
+    if (store === null) for (const peer of peers) job.deny(peer, 'unable');
+    else if (!job.isHidden) {
       if (
         job.rest === null ||
         !job.isCheckable(applier.applied) ||
@@ -472,24 +540,6 @@ export class PageFetch {
     return true;
   }
 
-  /** A file that is cut short loses thousands of pages at once. That is one error, with a list. */
-  #tell(): void {
-    const { logger } = this.#deps.options;
-    const all = this.#untold.splice(0);
-    for (const { page, text } of all.slice(0, all.length > TOLD_ONE_BY_ONE ? 1 : TOLD_ONE_BY_ONE)) {
-      const more = all.length > TOLD_ONE_BY_ONE ? ` ${all.length - 1} more pages cannot be read.` : '';
-      logger.error({ file: page.file.number, position: page.position }, text + more);
-    }
-    for (let at = 1; all.length > TOLD_ONE_BY_ONE && at < all.length; at += NAMES_IN_A_LINE)
-      logger.warn(
-        {},
-        `Also unreadable: ${all
-          .slice(at, at + NAMES_IN_A_LINE)
-          .map(({ what }) => what)
-          .join('; ')}`,
-      );
-  }
-
   *#tryCopies(job: PageJob): Generator<void, void> {
     const { options, state } = this.#deps;
     const { page, place } = job;
@@ -516,47 +566,17 @@ export class PageFetch {
   }
 
   #giveUp(job: PageJob, silent: readonly NodeId[], now: number): void {
-    const { page, place, store, denials, isHidden } = job;
+    const { page, isHidden } = job;
     job.isMoving = false;
-    const { electionTimeoutMs, id } = this.#deps.options;
+    const { electionTimeoutMs } = this.#deps.options;
     // Whoever is told that a value is lost will overwrite it.
     const mayPass = !page.isCorrupt && this.#ageOf(page) < PATIENCE;
     if (mayPass) job.roundMs = now + (PATIENCE - this.#ageOf(page)) * electionTimeoutMs + 1;
-    const said = [...denials.values()];
-    const awaitsTransfer = isHidden ? this.#current().some(isLeftToTransfer) : said.includes('unable');
-    const isLost = !awaitsTransfer && (isHidden || silent.length === 0 || said.includes('lacks'));
-    const what = store ? describePlace(store, place) : 'a page of the machine';
-    const file = `${pageFilePath('.', page.file.number).slice(2)} of node ${id}`;
-    const where =
-      page.file.number === 0
-        ? 'the backup or the node from which its key was restored lacked it'
-        : page.isCorrupt
-          ? `${file} is damaged at byte ${page.position}`
-          : `${file} cannot be read at byte ${page.position} (${CHECK_FILE})`;
-    const others =
-      silent.length > 0
-        ? this.#questions.describeSilence(silent)
-        : isLost
-          ? this.#questions.describeLack()
-          : this.#questions.describeTransfer();
-    const text = mayPass
-      ? `Cannot read ${what}: the disk of node ${id} does not deliver it. That is tried again: check the disk, and the permissions of ${file}.`
-      : `Cannot read ${what}: ${where}. ${others}.`;
-    if (text !== page.missing?.text) this.#untold.push({ page, what, text });
-    page.missing = { text, isLost: isLost && !mayPass };
+    const awaitsTransfer = isHidden ? this.needsTransfer : job.wasTold('unable');
+    const isLost = !awaitsTransfer && (isHidden || silent.length === 0 || job.wasTold('lacks'));
+    const others = mayPass ? null : this.#questions.describe(job, silent, isLost);
+    page.missing = { text: this.#reports.note(job, others), isLost: isLost && !mayPass };
   }
-}
-
-function isLeftToTransfer({ page, denials }: PageJob): boolean {
-  return page.missing !== null && [...denials.values()].includes('unable');
-}
-
-function copiesOf({ copies }: PageJob): DamagedCopy[] {
-  return [...copies].sort(([a], [b]) => a - b).map(([, copy]) => copy);
-}
-
-function crcOfAll(copies: readonly DamagedCopy[]): number {
-  return copies.reduce((sum, { bytes }) => crc32(bytes, sum), 0);
 }
 
 function recordOf({ file, position }: BadPage): string {

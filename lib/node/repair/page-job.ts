@@ -1,3 +1,4 @@
+import { crc32 } from '../../../protocol/crc.ts';
 import type {
   ContentRange,
   DamagedCopy,
@@ -40,6 +41,8 @@ export class PageJob {
   /** What is still to be fetched; null if nothing is, or the place is unknown. */
   rest: ContentRange | null = null;
   readonly denials: Map<NodeId, Denial> = new Map();
+  /** The peers that lack `rest` only because they cannot open a page file, and its number. */
+  awaited: readonly { readonly peer: NodeId; readonly number: number }[] = [];
   /** The peers that have been asked for `rest` in this round. */
   readonly asked: Set<NodeId> = new Set();
   /** The peers whose states were too old for an answer. */
@@ -75,6 +78,19 @@ export class PageJob {
     return this.place !== null && (this.rest === null || this.slab !== null);
   }
 
+  get isWanting(): boolean {
+    return this.rest !== null && this.roundMs === Infinity;
+  }
+
+  /** Whether no peer has denied it, or one lacks only a value below this inner page. */
+  get mayBeElsewhere(): boolean {
+    return !this.isHidden && (!this.wasTold('lacks') || (this.stub !== null && this.place!.height > 0));
+  }
+
+  get isLeftToTransfer(): boolean {
+    return this.page.missing !== null && this.wasTold('unable');
+  }
+
   /** Whether what peers have answered is as of an entry up to which this node knows the page. */
   isCheckable(applied: Index): boolean {
     return this.readAt <= Math.max(applied, this.unchangedUntil);
@@ -94,7 +110,12 @@ export class PageJob {
     this.copies.clear();
     this.slab = this.combining = this.stub = null;
     this.denials.clear();
+    this.awaited = [];
     this.asked.clear();
+  }
+
+  wasTold(denial: Denial): boolean {
+    return [...this.denials.values()].includes(denial);
   }
 
   deny(peer: NodeId, denial: Denial): void {
@@ -133,11 +154,12 @@ export class PageJob {
     this.rest = { ...rest, key: Buffer.concat([rest.key, Uint8Array.of(0)]) };
     this.stub = null;
     this.denials.clear();
+    this.awaited = [];
     this.asked.clear();
   }
 
   /** Takes what `peer` has copied after the entry `index`. Returns false if it is too much. */
-  take(peer: NodeId, index: Index, { content, end, rest, damaged, stub }: RepairPiece): boolean {
+  take(peer: NodeId, index: Index, { content, end, rest, damaged, stub, awaitedFile }: RepairPiece): boolean {
     this.readAt = Math.max(this.readAt, index);
     this.#supplier = peer;
     // The next peer may have a part that verifies.
@@ -152,9 +174,12 @@ export class PageJob {
     // Those that lacked the last piece may have the next.
     if (content.length > 0 || rest === null || Buffer.compare(rest.key, this.rest!.key) > 0) {
       this.denials.clear();
+      this.awaited = [];
       this.asked.clear();
       this.stub = null;
     }
+    this.awaited = this.awaited.filter((each) => each.peer !== peer);
+    if (awaitedFile !== undefined) this.awaited = [...this.awaited, { peer, number: awaitedFile }];
     this.stub = stub ?? this.stub;
     this.#pieces.push(content);
     this.rest = rest;
@@ -162,4 +187,13 @@ export class PageJob {
     if (end === 'unreadable') this.deny(peer, 'lacks');
     return (this.#bytes += content.length) <= MAX_CONTENT_BYTES;
   }
+}
+
+/** Returns the peers' damaged copies, in the order of their ids. */
+export function copiesOf({ copies }: PageJob): DamagedCopy[] {
+  return [...copies].sort(([a], [b]) => a - b).map(([, copy]) => copy);
+}
+
+export function crcOfAll(copies: readonly DamagedCopy[]): number {
+  return copies.reduce((sum, { bytes }) => crc32(bytes, sum), 0);
 }

@@ -8,6 +8,7 @@ import {
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { commitOf } from '../members/minority.ts';
+import { cannotOpen } from '../snapshots/absent-files.ts';
 import type { PageJob } from './page-job.ts';
 
 /** In election timeouts: how long a peer may be silent, and how long it may take to get to an earlier entry. */
@@ -39,6 +40,8 @@ export class PageQuestions {
   #token: number | undefined;
   /** The peers that have answered their last question, if only to say that they are behind. */
   readonly #answering = new Set<NodeId>();
+  /** When each peer has failed to supply anything, unless it has done so since. */
+  readonly #inVain = new Map<NodeId, number>();
 
   constructor(deps: PageQuestionsDeps) {
     this.#deps = deps;
@@ -55,8 +58,15 @@ export class PageQuestions {
     return [...others.filter((id) => id !== core.leader), ...others.filter((id) => id === core.leader)];
   }
 
+  /** Says what has become of the peers' copies of a page. */
+  describe({ awaited: [absent] }: PageJob, silent: readonly NodeId[], isLost: boolean): string {
+    if (silent.length > 0) return this.#describeSilence(silent);
+    if (!isLost) return this.#describeTransfer();
+    return absent ? `Node ${absent.peer} may have a copy, but ${cannotOpen(absent)}` : this.#describeLack();
+  }
+
   /** Says why these peers, which count as `silent`, have neither supplied a page nor denied it. */
-  describeSilence(peers: readonly NodeId[]): string {
+  #describeSilence(peers: readonly NodeId[]): string {
     const { connected, reports } = this.#deps;
     const whyOf = (peer: NodeId): string => {
       if (!connected.has(peer) || !this.#answering.has(peer)) return 'does not answer';
@@ -69,14 +79,14 @@ export class PageQuestions {
       .join('. ');
   }
 
-  describeLack(): string {
+  #describeLack(): string {
     const hint =
       '. If you have the directory of a removed member, keep it: `cordwood recover` may find one there';
     return `No other node has a copy${(this.#deps.core.config.retired?.length ?? 0) > 0 ? hint : ''}`;
   }
 
   /** Says what a page waits for that peers may have, but cannot send by itself. */
-  describeTransfer(): string {
+  #describeTransfer(): string {
     const old = this.peers.filter((peer) => !this.#deps.registry.supports(peer, PeerFeature.repair));
     const advice = `. If none comes, upgrade node ${old.join(', ')} without waiting for /readyz: that version cannot repair single pages`;
     return `It is waiting for the leader's snapshot${old.length > 0 ? advice : ''}`;
@@ -100,10 +110,14 @@ export class PageQuestions {
         return;
       }
       if (timeouts(open.heardMs) >= SILENCE) this.#answering.delete(open.peer);
+      this.#inVain.set(open.peer, now);
       for (const job of open.jobs) job.deny(open.peer, 'silent');
     }
     this.#open = null;
-    for (const peer of this.peers) {
+    // A peer that lacks the same files would have to deny thousands of pages before the next one is asked.
+    const rankOf = (peer: NodeId): number =>
+      jobs.length > MAX_REPAIR_RANGES ? (this.#inVain.get(peer) ?? 0) : 0;
+    for (const peer of this.peers.sort((a, b) => rankOf(a) - rankOf(b))) {
       const unasked = jobs.filter(({ asked }) => !asked.has(peer));
       if (!connected.has(peer) || !registry.supports(peer, PeerFeature.repair))
         for (const job of unasked) job.deny(peer, connected.has(peer) ? 'unable' : 'silent');
@@ -148,6 +162,8 @@ export class PageQuestions {
       return false;
     }
     this.#open = null;
+    if (pieces.some(({ content }) => content.length > 0)) this.#inVain.delete(peer);
+    else this.#inVain.set(peer, runtime.now());
     for (const [i, job] of open.jobs.entries()) {
       if (job.rest !== open.rests[i]) continue;
       // The peer may be held up by a page of its own, and have the last copy of this one. It is asked again.

@@ -12,8 +12,7 @@ import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import { LAST_COPY_LEVEL, PAGE_FILES_LEVEL, REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
-import { wordsFor } from '../../machine/paged-parts.ts';
-import { type Finding, problem, warning } from '../../util/finding.ts';
+import { type Finding, problem } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { Successors } from '../members/successors.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
@@ -21,6 +20,8 @@ import type { Amendments } from './amendments.ts';
 import { AwaitedFile } from './awaited-file.ts';
 import { KnownDamage, type KnownDamageDeps } from './known-damage.ts';
 import { hasLostMajority } from '../members/minority.ts';
+import { BulkRepair, type BulkRepairDeps } from './missing/bulk-repair.ts';
+import { damageFindings } from './missing/loss-reports.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
 import { PageSupply, type PageSupplyDeps } from './page-supply.ts';
 import { ReadFaults } from './read-faults.ts';
@@ -36,17 +37,24 @@ const PASSING = 2;
 const HAND_OVER = 10;
 /** A disk that damages all that is written would make a node rewind forever. */
 const MAX_REWINDS = 5;
-const MAX_FINDINGS = 10;
 
 interface Queries {
   refuseAll(status: typeof Status.shuttingDown, reason: string, code: 'BUSY'): void;
 }
 
-type OfParts = KnownDamageDeps & PageFetchDeps & PageSupplyDeps & RepairNoticesDeps & RewindDeps;
+type OfParts = BulkRepairDeps &
+  KnownDamageDeps &
+  PageFetchDeps &
+  PageSupplyDeps &
+  RepairNoticesDeps &
+  RewindDeps;
 
 export type PageRepairDeps = OfParts &
   Pick<CommonDeps, 'failed'> & {
-    readonly repair: Pick<StateRepair, 'beginForPage' | 'end' | 'isForPage' | 'source'>;
+    readonly repair: Pick<
+      StateRepair,
+      'beginForPage' | 'beginOptional' | 'end' | 'isForPage' | 'isOptional' | 'source'
+    >;
     readonly amendments: Pick<Amendments, 'consentTo' | 'limit'>;
     readonly receiver: { readonly isReceiving: boolean };
     readonly lastCopy: { findings(): Finding[] };
@@ -87,6 +95,7 @@ export class PageRepair {
   readonly #notices: RepairNotices;
   readonly #faults: ReadFaults;
   readonly #awaited: AwaitedFile;
+  readonly #bulk: BulkRepair;
   readonly #known: KnownDamage;
   readonly #successors: Successors;
   #obstacle: Obstacle | null = null;
@@ -114,6 +123,7 @@ export class PageRepair {
     this.#faults = new ReadFaults(deps);
     this.#awaited = new AwaitedFile(deps);
     this.#known = new KnownDamage(deps);
+    this.#bulk = new BulkRepair(deps);
     this.#isSurveying = this.#isActive = deps.state.pager.bad.isSearching;
     this.#successors = new Successors(deps, this.#notices);
   }
@@ -254,45 +264,14 @@ export class PageRepair {
         : [peer];
     const mayReplace = (page: BadPage): boolean =>
       !hasState || this.#fetch.isHidden(page) || this.#fetch.isLackedBy(page, witnesses);
-    return this.#fetch.isDone && pages.every(mayReplace)
-      ? [...new Set(pages.map(({ file }) => file.number))]
-      : [];
+    const { bad, files } = state.pager;
+    // The peer has not been asked for the pages that are not listed.
+    if (!this.#fetch.isDone || !pages.every(mayReplace) || (bad.isFull && hasState)) return [];
+    return [...(bad.isPartial ? files!.byNumber.keys() : new Set(pages.map(({ file }) => file.number)))];
   }
 
   findings(): Finding[] {
-    const pages = [...this.#deps.state.pager.bad.all()];
-    const missing = pages.flatMap((page) => page.missing ?? []);
-    const findings = missing
-      .slice(0, MAX_FINDINGS)
-      .map(({ text, isLost }) =>
-        isLost ? problem('disk', 'DATA_LOST', text) : warning('disk', 'PAGES_DAMAGED', text),
-      );
-    if (missing.length > MAX_FINDINGS)
-      findings.push(
-        warning(
-          'disk',
-          'DATA_LOST',
-          `${missing.length - MAX_FINDINGS} more pages cannot be read; the log names each`,
-        ),
-      );
-    if (pages.length > missing.length)
-      findings.push(
-        warning(
-          'disk',
-          'PAGES_DAMAGED',
-          `${pages.length - missing.length} pages cannot be read, and are being repaired`,
-        ),
-      );
-    const paused = this.#deps.state.timerPauses.owners.slice(0, MAX_FINDINGS).join(', ');
-    if (paused !== '') {
-      const text = `the timers of ${paused} stand still, because one needs data that no node can read. They are tried at growing intervals: remove that data, or run cordwood discard`;
-      findings.unshift(problem('disk', 'DATA_LOST', text));
-    }
-    for (const { part, ranges } of this.#deps.state.timerPauses.ofParts())
-      if (ranges !== undefined && findings.length < 2 * MAX_FINDINGS) {
-        const text = `the timers of the lost keys of ${wordsFor(part)} wait until you remove those keys, or run cordwood discard`;
-        findings.push(warning('disk', 'DATA_LOST', text));
-      }
+    const findings = damageFindings(this.#deps.state, (page) => this.#fetch.isHidden(page));
     findings.push(
       ...this.#faults.findings(),
       ...this.#deps.lastCopy.findings(),
@@ -316,6 +295,7 @@ export class PageRepair {
       this.#notices.handle(peer, notice);
       if (notice.index === 0) this.#supply.release(peer);
     } else return false;
+    if (kind === PeerKind.repairQuestion) this.#bulk.stopWaiting();
     this.#isActive = true;
     this.#deps.wake();
     return true;
@@ -323,7 +303,10 @@ export class PageRepair {
 
   /** Called when a snapshot has replaced the state, which had reached the entry `before`. */
   installed(before: Index, isOwn: boolean): void {
-    if (!isOwn) this.saved();
+    if (!isOwn) {
+      this.saved();
+      this.#bulk.end();
+    }
     if (this.rewind.isWanted) this.#rewinds++;
     this.rewind.end();
     this.#fetch.reset();
@@ -350,7 +333,7 @@ export class PageRepair {
 
   /** Called in each turn, after entries were applied. */
   turn(now: number): void {
-    const { applier, core, state } = this.#deps;
+    const { applier, core, repair, state } = this.#deps;
     const { bad, lost } = state.pager;
     if (this.#fetch.isDone) this.#known.turn(now);
     if ((!this.#isActive && bad.isEmpty && lost === null) || core.installing) return;
@@ -359,17 +342,24 @@ export class PageRepair {
     this.#isActive = true;
     if (applier.applied >= (this.#obstacle?.index ?? Infinity) && lost === null) this.#obstacle = null;
     this.#supply.turn(now);
-    if (lost === null) this.#repair(now);
+    this.#bulk.turn(now, !this.#fetch.isDone || this.#fetch.peersMayHelp);
+    if (this.#bulk.isAwaited) repair.beginOptional();
+    else if (lost === null) this.#repair(now);
     else this.#recover(lost, now);
 
     const { rewind } = this;
     const isBehind = applier.applied < this.#servedIndex || this.#notices.unsavedIndex < Infinity;
-    if (lost !== null || this.#isBlocked || rewind.isWanted || isBehind) this.#leaveService();
+    if (lost !== null || this.#isBlocked || rewind.isWanted || isBehind || this.#bulk.isAwaited)
+      this.#leaveService();
     else this.isOutOfService = false;
     // A peer that has denied the page may since have returned to a later state that it had kept.
     const needs =
-      this.#deps.repair.isForPage || this.isStuck ? 'snapshot' : rewind.isWanted ? 'rewind' : 'time';
-    const isHeldUp = this.isOutOfService || needs === 'snapshot';
+      (repair.isForPage && !repair.isOptional) || this.isStuck
+        ? 'snapshot'
+        : rewind.isWanted
+          ? 'rewind'
+          : 'time';
+    const isHeldUp = this.isOutOfService || needs === 'snapshot' || this.#bulk.isWanted;
     this.successors = this.#successors.find(
       now,
       isHeldUp ? { blockedIndex: this.blockedIndex, needs } : null,
@@ -426,7 +416,8 @@ export class PageRepair {
     this.#isBlocked = true;
     this.#notices.turn(now, index, null);
     if (this.cannotRewind) this.#fetchSnapshot(page);
-    else if (page.isCorrupt || now - sinceMs >= PASSING * options.electionTimeoutMs) this.rewind.begin();
+    else if (page.isCorrupt || page.absence !== null || now - sinceMs >= PASSING * options.electionTimeoutMs)
+      this.rewind.begin();
     else if (now >= this.#rereadMs) {
       this.#rereadMs = now + options.heartbeatMs;
       if (state.pager.reread(page)) this.rewind.begin();
@@ -468,6 +459,7 @@ export class PageRepair {
     else if (fetch.needsTransfer) repair.beginForPage(null);
     // A leader that has yet to reach the entry would send the same damage.
     else if (isLeftBehind) repair.beginForPage(null, 0, obstacle!.index);
+    else if (this.#bulk.isWanted && !state.pager.bad.isEmpty) repair.beginOptional();
     else if (repair.isForPage) repair.end();
     const isAlone = repair.isForPage && hasLostMajority(this.#deps);
     const needsSource =

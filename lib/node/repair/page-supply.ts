@@ -8,7 +8,7 @@ import {
   type RepairPiece,
   type RepairQuestion,
 } from '../../../protocol/peer/peer-repair.ts';
-import type { BadPage } from '../../bytes/paging/bad-pages.ts';
+import { type BadPage, mayComeBack } from '../../bytes/paging/bad-pages.ts';
 import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
 import type { PoolContent } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
@@ -129,18 +129,34 @@ export class PageSupply {
       const start = out.position;
       const copied = store?.content.copy(range, out, isEnough) ?? { end: 'absent' };
       const content = out.buffer.subarray(start, out.position);
+      const awaited = copied.end === 'unreadable' &&
+        mayComeBack(copied.page) && { awaitedFile: copied.page.file.number };
       if (copied.end === 'absent' || content.length > MAX_PIECE_BYTES) pieces.push(ABSENT);
       // The peer would take a passing fault for a loss.
-      else if (copied.end === 'unreadable' && !this.#own.isSettled(copied.page)) break;
+      else if (
+        copied.end === 'unreadable' &&
+        copied.page.absence === null &&
+        !this.#own.isSettled(copied.page)
+      )
+        break;
       // Only a whole snapshot of this node is of use then, and not even that if it lacks some of these keys.
       else if (store!.part.machine[KEYS_DIFFER]?.() === true)
-        pieces.push(copied.end === 'unreadable' ? { ...ABSENT, end: 'unreadable', rest: range } : ABSENT);
+        pieces.push(
+          copied.end === 'unreadable' ? { ...ABSENT, end: 'unreadable', rest: range, ...awaited } : ABSENT,
+        );
       else {
         const damaged = copied.end === 'unreadable' ? this.#damagedCopy(store!.content, copied) : null;
         damagedBytes += damaged?.bytes.length ?? 0;
         const rest = copied.end === 'all' ? null : copied.rest;
         const stub = copied.end === 'unreadable' ? copied.stub : undefined;
-        pieces.push({ content, end: copied.end, rest, ...(damaged && { damaged }), ...(stub && { stub }) });
+        pieces.push({
+          content,
+          end: copied.end,
+          rest,
+          ...(damaged && { damaged }),
+          ...(stub && { stub }),
+          ...awaited,
+        });
       }
       if (isEnough()) break;
     }

@@ -1,6 +1,8 @@
+import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import { counted } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { ABSENCES } from '../snapshots/absent-files.ts';
 
 /** An operator looks some minutes after the calls were slow, when the fault has long passed. */
 const REMEMBERED_MS = 600_000;
@@ -26,7 +28,7 @@ export class ReadFaults {
       this.#before = this.#seen;
       this.#deps.options.logger.warn(
         {},
-        `a read of a page file has failed, and is tried again: ${NEXT_STEP}`,
+        `a read of a page file has failed, and is tried again: ${this.#advice}`,
       );
     }
     this.#seen = failedReads;
@@ -37,7 +39,17 @@ export class ReadFaults {
     const agoMs = Math.round(this.#deps.options.runtime.now() - this.#lastMs);
     if (agoMs > REMEMBERED_MS) return [];
     const reads = this.#seen - this.#before;
-    const text = `${counted(reads, 'read')} of page files failed, the last ${Math.round(agoMs / 1000)} s ago: ${NEXT_STEP}`;
+    const text = `${counted(reads, 'read')} of page files failed, the last ${Math.round(agoMs / 1000)} s ago: ${this.#advice}`;
     return [warning('disk', 'DISK_ERRORS', text, { data: { reads, agoMs } })];
+  }
+
+  get #advice(): string {
+    const { count, lastFailed } = this.#deps.state.pager.bad;
+    if (!lastFailed?.absence) return NEXT_STEP;
+    const { absence, file } = lastFailed;
+    const name = `${PAGE_DIRECTORY}/${file.number}.pages`;
+    if (absence === 'forbidden') return `${name} ${ABSENCES[absence]}`;
+    const how = absence === 'cut' ? 'cut short' : 'missing';
+    return `${name} ${count > 0 ? `is ${how}` : `was ${how}, and no data is lacking now`}. Find out what has happened to it`;
   }
 }

@@ -1,5 +1,6 @@
+import type { Absence } from '../../bytes/paging/page-device.ts';
 import type { PageFile, PageFiles } from '../../bytes/paging/page-files.ts';
-import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
+import { PAGE_DIRECTORY, PAGES_GONE_FILE } from '../../log/directory-layout.ts';
 import { yieldToIo } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
@@ -11,16 +12,25 @@ const FILES_PER_TURN = 32;
  */
 const VALID = 10;
 
+export const GIVE_UP_ALL: string = `To give up all missing files at once, create the empty file ${PAGES_GONE_FILE} in the node's directory, and restart it`;
+
+/** Each ends a sentence about a page file. */
+export const ABSENCES: Readonly<Record<Absence, string>> = {
+  missing: 'is missing (move it back; if it is gone for good, put an empty file in its place)',
+  cut: 'is cut short (if you have all of it, stop the node and put it back)',
+  forbidden: 'cannot be opened (check that it is a file which the node may read and write)',
+};
+
 /** Whether a page file is missing or may not be opened, so that its data may yet come back. */
 export function isAbsent({ device }: PageFiles, { number }: PageFile): boolean {
   return device.absenceOf({ file: number, position: 0, length: 0 }) !== null;
 }
 
 /** Ends a sentence about a node, and says what its operator should do. */
-export function cannotOpen({ number }: PageFile): string {
+export function cannotOpen({ number }: Pick<PageFile, 'number'>): string {
   return (
     `cannot open ${PAGE_DIRECTORY}/${number}.pages. ` +
-    'Move that file back, or correct its permissions. If it is gone for good, put an empty file in its place'
+    'Move that file back if it is missing, or correct its permissions. If it is gone for good, put an empty file in its place'
   );
 }
 

@@ -23,7 +23,7 @@ import { readAll } from './snapshot-content.ts';
 export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
   readonly answers?: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
-  readonly repair?: Pick<StateRepair, 'takesFrom' | 'wants'>;
+  readonly repair?: Pick<StateRepair, 'takesFrom' | 'wants'> & { readonly isOptional?: boolean };
   readonly lastCopy?: {
     release(index: Index, incomingBytes: number, isLogCurrent: boolean, hasGaps: boolean): boolean;
   };
@@ -222,6 +222,8 @@ export class SnapshotReceiver {
         core.dropDamagedLog(manifest.leaderTerm);
       if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
       const isCurrent = repair?.wants(meta.index) === true && core.termAt(meta.index) === meta.term;
+      if (mayLose && isCurrent && repair.isOptional === true)
+        throw new CordwoodError('BUSY', 'the snapshot has damage');
       if (
         mayLose &&
         lastCopy?.release(meta.index, totalBytes, isCurrent, damagedSlots!.includes(0)) === false

@@ -27,6 +27,8 @@ export class StateRepair {
   wantedIndex: Index = 0;
   /** Whether the reason is a bad page. Then all else in the state is right. */
   isForPage = false;
+  /** Whether the node can do without. It then takes no snapshot with damage, for which it might give up a last copy. */
+  isOptional = false;
   /** Who has got past this node's bad page but cannot lead: a learner, or any member of a minority. Else 0. */
   source: NodeId = 0;
   readonly #deps: StateRepairDeps;
@@ -47,6 +49,7 @@ export class StateRepair {
 
   /** Like `begin`, unless that has been called. The node stops only if it leads for `mayLeadMs`, and there is a `failure`. */
   beginForPage(failure: Error | null, mayLeadMs = 0, fromIndex: Index = 0): void {
+    if (this.isOptional) this.end();
     if (this.wantedIndex > 0) return;
     this.#deps.options.logger.warn(
       {},
@@ -54,6 +57,18 @@ export class StateRepair {
     );
     this.isForPage = true;
     this.#keepAsking(failure, mayLeadMs, fromIndex);
+  }
+
+  /** Asks for a snapshot that only saves time, unless one is wanted anyway. */
+  beginOptional(): void {
+    if (this.isForPage && !this.isOptional) this.end();
+    if (this.wantedIndex > 0) return;
+    this.#deps.options.logger.warn(
+      {},
+      "many pages cannot be read, so this node asks for the leader's snapshot",
+    );
+    this.isForPage = this.isOptional = true;
+    this.#keepAsking(null, 0);
   }
 
   /** Whether the snapshot of `index` replaces the state, even if this node has applied that entry. */
@@ -73,7 +88,7 @@ export class StateRepair {
 
   end(): void {
     this.wantedIndex = this.source = 0;
-    this.isForPage = false;
+    this.isForPage = this.isOptional = false;
     this.close();
   }
 
@@ -86,7 +101,9 @@ export class StateRepair {
     const { core, log, snapshots, transfers } = this.#deps;
     if (core.role !== 'leader' && (peer !== core.leader || core.state.isVoter) && !isInMinority(this.#deps))
       return;
-    if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer, true);
+    // One that the log no longer reaches cannot say what it lacks, and would never be offered a damaged snapshot.
+    const hasState = core.progressOf(peer)?.state !== 'snapshot';
+    if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer, hasState);
     else if (!snapshots.counts.running) snapshots.ask('repair of a peer');
   }
 

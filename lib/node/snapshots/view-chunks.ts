@@ -61,6 +61,9 @@ export async function* viewChunks(
           hasLookedAround = true;
           await findShortFiles(pager);
         }
+        // More is lost than can be listed, and each further page would have a wait of its own.
+        const [oldest] = pager.bad.all();
+        if (pager.bad.isFull && oldest!.missing?.isLost === true) reader!.givesUp = 'unreadable';
         if (waiting.address !== address) waiting = { address, sinceMs: runtime.now() };
         if (runtime.now() - waiting.sinceMs > PATIENCE * electionTimeoutMs) {
           if (reader!.givesUp !== 'corrupt') throw obstacle;

@@ -41,9 +41,11 @@ export function explain(node: DescribedNode, added: () => readonly Finding[]): E
 
 function aboutAll(node: DescribedNode): Finding[] {
   node.loop.pollLog();
+  const leader = aboutLeader(node);
   return [
     ...aboutNode(node),
-    aboutLeader(node),
+    leader,
+    ...(leader.severity === 'problem' ? aboutUnverifiedPages(node) : []),
     ...aboutMissingVoters(node),
     ...aboutDiskAndProcess(node),
     ...node.memory.findings(),
@@ -82,6 +84,17 @@ function aboutNode({
         problem('node', 'QUARANTINED', quarantine.reason),
         ...pageRepair.findings().filter(({ code }) => code === 'LAST_COPY'),
       ];
+}
+
+/** For a node without a leader. `recover` takes the pages of one node, which repairs only the damage that it has found. */
+function aboutUnverifiedPages({ core, log, state }: DescribedNode): Finding[] {
+  const bytes = pageBytesOf(log.snapshots.latest ?? {});
+  const isVerified = log.stats.verifiedMs !== undefined && !state.pager.bad.isSearching;
+  if (bytes === 0 || isVerified || core.config.members.length < 2) return [];
+  const message =
+    `this node has not yet verified its ${Math.ceil(bytes / 2 ** 20)} MiB of page files since its start. Keep the remaining nodes ` +
+    'running until it has: a recovery would now lose what they can still repair';
+  return [warning('disk', 'PAGES_UNVERIFIED', message, { data: { bytes } })];
 }
 
 function aboutMembers({ core, membership }: DescribedNode): Finding[] {

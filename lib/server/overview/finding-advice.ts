@@ -101,7 +101,13 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   ],
   PARITY_MISSING: ({ node }) => [`Free up space on the disk of node ${node}, or check that disk.`],
   PAGES_DAMAGED: ({ node }) => [`Start all members, and check the disk of node ${node}.`],
-  DATA_LOST: () => ['Overwrite or remove the data that the message names.'],
+  PAGES_UNVERIFIED: () => [
+    'Keep the remaining nodes running until this ends, before you use cordwood recover.',
+  ],
+  DATA_LOST: () => [
+    'If a backup has lost keys of maps, bring them back with cordwood restore --lost.',
+    'Overwrite or remove the other data that the message names.',
+  ],
   SATURATED: () => ['Look for a slow disk or a missing majority.', 'If there is neither, send less.'],
   NO_SUCCESSOR: START_VOTERS,
   COPIES_UNREACHABLE: START_VOTERS,

@@ -5,7 +5,7 @@ import type { Config } from '../../../lib/core/types.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
-import { planRecovery } from '../../../lib/node/members/recovery-plan.ts';
+import { combineLogs, planRecovery } from '../../../lib/node/members/recovery-plan.ts';
 import { makeDirectory } from '../../log/support/made-directory.ts';
 import type { Made } from '../../log/support/made-directory.ts';
 import fc from '../../support/fast-check.ts';
@@ -79,6 +79,32 @@ t.test('a damaged directory provides its undamaged data, but does not count for 
   t.throws(() => new SalvagedLog(disk, path.join(dir, 'a')), { code: 'LOG_DAMAGED' });
   fs.rmSync(path.join(dir, 'b', 'log'), { recursive: true });
   t.equal(new SalvagedLog(disk, path.join(dir, 'b')).lastIndex, 10, 'a snapshot alone is something');
+});
+
+t.test('a directory with all its pages is preferred if the logs lead from it to the end', async (t) => {
+  const cases: [damaged: Made, whole: Made, best: number][] = [
+    [{}, { entries: 5 }, 2],
+    [{}, { entries: 0 }, 2],
+    [{}, { entries: 25, term: 2 }, 2],
+    [{ base: 20, entries: 10 }, { entries: 10, term: 2 }, 2],
+    [{ base: 20, entries: 10 }, { entries: 5, term: 2 }, 1],
+    // These entries were replaced by some that only the other snapshot has.
+    [{ base: 20, entries: 10, term: 4 }, { entries: 12 }, 1],
+  ];
+  const dir = testDir(t);
+  for (const [i, [damaged, whole, nodeId]] of cases.entries()) {
+    const one = surviving(dir, `a${i}`, damaged);
+    const two = surviving(dir, `b${i}`, { ...whole, nodeId: 2 });
+    Object.assign(two.report, { peers: [[1, one.identity.incarnation]] });
+    one.lostPlaces = 1;
+    combineLogs([one, two]);
+    const { identity, lastIndex, lastTerm } = planRecovery([one, two]).ranked[0]!;
+    t.strictSame(
+      [identity.nodeId, lastIndex, lastTerm, two.lost],
+      [nodeId, 30, one.lastTerm, []],
+      `case ${i}`,
+    );
+  }
 });
 
 t.test('directories of different clusters are refused', async (t) => {

@@ -8,6 +8,7 @@ import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { crashAndRot } from '../support/damaged-cluster.ts';
 import { rotAllLogs } from '../support/log-rot.ts';
+import { pageFilesOf } from '../support/paged-cluster.ts';
 import { beginFault, type FaultCode } from '../support/passing-fault.ts';
 import { isValueOf, recordsOf, rot, rotInnerPages, rotSnapshot } from '../support/rot.ts';
 import type { Deployment } from './deployment.ts';
@@ -157,6 +158,40 @@ export const diskEvents: readonly ClusterEvent[] = [
           for (const [n, key] of keys.entries()) assert.equal(await client.map(MAP).get(key), n);
           for (const key of keys) await client.map(MAP).delete(key);
         });
+      });
+    },
+  },
+  {
+    name: 'most page files gone',
+    isBrief: true,
+    losesNodes: true,
+    emptiesCaches: true,
+    async happen(deployment) {
+      await deployment.ready();
+      const { nodes, rng } = deployment;
+      const value = valueOf('the last copy');
+      const part = value.subarray(0, 2000);
+      await deployment.administer(async (client) => {
+        await client.push(MAP, value);
+        // Otherwise the logs could stand in for the snapshots.
+        await client.admin.vacuum();
+      });
+      await withoutCaches(deployment, nodes, async () => {
+        const rotten = pick(rng, nodes);
+        crashAndRot(rotten, part);
+        for (const node of nodes.filter((each) => each !== rotten)) {
+          node.crash(false);
+          const { disk } = node.storage;
+          node.storage.tainted = true;
+          for (const path of pageFilesOf(node))
+            if (!Buffer.from(disk.content(path)).includes(part)) disk.unlink(path);
+        }
+        for (const node of nodes) node.start();
+        await deployment.until('the starts', () => nodes.every(({ raft }) => raft !== null));
+      });
+      await deployment.administer(async (client) => {
+        assert.ok(value.equals((await client.pop(MAP)) as Buffer));
+        await client.drop(MAP);
       });
     },
   },

@@ -1,0 +1,123 @@
+import { Readable } from 'node:stream';
+import type { PageDevice } from '../../lib/bytes/paging/page-device.ts';
+import type { Place } from '../../lib/bytes/paging/pool-content.ts';
+import type { DirectoryReport } from '../../lib/log/directory/inspect-directory.ts';
+import { SavedStates } from '../../lib/log/directory/saved-states.ts';
+import { attempt } from '../../lib/log/disk/disk-error.ts';
+import type { Disk } from '../../lib/log/disk/disk.ts';
+import { DirectPageDevice } from '../../lib/log/pages/direct-page-device.ts';
+import { contentOfFile } from '../../lib/log/snapshots/snapshot-file.ts';
+import type { SnapshotReport } from '../../lib/log/snapshots/snapshot-files.ts';
+import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
+import { describePlace, storesOf } from '../../lib/node/repair/stores.ts';
+import { ownPartsIn, withStandIns } from './past-machine.ts';
+
+/** A snapshot without page files is loaded into memory. A larger one has gaps only until a restored node takes its first. */
+const MAX_LOADED_BYTES = 64 << 20;
+
+const UNNAMED =
+  'data that a repair or a restore has left out, which a running node names in cordwood explain';
+
+/** What the snapshot of a stopped node lacks. */
+export interface LostPages {
+  /** In words for people. */
+  readonly names: readonly string[];
+  /** Whether damaged records have cost nothing else. Only its own code can read the tables of a user's machine. */
+  readonly isComplete: boolean;
+}
+
+/**
+ * Names the data in damaged records that parity does not correct, and in the gaps that a repair or a restore has left. No
+ * checksum shows those. `index` chooses a snapshot other than the newest. Changes nothing.
+ */
+export async function lostPagesOf(disk: Disk, report: DirectoryReport, index?: number): Promise<LostPages> {
+  const chosen = report.snapshots.find(
+    ({ snapshot }) => snapshot !== null && (index === undefined || snapshot.meta.index === index),
+  );
+  if (chosen === undefined) return { names: [], isComplete: true };
+  const { meta, pages = [], sizeBytes } = chosen.snapshot!;
+  const own = ownPartsIn(meta.config.features ?? []);
+  const state = new ReplicatedState(withStandIns(own));
+  // The snapshot of another machine, or of a later version, cannot be loaded. That must not prevent a recovery.
+  const names =
+    pages.length > 0 || sizeBytes <= MAX_LOADED_BYTES
+      ? await search(state, disk, report.path, chosen).catch(() => null)
+      : null;
+  if (names !== null && own.length === 0) return { names, isComplete: !state.pager.bad.isFull };
+  // The node itself has noted its gaps, as the file 0.
+  const hasGaps = attempt(() => new SavedStates(disk, report.path).readDamaged())?.includes(0) === true;
+  return { names: [...(names ?? []), ...(hasGaps ? [UNNAMED] : [])], isComplete: false };
+}
+
+async function search(
+  state: ReplicatedState,
+  disk: Disk,
+  path: string,
+  { file, snapshot, damagedPages }: SnapshotReport,
+): Promise<string[]> {
+  const { pages = [], sizeBytes } = snapshot!;
+  const open = new Set<number>();
+  state.startPaging(readOnlyDevice(disk, path, open), Infinity);
+  const { bad } = state.pager;
+  const files = state.pager.files!;
+  files.pin(pages.map(({ number }) => number));
+  try {
+    await state.restoreWithPages(Readable.from(firstBytes(contentOfFile(disk, file), sizeBytes)), pages);
+    for (const { number, slot } of pages)
+      if (damagedPages.some((damaged) => damaged.slot === slot)) bad.check(files.byNumber.get(number)!);
+    while (bad.step(files));
+    return [...new Set(namesIn(state))];
+  } finally {
+    for (const fd of open) disk.close(fd);
+  }
+}
+
+function* namesIn({ machine, pager }: ReplicatedState): Generator<string> {
+  const pages = [...pager.bad.all()];
+  const stores = storesOf(machine);
+  for (const pool of new Set(pages.map((page) => page.pool))) {
+    const store = stores.find((each) => each.pool === pool);
+    if (store === undefined) {
+      yield 'answers that were kept for retries';
+      continue;
+    }
+    const slabs = pages.filter((page) => page.pool === pool).map(({ slab }) => slab);
+    const places: Place[] = [];
+    Array.from(store.content.search(new Set(slabs), (_, place) => places.push(place), false));
+    // The other slabs are below one of these.
+    for (const place of places) yield describePlace(store, place);
+  }
+}
+
+/** The content of a snapshot's file goes on with its page files. */
+function* firstBytes(chunks: Iterable<Uint8Array>, bytes: number): Generator<Uint8Array> {
+  for (const chunk of chunks) {
+    yield Buffer.from(chunk.subarray(0, bytes));
+    if ((bytes -= chunk.length) <= 0) return;
+  }
+}
+
+/** It keeps its descriptors in `open`. */
+function readOnlyDevice(disk: Disk, path: string, open: Set<number>): PageDevice {
+  const reading: Partial<Disk> = {
+    exists: disk.exists.bind(disk),
+    readdir: disk.readdir.bind(disk),
+    size: disk.size.bind(disk),
+    read: disk.read.bind(disk),
+    open(file) {
+      const fd = disk.open(file, 'read');
+      open.add(fd);
+      return fd;
+    },
+    close(fd) {
+      open.delete(fd);
+      disk.close(fd);
+    },
+  };
+  return new DirectPageDevice(
+    reading as Disk,
+    path,
+    () => undefined,
+    () => 0,
+  );
+}

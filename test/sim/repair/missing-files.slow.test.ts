@@ -1,0 +1,168 @@
+// Missing page files cost what they held, and no more.
+import t from 'tap';
+import { replaceSmallFile, withFile } from '../../../lib/log/disk/disk.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { pageFilesOf, valueOf } from '../support/paged-cluster.ts';
+
+const COUNT = 150;
+const partOf = (n: number): Buffer => valueOf(n).subarray(0, 2000);
+const said = ({ raft }: SimNode): string => JSON.stringify(raft!.explain().findings);
+
+async function filled(cluster: DamagedCluster): Promise<DamagedCluster> {
+  await cluster.one(cluster.client.push('s', valueOf(1000)));
+  await cluster.withValues(COUNT);
+  // Otherwise the logs could stand in for the snapshots.
+  await cluster.one(cluster.client.admin.vacuum());
+  return cluster;
+}
+
+/** Stops a node, and takes page files away. Returns a function that puts them back, or empty ones. */
+function takeAway(node: SimNode, isGone: (content: Buffer) => boolean): (areEmpty?: boolean) => void {
+  node.crash(false);
+  node.storage.tainted = true;
+  const { disk } = node.storage;
+  const paths = pageFilesOf(node).filter((path) => isGone(Buffer.from(disk.content(path))));
+  for (const path of paths) disk.rename(path, `${path}.away`);
+  return (areEmpty = false) => {
+    for (const path of paths)
+      if (areEmpty) replaceSmallFile(disk, 'data/pages', path.split('/').at(-1)!, new Uint8Array(0));
+      else disk.rename(`${path}.away`, path);
+  };
+}
+
+const allButKeysAnd7 = (content: Buffer): boolean =>
+  !content.includes(partOf(7)) && !content.includes('key 0');
+
+async function start({ nodes, simulation }: DamagedCluster, maxPages?: number): Promise<void> {
+  for (const node of nodes) {
+    node.start();
+    await simulation.until('the start', () => node.raft !== null, 5000);
+    if (maxPages !== undefined) node.raft!.state.pager.bad.maxPages = maxPages;
+  }
+}
+
+for (const role of ['follower', 'leader'])
+  t.test(`a ${role} without page files gets a snapshot, and no peer rewinds`, async (t) => {
+    const cluster = await filled(new DamagedCluster(3));
+    await cluster.put(5);
+    const node = role === 'leader' ? cluster.leader : cluster.nodes[cluster.leader.id % 3]!;
+    takeAway(node, () => true);
+    await cluster.put(5);
+    await cluster.simulation.run(1000);
+    t.notOk(node.storage.hasDamagedPages());
+    for (const { raft } of cluster.nodes)
+      t.match(raft!.metrics().integrity, { repairedPages: 0, rewinds: 0 });
+    await cluster.verify();
+  });
+
+for (const maxPages of [undefined, 16]) {
+  const list = maxPages === undefined ? 'all pages are listed' : 'there are too many pages to list';
+
+  t.test(`two nodes without most files supply the last copy; ${list}`, async (t) => {
+    const cluster = await filled(new DamagedCluster(3));
+    await cluster.put(5);
+    crashAndRot(cluster.nodes[2]!, partOf(7));
+    for (const node of cluster.nodes.slice(0, 2)) takeAway(node, allButKeysAnd7);
+    await start(cluster, maxPages);
+    t.strictSame(await cluster.unread(COUNT), []);
+    await cluster.healed();
+  });
+
+  t.test(`without a sound snapshot the rest is repaired, and the files can come back; ${list}`, async (t) => {
+    const cluster = await filled(new DamagedCluster(3));
+    crashAndRot(cluster.nodes[2]!, partOf(1000));
+    const [putBack] = cluster.nodes.slice(0, 2).map((node) => takeAway(node, () => true));
+    await start(cluster, maxPages);
+    await cluster.put(5);
+    await cluster.simulation.run(15_000);
+    t.strictSame(
+      cluster.nodes.map(({ raft }) => raft!.state.pager.bad.count),
+      [1, 1, 1],
+    );
+    t.strictSame(await cluster.unread(COUNT), []);
+    putBack!();
+    await cluster.healed();
+    t.ok(valueOf(1000).equals((await cluster.one(cluster.client.pop('s'))) as Buffer));
+  });
+
+  t.test(`a single node serves what is left, and the files can come back; ${list}`, async (t) => {
+    const cluster = await filled(new DamagedCluster(1));
+    const { client, leader } = cluster;
+    const putBack = takeAway(leader, (content) => allButKeysAnd7(content) || content.includes(partOf(1000)));
+    await start(cluster, maxPages);
+    t.equal(await cluster.one(codeOf(client.pop('s'))), 'DATA_LOST');
+    const codes = new Set<string>();
+    for (const n of upTo(COUNT / 10))
+      codes.add(await cluster.one(codeOf(client.map('v').get(keyOf(10 * n + 7)))));
+    t.strictSame([...codes].sort(), ['DATA_LOST', 'ok']);
+    t.match(said(leader), 'of node 1 is missing');
+    await cluster.one(client.push('other', 1));
+    await cluster.save(leader);
+    t.ok((await cluster.lostInBackup())!.length > 16);
+    leader.crash(false);
+    putBack();
+    await start(cluster);
+    t.strictSame(await cluster.unread(COUNT), []);
+    t.ok(valueOf(1000).equals((await cluster.one(client.pop('s'))) as Buffer));
+  });
+}
+
+t.test("a discard leaves what a follower's missing file may have", async (t) => {
+  const cluster = new DamagedCluster(3);
+  const { client, nodes, simulation } = cluster;
+  const id = await cluster.one(client.queue('q').push(valueOf(2000)));
+  await filled(cluster);
+  const putBack = takeAway(nodes[2]!, (content) => content.includes(partOf(2000)));
+  for (const node of nodes.slice(0, 2)) crashAndRot(node, partOf(2000));
+  await start(cluster);
+  await simulation.run(5000);
+  if (cluster.leader.id === 3) cluster.leader.run(() => cluster.leader.raft!.transferLeadership(1));
+  await simulation.run(1000);
+  await t.rejects(cluster.one(client.queue('q').job(id)), /Node 3 may have a copy, but cannot open/);
+  t.match(await cluster.one(client.admin.discardLost()), {
+    discarded: { length: 0 },
+    left: [/node 3 cannot open/],
+  });
+  putBack(true);
+  await simulation.run(10_000);
+  t.match(said(nodes[2]!), 'of node 3 is cut short');
+  t.match(await cluster.one(client.admin.discardLost()), { discarded: { length: 1 }, left: { length: 0 } });
+});
+
+t.test('peers are asked at once for the pages of a missing file', async (t) => {
+  const cluster = await filled(new DamagedCluster(3));
+  const { client, leader, nodes, simulation } = cluster;
+  for (const node of [leader, nodes.find((each) => each !== leader)!]) {
+    const { disk } = node.storage;
+    node.storage.tainted = true;
+    for (const path of pageFilesOf(node))
+      if (Buffer.from(disk.content(path)).includes(partOf(20)))
+        withFile(disk, disk.open(path, 'write'), (fd) => disk.truncate(fd, 0));
+  }
+  const got = client.map('v').get(keyOf(20));
+  // A fault of the disk gets twice as long to pass.
+  await simulation.run(200);
+  t.ok(leader.raft!.metrics().integrity!.repairedPages > 0);
+  t.match(said(leader), 'cut short');
+  t.ok(valueOf(20).equals((await cluster.one(got)) as Buffer));
+});
+
+t.test(
+  'values below a repaired page are not reported, and hold up no repair, while another page is lost',
+  async (t) => {
+    const cluster = await filled(new DamagedCluster(3));
+    for (const node of cluster.nodes) crashAndRot(node, Buffer.from(keyOf(COUNT - 2)));
+    takeAway(cluster.nodes[0]!, () => true)(true);
+    await start(cluster, 16);
+    await cluster.simulation.run(15_000);
+    t.notOk(cluster.nodes[0]!.raft!.state.pager.bad.isSearching);
+    await cluster.one(cluster.client.push('other', 1));
+    await cluster.save(cluster.nodes[0]!);
+    cluster.nodes[0]!.crash(false);
+    await start(cluster, 1000);
+    await cluster.simulation.run(5000);
+    t.match(said(cluster.nodes[0]!), 'DATA_LOST');
+    t.notMatch(said(cluster.nodes[0]!), 'below another');
+  },
+);
