@@ -98,6 +98,13 @@ export function peerError(message: string): CordwoodError {
   return new CordwoodError('PROTOCOL_ERROR', `peer: ${message}`);
 }
 
+/** Returns a field that must be one of `words`. */
+export function oneOf<Word extends string>(fields: DecodedMap, name: string, words: readonly Word[]): Word {
+  const word = words.find((each) => each === fields.get(name));
+  if (word === undefined) throw peerError(`${name} is unknown`);
+  return word;
+}
+
 /** Reads a u64 field; refuses numbers above 2^53 − 1. */
 export function readField(bytes: Uint8Array, at: number): number {
   const value = readU64(bytes, at);

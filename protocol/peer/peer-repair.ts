@@ -2,7 +2,7 @@ import { ByteWriter, copyOf, readU32, readU64 } from '../byte-writer.ts';
 import { idsOf } from './config-codec.ts';
 import { MAX_PEER_BODY_BYTES, PeerKind } from '../constants.ts';
 import type { DecodedMap } from '../msgpack/msgpack.ts';
-import { decodeMap, mapFrame, peerError } from './peer-frame.ts';
+import { decodeMap, mapFrame, oneOf, peerError } from './peer-frame.ts';
 
 /* With these frames, a node gets from others what a damaged page held. They are sent only to nodes with the feature `repair`. */
 
@@ -253,10 +253,4 @@ function bytesOf(fields: DecodedMap, name: string): Uint8Array {
   const bytes = fields.get(name);
   if (!(bytes instanceof Uint8Array)) throw peerError(`${name} is not binary`);
   return copyOf(bytes);
-}
-
-function oneOf<Word extends string>(fields: DecodedMap, name: string, words: readonly Word[]): Word {
-  const word = words.find((each) => each === fields.get(name));
-  if (word === undefined) throw peerError(`${name} is unknown`);
-  return word;
 }

@@ -1,5 +1,5 @@
 import { PeerKind } from '../constants.ts';
-import { decodeMap, mapFrame, peerError } from './peer-frame.ts';
+import { decodeMap, mapFrame, oneOf } from './peer-frame.ts';
 
 const PHASES = ['busy', 'ready', 'out'] as const;
 
@@ -22,11 +22,9 @@ export function encodeRoundNotice(notice: RoundNotice): Uint8Array {
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeRoundNotice(bytes: Uint8Array, start: number, end: number): RoundNotice {
   const fields = decodeMap(bytes, start, end, 'snapshotRound');
-  const phase = PHASES.find((each) => each === fields.get('phase'));
-  if (phase === undefined) throw peerError('phase is unknown');
   return {
     index: fields.integer('index'),
-    phase,
+    phase: oneOf(fields, 'phase', PHASES),
     wants: fields.get('wants') === true,
     stored: fields.integer('stored'),
   };
