@@ -181,7 +181,8 @@ export class PageJob {
     this.awaited = this.awaited.filter((each) => each.peer !== peer);
     if (awaitedFile !== undefined) this.awaited = [...this.awaited, { peer, number: awaitedFile }];
     this.stub = stub ?? this.stub;
-    this.#pieces.push(content);
+    // A lost page is denied in every round, for as long as the node runs.
+    if (content.length > 0) this.#pieces.push(content);
     this.rest = rest;
     if (damaged !== undefined) this.copies.set(peer, damaged);
     if (end === 'unreadable') this.deny(peer, 'lacks');
