@@ -16,6 +16,8 @@ export class ViewReader extends LongReader {
   readonly lost: string[] = [];
   /** Which bad pages it passes over. Each kind includes those before it. */
   givesUp: 'lost' | 'corrupt' | 'unreadable' = 'lost';
+  /** Returns the page whose outcome counts for this one. */
+  current = (page: BadPage): BadPage => page;
 
   passesOver({ isCorrupt, missing }: BadPage): boolean {
     return (
@@ -61,14 +63,14 @@ export function* scanSlab(
       if (!(error instanceof UnreadablePage) || !(reader instanceof ViewReader)) throw error;
       // Otherwise a command has failed, and the node is about to rewind.
       const page: BadPage | null = error.page.pool === pool && error.page.slab === slab ? error.page : null;
-      if (page !== null && reader.passesOver(page)) {
-        reader.lost.push(
-          page.missing?.text ?? `Page file ${page.file.number} cannot be read at byte ${page.position}.`,
-        );
+      const current = page && reader.current(page);
+      if (current !== null && reader.passesOver(current)) {
+        const { file, missing, position } = current;
+        reader.lost.push(missing?.text ?? `Page file ${file.number} cannot be read at byte ${position}.`);
         return null;
       }
-      // A machine that collects all chunks at once cannot wait, and nobody repairs a state that has been replaced.
-      if (reader.obstacle !== null || (page?.isCorrupt === true && pool.isRetired)) throw error;
+      // A machine that collects all chunks at once cannot wait.
+      if (reader.obstacle !== null) throw error;
       if (page !== null) page.key ??= keyOf?.() ?? null;
       reader.obstacle = error;
       yield PAUSE;

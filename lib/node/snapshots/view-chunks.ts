@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { PageRange } from '../../bytes/paging/page-device.ts';
 import type { PageFile } from '../../bytes/paging/page-files.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
@@ -10,6 +10,8 @@ import type { CommonDeps } from '../common-deps.ts';
 
 /** In election timeouts: how long a reader waits for one page. A repair gives up on members that are down after ten. */
 const PATIENCE = 15;
+/** How long a rewind may take to restore the state, whose bad pages are unknown until then. */
+const REWIND = 2;
 
 export type ViewChunksDeps = Pick<CommonDeps, 'state' | 'options'>;
 
@@ -28,6 +30,7 @@ export async function* viewChunks(
   const { electionTimeoutMs, heartbeatMs, logger, runtime } = options;
   const reader = pager.files && new ViewReader(pager.files);
   if (reader && isBehind) reader.givesUp = 'corrupt';
+  if (reader) reader.current = (page) => successorOf(pager, page) ?? page;
   let chunks: Iterator<Uint8Array> | undefined;
   let waiting = { address: 0, sinceMs: 0 };
   let hasLookedAround = false;
@@ -51,7 +54,7 @@ export async function* viewChunks(
       const obstacle = reader?.obstacle ?? null;
       if (obstacle === null) await (fetched ?? yieldToIo(runtime));
       else {
-        const { address, file, isCorrupt } = obstacle.page;
+        const { address, file, isCorrupt, pool } = obstacle.page;
         if (
           !hasLookedAround &&
           !isCorrupt &&
@@ -65,7 +68,10 @@ export async function* viewChunks(
         const [oldest] = pager.bad.all();
         if (pager.bad.isFull && oldest!.missing?.isLost === true) reader!.givesUp = 'unreadable';
         if (waiting.address !== address) waiting = { address, sinceMs: runtime.now() };
-        if (runtime.now() - waiting.sinceMs > PATIENCE * electionTimeoutMs) {
+        // Nobody repairs a state that has been replaced. It is only worth waiting to hear that the page is lost.
+        const isAbandoned =
+          isCorrupt && pool.isRetired && !pager.bad.isSearching && !successorOf(pager, obstacle.page);
+        if (runtime.now() - waiting.sinceMs > (isAbandoned ? REWIND : PATIENCE) * electionTimeoutMs) {
           if (reader!.givesUp !== 'corrupt') throw obstacle;
           reader!.givesUp = 'unreadable';
         }
@@ -79,6 +85,13 @@ export async function* viewChunks(
   } finally {
     chunks?.return?.();
   }
+}
+
+/** A repair may begin with a rewind, which replaces the state of the view. Returns the same record as a bad page of the new one. */
+function successorOf({ bad }: Pager, { address, file, pool }: BadPage): BadPage | undefined {
+  // An address without a file may be another slab's now.
+  const page = pool.isRetired && file.number !== 0 ? bad.at(address) : undefined;
+  return page?.file === file ? page : undefined;
 }
 
 /** A missing file counts as lost only after ten election timeouts. For several, these should pass at the same time. */
