@@ -42,8 +42,9 @@ function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void 
     // Only gaps have no file.
     if (state.pager.lost?.file.number !== 0) throw cause;
     const text =
-      `entry ${index} needs data that the backup lacks. Nothing was changed: --to ${index - 1} restores the state before it, ` +
-      'and a restore into a new cluster goes beyond it';
+      `entry ${index} needs data that the backup lacks. Nothing was changed: --to ${index - 1} restores the state before it. ` +
+      'For what was written later, restore the backup into a new cluster (--cluster, --data), which goes on without such commands. ' +
+      'Start that, run cordwood backup FILE there, and repeat this command with FILE';
     throw new CordwoodError('DATA_LOST', text, { cause });
   }
 }

@@ -84,10 +84,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
     if (plan.quorumLeft && options.force !== true) {
       const isIntact = plan.ranked.every((one) => one.damagedPageFiles + one.lostPlaces === 0);
       const what = isIntact ? 'an intact majority' : 'a majority, and damaged pages need no recovery';
-      const when = isIntact ? '' : ', as is needed if each lacks half of its page files';
-      printError(
-        `these directories are ${what}: start their nodes as they are; --force recovers anyway${when}`,
-      );
+      printError(`these directories are ${what}: start their nodes as they are; --force recovers anyway`);
       return ExitCode.negative;
     }
     if (options.dryRun === true || cluster === null) return ExitCode.ok;

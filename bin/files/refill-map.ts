@@ -68,15 +68,18 @@ export async function refillMap(refill: Refill, name: string): Promise<Refilled>
     if (loss === 'another value')
       result.left.push(`the key ${JSON.stringify(key)}, of which this backup has another revision`);
     else if (loss === 'this value') {
-      if (await put(client, name, entry, entry['revision'] as number)) result.exact.push(key);
+      const written = put(client, name, entry, entry['revision'] as number);
+      // The write may need a lost page, such as the list of maps. The other keys must get their notes before that is discarded.
+      if ((await lossIn(written)) !== null) result.noted++;
+      else if (await written) result.exact.push(key);
     } else if (isNoted && (await put(client, name, entry, 0))) result.asInBackup.push(key);
     if (isNoted) await tryOn(client, Counters.delete, { name: note });
     if (isNoted) return 'discarded';
     return loss === 'absent' ? loss : 'other';
   };
   const see = neighbourFinder(result.absent);
-  // The backup's own gaps matter only where the cluster has one, too, and the last scan finds that.
-  for (const entries of windowsOf(readableEntries(source, name, '', () => undefined))) {
+  const gaps: string[] = [];
+  for (const entries of windowsOf(readableEntries(source, name, '', (what) => gaps.push(what)))) {
     const states = await Promise.all(entries.map(refillKey));
     for (const [i, state] of states.entries()) see(entries[i]!['key'] as string, state);
   }
@@ -88,6 +91,9 @@ export async function refillMap(refill: Refill, name: string): Promise<Refilled>
         `or delete the counters that begin with ${prefix}`,
     );
   }
+  // The backup's own gaps matter only where the cluster has one, too. The last scan finds that, unless a discard comes first.
+  for (const what of result.noted > 0 ? gaps : [])
+    result.left.push(`perhaps ${what}, which this backup lacks: try an older one before the discard`);
   const rest = result.noted + result.left.length === 0 ? await firstLoss() : null;
   if (rest !== null) result.left.push(`data that this backup lacks. ${rest}`);
   return result;

@@ -1,5 +1,5 @@
 import type { Client } from '../../lib/client/client.ts';
-import { ExitCode } from '../../lib/command-line/exit-codes.ts';
+import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { toStderr } from '../../lib/command-line/numbers.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 import { copy as mapCopy } from '../../lib/data/maps/copy.ts';
@@ -30,6 +30,13 @@ export async function restoreLost(
   { namespace, needsPin, json }: Wording,
 ): Promise<number> {
   const repeat = `repeat this command${needsPin ? ` with --to ${origin.index}` : ''}`;
+  const ofWorkflows = items.filter((item) => item.kind === 'map' && !isPlainMap(item));
+  if (ofWorkflows.length > 0) {
+    const names = oneLine(ofWorkflows.map(({ name }) => name).join(', '));
+    const text = `--lost does not look at the maps of workflows (${names}): restore lost runs with --workflow`;
+    if (ofWorkflows.length === items.length) throw new UsageError(text);
+    toStderr(text);
+  }
   if (origin.clusterId !== client.clusterId)
     toStderr(
       'this is a backup of another cluster: equal revisions mean equal values only if this one was made from that',

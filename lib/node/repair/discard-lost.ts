@@ -40,6 +40,7 @@ const MAX_REPEATS = 3;
 
 const INNER = ' (an inner page: all keys below it go, and those may be very many)';
 const UNCHECKED = 'jobs that have moved meanwhile may still be there: try again';
+const LOST_VALUE = 'overwrite or remove it. If it belongs to a map, first try cordwood restore BACKUP --lost';
 const NOT_ENDED = 'the repair of the damaged pages has not ended';
 const UNDECIDED = 'not all members have said that they lack it: see cordwood explain, and try again';
 const PARTLY_READABLE =
@@ -130,20 +131,15 @@ async function discardPages(
   const discarded: string[] = [];
   const left: string[] = [];
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
-  for (const {
-    page,
-    store,
-    place,
-    mayBePartial,
-    awaited: [absent],
-  } of lost) {
+  for (const { page, store, place, mayBePartial, awaited } of lost) {
+    const [absent] = awaited;
     const isValue = place.span !== null;
     if (!page.isCorrupt && page.file.number !== 0 && isAbsent(deps.state.pager.files!, page.file))
       left.push(`${describePlace(store, place)}: node ${deps.id} ${cannotOpen(page.file)}`);
     else if (absent !== undefined)
       left.push(`${describePlace(store, place)}: node ${absent.peer} ${cannotOpen(absent)}`);
     else if (isValue && store.part.machine[DISCARDS_VALUES] !== true)
-      left.push(`${describePlace(store, place)}: overwrite or remove it`);
+      left.push(`${describePlace(store, place)}: ${LOST_VALUE}`);
     else if (mayBePartial) left.push(`${describePlace(store, place)}: ${PARTLY_READABLE}`);
     else if (byStore.has(store.name)) byStore.get(store.name)!.places.push(place);
     else byStore.set(store.name, { store, places: [place] });

@@ -178,5 +178,5 @@ export class LastCopy {
 }
 
 function adviceFor(path: string): string {
-  return `${path} has this node's data from before it caught up, and may have what the others have lost. Get that with cordwood restore --as, then delete the file`;
+  return `${path} has this node's data from before it caught up, and may have what the others have lost. Get the keys of maps with cordwood restore FILE --lost, and other data with --as. Then delete the file`;
 }

@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs';
 import t from 'tap';
 import { RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { DamagedCluster, keyOf, withoutRounds } from '../../sim/support/damaged-cluster.ts';
-import { adviceOf, caughtUp, leaveBehind, loseValue, VALUE } from '../../sim/support/left-behind.ts';
+import { all, DamagedCluster, keyOf, withoutRounds } from '../../sim/support/damaged-cluster.ts';
+import { adviceOf, caughtUp, holdUp, leaveBehind, loseValue, VALUE } from '../../sim/support/left-behind.ts';
 import { pageFilesOf } from '../../sim/support/paged-cluster.ts';
 import { rot } from '../../sim/support/rot.ts';
 import { freePorts } from '../../support/free-ports.ts';
@@ -108,4 +108,30 @@ await t.test('a command that an amendment has refused does not run', async (t) =
     await server.close();
     await node.close();
   }
+});
+
+await t.test('of a member that was held up by damage of its own', async (t) => {
+  withoutRounds(t);
+  const dir = testDir(t);
+  const cluster = new DamagedCluster(3);
+  const behind = await holdUp(cluster);
+  await caughtUp(cluster, behind);
+  writeFileSync(`${dir}/last`, behind.storage.disk.content(adviceOf(behind)!.split(' ')[0]!));
+  const backup = await cluster.one(cluster.leader.raft!.backup());
+  writeFileSync(`${dir}/live`, Buffer.concat(await cluster.one(all(backup))));
+  const startFrom = async (file: string) => {
+    const [peer, dataDir] = [`127.0.0.1:${(await freePorts(1))[0]!}`, `${file}-data`];
+    await host.run(['restore', file, '--cluster', peer, '--data', dataDir, '--id', '1']);
+    const node = await RaftNode.start({ id: 1, cluster: [peer], dataDir });
+    const server = await startServer({ node, listen: { port: 0 } });
+    t.teardown(() => server.close().then(() => node.close()));
+    return (...args: string[]) => host.run([...args, '--addr', server.address]);
+  };
+
+  const live = await startFrom(`${dir}/live`);
+  t.match(await live('restore', `${dir}/last`, '--lost'), { stderr: /new cluster.*cordwood backup FILE/ });
+  const spare = await startFrom(`${dir}/last`);
+  t.match(await spare('backup', `${dir}/replayed`), { code: 0 });
+  t.match(await live('restore', `${dir}/replayed`, '--lost'), { code: 0, stdout: 'exactly' });
+  t.match(await live('map', 'get', 'v', keyOf(7)), { stdout: VALUE });
 });

@@ -30,6 +30,7 @@ async function backUp(name: string): Promise<string> {
 }
 await damaged.done<unknown>([
   ...['same', 'changed', 'deleted'].map((key) => old.map('values').put(key, valueOf(1))),
+  old.map('workflow:w').put('run', 1),
   old.map('whole').put('same', valueOf(1)),
   ...upTo(150).map((n) => old.map('keys').put(keyOf(n), n)),
 ]);
@@ -40,15 +41,19 @@ await damaged.done<unknown>([
   old.map('keys').delete(keyOf(149)),
 ]);
 await damaged.save(damaged.leader);
-let leaves = 0;
-rot(damaged.leader, (place) =>
-  place.span === null
-    ? place.height === 0 && Buffer.from(place.key).includes('keys\0') && ++leaves === 2
-    : isValueOf(place, 'same') || isValueOf(place, 'changed'),
-);
-// A backup that is the first to meet the damage may break off.
-await backUp('gaps.backup').catch(() => undefined);
-await damaged.simulation.run(1000);
+function rotLeaf(nth: number): void {
+  rot(
+    damaged.leader,
+    ({ height, key, span }) =>
+      span === null && height === 0 && Buffer.from(key).includes('keys\0') && --nth === 0,
+  );
+}
+rot(damaged.leader, (place) => isValueOf(place, 'same') || isValueOf(place, 'changed'));
+rotLeaf(2);
+// The backup is the first to meet the damage, so the node rewinds under it.
+const fewerGaps = await backUp('fewer.backup');
+await damaged.save(damaged.leader);
+rotLeaf(5);
 const gaps = await backUp('gaps.backup');
 const cluster = [`127.0.0.1:${(await freePorts(1))[0]!}`];
 const dataDir = `${dir}/new/1`;
@@ -108,6 +113,10 @@ await t.test('lost keys come back, and nothing else changes', async (t) => {
 
   const lacking = { left: [/data that this backup lacks/] };
   t.match(await refill(gaps), { code: 1, maps: [lacking, lacking] });
+  t.match(await run('restore', whole, '--lost', '--map', 'workflow:w'), { code: 2, stderr: '--workflow' });
+  t.match(await run('explain'), { stdout: '--lost' });
+  t.match(await run('discard', '--dry-run'), { stdout: /^left the value.*--lost/m });
+  t.match((await refill(fewerGaps)).maps[0], { noted: 12, left: [/the keys from "024.*before the discard/] });
   const first = await refill(whole);
   t.match(first, {
     code: 1,

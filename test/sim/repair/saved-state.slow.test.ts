@@ -2,28 +2,16 @@
 import t from 'tap';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { PageFetch } from '../../../lib/node/repair/page-fetch.ts';
-import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
-import { adviceOf, caughtUp, VALUE } from '../support/left-behind.ts';
-import { isValueOf, recordsOf, rot } from '../support/rot.ts';
+import { DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
+import { adviceOf, caughtUp, holdUp, VALUE } from '../support/left-behind.ts';
+import { isValueOf, rot } from '../support/rot.ts';
 
 withoutRounds(t);
 
 t.test('one that is held up saves the entries that it could not apply', async (t) => {
   const cluster = new DamagedCluster(3);
-  const { client, nodes } = cluster;
-  await cluster.one(client.counter('c').add(1));
-  await cluster.withValues(40);
-  const behind = nodes[cluster.leader.id % 3]!;
-  const others = nodes.filter((node) => node !== behind);
-  const counters = recordsOf(behind, (_, { owner }) => owner === '"counter"');
-  behind.crash(false);
-  await cluster.one(client.counter('c').add(1));
-  await cluster.one(client.map('v').put(keyOf(7), VALUE));
-  for (const node of others) await cluster.save(node);
-  for (const node of others) crashAndRot(node, Buffer.from(VALUE));
-  behind.storage.tainted = true;
-  for (const [path, offset] of counters) behind.storage.disk.corrupt(path, offset + 20, 3);
-  for (const node of nodes) node.start();
+  const { client } = cluster;
+  const behind = await holdUp(cluster);
   await caughtUp(cluster, behind);
 
   await t.rejects(cluster.one(client.map('v').get(keyOf(7))), { code: 'DATA_LOST' });

@@ -1,8 +1,8 @@
 // A member that is far behind, and has a value that the others have lost.
 import assert from 'node:assert/strict';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { type DamagedCluster, keyOf } from './damaged-cluster.ts';
-import { rot } from './rot.ts';
+import { crashAndRot, type DamagedCluster, keyOf } from './damaged-cluster.ts';
+import { recordsOf, rot } from './rot.ts';
 
 export const rotValue = (node: SimNode, n: number): number =>
   rot(node, ({ key, span }) => span !== null && Buffer.from(key).includes(keyOf(n)));
@@ -24,6 +24,25 @@ export async function leaveBehind(cluster: DamagedCluster): Promise<SimNode> {
     cluster.nodes.filter((node) => node !== away),
   );
   return away;
+}
+
+/** Resolves to a member that has the last copy of `VALUE` in its log, behind an entry that needs a damaged page. Needs `withoutRounds`. */
+export async function holdUp(cluster: DamagedCluster): Promise<SimNode> {
+  const { client, nodes } = cluster;
+  await cluster.one(client.counter('c').add(1));
+  await cluster.withValues(40);
+  const behind = nodes[cluster.leader.id % 3]!;
+  const others = nodes.filter((node) => node !== behind);
+  const counters = recordsOf(behind, (_, { owner }) => owner === '"counter"');
+  behind.crash(false);
+  await cluster.one(client.counter('c').add(1));
+  await cluster.one(client.map('v').put(keyOf(7), VALUE));
+  for (const node of others) await cluster.save(node);
+  for (const node of others) crashAndRot(node, Buffer.from(VALUE));
+  behind.storage.tainted = true;
+  for (const [path, offset] of counters) behind.storage.disk.corrupt(path, offset + 20, 3);
+  for (const node of nodes) node.start();
+  return behind;
 }
 
 /** These nodes drop their logs, and then lose `VALUE`. */

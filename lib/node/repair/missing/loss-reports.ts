@@ -11,6 +11,7 @@ const MAX_FINDINGS = 10;
 const TOLD_ONE_BY_ONE = 10;
 const NAMES_IN_A_LINE = 100;
 
+const RESTORE_FIRST = ' Before you overwrite or discard keys of maps, try cordwood restore BACKUP --lost.';
 const CHECK_FILE =
   'check the disk, and that this is a file which the node may read and write: it is tried again';
 
@@ -69,10 +70,13 @@ export function damageFindings(state: CommonDeps['state'], isHidden: (page: BadP
   // A hidden page is part of the loss above it, or is left over from a page that has been repaired.
   const pages = [...state.pager.bad.all()].filter((page) => page.missing === null || !isHidden(page));
   const missing = pages.flatMap((page) => page.missing ?? []);
+  const firstLost = missing.findIndex(({ isLost }) => isLost);
   const findings = missing
     .slice(0, MAX_FINDINGS)
-    .map(({ text, isLost }) =>
-      isLost ? problem('disk', 'DATA_LOST', text) : warning('disk', 'PAGES_DAMAGED', text),
+    .map(({ text, isLost }, i) =>
+      isLost
+        ? problem('disk', 'DATA_LOST', i === firstLost ? text + RESTORE_FIRST : text)
+        : warning('disk', 'PAGES_DAMAGED', text),
     );
   if (missing.length > MAX_FINDINGS)
     findings.push(
