@@ -34,6 +34,7 @@ import { startReplica } from './replicas/start-replica.ts';
 import type { AdminOp, NodeService, ServiceDefinition, ServiceStatus } from './services/node-service.ts';
 import { type OpenEnvironment, openNode } from './start/bootstrap.ts';
 import { EarlyEvents } from './start/early-events.ts';
+import { startFailure } from './start/start-failure.ts';
 import { openSystemEnvironment } from './start/system-environment.ts';
 import type { Explanation } from './status/explain.ts';
 import { logOutages } from './status/log-outages.ts';
@@ -480,9 +481,10 @@ async function startMember<Node extends RaftNode>(
   const node = construct(driver);
   try {
     await driver.services.start();
+    opened.environment.started?.();
   } catch (error) {
     await node.close();
-    throw error;
+    throw startFailure(error);
   }
   events.passPeersTo(new PeerEvents(driver));
   opened.registry.open((members) => opened.transport.setPeers(members));

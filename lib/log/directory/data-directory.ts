@@ -20,6 +20,7 @@ import { PARITY_SUFFIX, reinstate, removeParity } from '../parity/parity-file.ts
 import { repairCheckedFile } from './checked-file.ts';
 import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
+import { waitingDisk } from './waiting-disk.ts';
 import { UNFINISHED } from './new-directory.ts';
 import { hasJournal, LOG_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 import { defaultLogSizes, type LogSizes } from '../log-store.ts';
@@ -85,7 +86,7 @@ export class DataDirectory {
    */
   static async open(options: DataDirectoryOptions): Promise<DataDirectory> {
     return withLock(options.path, async (directory, lock) => {
-      const disk = new NodeDisk();
+      const disk = waitingDisk(directory);
       const isNew =
         !disk.exists(`${directory}/${IDENTITY_FILE}`) ||
         (options.join === undefined && forgetUnused(disk, directory, options.clusterId));
@@ -94,7 +95,9 @@ export class DataDirectory {
         : readIdentity(disk, directory);
       check(identity, options, directory);
       reinstate(disk, `${directory}/${PEER_FILE}`);
-      return new DataDirectory(directory, identity, new PeerFile(disk, directory), isNew, lock);
+      const peers = new PeerFile(disk, directory);
+      disk.faults = null;
+      return new DataDirectory(directory, identity, peers, isNew, lock);
     });
   }
 
@@ -122,11 +125,10 @@ export class DataDirectory {
    * Durably records which features the cluster uses, before anything in the directory depends on them. A version that
    * lacks one of them then refuses the directory with an explanation. Throws `DISK_FULL` or `LOG_FAILED`.
    */
-  useFeatures(features: readonly string[]): void {
+  useFeatures(features: readonly string[], disk: Disk = new NodeDisk()): void {
     const { features: before = [], ...identity } = this.#identity;
     if (before.join() === features.join()) return;
     const next = features.length === 0 ? identity : { ...identity, features };
-    const disk = new NodeDisk();
     try {
       // A node with a full disk goes on, and so must learn what the others activate.
       untilRoom(
@@ -162,8 +164,7 @@ export class DataDirectory {
   }
 
   /** Repairs `identity` and `peers` from their parity, or the other way round. Returns the files that were damaged. */
-  repairSmallFiles(): string[] {
-    const disk = new NodeDisk();
+  repairSmallFiles(disk: Disk = new NodeDisk()): string[] {
     const files = SMALL_FILES.map((name) => `${this.path}/${name}`);
     return files.filter((file) => {
       const outcome = attempt(() => repairCheckedFile(disk, file));
@@ -391,7 +392,7 @@ export type JoiningIdentity = Pick<Identity, 'clusterId' | 'nodeId' | 'members' 
 
 /** Returns the identity in a directory; null if there is none. */
 export function identityIn(directory: string): Identity | null {
-  const disk = new NodeDisk();
+  const disk = waitingDisk(directory);
   return disk.exists(`${directory}/${IDENTITY_FILE}`) ? readIdentity(disk, directory) : null;
 }
 

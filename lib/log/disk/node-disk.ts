@@ -6,6 +6,7 @@ import { DirectFile, DirectStage, INSIST_MS } from './direct-file.ts';
 import { diskErrorCode, isOutOfFiles, systemError, withPath } from './disk-error.ts';
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
 import { type Disk, type DiskSpace, type OpenMode, withFile } from './disk.ts';
+import type { FaultWait } from './fault-wait.ts';
 import type { GradualRemoval } from './gradual-removal.ts';
 import { whenUnshared } from './sharing.ts';
 
@@ -16,6 +17,8 @@ export class NodeDisk implements Disk {
    * nothing else to do, because the thread is blocked meanwhile.
    */
   patient = false;
+  /** Set while a wait for the disk is better than a file that is wrongly taken for damaged. */
+  faults: FaultWait | null = null;
   /** Whether a removal waits a moment while another program has the file open. */
   waitsToRemove = true;
   /** Set by a thread that lives long enough to take its steps. */
@@ -66,11 +69,11 @@ export class NodeDisk implements Disk {
   }
 
   size(fd: number): number {
-    return this.#about(fd, () => fs.fstatSync(fd).size);
+    return this.#reading(fd, () => fs.fstatSync(fd).size);
   }
 
   read(fd: number, into: Uint8Array, offset: number, length: number, position: number): number {
-    return this.#about(fd, ({ direct, fallback }) =>
+    return this.#reading(fd, ({ direct, fallback }) =>
       direct === null
         ? fs.readSync(fallback ?? fd, into, offset, length, position)
         : direct.read(into, offset, length, position),
@@ -119,10 +122,12 @@ export class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): void {
+    this.faults?.check();
     whenUnshared(() => fs.renameSync(from, to), this.patient ? FILES_TIMEOUT_MS : undefined);
   }
 
   unlink(path: string): void {
+    this.faults?.check();
     const timeoutMs = this.patient ? FILES_TIMEOUT_MS : this.waitsToRemove ? undefined : 0;
     const unlink = (): void => whenUnshared(() => fs.unlinkSync(path), timeoutMs);
     if (this.removal === null) unlink();
@@ -130,19 +135,21 @@ export class NodeDisk implements Disk {
   }
 
   readdir(path: string): string[] {
-    const names = this.#whenItOpens(() => fs.readdirSync(path), true);
+    const names = this.#repeat(path, () => this.#whenItOpens(() => fs.readdirSync(path), true));
     refillReserve();
     return names.sort();
   }
 
   mkdir(path: string): void {
+    // Only the look can be repeated: a new directory's name is synced.
+    if (this.faults !== null) this.exists(path);
     makeDirectory(path);
   }
 
   exists(path: string): boolean {
     // Not `existsSync`, which reports a name as missing when the disk cannot look it up.
     try {
-      return fs.statSync(path, { throwIfNoEntry: false }) !== undefined;
+      return this.#repeat(path, () => fs.statSync(path, { throwIfNoEntry: false })) !== undefined;
     } catch (error) {
       if (diskErrorCode(error) !== 'ENOTDIR') throw error;
       return false;
@@ -163,7 +170,7 @@ export class NodeDisk implements Disk {
   }
 
   #open(path: string, flags: string | number, insists: boolean, mode?: number): number {
-    const fd = this.#whenItOpens(() => fs.openSync(path, flags, mode), insists);
+    const fd = this.#repeat(path, () => this.#whenItOpens(() => fs.openSync(path, flags, mode), insists));
     this.#files.set(fd, { path, direct: null, fallback: null, durableBytes: null, writtenBytes: 0 });
     return fd;
   }
@@ -171,14 +178,23 @@ export class NodeDisk implements Disk {
   #isDirect(directory: string): boolean {
     let isDirect = this.#takesDirect.get(directory);
     if (isDirect === undefined) {
-      isDirect = honoursOpenFlags(directory);
+      isDirect = this.#repeat(directory, () => honoursOpenFlags(directory));
       this.#takesDirect.set(directory, isDirect);
     }
     return isDirect;
   }
 
+  #repeat<T>(path: string, call: () => T): T {
+    return this.faults === null ? call() : this.faults.repeat(path, call);
+  }
+
+  #reading<T>(fd: number, action: (file: OpenFile) => T): T {
+    return this.#repeat(this.#files.get(fd)?.path ?? '', () => this.#about(fd, action));
+  }
+
   /** Does something with an open file, and names the file in its errors. */
   #about<T>(fd: number, action: (file: OpenFile) => T): T {
+    this.faults?.check();
     const file = this.#files.get(fd);
     if (file === undefined) throw systemError('EBADF', `file ${fd} is not open`);
     try {

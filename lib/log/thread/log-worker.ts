@@ -1,6 +1,7 @@
 // Imported because the global is a getter that is called on each access.
 import { performance } from 'node:perf_hooks';
 import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
+import { faultWaitFor } from '../directory/waiting-disk.ts';
 import { keepDescriptors } from '../disk/descriptor-reserve.ts';
 import { diskError } from '../disk/disk-error.ts';
 import { LogScheduler, type LogSchedulerEvents } from '../engine/log-scheduler.ts';
@@ -35,6 +36,7 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
   const send = (message: FromLogThread): void => task.port.postMessage(message);
   const disk = new CountingDisk(task.done);
   disk.patient = true;
+  const faults = (disk.faults = faultWaitFor(task.path));
   disk.onUnsynced = (directory, { message }) =>
     send({ kind: 'unsynced', where: { directory, reason: message } });
   let thread: LogThread | null = null;
@@ -44,8 +46,11 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
     opened = openLogFiles(disk, task.path, options, task.create, ({ latest }) =>
       send({ kind: 'snapshots', latest }),
     );
+    faults.check();
+    // From now on, appends would wait behind a read.
+    disk.faults = null;
   } catch (error) {
-    send({ kind: 'failed', error: toPlainError(diskError(error)) });
+    send({ kind: 'failed', error: toPlainError(diskError(faults.failure ?? error)) });
     task.port.close();
     return Promise.resolve();
   }

@@ -5,7 +5,7 @@ import { receiveMessageOnPort } from 'node:worker_threads';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Absence, JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
-import { diskError, lackedDescriptors, logClosed } from '../disk/disk-error.ts';
+import { attempt, diskError, lackedDescriptors, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { absenceOf, pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
 import { readLater } from '../pages/read-later.ts';
@@ -133,7 +133,8 @@ export class PageThread implements PageDevice {
     this.#onEnd();
     if (hasFailed) return;
     onDisk((disk) => {
-      const unwanted = pageFilesIn(disk, this.#path).filter((file) => !keeps(file));
+      // If they cannot be listed now, the next start finds them.
+      const unwanted = (attempt(() => pageFilesIn(disk, this.#path)) ?? []).filter((file) => !keeps(file));
       removePageFiles(disk, this.#path, unwanted);
     });
   }

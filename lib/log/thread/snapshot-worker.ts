@@ -1,5 +1,7 @@
+import { dirname } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { faultWaitFor } from '../directory/waiting-disk.ts';
 import { keepDescriptors } from '../disk/descriptor-reserve.ts';
 import { GradualRemoval } from '../disk/gradual-removal.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
@@ -23,6 +25,7 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
   signalStart(task);
   const disk = new NodeDisk();
   disk.patient = true;
+  const faults = (disk.faults = faultWaitFor(dirname(task.path)));
   if (task.firstHandle > 1) removeUnfinished(disk, task.path);
   const files = new SnapshotFiles(disk, task.path, task.owner, null, task.firstHandle);
   const removal = (disk.removal = new GradualRemoval());
@@ -38,8 +41,9 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
       const result = performSnapshotCall(files, call);
       outcome = { id, result: result instanceof Uint8Array ? viewOf(result) : result };
     } catch (error) {
-      outcome = { id, error: toPlainError(error) };
+      outcome = { id, error: toPlainError(faults.failure ?? error) };
     }
+    faults.failure = null;
     const buffer = outcome.result instanceof DataView ? outcome.result.buffer : null;
     const transfer = buffer instanceof ArrayBuffer ? [buffer] : [];
     port.postMessage({ ...outcome, hasOpenFiles: files.hasOpenFiles } satisfies FromSnapshotThread, transfer);

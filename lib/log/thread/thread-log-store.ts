@@ -3,7 +3,8 @@ import fs from 'node:fs';
 import { copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
 import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
 import type { Index } from '../../core/types.ts';
-import { diskError, logClosed } from '../disk/disk-error.ts';
+import { diskError, diskErrorCode, logClosed } from '../disk/disk-error.ts';
+import { outlastFault } from '../disk/fault-wait.ts';
 import {
   defaultLogSizes,
   type LogEvents,
@@ -196,13 +197,11 @@ class ThreadLogStore implements LogStore {
   async read(from: Index, to: Index, maxBytes: number, memory: Uint8Array | null = null): Promise<LogSlice> {
     const range = { from, to, maxBytes };
     const into = memory === null ? null : viewOf(memory);
+    const ask = (): Promise<unknown> => this.#request((id) => ({ kind: 'read', id, range, into }));
     try {
-      const { first, last, bytes } = (await this.#request((id) => ({
-        kind: 'read',
-        id,
-        range,
-        into,
-      }))) as PortSlice;
+      // During a start, no peer can stand in for the disk.
+      const slice = this.fetchEntry ? ask() : outlastFault(ask, undefined, () => this.#failure === null);
+      const { first, last, bytes } = (await slice) as PortSlice;
       return { first, last, bytes: fromPortBytes(bytes) };
     } catch (error) {
       return fetchUnread(error, from, this, this.#path, (damage) => this.#events.onDamage?.(damage));
@@ -392,8 +391,14 @@ function readableBytes(directory: string): { readonly log: number; readonly snap
   const sizesOf = (folder: string, counts: (name: string) => boolean): number[] => {
     const path = `${directory}/${folder}`;
     if (!fs.existsSync(path)) return [];
-    const names = fs.readdirSync(path).filter(counts).sort();
-    return names.map((name) => fs.statSync(`${path}/${name}`, { throwIfNoEntry: false })?.size ?? 0);
+    try {
+      const names = fs.readdirSync(path).filter(counts).sort();
+      return names.map((name) => fs.statSync(`${path}/${name}`, { throwIfNoEntry: false })?.size ?? 0);
+    } catch (error) {
+      // The sizes only serve to show progress, and the thread waits for the disk.
+      if (diskErrorCode(error) !== 'EIO') throw error;
+      return [];
+    }
   };
   const segments = sizesOf(LOG_DIRECTORY, (name) => segmentSequence(name) !== undefined);
   const snapshots = sizesOf(SNAPSHOT_DIRECTORY, (name) => parseSnapshotName(name) !== undefined);

@@ -31,6 +31,7 @@ import { logGuesses } from '../repair/log/log-repair.ts';
 import { replayChecked } from './checked-replay.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
 import type { EarlyEvents } from './early-events.ts';
+import { startFailure } from './start-failure.ts';
 
 export const REPAIRED_FROM_PARITY =
   'damage at rest: a file has been repaired from its parity, and nothing is lost';
@@ -68,6 +69,8 @@ export interface Environment {
   readonly answers?: AnswerFiles;
   readonly lagFile?: LagFile;
   readonly savedStates?: SavedStates;
+  /** Ends the start, during which the node's own thread waits for a disk that fails. Throws if it has waited in vain. */
+  started?(): void;
   /** Releases the directory. Called last. If `keepsPage` is given, the other page files are removed first. */
   release(keepsPage?: (file: number) => boolean): Promise<void>;
 }
@@ -141,7 +144,7 @@ export async function openNode(
       restoration.state.pager.disconnect();
       claimed.delete(machine);
     }
-    throw error;
+    throw startFailure(error);
   }
 }
 

@@ -1,12 +1,13 @@
-import { statSync } from 'node:fs';
+import { readdirSync, statSync } from 'node:fs';
 import { crc32 } from '../../../protocol/crc.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { SavedStates } from '../../log/directory/saved-states.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { inheritedJournal } from '../../log/directory/journal-files.ts';
+import { waitingDisk } from '../../log/directory/waiting-disk.ts';
 import { keepDescriptors } from '../../log/disk/descriptor-reserve.ts';
-import { NodeDisk } from '../../log/disk/node-disk.ts';
+import { outlastFault } from '../../log/disk/fault-wait.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import { PageThread } from '../../log/thread/page-thread.ts';
 import { openLogStore, openJournalStore } from '../../log/thread/thread-log-store.ts';
@@ -70,18 +71,36 @@ export async function openSystemEnvironment(
   undo.push(leaveMemory);
   try {
     const directory = await takeOver({ takeoverMs, logger, signal, tellPredecessor }, () =>
-      DataDirectory.open(wanted),
+      outlastFault(() => DataDirectory.open(wanted), signal),
     );
     undo.unshift(() => directory.close());
     const { identity, lockRemark } = directory;
     if (lockRemark !== null) logger[lockRemark.level]({ data: directory.path }, lockRemark.text);
     const findings = lockRemark?.level === 'warn' ? [warning('disk', 'SETUP', lockRemark.text)] : [];
-    const pages = new PageThread(directory.path, Math.max(MIN_PAGE_WAIT_MS, 10 * resolved.electionTimeoutMs));
+    const pageWaitMs = Math.max(MIN_PAGE_WAIT_MS, 10 * resolved.electionTimeoutMs);
+    const pages = await outlastFault(() => new PageThread(directory.path, pageWaitMs), signal);
     undo.unshift(() => pages.close());
     startPaging(pages, ram);
-    const log = await openLog({ directory, events, sizes, onProgress });
+    // A restore cannot move to another log. By then, the log's thread waits for the disk by itself.
+    let isRestoring = false;
+    const onSnapshots: LogEvents['onSnapshots'] = (snapshots) => {
+      isRestoring = true;
+      events.onSnapshots?.(snapshots);
+    };
+    const log = await outlastFault(
+      () => openLog({ directory, events: { ...events, onSnapshots }, sizes, onProgress }),
+      signal,
+      () => !isRestoring,
+    );
     undo.unshift(() => log.close());
     if (!directory.isNew) checkOrWarn(directory.path, identity, log.recovery, resolved);
+    const { ino } = await outlastFault(() => {
+      // This waits for a free descriptor, without which the reserve would stay empty.
+      readdirSync(directory.path);
+      return statSync(`${directory.path}/${LOG_DIRECTORY}`, { bigint: true });
+    }, signal);
+    const disk = waitingDisk(directory.path);
+    disk.patient = true;
     const releaseReserve = keepDescriptors('node');
     undo.unshift(releaseReserve);
     let repairedFiles = 0;
@@ -90,16 +109,16 @@ export async function openSystemEnvironment(
       repairedFiles++;
       logger.error({ file }, REPAIRED_FROM_PARITY);
     };
-    for (const file of directory.repairSmallFiles()) onRepaired(file);
+    for (const file of directory.repairSmallFiles(disk)) onRepaired(file);
     directory.watch((error) => events.onFailure(error), onRepaired);
     return {
       clusterId: identity.clusterId,
       incarnation: identity.incarnation,
       parent: identity.parent,
-      place: crc32(String(statSync(`${directory.path}/${LOG_DIRECTORY}`, { bigint: true }).ino)),
+      place: crc32(String(ino)),
       bootstrap: identity.joined === true ? nobody : bootstrapOf(identity.members),
       memory: directory.peers,
-      useFeatures: (features) => directory.useFeatures(features),
+      useFeatures: (features) => directory.useFeatures(features, disk),
       log,
       introduce,
       connect: async (transportEvents, policy) => {
@@ -114,19 +133,24 @@ export async function openSystemEnvironment(
       certificates: secure?.certificates,
       ram,
       journal: {
-        exists: () => hasJournal(new NodeDisk(), directory.path),
+        exists: () => hasJournal(disk, directory.path),
         open: (events) => openJournalStore({ directory, events, sizes: { lowSpaceBytes } }),
-        inherited: () => inheritedJournal(new NodeDisk(), directory.path, identity.clusterId),
+        inherited: () => inheritedJournal(disk, directory.path, identity.clusterId),
       },
-      answers: new AnswerFiles(new NodeDisk(), `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
-      savedStates: new SavedStates(new NodeDisk(), directory.path, directory.owner),
-      lagFile: new LagFile(new NodeDisk(), directory.path),
+      answers: new AnswerFiles(disk, `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
+      savedStates: new SavedStates(disk, directory.path, directory.owner),
+      lagFile: new LagFile(disk, directory.path),
       repairedFiles: () => repairedFiles,
       findings: () => [
         ...findings,
         ...[...directory.parityFaults].map(([file, fault]) => lacksParity(file, fault)),
         ...(secure?.findings() ?? []),
       ],
+      started: () => {
+        disk.faults?.check();
+        disk.faults = null;
+        disk.patient = false;
+      },
       release: (keepsPage) => {
         leaveMemory();
         releaseReserve();
