@@ -38,6 +38,9 @@ export class AnswerRecorder {
   #coveredIndex: Index = 0;
   /** While entries run again: the next record, and those after it. */
   #earlier: { next: AnswerRecord; readonly rest: Iterator<AnswerRecord, void> } | null = null;
+  /** The records from this entry on are wrong, and the disk has not let them be removed yet. */
+  #staleIndex: Index = Infinity;
+  #staleFlushes = 0;
   #isFailing = false;
   #isUnreadable = false;
 
@@ -94,15 +97,19 @@ export class AnswerRecorder {
     const { files } = this.#deps;
     this.#earlier = null;
     this.flush();
+    const wasStale = this.#staleIndex < Infinity;
+    this.#staleIndex = Math.min(this.#staleIndex, index);
+    this.#staleFlushes = 0;
     this.#try(() => {
-      if (files.from(index).next().done !== true) files.removeFrom(index);
+      if (wasStale || files.from(index).next().done !== true) this.#removeStale();
+      this.#staleIndex = Infinity;
     });
   }
 
   /** See `AnswerFiles.between`. A file that cannot be read must not stop the backup of the entries themselves. */
   between(first: Index, last: Index): AnswerRecord[] {
     try {
-      const records = this.#deps.files.between(first, last);
+      const records = this.#deps.files.between(first, Math.min(last, this.#staleIndex - 1));
       this.#isUnreadable = false;
       return records;
     } catch (error) {
@@ -120,6 +127,9 @@ export class AnswerRecorder {
       const covered = this.#unneededIndex;
       if (covered > this.#coveredIndex) files.removeThrough((this.#coveredIndex = covered));
       files.flush();
+      // Ever more rarely, because each attempt reads all records.
+      if (this.#staleIndex < Infinity && Number.isInteger(Math.log2(++this.#staleFlushes)))
+        this.#removeStale();
     });
   }
 
@@ -139,6 +149,7 @@ export class AnswerRecorder {
   }
 
   close(): void {
+    if (this.#staleIndex < Infinity) this.#try(() => this.#removeStale());
     this.#try(() => {
       this.#deps.files.close();
       this.#deps.files.removeThrough(this.#unneededIndex);
@@ -149,12 +160,18 @@ export class AnswerRecorder {
     return Math.min(this.#deps.log.snapshots.latest?.meta.index ?? 0, this.keepsAfter());
   }
 
+  #removeStale(): void {
+    this.#earlier = null;
+    this.#deps.files.removeFrom(this.#staleIndex);
+    this.#staleIndex = Infinity;
+  }
+
   /** A restore forgets which entries this node has answered, and in a dispute, that decides whose history counts. */
   #reread(): void {
     const { effects, files, state } = this.#deps;
     this.#try(() => {
       const last = state.appliedIndex;
-      const covered = files.between(Math.max(1, last - MAX_RECALLED), last);
+      const covered = files.between(Math.max(1, last - MAX_RECALLED), Math.min(last, this.#staleIndex - 1));
       // After a gap, the state may have come from another node.
       for (const [i, { index, digests, isAnswered }] of covered.entries())
         if (last - index === covered.length - 1 - i) effects.recall(index, digests, isAnswered);
@@ -166,7 +183,7 @@ export class AnswerRecorder {
     while (this.#earlier !== null && this.#earlier.next.index <= index) {
       const { next, rest } = this.#earlier;
       this.#try(() => this.#advance(rest));
-      if (next.index === index && next.term === term) return next;
+      if (next.index === index && next.term === term && index < this.#staleIndex) return next;
     }
     return null;
   }

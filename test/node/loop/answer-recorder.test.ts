@@ -31,3 +31,22 @@ await t.test(
     t.strictSame(indexes(5, 13), [13]);
   },
 );
+
+for (const next of ['flush', 'close'] as const)
+  await t.test(`records that the disk has not let be dropped go with the next ${next}`, async (t) => {
+    const disk = new MemoryDisk();
+    const files = new AnswerFiles(disk, '/answers', 1);
+    for (const index of [1, 2, 3])
+      files.add({ index, term: 1, isWhole: true, isAnswered: true, digests: new Uint8Array(4) });
+    files.flush();
+    const deps = { files, log: { snapshots: {} }, logger: { warn: () => undefined }, divergence: null };
+    const recorder = new AnswerRecorder(deps as unknown as AnswerRecorderDeps);
+    disk.onCall = () => {
+      throw new Error('EIO');
+    };
+    recorder.dropFrom(2);
+    disk.onCall = null;
+    t.equal(recorder.between(1, 3).length, 1);
+    recorder[next]();
+    t.equal([...files.read()].length, 1);
+  });
