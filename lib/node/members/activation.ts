@@ -146,11 +146,20 @@ export class Activation {
     return answers.awaitsComparison(id) && !(isLate && hasNoSum && !answers.holdsSnapshots);
   }
 
-  /** Whether `feature` waits for an operator: a new version, and the timers that may have come with it. */
+  /** Whether `feature` waits for an operator, or until this code is known to repeat what the code before it has done. */
   #isHeld(feature: string): boolean {
+    return this.#isUnchecked(feature) || (this.#isOfNewVersion(feature) && this.#holdsVersion);
+  }
+
+  #isUnchecked(feature: string): boolean {
+    return this.#isOfNewVersion(feature) && this.#deps.answerRecorder?.isChecking === true;
+  }
+
+  /** That includes the timers that may have come with it. */
+  #isOfNewVersion(feature: string): boolean {
     const { machine } = this.#deps;
     const isWithVersion = machine.featureOf === undefined && (feature === TIMERS || feature === REVISIONS);
-    return this.#isAhead && (isVersion(feature) || isWithVersion) && this.#holdsVersion;
+    return this.#isAhead && (isVersion(feature) || isWithVersion);
   }
 
   get #holdsVersion(): boolean {
@@ -176,7 +185,7 @@ export class Activation {
   /**
    * Activates everything that this node supports, and resolves when that is committed.
    *
-   * @throws CordwoodError `NOT_LEADER`, `UNSUPPORTED` if a member is older or out of reach, `TIMEOUT`, `ABORTED`
+   * @throws CordwoodError `NOT_LEADER`, `UNSUPPORTED` if a member is older or out of reach, `BUSY`, `TIMEOUT`, `ABORTED`
    */
   async activateAll(options: ActivationOptions): Promise<ActivationResult> {
     checkOptions(options, { dryRun: flag, timeoutMs: timeMs, signal });
@@ -187,7 +196,10 @@ export class Activation {
     const isProposed = (): boolean => {
       mustLead(core);
       throwIfAborted(options.signal);
-      activated = this.#inactive(this.#useful);
+      const inactive = this.#inactive(this.#useful);
+      // The repair that the check waits for may need the others.
+      activated = inactive.filter((feature) => !this.#isUnchecked(feature));
+      if (activated.length === 0 && inactive.length > 0) throw new CordwoodError('BUSY', UNCHECKED);
       const refusal = dryRun ? this.objectionTo(activated) : this.activate(activated);
       if (refusal?.status === Status.unsupported) throw new CordwoodError('UNSUPPORTED', refusal.message);
       return refusal === null;
@@ -361,3 +373,6 @@ function isCommitted(core: RaftCore, { features = [] }: Config): boolean {
 export function announcedFeatures(features: readonly string[], holdVersion = false): string[] {
   return [...features, ...STANDARD_PEER_FEATURES, ...(holdVersion ? [PeerFeature.holdsVersion] : [])];
 }
+
+const UNCHECKED =
+  'the new version of the machine has not been checked against the log yet: try again when the leader has repaired its data';
