@@ -64,6 +64,7 @@ import { LostCommands } from '../repair/lost-commands.ts';
 import { LostJobs } from '../repair/lost-jobs.ts';
 import { LostTimers } from '../repair/lost-timers.ts';
 import { PageRepair } from '../repair/page-repair.ts';
+import { reasonOfDamage } from '../repair/read-faults.ts';
 import { UndoneCommands } from '../repair/undone-commands.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
@@ -261,7 +262,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       this.snapshots.renew({
         file: pageFilePath('.', file),
         offset,
-        reason: 'a record is missing or does not verify',
+        reason: reasonOfDamage(this.state.pager, file, offset),
       });
     this.replies.whyNoLeader = () => this.view.whyNoLeader();
     this.joiningNodes.listen(({ succeeds }) => {

@@ -1,3 +1,5 @@
+import { addressOf } from '../../bytes/paging/page-record.ts';
+import type { Pager } from '../../bytes/paging/pager.ts';
 import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import { counted } from '../../util/text.ts';
@@ -8,6 +10,17 @@ import { ABSENCES } from '../snapshots/absent-files.ts';
 const REMEMBERED_MS = 600_000;
 const NEXT_STEP =
   "check this node's disk, the kernel log, the permissions of the files in pages/ and the limit of open files";
+
+export const NOT_DELIVERED = 'the disk has not delivered a record';
+
+/** Says why a page file is replaced, which the record at `position` has caused. */
+export function reasonOfDamage({ bad, files }: Pager, number: number, position: number): string {
+  const file = files?.byNumber.get(number);
+  const page = file && bad.at(addressOf(file.slot, position));
+  return page?.isCorrupt === false && page.absence === null
+    ? NOT_DELIVERED
+    : 'a record is missing, cannot be read or does not verify';
+}
 
 /** Reports reads of page files that have failed, also after the disk has recovered. */
 export class ReadFaults {
