@@ -349,6 +349,11 @@ export interface PagedSnapshotStore extends SnapshotStore, SnapshotParity {
   pinWith(pin: (numbers: readonly number[]) => () => void): void;
   /** Pins page files until the next snapshot is complete. */
   pinUntilNext(numbers: readonly number[]): void;
+  /**
+   * Removes what an error of the disk has left behind: old and unfinished snapshots, and the page files before `firstPageFile`,
+   * which nothing may use or pin. Rejects if one stays.
+   */
+  removeLeftovers(firstPageFile: number): Promise<void>;
   /** See `SyncPages`. */
   syncPages(file: NamedPageFile, from: number, needs: SpaceNeeds): Promise<void>;
 }

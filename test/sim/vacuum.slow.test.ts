@@ -1,7 +1,9 @@
 // After a vacuum, no file of any member has what was deleted.
 import t from 'tap';
+import { systemError } from '../../lib/log/disk/disk-error.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { PagedCluster } from './support/paged-cluster.ts';
+import { beginFault } from './support/passing-fault.ts';
 import { isValueOf, rot } from './support/rot.ts';
 
 const MARK = 'secret!';
@@ -114,3 +116,66 @@ t.test('a vacuum waits for a backup and for a repair, and fails for lost data', 
   await cluster.done([simulation.client({ timeoutMs: 60_000 }).map('v').delete('key 5')]);
   t.match((await cluster.done([cluster.leader.raft!.vacuum({ index: failed!.index })]))[0], ALL_DONE);
 });
+
+t.test('a file that counts as damaged is emptied, also of the slabs that no snapshot names', async (t) => {
+  const cluster = new PagedCluster(1);
+  await leaveSecrets(cluster);
+  const { leader, simulation } = cluster;
+  const { pager } = leader.raft!.state;
+  for (const number of [...pager.files!.byNumber.keys()]) leader.run(() => pager.markDamaged(number, 0));
+  t.match(await cluster.done([simulation.client().admin.vacuum({ timeoutMs: 5000 })]), [{ done: true }]);
+  t.strictSame(grep(leader), []);
+  await cluster.verify();
+});
+
+t.test('a vacuum outlasts a fault of the disk, whenever that begins', async (t) => {
+  for (let atMs = 10; atMs < 200; atMs += 24) {
+    const cluster = new PagedCluster(1);
+    await leaveSecrets(cluster);
+    const { leader, simulation } = cluster;
+    const vacuum = simulation.client({ timeoutMs: 60_000 }).admin.vacuum();
+    await simulation.run(atMs);
+    for (const code of ['EIO', 'EMFILE'] as const) {
+      const end = beginFault([leader], code);
+      await simulation.run(500);
+      end();
+    }
+    t.match(await cluster.done([vacuum], false), [{ done: true }], `after ${atMs} ms`);
+    t.strictSame(grep(leader), []);
+  }
+});
+
+t.test('a block that the cleaner cannot read for a moment is no damage', async (t) => {
+  const cluster = new PagedCluster(1);
+  await leaveSecrets(cluster);
+  const { leader, simulation } = cluster;
+  const { pager } = leader.raft!.state;
+  let failures = 0;
+  pager.onDamage = () => t.fail('damage');
+  leader.storage.disk.onCall = ({ operation, path }) => {
+    if (pager.files!.firstKept > 0 && operation === 'read' && path.endsWith('.pages') && failures++ < 3)
+      throw systemError('EIO', 'EIO');
+    return undefined;
+  };
+  t.match(await cluster.done([simulation.client().admin.vacuum()]), [{ done: true }]);
+  t.ok(failures > 3);
+});
+
+for (const [ending, seed] of [
+  ['.snap', 1],
+  ['.pages', 500_000_001],
+] as const)
+  t.test(`a vacuum is not done while an old ${ending} file cannot be removed`, async (t) => {
+    const cluster = new PagedCluster(1, { seed });
+    await leaveSecrets(cluster);
+    const { leader, simulation } = cluster;
+    leader.storage.disk.onCall = ({ operation, path }) => {
+      if (operation === 'unlink' && path.endsWith(ending)) throw systemError('EIO', 'EIO');
+      return undefined;
+    };
+    const vacuum = simulation.client().admin.vacuum();
+    await simulation.run(2000);
+    leader.storage.disk.onCall = null;
+    t.match(await cluster.done([vacuum]), [{ done: true }]);
+    t.strictSame(grep(leader), []);
+  });

@@ -10,6 +10,8 @@ const GARBAGE_SHARE_WHEN_LOW = 1 / 10;
 const LEAST_SHARE = 1 / 128;
 /** Files grow with the data, so this many are small. Each start adds one, and without merging they would use up the slots. */
 const SMALL_FILES = 64;
+/** A block that cannot be read so many times in a row has a bad sector. A node tries once in an election timeout. */
+const MAX_FAILED_READS = 10;
 
 export interface RecordOwner {
   /** Gives up a slab's record, whose content is `bytes`. */
@@ -27,6 +29,7 @@ export class Cleaner {
   readonly #files: PageFiles;
   readonly #visitor: RecordVisitor<readonly RecordOwner[]>;
   #scan: FileScan | null = null;
+  #failedReads = 0;
 
   constructor(files: PageFiles, ownerOf: RecordVisitor<readonly RecordOwner[]>['ownerOf']) {
     this.#files = files;
@@ -43,13 +46,22 @@ export class Cleaner {
 
   /** Cleans one block, if there is reason to. Returns how many bytes it has looked at. */
   step(deps: CleanerDeps): number {
+    if (this.#files.isCleanerPaused) return 0;
     if (this.#scan?.isOver !== false) {
+      this.#failedReads = 0;
       const file = this.#choose(deps);
       this.#scan = file && new FileScan(this.#files, file);
     }
     const scan = this.#scan;
     if (scan === null) return 0;
     const bytes = scan.step(this.#visitor);
+    if (scan.isUnread) {
+      scan.isUnread = false;
+      this.#files.isCleanerPaused = true;
+      if (++this.#failedReads === MAX_FAILED_READS) this.#files.markDamaged(scan.file, scan.position);
+      return 0;
+    }
+    this.#failedReads = 0;
     // A damaged header has hidden a record that is in use.
     if (scan.isOver && scan.file.liveBytes > 0) this.#files.markDamaged(scan.file, 0);
     return bytes;

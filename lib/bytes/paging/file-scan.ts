@@ -21,6 +21,8 @@ export interface RecordVisitor<Owner> {
 /** Reads a complete file from its first record to its last, a block at a time. Damage ends the scan. */
 export class FileScan {
   readonly file: PageFile;
+  /** Whether the disk has not delivered the last block. That may pass: the scan is over only until this is reset. */
+  isUnread = false;
   readonly #files: PageFiles;
   #position = 0;
 
@@ -29,8 +31,13 @@ export class FileScan {
     this.file = file;
   }
 
+  get position(): number {
+    return this.#position;
+  }
+
   get isOver(): boolean {
-    return this.#position >= this.file.bytes || this.file.liveBytes === 0 || this.file.isDamaged;
+    const { bytes, isDamaged, liveBytes } = this.file;
+    return this.#position >= bytes || liveBytes === 0 || isDamaged || this.isUnread;
   }
 
   /** Returns how many bytes it has looked at. */
@@ -44,7 +51,7 @@ export class FileScan {
       if (end > block.length) {
         if (at > 0) break;
         if (bytes <= MAX_SLAB_BYTES) block = this.#read(end);
-        if (end > block.length) return this.#damaged();
+        if (end > block.length) return this.isUnread ? 0 : this.#damaged();
       }
       const slab = readU32(block, at + 8);
       const owner = visitor.ownerOf(readU32(block, at + 4), slab, addressOf(file.slot, start + at));
@@ -62,8 +69,12 @@ export class FileScan {
   }
 
   #read(bytes: number): Uint8Array {
-    const { file } = this;
-    return this.#files.device.read(file.number, this.#position, Math.min(bytes, file.bytes - this.#position));
+    const { device } = this.#files;
+    const [file, position] = [this.file.number, this.#position];
+    const length = Math.min(bytes, this.file.bytes - position);
+    const block = device.read(file, position, length);
+    this.isUnread = block.length < length && device.absenceOf({ file, position, length }) === null;
+    return block;
   }
 
   #damaged(): number {

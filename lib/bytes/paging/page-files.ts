@@ -97,6 +97,8 @@ export class PageFiles {
   mayHaveEmptyLeaves = false;
   /** The cleaner empties all files with a lower number. */
   firstKept = 0;
+  /** Whether the cleaner waits for `retry`, because the disk has not delivered a block. */
+  isCleanerPaused = false;
   /** After a `read` that returned null: whether the disk delivered all bytes. */
   wasReadWhole = false;
   readonly sizes: PageFileSizes;
@@ -368,9 +370,12 @@ export class PageFiles {
     return state === 'done';
   }
 
-  /** Tries again to write what found no space. */
+  /** Tries again to write what found no space, and to read what the cleaner could not. */
   retry(): void {
     if (this.isFull) this.#startNext(true);
+    if (!this.isCleanerPaused) return;
+    this.isCleanerPaused = false;
+    this.#events.onJobEnd();
   }
 
   #addParity(block: Block): void {

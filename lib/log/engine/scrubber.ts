@@ -1,22 +1,27 @@
 import { posix } from 'node:path';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import { attempt, diskErrorCode, UNREADABLE } from '../disk/disk-error.ts';
 import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
-import type { Disk } from '../disk/disk.ts';
+import { type Disk, readSmallFile } from '../disk/disk.ts';
+import { isPassingFault } from '../disk/fault-wait.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { LogDamage } from '../log-store.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
 import type { Segment } from '../segments/log-image.ts';
 import { InnerCopies } from '../pages/inner-copies.ts';
 import { offsetOfDamage, pageBytesOf, PageFileReader } from '../pages/named-pages.ts';
+import { absenceOf, pageFilePath } from '../pages/page-directory.ts';
+import { VOTE_FILE } from '../recovery/vote-file.ts';
 import { checkParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import { dataPathOf, SnapshotFileReader } from '../snapshots/snapshot-file.ts';
 import { snapshotsIn } from '../snapshots/snapshot-files.ts';
 
 /** Size of one read: an append that arrives meanwhile waits for it. */
 const PIECE_BYTES = 256 << 10;
+/** A read that has failed is repeated after so many steps, which take ten seconds. Only then does it count as damage. */
+const PAUSE_STEPS = 40;
 
 /**
  * Repeatedly reads and checks all data at rest, piece by piece. So bit rot is found while other nodes can still help,
@@ -90,36 +95,59 @@ export class Scrubber {
       const segments = [...this.#engine.image.segments];
       // If the directory cannot be listed now, it is checked in the next round.
       const snapshots = attempt(() => snapshotsIn(this.#disk, this.#snapshots)) ?? [];
-      for (const segment of segments) yield* this.#check(segment.path, this.#readSegment(segment));
+      for (const segment of segments) yield* this.#check(segment.path, () => this.#readSegment(segment));
       for (const path of snapshots) {
-        yield* this.#check(path, this.#readSnapshot(path));
-        yield* this.#check(path + PARITY_SUFFIX, this.#readParity(path));
+        yield* this.#check(path, () => this.#readSnapshot(path));
+        yield* this.#check(path + PARITY_SUFFIX, () => this.#readParity(path));
       }
       yield* this.#checkPages();
-      try {
-        this.#engine.checkVotes(this.#disk, (reason, file) => this.#report({ file, offset: 0, reason }));
-      } catch {
-        // The next regular access reports what is wrong with the disk.
-      }
+      yield* this.#checkVotes();
       yield;
     }
   }
 
-  /** Reads one file. `pieces` returns what is wrong with it, or null. */
-  *#check(file: string, pieces: Generator<void, string | null>): Generator<void, void> {
+  /** Reads one file, and again after a pause if the disk does not deliver it. `read` returns what is wrong with it, or null. */
+  *#check(file: string, read: () => Generator<void, string | null>): Generator<void, void> {
     let reason: string | null = null;
-    this.#offset = 0;
-    try {
-      reason = yield* pieces;
-    } catch (error) {
-      // After any other error, the file has been removed meanwhile, or the disk has a problem that the next regular
-      // access will report.
-      if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') reason = error.message;
-      else if (diskErrorCode(error) === 'EIO') reason = UNREADABLE;
+    for (let isLast = [...this.#reported].some((key) => key.startsWith(`${file} `)); ; isLast = true) {
+      let failure: unknown = null;
+      this.#offset = 0;
+      try {
+        reason = yield* read();
+      } catch (error) {
+        failure = error;
+        // After any other error, the file has been removed meanwhile, or the disk has a problem that the next regular
+        // access will report.
+        if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') reason = error.message;
+        else reason = diskErrorCode(error) === 'EIO' ? UNREADABLE : null;
+      }
+      if (isLast || !isPassingFault(reason ?? failure ?? '')) break;
+      yield* this.#pause();
     }
     if (reason !== null) this.#report({ file, offset: this.#offset || offsetOfDamage(reason), reason });
     // On an idle node, the snapshot that replaces a damaged one has the same name, and may rot in its turn.
     else for (const key of this.#reported) if (key.startsWith(`${file} `)) this.#reported.delete(key);
+  }
+
+  *#pause(): Generator<void, void> {
+    const isInPages = this.#isInPages;
+    // Otherwise the steps would come faster.
+    this.#isInPages = false;
+    for (let step = 0; step < PAUSE_STEPS; step++) yield;
+    this.#isInPages = isInPages;
+  }
+
+  *#checkVotes(): Generator<void, void> {
+    try {
+      readSmallFile(this.#disk, `${posix.dirname(this.#snapshots)}/${VOTE_FILE}`, PIECE_BYTES);
+    } catch (error) {
+      if (isPassingFault(error)) yield* this.#pause();
+    }
+    try {
+      this.#engine.checkVotes(this.#disk, (reason, file) => this.#report({ file, offset: 0, reason }));
+    } catch {
+      // The next regular access reports what is wrong with the disk.
+    }
   }
 
   *#readSegment(segment: Segment): Generator<void, string | null> {
@@ -176,15 +204,15 @@ export class Scrubber {
     const { path = '', pages = [] } = this.#newest() ?? {};
     this.#isInPages = pages.length > 0;
     const needs = { pageBytes: pageBytesOf({ pages }), comingBytes: 0 };
-    for (const file of pages) {
-      const reader = new PageFileReader(this.#disk, dataPathOf(path), file);
-      yield* this.#check(reader.path, this.#readPages(reader, needs));
-    }
+    const dataPath = dataPathOf(path);
+    for (const file of pages)
+      yield* this.#check(pageFilePath(dataPath, file.number), () => this.#readPages(dataPath, file, needs));
     this.#isInPages = false;
   }
 
   /** Also makes up for the copies of inner pages that are missing or damaged. It leaves their sync to the kernel: appends would wait. */
-  *#readPages(reader: PageFileReader, needs: SpaceNeeds): Generator<void, null> {
+  *#readPages(dataPath: string, file: NamedPageFile, needs: SpaceNeeds): Generator<void, string | null> {
+    const reader = new PageFileReader(this.#disk, dataPath, file);
     const copies = new InnerCopies(this.#disk, reader.path, reader.file);
     const areKnown = yield* copies.load();
     try {
@@ -196,7 +224,15 @@ export class Scrubber {
         if (!this.#disk.exists(reader.path)) break;
       }
     } catch (error) {
-      if (this.#newest()?.pages?.some(({ number }) => number === reader.file.number) === true) throw error;
+      const range = { file: file.number, position: 0, length: file.bytes };
+      const isUnread =
+        messageOf(error).endsWith('cannot be read') && absenceOf(this.#disk, dataPath, range) === null;
+      const newest = this.#newest();
+      const isNamed = newest?.pages?.some(({ number }) => number === file.number) === true;
+      // The same fault may hide the snapshot, and the rest of the round must not be skipped for that.
+      if (newest === null && (isUnread || isPassingFault(error))) yield* this.#pause();
+      if (isNamed && isUnread) return `${messageOf(error)} (EIO)`;
+      if (isNamed) throw error;
     } finally {
       reader.close();
     }

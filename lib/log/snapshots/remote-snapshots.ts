@@ -22,6 +22,7 @@ type Method =
   | 'syncPages'
   | 'commit'
   | 'addParity'
+  | 'removeLeftovers'
   | 'abort'
   | 'open'
   | 'read'
@@ -83,6 +84,10 @@ export class RemoteSnapshots implements PagedSnapshotStore {
     const { latest } = this;
     const fault = await this.#call('addParity').catch(messageOf);
     if (this.latest === latest) this.#noteParity(fault);
+  }
+
+  async removeLeftovers(firstPageFile: number): Promise<void> {
+    await this.#call('removeLeftovers', firstPageFile);
   }
 
   pinWith(pin: (numbers: readonly number[]) => () => void): void {

@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
-import { diskErrorCode } from '../disk/disk-error.ts';
+import { attempt, diskErrorCode } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import type { IncomingPages, ShortPages, StoredSnapshot } from '../log-store.ts';
@@ -14,7 +14,8 @@ import {
   syncPageFile,
   verifyPageFile,
 } from '../pages/named-pages.ts';
-import { pageFilePath } from '../pages/page-directory.ts';
+import { copiesPathOf } from '../pages/inner-copies.ts';
+import { pageFilePath, pageFilesIn } from '../pages/page-directory.ts';
 import { PARITY_SUFFIX, reinstate, removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
 import { dataPathOf, SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.ts';
 import { parseSnapshotName, snapshotName } from './snapshot-format.ts';
@@ -344,6 +345,30 @@ export class SnapshotFiles {
     this.#removeOld();
   }
 
+  /** See `PagedSnapshotStore.removeLeftovers`. */
+  removeLeftovers(firstPageFile: number): void {
+    if (this.latest === null) return;
+    const keep = new Set([...this.#readers.values()].map((reader) => reader.path));
+    for (const { file } of this.#writers.values()) keep.add(file.path);
+    keep.add(this.#path(this.latest.meta));
+    for (const name of this.#disk.readdir(this.#directory)) {
+      const own = basename(name, PARITY_SUFFIX);
+      if (
+        (parseSnapshotName(own) !== undefined || own.endsWith('.tmp')) &&
+        !keep.has(`${this.#directory}/${own}`)
+      )
+        this.#disk.unlink(`${this.#directory}/${name}`);
+    }
+    if (firstPageFile === 0) return;
+    for (const number of pageFilesIn(this.#disk, this.#dataPath)) {
+      if (number >= firstPageFile || this.latest.pages?.some((file) => file.number === number) === true)
+        continue;
+      const path = pageFilePath(this.#dataPath, number);
+      this.#remove(path);
+      this.#remove(copiesPathOf(path));
+    }
+  }
+
   close(): void {
     for (const handle of [...this.#writers.keys()]) this.abort(handle);
     for (const handle of [...this.#readers.keys()]) this.release(handle);
@@ -359,20 +384,9 @@ export class SnapshotFiles {
     }
   }
 
-  /** Removes old snapshots. If one cannot be removed now, the next snapshot tries again: it only takes up space. */
+  /** If a file cannot be removed now, the next snapshot tries again: it only takes up space. */
   #removeOld(): void {
-    if (this.latest === null) return;
-    const keep = new Set([...this.#readers.values()].map((reader) => reader.path));
-    keep.add(this.#path(this.latest.meta));
-    try {
-      for (const name of this.#disk.readdir(this.#directory)) {
-        const own = basename(name, PARITY_SUFFIX);
-        if (parseSnapshotName(own) !== undefined && !keep.has(`${this.#directory}/${own}`))
-          this.#disk.unlink(`${this.#directory}/${name}`);
-      }
-    } catch {
-      // A remaining old file affects neither the new snapshot nor the readers of the old one.
-    }
+    attempt(() => this.removeLeftovers(0));
   }
 
   #remove(path: string): void {

@@ -3,6 +3,7 @@ import { encodeCloseSession } from '../../../protocol/client/client-codec.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Index } from '../../core/types.ts';
+import { FAULT_MS } from '../../log/disk/fault-wait.ts';
 import { pause, yieldToIo } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Sink } from '../loop/replies.ts';
@@ -14,6 +15,10 @@ export const POLL_MS = 20;
 /** Clients wait for this many steps, or this many reads from the disk. */
 const STEPS_AT_ONCE = 16;
 const READS_AT_ONCE = 2;
+/** In election timeouts: how long it waits for pages that the disk does not deliver. They are tried again every ten. */
+const UNREAD_TIMEOUTS = 60;
+/** The pause before a step that has failed is repeated. */
+const RETRY_MS = 1000;
 
 /** How far the vacuum of one node has come. */
 export interface VacuumProgress {
@@ -33,7 +38,8 @@ export interface NodeVacuumDeps extends Pick<
   readonly receiver: { readonly isReceiving: boolean };
   readonly services: { vacuum(): Promise<void> };
   readonly snapshots: {
-    readonly counts: { readonly taken: number; readonly failed: number; readonly running: boolean };
+    readonly counts: { readonly taken: number; readonly failed: number };
+    readonly isRunning: boolean;
     ask(reason: 'vacuum'): void;
     dropLogThrough(index: Index): string | null;
   };
@@ -90,15 +96,12 @@ export class NodeVacuum {
   }
 
   async #attempt(): Promise<void> {
-    const { core, electionTimeoutMs, log, loop, pageRepair, receiver, services, snapshots, state } =
-      this.#deps;
+    const { core, log, loop, pageRepair, receiver, services, snapshots, state } = this.#deps;
     const { pager } = state;
-    const untilMs = loop.now + electionTimeoutMs;
+    const startMs = loop.now;
     do {
       await this.#pause('it is catching up, or repairing its data');
-      // The removal of that data may be on its way.
-      if (loop.now > untilMs && [...pager.bad.all()].some(({ missing }) => missing?.isLost === true))
-        throw new CordwoodError('DATA_LOST', 'it keeps a damaged file for lost data: remove that data first');
+      this.#checkLosses(loop.now - startMs);
     } while (
       state.appliedIndex < this.#wantedIndex ||
       core.installing ||
@@ -112,14 +115,7 @@ export class NodeVacuum {
     const through = (await log.vacuum(true)) ?? 0;
     const firstFile = await this.#rewritePages();
     await this.#goBeyond(through);
-    while (snapshots.counts.running) await this.#wait('it is taking a snapshot');
-    const { taken, failed } = snapshots.counts;
-    while (snapshots.counts.taken === taken) {
-      const { counts } = snapshots;
-      if (counts.failed > failed) throw new Error('its snapshot has failed: see its log');
-      if (!counts.running) snapshots.ask('vacuum');
-      await this.#wait('it is taking a snapshot');
-    }
+    await this.#insist(() => this.#takeSnapshot());
     for (let last = await log.vacuum(false); last !== null; last = await log.vacuum(false)) {
       this.#check();
       const user = snapshots.dropLogThrough(Math.min(last, log.snapshots.latest!.meta.index));
@@ -127,11 +123,53 @@ export class NodeVacuum {
     }
     while (pager.files?.hasBelow(firstFile) === true || log.snapshots.keepsOlder || receiver.isReceiving)
       await this.#wait('its old files are still being sent or removed');
-    await services.vacuum();
+    await this.#insist(() => log.snapshots.removeLeftovers(firstFile));
+    await this.#insist(() => services.vacuum());
     this.#check();
     // Only now is it certain that no data is lost, of which they might have the last copy.
-    this.#deps.environment.savedStates?.removeAll();
+    await this.#insist(() => this.#deps.environment.savedStates?.removeAll());
     this.#doneIndex = index;
+  }
+
+  #checkLosses(waitedMs: number): void {
+    const { electionTimeoutMs, state } = this.#deps;
+    // The removal of that data may be on its way.
+    if (waitedMs <= electionTimeoutMs) return;
+    const lost = [...state.pager.bad.all()].filter(({ missing }) => missing?.isLost === true);
+    if (lost.some(({ absence, isCorrupt }) => isCorrupt || absence !== null))
+      throw new CordwoodError('DATA_LOST', 'it keeps a damaged file for lost data: remove that data first');
+    if (lost.length > 0 && waitedMs > UNREAD_TIMEOUTS * electionTimeoutMs)
+      throw new CordwoodError(
+        'DATA_LOST',
+        'it cannot read some pages: check its disk, and run cordwood explain',
+      );
+  }
+
+  /** Repeats a step that fails, for as long as a fault of the disk may last. A new vacuum would rewrite everything again. */
+  async #insist(step: () => Promise<void> | void): Promise<void> {
+    const { loop, state } = this.#deps;
+    for (let untilMs = Infinity; ;)
+      try {
+        await step();
+        return;
+      } catch (error) {
+        this.#check();
+        untilMs = Math.min(untilMs, loop.now + FAULT_MS);
+        if (error === INTERRUPTED || loop.now >= untilMs || state.pager.room.level !== 'ample') throw error;
+        for (let waitedMs = 0; waitedMs < RETRY_MS; waitedMs += POLL_MS)
+          await this.#wait(`it tries again in a moment (${messageOf(error)})`);
+      }
+  }
+
+  async #takeSnapshot(): Promise<void> {
+    const { snapshots } = this.#deps;
+    while (snapshots.isRunning) await this.#wait('it is taking a snapshot');
+    const { taken, failed } = snapshots.counts;
+    while (snapshots.counts.taken === taken) {
+      if (snapshots.counts.failed > failed) throw new Error('its snapshot has failed: see its log');
+      if (!this.#deps.snapshots.isRunning) snapshots.ask('vacuum');
+      await this.#wait('it is taking a snapshot');
+    }
   }
 
   async #rewritePages(): Promise<number> {

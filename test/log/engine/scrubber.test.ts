@@ -178,6 +178,24 @@ t.test('a sector that the disk cannot read counts as rot', async (t) => {
   await log.close();
 });
 
+t.test('reads that fail for a moment are no rot, in whichever file', async (t) => {
+  const { disk, log, found } = await filled();
+  for (const file of disk.files()) {
+    let hasFailed = false;
+    disk.onCall = ({ operation, path }) => {
+      if (operation !== 'read' || !(hasFailed ||= path === file)) return undefined;
+      throw Object.assign(new Error('EIO'), { code: 'EIO' });
+    };
+    const last = log.scrub() + 2;
+    await until(() => hasFailed || log.scrub() >= last);
+    for (let step = 0; step < 8; step++) log.scrub();
+    disk.onCall = null;
+    await scrubAll(log);
+  }
+  t.strictSame(found, []);
+  await log.close();
+});
+
 t.test('a directory that cannot be listed is checked again later', async (t) => {
   // Thrown from the thread's idle time, the error ended the process (stack-chaos, "disk error").
   const { disk, log, found } = await filled();

@@ -196,6 +196,7 @@ export class JournalCompaction {
       store.compact(store.snapshots.latest?.meta.index ?? 0);
       await pause(this.#deps.runtime, VACUUM_PAUSE_MS);
     }
+    await store.snapshots.removeLeftovers(0);
   }
 
   async close(): Promise<void> {
