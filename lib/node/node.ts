@@ -296,7 +296,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * Ends an upgrade of the cluster that this node leads: activates every feature of this version, so that none depends
    * on all nodes being up at its first use. After that, no node can go back to a version without them.
    *
-   * @throws CordwoodError `NOT_LEADER`, `UNSUPPORTED` if a member is older or out of reach, `TIMEOUT`, `ABORTED`
+   * @throws CordwoodError `NOT_LEADER`, `UNSUPPORTED` if a member is older or out of reach, `BUSY`, `TIMEOUT`, `ABORTED`
    */
   activateFeatures(options: ActivationOptions = {}): Promise<ActivationResult> {
     return this.#driver.activation.activateAll(options);

@@ -1,6 +1,7 @@
 // A node of a user's machine replays its log while it starts, and may meet a bad page before it has any peer.
 import t from 'tap';
 import { collection, defineMachine } from '../../../lib/index.ts';
+import { AnswerRecorder } from '../../../lib/node/loop/answer-recorder.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { crashAndRot, DamagedCluster } from '../support/damaged-cluster.ts';
 
@@ -73,4 +74,28 @@ t.test('the same code starts after an undone command has changed later answers',
   await cluster.simulation.run(1000);
   t.strictSame(errors, []);
   t.equal(await send('total'), 1);
+});
+
+t.test('an operator cannot activate a version whose code is still being checked', async (t) => {
+  let version = 1;
+  const machine = () =>
+    defineMachine({
+      name: 'm',
+      version,
+      oldestVersion: 1,
+      collections: { c: collection() },
+      commands: { one: () => 1 },
+    });
+  const cluster = new DamagedCluster(1, { machine, onDiverged: () => void t.fail('diverged') });
+  await cluster.one(cluster.client.for(machine).send('one'));
+  const { leader, simulation } = cluster;
+  const real = Object.getOwnPropertyDescriptor(AnswerRecorder.prototype, 'isChecking')!;
+  Object.defineProperty(AnswerRecorder.prototype, 'isChecking', { get: () => true });
+  leader.crash(false);
+  version = 2;
+  leader.start();
+  await simulation.run(1000);
+  await t.rejects(cluster.one(leader.raft!.activateFeatures()), { code: 'BUSY' });
+  Object.defineProperty(AnswerRecorder.prototype, 'isChecking', real);
+  await cluster.one(leader.raft!.activateFeatures());
 });
