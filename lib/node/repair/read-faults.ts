@@ -1,6 +1,7 @@
 import { addressOf } from '../../bytes/paging/page-record.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
+import { NOT_DELIVERED } from '../../log/disk/disk-error.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import { counted } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -10,8 +11,6 @@ import { ABSENCES } from '../snapshots/absent-files.ts';
 const REMEMBERED_MS = 600_000;
 const NEXT_STEP =
   "check this node's disk, the kernel log, the permissions of the files in pages/ and the limit of open files";
-
-export const NOT_DELIVERED = 'the disk has not delivered a record';
 
 /** Says why a page file is replaced, which the record at `position` has caused. */
 export function reasonOfDamage({ bad, files }: Pager, number: number, position: number): string {
