@@ -421,8 +421,8 @@ export class SlabPool implements PagedPool, TabledPool {
     const file = address === 0 ? null : checkpoint.files.fileOf(address);
     if (file?.isDamaged === false || file === checkpoint.files.void) return address;
     const frame = this.#places.frame(slab);
-    if (frame === 0 && checkpoint.mayKeep(this.#pager!.bad, address)) {
-      checkpoint.keep(file!);
+    if (file !== null && checkpoint.mayKeep(this.#pager!.bad, address, frame !== 0)) {
+      checkpoint.keep(file);
       return address;
     }
     if (frame === 0) this.#write(slab, this.#read(slab), 0);

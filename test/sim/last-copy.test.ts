@@ -1,5 +1,6 @@
 // A member that needs a snapshot may have the last copy of what is damaged in that snapshot.
 import t from 'tap';
+import { Snapshots } from '../../lib/node/snapshots/snapshots.ts';
 import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
 import { readSmallFile, replaceSmallFile } from '../../lib/log/disk/disk.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
@@ -89,6 +90,7 @@ for (const hasSnapshot of [true, false])
   });
 
 t.test('a half changed state without a snapshot is saved after a restart', async (t) => {
+  const { restore } = t.capture(Snapshots.prototype, 'maybeTake');
   const cluster = new DamagedCluster(3);
   const { client, simulation } = cluster;
   await cluster.one(client.map('v').put(keyOf(7), VALUE));
@@ -99,6 +101,7 @@ t.test('a half changed state without a snapshot is saved after a restart', async
   t.ok(rot(away, (_, { content }) => content.layout === 'stacks'));
   const popped = client.pop('s');
   await simulation.until('the damage', () => away.raft!.state.pager.lost !== null, 5000);
+  restore();
   const others = cluster.nodes.filter((node) => node !== away);
   away.pause();
   simulation.network.breakPipes(away.id);

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { DiskRoom } from './disk-room.ts';
 import type { Absence } from './page-device.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
 import { type Address, positionOf, RECORD_HEADER_BYTES } from './page-record.ts';
@@ -115,12 +116,14 @@ export class BadPages {
   /** The last page that a command has needed. It is listed however many there are, also after a rewind. */
   #obstacle: Pick<BadPage, 'address' | 'slab'> | null = null;
   readonly #pools: ReadonlySet<PagedPool>;
+  readonly #room: DiskRoom;
   readonly #pages = new Map<Address, BadPage>();
   #hasDropped = false;
   #unchecked = new Set<PageFile>();
   #search: Generator<void, void, undefined> | null = null;
 
-  constructor(pools: ReadonlySet<PagedPool>) {
+  constructor(pools: ReadonlySet<PagedPool>, room: DiskRoom) {
+    this.#room = room;
     this.#pools = pools;
   }
 
@@ -311,10 +314,12 @@ export class BadPages {
       for (let slab = 0; slab < pool.numbers && !pool.isRetired; slab++) {
         const address = pool.addressOf(slab);
         if (address !== 0 && wanted.has(files.fileOf(address))) {
-          // Its memory may be the last good copy, and must not be evicted unwritten.
-          if (pool.isInMemory(slab)) pool.willChange(slab);
+          // Its memory may be the last good copy, and must not be evicted unwritten. But a full disk cannot take the whole cache.
+          const isDurable = positionOf(address) < files.fileOf(address).syncedBytes;
+          if (pool.isInMemory(slab) && (this.#room.isAmple || !isDurable)) pool.willChange(slab);
           else {
-            this.#probe(files, pool, slab, firstAbsent);
+            if (!pool.isInMemory(slab)) this.#probe(files, pool, slab, firstAbsent);
+            else if (files.read(address, pool.bytes(slab)) === null) pool.willChange(slab);
             if (++reads % STEP_READS === 0 || files.readAhead.reads >= waits + STEP_WAITS || this.isFull) {
               yield;
               waits = files.readAhead.reads;

@@ -25,6 +25,8 @@ export class Checkpoint {
   savedBytes = 0;
   /** Whether it also names bad pages that may yet be repaired. */
   isDraft = false;
+  /** The damaged files whose good records it names as they are, for lack of space. */
+  postponed: ReadonlySet<PageFile> = new Set();
   readonly files: PageFiles;
   readonly #pager: CheckpointPager;
   readonly #sync: SyncPages;
@@ -32,7 +34,7 @@ export class Checkpoint {
   readonly #named = new Map<PageFile, { readonly slot: number; readonly unpin: () => void }>();
   /** Those of them that may have something to sync. */
   readonly #unsynced = new Set<PageFile>();
-  /** The damaged files that are named only for their bad pages. */
+  /** The damaged files that are named although that is known. */
   readonly #kept = new Set<PageFile>();
 
   constructor(pager: CheckpointPager, files: PageFiles, sync: SyncPages) {
@@ -68,14 +70,16 @@ export class Checkpoint {
   }
 
   /** Whether a record of a damaged file is named as it is. */
-  mayKeep(bad: BadPages, address: Address): boolean {
+  mayKeep(bad: BadPages, address: Address, isInMemory: boolean): boolean {
     const [page, file] = [bad.at(address), this.files.fileOf(address)];
     const isDurable = positionOf(address) < file.syncedBytes;
-    if (page === undefined) return bad.isPartial && isDurable && (file.isRestored || this.isDraft);
-    return page.missing !== null || (this.isDraft && isDurable);
+    if (page === undefined && isDurable && this.postponed.has(file)) return true;
+    if (isInMemory) return false;
+    const losesNothing = isDurable && (file.isRestored || this.isDraft);
+    return page === undefined ? bad.isPartial && losesNothing : page.missing !== null || losesNothing;
   }
 
-  /** Names a damaged file for a page that no node could supply. It was durable before it was damaged. */
+  /** Names a damaged file for a record that `mayKeep` allows. That was durable before the damage. */
   keep(file: PageFile): void {
     // If it is named already, that was for other slabs, which may be bad, too.
     if (!this.#named.has(file)) this.#kept.add(file);

@@ -1,4 +1,13 @@
-import type { PageFiles } from './page-files.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { PageFile, PageFiles } from './page-files.ts';
+
+/** Spare space, in low marks. */
+export const AMPLE = 2;
+
+interface RoomPager {
+  readonly files: PageFiles | null;
+  readonly unsavedBytes: number;
+}
 
 /** What a pager knows about the space on its disk. The node keeps it up to date. */
 export class DiskRoom {
@@ -8,11 +17,29 @@ export class DiskRoom {
   isUrgent = false;
   /** How much the cleaner must leave free, besides the space for the slabs that are only in memory. */
   keptBytes = 0;
-  readonly #pager: { readonly files: PageFiles | null };
+  /** The spare space below which growth is refused. */
+  markBytes = 0;
+  /** The expected size of the next snapshot's own file. */
+  tableBytes = 0;
+  /** The damaged files whose slabs a snapshot is copying. */
+  moving: readonly PageFile[] = [];
+  readonly #pager: RoomPager;
   #measured = { freeBytes: Infinity, writtenBytes: 0 };
 
-  constructor(pager: { readonly files: PageFiles | null }) {
+  constructor(pager: RoomPager) {
     this.#pager = pager;
+  }
+
+  /** What would be free after a snapshot. No space comes back without one, which must first write what is only in memory. */
+  get spareBytes(): number {
+    let bytes = this.freeBytes - this.#pager.unsavedBytes - this.tableBytes;
+    for (const { liveBytes } of this.moving) bytes -= liveBytes;
+    return bytes;
+  }
+
+  /** Like the `level`, but as of now. */
+  get isAmple(): boolean {
+    return this.spareBytes >= AMPLE * this.markBytes;
   }
 
   /** The last measurement, less what has been appended since. Deletions can use up a small disk between two. */
@@ -27,4 +54,11 @@ export class DiskRoom {
   set freeBytes(freeBytes: number) {
     this.#measured = { freeBytes, writtenBytes: this.#pager.files?.writtenBytes ?? 0 };
   }
+}
+
+export function noRoomToLoad(): CordwoodError {
+  const message =
+    'The data does not fit into memory, and the disk has no space for the rest. Free up space on the disk or ' +
+    'give the node more memory, then start it again.';
+  return new CordwoodError('DISK_FULL', message);
 }

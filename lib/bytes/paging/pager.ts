@@ -4,7 +4,7 @@ import type { Chunk } from './chunk.ts';
 import { Checkpoint, type SyncPages } from './checkpoint.ts';
 import { ChunkMemory } from './chunk-memory.ts';
 import { Cleaner } from './cleaner.ts';
-import { DiskRoom } from './disk-room.ts';
+import { DiskRoom, noRoomToLoad } from './disk-room.ts';
 import { FileScan } from './file-scan.ts';
 import type { LongReader } from './long-reader.ts';
 import type { PageDevice } from './page-device.ts';
@@ -105,7 +105,7 @@ export class Pager {
   readonly #chunks = new Map<Chunk, PagedPool>();
   /** @internal */
   readonly memory: ChunkMemory = new ChunkMemory();
-  readonly bad: BadPages = new BadPages(this.pools.all);
+  readonly bad: BadPages = new BadPages(this.pools.all, this.room);
   #jobWaiters: (() => void)[] = [];
 
   /** @internal Null until it is connected. */
@@ -315,7 +315,7 @@ export class Pager {
   /** Resolves when the pager is not behind. This is for loading a state, when no turns call `work`. */
   async caughtUp(): Promise<void> {
     // `work` comes first: a job may have ended since its last call, and then nothing would end the wait.
-    for (this.work(); this.isBehind; this.work()) {
+    for (this.work(); this.isBehind && !this.#sparesDisk; this.work()) {
       if (this.failure !== null) throw this.failure;
       if (this.#files!.isFull || this.room.level === 'full') throw this.#fail(noRoomToLoad());
       if (this.#files!.queuedBytes > 0) await new Promise<void>((resume) => this.#jobWaiters.push(resume));
@@ -503,6 +503,11 @@ export class Pager {
     return this.#cacheBytes - this.#cacheLimitBytes;
   }
 
+  /** A snapshot by reference needs little memory, and the changed pages that it replaces may be just what does not fit. */
+  get #sparesDisk(): boolean {
+    return this.loading !== null && this.loading.size > 0 && this.room.level !== 'ample';
+  }
+
   #checkBudget(): void {
     this.needsMaintenance = this.failure !== null || (this.#files !== null && this.#excessBytes > 0);
   }
@@ -515,7 +520,7 @@ export class Pager {
     // The iterator also visits the chunks that are added, or put back at the end.
     for (const [chunk, pool] of this.#chunks) {
       if (this.#cacheBytes <= target || stuckSteps === STEPS_WHILE_STUCK) break;
-      const mayWrite = this.room.level !== 'full' && this.#hasQueueRoom(files);
+      const mayWrite = this.room.level !== 'full' && !this.#sparesDisk && this.#hasQueueRoom(files);
       if (!mayWrite) stuckSteps++;
       pool.evict(chunk, mayWrite);
       if (this.#chunks.delete(chunk)) this.#chunks.set(chunk, pool);
@@ -587,11 +592,4 @@ export class Pager {
     this.#wake();
     return this.failure;
   }
-}
-
-function noRoomToLoad(): CordwoodError {
-  const message =
-    'The data does not fit into memory, and the disk has no space for the rest. Free up space on the disk or ' +
-    'give the node more memory, then start it again.';
-  return new CordwoodError('DISK_FULL', message);
 }

@@ -1,3 +1,4 @@
+import { AMPLE } from '../../bytes/paging/disk-room.ts';
 import { canWrite } from '../../core/quorum.ts';
 import { EntryKind, type Message } from '../../core/types.ts';
 import { type DiskSpace, fullMark, lowMark } from '../../log/disk/disk.ts';
@@ -86,15 +87,14 @@ export class SpaceGuard {
     if (state.savesByReference) {
       const { liveBytes, maxFileBytes } = state.pager.files!;
       const { latest } = log.snapshots;
-      const tableBytes = latest?.pages === undefined ? 0 : SNAPSHOT_GROWTH * latest.sizeBytes;
+      room.tableBytes = latest?.pages === undefined ? 0 : SNAPSHOT_GROWTH * latest.sizeBytes;
       mark = Math.floor(Math.max(mark, SLACK_SHARE * liveBytes, SLACK_FILES * maxFileBytes));
-      // No space comes back without a snapshot, which must first write what is only in memory.
-      this.spareBytes = room.freeBytes - state.pager.unsavedBytes - tableBytes;
+      this.spareBytes = room.spareBytes;
     }
-    this.markBytes = mark;
+    this.markBytes = room.markBytes = mark;
     const low = this.spareBytes < mark * (this.#low ? HYSTERESIS : 1);
     // Cleaning begins before the mark, so that garbage alone refuses no write.
-    room.level = this.#full ? 'full' : this.spareBytes < 2 * mark ? 'low' : 'ample';
+    room.level = this.#full ? 'full' : this.spareBytes < AMPLE * mark ? 'low' : 'ample';
     if (low === this.#low) return false;
     this.#low = low;
     if (low)

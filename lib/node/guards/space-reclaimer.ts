@@ -2,6 +2,8 @@ import { MAX_PACKED_BYTES } from '../../bytes/keyed/tree-packer.ts';
 import { poolsOf, type SlabPool } from '../../bytes/slab-pool.ts';
 import type { Index } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { PageRepair } from '../repair/page-repair.ts';
+import { CLEANING_FILES } from '../snapshots/snapshot-schedule.ts';
 import { HYSTERESIS, type SpaceGuard } from './space-guard.ts';
 
 /* Amounts of spare space, in multiples of the low mark. */
@@ -16,6 +18,12 @@ const CLEANER_FLOOR = 1 / 3;
 const LAST_FLOOR = 1 / 32;
 /** Freeing this much is worth a snapshot of its own. */
 const WORTH = 1 / 4;
+
+/* Times, in election timeouts. */
+/** For so long, entries wait for a snapshot that has failed or that a repair holds back. */
+const PATIENCE = 60;
+/** A state that has not fitted on the disk for so long is given up. */
+const OVERDRAWN = 5;
 
 /** A follower whose entries wait stores no more than this many. */
 const MAX_BACKLOG = 16;
@@ -33,11 +41,13 @@ export interface SpaceReclaimerDeps extends Pick<
   readonly batchSize: { limitBytes: number };
   readonly applier: { readonly applied: Index };
   readonly space: SpaceGuard;
-  readonly pageRepair: { readonly isOutOfService: boolean };
+  readonly pageRepair: Pick<PageRepair, 'awaitsEntries' | 'holdsSnapshots' | 'isOutOfService' | 'rewind'>;
   readonly snapshots: {
     readonly counts: { readonly taken: number; readonly running: boolean };
     readonly freedBytes: number;
     readonly hasFailed: boolean;
+    readonly mayFree: boolean;
+    readonly rewoundBytes: number;
     ask(reason: 'disk nearly full'): void;
   };
 }
@@ -50,9 +60,10 @@ export interface SpaceReclaimerDeps extends Pick<
 export class SpaceReclaimer {
   /** Whether entries wait for space that is on its way. */
   isHolding = false;
-  /** The last entry that may be applied. */
-  limit: Index = Infinity;
   readonly #deps: SpaceReclaimerDeps;
+  #limit: Index = Infinity;
+  /** The applied entry at the last turn. */
+  #applied: Index = -1;
   /** What the log has been told to leave free. */
   #neededBytes = 0;
   /** The count of removed files and snapshots at the last measurement. */
@@ -60,11 +71,19 @@ export class SpaceReclaimer {
   /** Until when a measurement, and a snapshot that was asked for, are awaited. Neither may hold entries for good. */
   #measuringUntilMs = 0;
   #asked = { after: -1, untilMs: 0 };
+  #awaitedSinceMs = Infinity;
+  #overdrawnSinceMs = Infinity;
+  #rewound: { snapshot: object | null; spareBytes: number } = { snapshot: null, spareBytes: 0 };
   /** The pools that may have something to pack, as of an entry. */
   #packing: { index: Index; pools: SlabPool[] } = { index: -1, pools: [] };
 
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
+  }
+
+  /** The last entry that may be applied. A limit from before a rewind would let the whole log run at once. */
+  get limit(): Index {
+    return this.#deps.applier.applied < this.#applied ? 0 : this.#limit;
   }
 
   nextTurnMs(now: number): number {
@@ -74,14 +93,16 @@ export class SpaceReclaimer {
   /** Called when the log has reported the free space. */
   measured(): void {
     this.#measuringUntilMs = 0;
-    if (this.limit < Infinity) this.#deps.wake();
+    if (this.#limit < Infinity) this.#deps.wake();
   }
 
   /** Called in each turn, after `SpaceGuard.review`. */
   turn(now: number): void {
-    const { applier, core, space, state, wake } = this.#deps;
+    const { applier, core, pageRepair, space, state, wake } = this.#deps;
     const { room } = state.pager;
-    const { isHolding, limit } = this;
+    const [isHolding, limit] = [this.isHolding, this.#limit];
+    if (applier.applied < this.#applied) wake();
+    this.#applied = applier.applied;
     const isPaged = space.known && state.savesByReference;
     if (isPaged) {
       this.#keepLogAway();
@@ -89,18 +110,22 @@ export class SpaceReclaimer {
     }
     if (!isPaged || space.spareBytes >= CAREFUL * space.markBytes) {
       if (limit === Infinity) return;
-      this.limit = Infinity;
+      this.#limit = this.#awaitedSinceMs = this.#overdrawnSinceMs = Infinity;
       this.isHolding = space.isBacklogged = room.isUrgent = false;
       space.returningBytes = room.keptBytes = 0;
     } else {
       const floorBytes = this.#floorBytes;
-      this.isHolding =
-        this.#reclaim(now, floorBytes + URGENT * space.markBytes) && space.spareBytes < floorBytes;
-      this.limit = applier.applied + (this.isHolding ? 0 : 1);
-      space.isBacklogged = this.isHolding && core.commitIndex > applier.applied + MAX_BACKLOG;
+      const isShort = space.spareBytes < floorBytes;
+      const isReclaiming = this.#reclaim(now, floorBytes + URGENT * space.markBytes);
+      this.isHolding = this.#awaitsSnapshot(now, isShort) || (isShort && isReclaiming);
+      // The snapshot waits for the repair, and the repair for these entries.
+      const waits = this.isHolding && !(pageRepair.holdsSnapshots && pageRepair.awaitsEntries);
+      this.#limit = applier.applied + (waits ? 0 : 1);
+      space.isBacklogged = waits && core.commitIndex > applier.applied + MAX_BACKLOG;
+      this.#rewindIfOverdrawn(now);
       if (space.low && !this.isHolding) this.#pack();
     }
-    if (!this.isHolding && (isHolding || (this.limit > limit && limit < core.commitIndex))) wake();
+    if ((isHolding && !this.isHolding) || (this.#limit > limit && limit < core.commitIndex)) wake();
   }
 
   /** The spare space that the next entry should find. */
@@ -143,7 +168,9 @@ export class SpaceReclaimer {
 
     const wasCleaning = pager.isCleaning;
     room.isUrgent = low && (soonBytes < urgentBytes || (wantedBytes > 0 && garbageBytes >= wantedBytes));
-    const floor = !low ? 1 : freedBytes > 0 ? CLEANER_FLOOR : LAST_FLOOR;
+    // Until the next snapshot, the cleaner only takes space, which a repair needs.
+    const floor =
+      !low || this.#deps.pageRepair.holdsSnapshots ? 1 : freedBytes > 0 ? CLEANER_FLOOR : LAST_FLOOR;
     room.keptBytes = room.freeBytes - pager.unsavedBytes - spareBytes + floor * markBytes;
     const { isCleaning } = pager;
     if (isCleaning && !wasCleaning) wake();
@@ -155,26 +182,61 @@ export class SpaceReclaimer {
     }
     const isWorthIt =
       freedBytes >= WORTH * markBytes || (low && (wantedBytes <= 0 || spareBytes < urgentBytes));
-    const mayAsk = !isCleaning && !running && !snapshots.hasFailed && this.#asked.after !== taken;
+    const isDue = snapshots.hasFailed
+      ? spareBytes > 0 && now >= this.#asked.untilMs
+      : this.#asked.after !== taken;
+    const mayAsk = !isCleaning && !running && isDue;
     if (freedBytes > 0 && isWorthIt && mayAsk && room.level !== 'ample') {
       this.#asked = { after: taken, untilMs: now + options.electionTimeoutMs };
       snapshots.ask('disk nearly full');
     }
-    const isAsked = this.#asked.after === taken && now < this.#asked.untilMs;
+    const isAsked = this.#asked.after === taken && !snapshots.hasFailed && now < this.#asked.untilMs;
     const isBusy = isCleaning || running || isAsked || now < this.#measuringUntilMs;
     space.returningBytes = isBusy ? freedBytes + maxFileBytes : 0;
     return isBusy;
   }
 
+  /** Entries that ran meanwhile would change pages until that snapshot no longer fits. */
+  #awaitsSnapshot(now: number, isShort: boolean): boolean {
+    const { options, pageRepair, snapshots, space } = this.#deps;
+    // If it does not fit as it is, only more removals can help.
+    const isAwaited = isShort && ((space.spareBytes > 0 && snapshots.mayFree) || pageRepair.holdsSnapshots);
+    this.#awaitedSinceMs = isAwaited ? Math.min(this.#awaitedSinceMs, now) : Infinity;
+    return isAwaited && now - this.#awaitedSinceMs < PATIENCE * options.electionTimeoutMs;
+  }
+
+  /**
+   * Entries may have changed more pages than the disk can take, while a repair needed them or other files had the space. The
+   * last snapshot had room to work in, so the log is applied again from there, this time in steps.
+   */
+  #rewindIfOverdrawn(now: number): void {
+    const { applier, core, log, options, pageRepair, snapshots, space, state } = this.#deps;
+    const { latest } = log.snapshots;
+    const cleaningBytes = CLEANING_FILES * state.pager.files!.maxFileBytes;
+    const isStuck = space.spareBytes < cleaningBytes && !this.isHolding && !pageRepair.holdsSnapshots;
+    this.#overdrawnSinceMs = isStuck ? Math.min(this.#overdrawnSinceMs, now) : Infinity;
+    if (now - this.#overdrawnSinceMs < OVERDRAWN * options.electionTimeoutMs) return;
+    this.#overdrawnSinceMs = now;
+    if (core.installing || pageRepair.rewind.reach > applier.applied) return;
+    const spareBytes = snapshots.rewoundBytes;
+    // With no more space than the last time, the same would happen again.
+    const last = this.#rewound;
+    if (spareBytes < (last.snapshot === latest ? last.spareBytes + URGENT * space.markBytes : cleaningBytes))
+      return;
+    this.#rewound = { snapshot: latest, spareBytes };
+    options.logger.warn(
+      { freeBytes: space.freeBytes },
+      'the changed pages do not fit on the disk, so the log is applied again in steps',
+    );
+    pageRepair.rewind.begin();
+  }
+
   #pack(): void {
-    const { applier, core, pageRepair, space, state, wake } = this.#deps;
+    const { applier, core, pageRepair, state, wake } = this.#deps;
     const { pager } = state;
     const isUsable = !core.installing && !pageRepair.isOutOfService && pager.failure === null;
     if (!isUsable || pager.isBehind) return;
-    const { room } = pager;
-    const tableBytes = room.freeBytes - pager.unsavedBytes - space.spareBytes;
-    const leastBytes = tableBytes + pager.files!.maxFileBytes + MAX_PACKED_BYTES;
-    const hasRoom = (): boolean => room.freeBytes - pager.unsavedBytes >= leastBytes;
+    const hasRoom = (): boolean => pager.room.spareBytes >= pager.files!.maxFileBytes + MAX_PACKED_BYTES;
     if (this.#packing.index !== applier.applied)
       this.#packing = { index: applier.applied, pools: poolsOf(state.machine) };
     const { pools } = this.#packing;

@@ -112,6 +112,11 @@ export class PageFetch {
     );
   }
 
+  /** Whether a page gets its outcome only when more entries have been applied. */
+  get awaitsEntries(): boolean {
+    return [...this.#jobs.values()].some((job) => !job.isCheckable(this.#deps.applier.applied));
+  }
+
   get isIdle(): boolean {
     return this.#jobs.size === 0 && this.#search === null && this.#unswept.size === 0;
   }

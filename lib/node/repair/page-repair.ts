@@ -59,6 +59,7 @@ export type PageRepairDeps = OfParts &
     readonly receiver: { readonly isReceiving: boolean };
     readonly lastCopy: { findings(): Finding[] };
     readonly undoneCommands: { findings(): Finding[] };
+    readonly space: { readonly low: boolean };
     readonly reads: Queries;
     readonly waiting: Queries;
   };
@@ -142,7 +143,7 @@ export class PageRepair {
    * that the log still has, or take away the way back to a state that a peer needs.
    */
   get holdsSnapshots(): boolean {
-    if (!this.#fetch.isDone) return true;
+    if (!this.#fetch.isDone && !this.#needsRoomFirst) return true;
     if (!this.#isActive) return false;
     const { receiver, repair } = this.#deps;
     const isNeeded =
@@ -150,7 +151,13 @@ export class PageRepair {
       this.rewind.kept.isBusy ||
       this.#supply.limit < this.#notices.unsavedIndex ||
       this.#notices.keepsSnapshot;
-    return isNeeded || (repair.isForPage && receiver.isReceiving);
+    // The leader's may break off again and again at a page for which it needs this node to go on.
+    return isNeeded || (repair.isForPage && receiver.isReceiving && this.unsavedIndex === Infinity);
+  }
+
+  /** Whether this node must apply more entries before its own repair, or that of a peer, can go on. */
+  get awaitsEntries(): boolean {
+    return this.#isBlocked || this.#supply.limit < Infinity || this.#fetch.awaitsEntries;
   }
 
   /** Whether this node has no bad page, and nothing is left to do after a repair. */
@@ -336,6 +343,7 @@ export class PageRepair {
     const { applier, core, repair, state } = this.#deps;
     const { bad, lost } = state.pager;
     if (this.#fetch.isDone) this.#known.turn(now);
+    this.#isActive ||= this.rewind.isWanted;
     if ((!this.#isActive && bad.isEmpty && lost === null) || core.installing) return;
     const { limit, isOutOfService } = this;
     this.#faults.look(now);
@@ -369,6 +377,14 @@ export class PageRepair {
       bad.isEmpty && this.#obstacle === null && this.#notices.isQuiet && this.#supply.limit === Infinity;
     this.#isActive = !isIdle || this.isOutOfService || !this.#fetch.isIdle;
     if (this.limit > limit || this.isOutOfService !== isOutOfService) this.#deps.wake();
+  }
+
+  /** Whether the entries that a repair waits for may need snapshots, which would name no bad page that the last one does not. */
+  get #needsRoomFirst(): boolean {
+    const { bad } = this.#deps.state.pager;
+    if (!this.#deps.space.low || this.#isBlocked || bad.isSearching || !this.#fetch.awaitsEntries)
+      return false;
+    return [...bad.all()].every(({ file }) => file.isRestored);
   }
 
   get #down(): NodeId[] {

@@ -23,7 +23,7 @@ const FAILED =
 
 export interface UndoneCommandsDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'state'> {
   readonly environment: { readonly savedStates?: SavedStates };
-  readonly snapshots: { renewPages(): void };
+  readonly snapshots: { renewPages(through: Index): void };
   readonly pageRepair: {
     readonly undoneIndex: Index;
     readonly undoneTerm: number;
@@ -137,7 +137,7 @@ export class UndoneCommands {
     const { log, snapshots, state } = this.#deps;
     if (!this.#needsSnapshot || state.appliedIndex < log.recovery.lastIndex) return;
     this.#needsSnapshot = false;
-    snapshots.renewPages();
+    snapshots.renewPages(0);
   }
 
   get #unlisted(): Unlisted | null {

@@ -15,7 +15,7 @@ const MAX_KEPT_ENTRIES = 1 << 20;
 
 export interface CompactionDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'connected'> {
   readonly applier: Pick<Applier, 'applied'>;
-  readonly space: Pick<SpaceGuard, 'low'>;
+  readonly space: Pick<SpaceGuard, 'freeBytes' | 'low'>;
   readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
   readonly pageRepair: { readonly awaitsCopy: boolean };
   readonly services: { keepsLogAfter(): Index };
@@ -27,6 +27,8 @@ export class LogCompaction {
   readonly #schedule: Pick<SnapshotSchedule, 'roomForLog'>;
   /** Damaged data could be deleted, but a follower needs the entries after a snapshot that is being sent to it. */
   #isHeldBack = false;
+  /** How much was kept for followers the last time. */
+  #keepBytes = Infinity;
   /** More log than usual is kept, for a member that lacks it. */
   #keepsForAbsent = false;
   /** All was to be dropped, but such a member may have the only good copy of a page, which a snapshot would replace. */
@@ -47,6 +49,8 @@ export class LogCompaction {
       this.compact(postponed.which);
     if (this.#isHeldBack && transfers.pinned === Infinity) this.compact('all');
     if (this.#keepsForCopy && (space.low || !this.#deps.pageRepair.awaitsCopy)) this.compact('all');
+    // The next snapshot may not fit without that space.
+    if (space.low && this.#keepBytes > space.freeBytes / 2) this.compact('old');
     if (!this.#keepsForAbsent) return;
     if (space.low || this.#sharedIndex() >= (log.snapshots.latest?.meta.index ?? 0)) this.compact('old');
   }
@@ -66,8 +70,9 @@ export class LogCompaction {
     // applied must still be read.
     let through: Index = Math.min(snapshot.meta.index, core.commitIndex, core.durableIndex, applier.applied);
     let kept = 0;
-    const { roomForLog } = this.#schedule;
+    const roomForLog = space.low ? space.freeBytes / 2 : this.#schedule.roomForLog;
     const keepBytes = isAll ? 0 : Math.min(options.snapshotLogBytes, roomForLog) / 4;
+    this.#keepBytes = keepBytes;
     while (through > core.prevIndex && kept < keepBytes) kept += core.sizeAt(through--);
     const usual = through;
     const worthBytes = isAll || space.low ? 0 : KEPT_DATA_SHARE * pageBytesOf(snapshot);

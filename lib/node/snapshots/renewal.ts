@@ -4,7 +4,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { RenewalReason, SnapshotFacts } from './snapshot-reason.ts';
 
 /** Election timeouts before the next attempt, after a failure. */
-const RETRY_PAUSE = 5;
+export const RETRY_PAUSE = 5;
 /** A log with this many segments may be scattered, whatever its size. */
 const MANY_SEGMENTS = 64;
 /** The size of the first segment; later ones are larger, unless a crash ended them. */
@@ -12,12 +12,14 @@ const SMALL_SEGMENT_BYTES = 4 << 20;
 
 type RenewalDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake'>;
 
-/** Remembers that all data on disk must be replaced, until a snapshot has done so. */
+/** Remembers that data on disk must be replaced, until a snapshot has done so. */
 export class Renewal {
   /** Null unless a snapshot should be begun for this. */
   due: SnapshotFacts['renewal'] = null;
   /** Why a snapshot was begun, until one has succeeded. */
   begunFor: RenewalReason | null = null;
+  /** Whether the entries that it covers must go. */
+  replacesLog = false;
   readonly #deps: RenewalDeps;
   #through: Index = 0;
   /** The last entry at which a version of the machine began, as far as it has been seen here. A new cluster's is 2. */
@@ -30,9 +32,15 @@ export class Renewal {
   }
 
   /** `through` is the last entry of the data to replace. */
-  need(reason: RenewalReason, through: Index = 0): void {
+  need(reason: RenewalReason, through: Index = 0, replacesLog = true): void {
+    this.replacesLog ||= replacesLog;
     this.#through = Math.max(this.#through, through);
     this.due = { reason, through: this.#through };
+  }
+
+  /** Called when the snapshot that was begun has not done it. */
+  repeat(): void {
+    if (this.begunFor !== null) this.need(this.begunFor, 0, false);
   }
 
   /** Called with the entry at which the machine's present version began. */
@@ -50,7 +58,8 @@ export class Renewal {
   /** Called after any snapshot that has succeeded. A repair may have needed one before all the data could be replaced. */
   succeeded(index: Index): void {
     this.close();
-    if (this.begunFor !== null && this.due === null && index < this.#through) this.need(this.begunFor);
+    if (this.due === null && index < this.#through) this.repeat();
+    this.replacesLog &&= this.due !== null;
     this.begunFor = null;
   }
 
@@ -59,12 +68,11 @@ export class Renewal {
    * node would keep running in memory but could not start again.
    */
   failed(): void {
-    const { begunFor } = this;
-    if (begunFor === null) return;
+    if (this.begunFor === null) return;
     const { electionTimeoutMs, runtime } = this.#deps.options;
     this.#cancelRetry?.();
     this.#cancelRetry = runtime.timer(RETRY_PAUSE * electionTimeoutMs, () => {
-      this.need(begunFor);
+      this.repeat();
       this.#deps.wake();
     });
   }

@@ -1,4 +1,4 @@
-/** Reasons to replace all that is on disk: no entry that such a snapshot covers is kept. */
+/** Reasons to replace what is on disk. No entry that such a snapshot covers is kept, unless only pages are damaged. */
 export type RenewalReason =
   /** A file of the log, of a snapshot or of pages does not verify. */
   | 'damage'
@@ -26,6 +26,8 @@ export type SnapshotReason =
   | RequestReason
   /** The next start would take long, although the log may be short. */
   | 'slow start'
+  /** Without a snapshot to go back to, a command that meets a bad page would stop the node. */
+  | 'first page files'
   /** The usual reason. */
   | 'long log'
   /** Only the last snapshot still needs many of the page files. */
@@ -47,6 +49,8 @@ export interface SnapshotFacts {
   /** `through` is the last entry of the data to replace. An older snapshot cannot replace it. */
   readonly renewal: { readonly reason: RenewalReason; readonly through: number } | null;
   readonly request: RequestReason | null;
+  /** Whether commands read page files, and there is no snapshot yet. */
+  readonly lacksBase?: boolean;
   /** See `SnapshotRounds.isDue`. */
   readonly isDueForPeers?: boolean;
   /** See `SnapshotSchedule`. */
@@ -55,6 +59,7 @@ export interface SnapshotFacts {
     readonly isGrown: boolean;
     readonly freedBytes: number;
     readonly freesMuch: boolean;
+    readonly isWasteful?: boolean;
   };
 }
 
@@ -63,7 +68,9 @@ export function snapshotReason(facts: SnapshotFacts): SnapshotReason | null {
   const { index, storedIndex, renewal, request, costs } = facts;
   if (renewal !== null && index > 0 && index >= renewal.through) return renewal.reason;
   if (request === 'vacuum' && index > 0 && index >= storedIndex) return request;
+  if (costs.isWasteful === true && request !== 'repair of a peer') return null;
   if (request !== null && (index > storedIndex || freesPages(facts))) return request;
+  if (facts.lacksBase === true && index > 0) return 'first page files';
   if (hasNewEntries(facts) && costs.isStartSlow) return 'slow start';
   if (hasNewEntries(facts) && costs.isGrown) return 'long log';
   if (!facts.hasFailed && freesPages(facts) && costs.freesMuch) return 'unused page files';

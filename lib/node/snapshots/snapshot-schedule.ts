@@ -1,4 +1,5 @@
 import type { StoredSnapshot } from '../../log/log-store.ts';
+import { pageBytesOf } from '../../log/pages/named-pages.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
@@ -22,6 +23,8 @@ const REPLAY_MS = 2_500;
 /** Page files that only the last snapshot needs are worth a new one from these shares of `snapshotLogBytes` and the data. */
 const FREED_LOG_SHARE = 1 / 8;
 const FREED_DATA_SHARE = 1 / 4;
+/** The room that the cleaner needs, in page files. */
+export const CLEANING_FILES: number = 9 / 8;
 /** A snapshot that is not urgent pauses after each step while it has saved more than this for each byte of new log. */
 const SAVED_PER_LOG_BYTE = 1.5;
 const PAUSE_MS = 15;
@@ -43,6 +46,8 @@ export class SnapshotSchedule {
   /** By how much the data had grown then, and how much that snapshot had to save besides. */
   #grownBytes = 0;
   #rewrittenBytes = 0;
+  /** The applier's total at the last one that was written. */
+  #writtenAtBytes = 0;
   #spread: number;
   #lookAtBytes = 0;
   /** What `freedBytes` has found, and for which snapshot and retained files. */
@@ -109,6 +114,25 @@ export class SnapshotSchedule {
     return this.freedBytes >= before;
   }
 
+  /** The spare space that the state would have if it went back to the last snapshot; 0 if that is not by reference. */
+  get rewoundBytes(): number {
+    const { latest } = this.#deps.log.snapshots;
+    const { files, room } = this.#deps.state.pager;
+    return latest?.pages === undefined
+      ? 0
+      : room.freeBytes + files!.bytes - pageBytesOf(latest) - room.tableBytes;
+  }
+
+  /** Whether a snapshot would leave the cleaner no room for a file, and less than the last one has. No rewind could undo that. */
+  get isWasteful(): boolean {
+    const { applier, log, state } = this.#deps;
+    const { files, room } = state.pager;
+    if (room.level === 'ample' || log.snapshots.latest?.pages === undefined) return false;
+    const logBytes = applier.appliedBytes - this.#writtenAtBytes;
+    const afterBytes = room.spareBytes + this.freedBytes + logBytes;
+    return afterBytes < CLEANING_FILES * files!.maxFileBytes && afterBytes < this.rewoundBytes;
+  }
+
   /** Whether enough has happened since the last time that this was true to be worth a look. Each turn asks. */
   hasChanged(): boolean {
     const { applier, options, state } = this.#deps;
@@ -149,6 +173,7 @@ export class SnapshotSchedule {
 
   /** Called when it is complete, with the size of the slabs that it has written to page files. */
   written(savedBytes: number): void {
+    this.#writtenAtBytes = this.#last.appliedBytes;
     this.#rewrittenBytes = Math.max(0, savedBytes - this.#grownBytes);
   }
 

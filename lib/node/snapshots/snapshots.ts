@@ -1,8 +1,10 @@
 import { basename } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogDamage } from '../../log/log-store.ts';
+import { pageFileNumber } from '../../log/pages/page-directory.ts';
 import { versionsOf } from '../../machine/questions.ts';
 import { versionIn } from '../../machine/features.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
@@ -11,10 +13,11 @@ import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
+import { Evacuation } from './evacuation.ts';
 import { type CompactionDeps, LogCompaction } from './log-compaction.ts';
 import { type LastAttempt, LowDiskTimer } from './low-disk-timer.ts';
 import { ParityWatch } from './parity-watch.ts';
-import { Renewal } from './renewal.ts';
+import { Renewal, RETRY_PAUSE } from './renewal.ts';
 import { type DraftSnapshot, draftSnapshot } from './snapshot-content.ts';
 import { codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
 import {
@@ -65,6 +68,7 @@ export class Snapshots {
   readonly #schedule: SnapshotSchedule;
   readonly #compaction: LogCompaction;
   readonly #renewal: Renewal;
+  readonly #evacuation: Evacuation;
   readonly #lowDisk: LowDiskTimer;
   readonly #counts = { taken: 0, failed: 0, lastDurationMs: 0 };
   #running: Promise<void> | null = null;
@@ -83,6 +87,7 @@ export class Snapshots {
     this.#schedule = new SnapshotSchedule(deps);
     this.#compaction = new LogCompaction(deps, this.#schedule);
     this.#renewal = new Renewal(deps);
+    this.#evacuation = new Evacuation(deps.state.pager);
     this.parity = new ParityWatch(deps.log.snapshots, 'the snapshot', deps.options);
     this.#lowDisk = new LowDiskTimer(deps.options);
   }
@@ -109,6 +114,17 @@ export class Snapshots {
     return (
       state.savesByReference && !space.low && !this.hasFailed && !answers.isInDoubt && !this.#preventsRollback
     );
+  }
+
+  /** Whether the next snapshot would give space back. */
+  get mayFree(): boolean {
+    const isForDamage = this.#renewal.due?.reason === 'damage' || this.#evacuation.isDue;
+    return isForDamage || (this.freedBytes > 0 && !this.#schedule.isWasteful);
+  }
+
+  /** See `SnapshotSchedule.rewoundBytes`. */
+  get rewoundBytes(): number {
+    return this.#schedule.rewoundBytes;
   }
 
   /** See `SnapshotSchedule.freedBytes`. */
@@ -150,12 +166,15 @@ export class Snapshots {
     const text = 'damage at rest: data on the disk is damaged, so a new snapshot is taken to replace it';
     this.#deps.options.logger.error({ ...damage }, text);
     this.#damagedFiles.add(basename(damage.file));
-    this.renewPages(damage.coveredBy);
+    this.renewPages(pageFileNumber(damage.file) === null ? (damage.coveredBy ?? 0) : undefined);
   }
 
-  /** Makes the outcome of a repair durable, with a snapshot of the entry `through` or a later one. */
+  /**
+   * Makes the outcome of a repair durable. With `through`, the snapshot is of that entry or a later one, and replaces the log, too.
+   * Otherwise the log stays, or a member that is away for a second would need all data.
+   */
   renewPages(through?: Index): void {
-    this.#renewal.need('damage', through);
+    this.#renewal.need('damage', through, through !== undefined);
     this.#deps.wake();
   }
 
@@ -174,6 +193,7 @@ export class Snapshots {
     // whose entries differ there.
     if (index > core.durableIndex || !core.hardStateDurable) return;
     this.#renewal.noteVersion(state.versionIndex);
+    if (this.#evacuation.isDue && !this.hasFailed) this.#renewal.need('damage', 0, false);
     const isPressed = this.#renewal.due !== null || this.#request !== null || this.#last.failure !== null;
     // Most turns end here.
     if (!isPressed && !space.low && !rounds.isWanted && !rounds.isDue && !this.#schedule.hasChanged()) return;
@@ -197,14 +217,13 @@ export class Snapshots {
     const { applier, core, log, options, state } = this.#deps;
     this.#checkRoom();
     const meta = core.snapshotMetaAt(applier.applied);
-    const checkpoint = state.pager.checkpoint((...args) => log.snapshots.syncPages(...args));
-    checkpoint.isDraft = true;
+    const checkpoint = this.#checkpoint(true);
     const writing = draftSnapshot(log.snapshots, meta, state.snapshotByReference(checkpoint), {
       runtime: options.runtime,
       checkpoint,
       isCancelled: () => this.#isClosed,
     });
-    const end = (): void => void (this.#running = null);
+    const end = (): void => this.#end();
     this.#running = writing.then(end, end);
     return writing;
   }
@@ -227,7 +246,7 @@ export class Snapshots {
     const { appliedIndex: index, effects } = state;
     if ((state.savesByReference ? index : (effects?.changedIndex ?? 0)) <= this.#storedIndex) return;
     if (core.installing || index !== applier.applied || this.#deps.pageRepair.holdsSnapshots) return;
-    if (this.#preventsRollback) return;
+    if (this.#preventsRollback || (!effects && this.#schedule.isWasteful)) return;
     const { electionTimeoutMs, runtime } = options;
     const untilMs = runtime.now() + electionTimeoutMs;
     // See `maybeTake` for why the log must have the entries first.
@@ -240,8 +259,7 @@ export class Snapshots {
     const meta = core.snapshotMetaAt(index);
     try {
       await this.#write(meta, runtime.now(), 'shutdown');
-      const renews = this.#renewal.due !== null || this.#renewal.begunFor !== null;
-      this.#compaction.compact(renews ? 'all' : 'old');
+      this.#compaction.compact(this.#renewal.replacesLog ? 'all' : 'old');
     } catch (error) {
       options.logger.warn(
         { err: error },
@@ -256,6 +274,13 @@ export class Snapshots {
     return versionsOf(machine).some(
       (own) => !own.savesEarlier && versionIn(features, own.prefix) < own.version,
     );
+  }
+
+  get #lacksBase(): boolean {
+    const { log, options, state } = this.#deps;
+    if (log.snapshots.latest !== null || !state.pager.isBeyondCache || !state.savesByReference) return false;
+    const dueMs = this.#last.endedMs + RETRY_PAUSE * options.electionTimeoutMs;
+    return options.runtime.now() >= dueMs && !this.#preventsRollback;
   }
 
   get #storedIndex(): Index {
@@ -273,6 +298,7 @@ export class Snapshots {
       hasFailed: this.#last.failure !== null,
       renewal: due !== null && isHeldUp ? { ...due, through: index } : due,
       request: this.#request,
+      lacksBase: this.#lacksBase,
       isDueForPeers: this.#deps.rounds.isDue,
       costs: this.#schedule,
     };
@@ -301,7 +327,7 @@ export class Snapshots {
     const startedMs = options.runtime.now();
     const end = (report: () => void): void => {
       const endedMs = options.runtime.now();
-      this.#running = null;
+      this.#end();
       this.#last = { ...this.#last, endedMs, tookMs: endedMs - startedMs };
       if (!this.#isClosed) report();
       this.#deps.rounds.ended();
@@ -313,15 +339,26 @@ export class Snapshots {
     );
   }
 
+  #checkpoint(isDraft: boolean): Checkpoint {
+    const { log, state } = this.#deps;
+    const checkpoint = state.pager.checkpoint((...args) => log.snapshots.syncPages(...args));
+    checkpoint.isDraft = isDraft;
+    this.#evacuation.begin(checkpoint);
+    return checkpoint;
+  }
+
+  #end(): void {
+    this.#running = null;
+    this.#evacuation.end();
+  }
+
   async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<boolean> {
     const { log, pageRepair, rounds, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
     this.#deps.undoneCommands?.beforeSnapshot();
     this.#checkRoom();
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
-    const checkpoint = state.savesByReference
-      ? state.pager.checkpoint((...args) => log.snapshots.syncPages(...args))
-      : undefined;
+    const checkpoint = state.savesByReference ? this.#checkpoint(false) : undefined;
     const { bad } = state.pager;
     const [view, missed] = bad.watch(() =>
       checkpoint === undefined ? state.snapshot() : state.snapshotByReference(checkpoint),
@@ -385,7 +422,7 @@ export class Snapshots {
     this.#counts.lastDurationMs = this.#last.tookMs;
     logger.info({ index, reason }, 'snapshot taken');
     if (takenChannel.hasSubscribers) takenChannel.publish({ node: id, index, term });
-    this.#compaction.compact(this.#renewal.begunFor === null ? 'old' : 'all');
+    this.#compaction.compact(this.#renewal.begunFor !== null && this.#renewal.replacesLog ? 'all' : 'old');
     this.#renewal.succeeded(index);
     if (this.#renewal.due === null) {
       this.#replacedFiles += this.#damagedFiles.size;
@@ -397,7 +434,7 @@ export class Snapshots {
   /** A repair has come in between. The snapshot is taken after it. */
   #onPutOff(reason: SnapshotReason): void {
     this.#triedIndex = 0;
-    if (reason === this.#renewal.begunFor) this.#renewal.need(this.#renewal.begunFor);
+    if (reason === this.#renewal.begunFor) this.#renewal.repeat();
     else if (reason !== 'with other nodes') this.#request ??= 'requested';
     this.#deps.wake();
   }

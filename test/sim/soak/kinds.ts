@@ -3,6 +3,7 @@ import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { ScenarioFailure, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import { importAll } from '../../support/import-all.ts';
 import type { Pair } from '../pairs/pair-run.ts';
+import { fullDiskChaos, rotChaos } from '../support/disk-chaos.ts';
 import { lockChaos } from '../support/lock-chaos.ts';
 import { mapChaos } from '../support/map-chaos.ts';
 import { queueScenario } from '../support/queue-scenario.ts';
@@ -46,6 +47,8 @@ export const kinds: Kinds = {
     shrinks: true,
     run: async (seed, options) => (await waitingScenario(seed, options)).virtualMs,
   },
+  rot: { chunk: 2, run: rotChaos },
+  'full-disk': { chunk: 1, run: fullDiskChaos },
   pairs: {
     chunk: 4,
     async run(seed, options) {

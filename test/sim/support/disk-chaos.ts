@@ -1,0 +1,203 @@
+// Rot, crashes and passing errors at random moments, on ample disks and on disks that the data has filled.
+import assert from 'node:assert/strict';
+import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
+import type { Random } from '../../../lib/core/random.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { below, pick, rngFor, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
+import type { CordwoodError } from '../../../protocol/errors.ts';
+import { codeOf, DamagedCluster, keyOf, upTo } from './damaged-cluster.ts';
+import { beginFault } from './passing-fault.ts';
+import { rot } from './rot.ts';
+
+const FIRST_PAGED_SEED = 500_000_000;
+const DISK_BYTES = 1 << 20;
+/** For so many half seconds in a row, a deletion may be refused. */
+const PATIENCE = 60;
+const WRITERS = 3;
+
+type Fault = (chaos: DiskChaos) => Promise<void> | void;
+
+const numberOf = ({ key }: Place): number => Number(Buffer.from(key.subarray(-4)).toString());
+
+/** A map with a model of it, and faults that leave a good copy of every value but the `lost` ones. */
+class DiskChaos extends DamagedCluster {
+  readonly rng: Random;
+  readonly model = new Map<number, Buffer>();
+  readonly lost = new Set<number>();
+  readonly #map = this.client.map('v');
+  readonly #sizes: readonly number[];
+  #version = 0;
+
+  constructor(seed: number, nodeCounts: readonly number[], { trace }: ScenarioOptions) {
+    const rng = rngFor(seed, 1);
+    const options = { snapshotLogBytes: pick(rng, [64 << 10, 1 << 30]) };
+    super(pick(rng, nodeCounts), { seed: FIRST_PAGED_SEED + (seed % 1e8), options, trace });
+    this.rng = rng;
+    this.#sizes = pick(rng, [[400], [2000], [400, 400, 400, 2000]]);
+    if (rng.next() < 0.3) for (const { memory } of this.nodes) memory.imposedCacheBytes = DISK_BYTES / 2;
+    this.simulation.trace(
+      `values of ${this.#sizes.join()}, cache ${this.nodes[0]!.memory.imposedCacheBytes}`,
+    );
+  }
+
+  /** Those whose state can be looked at. */
+  get running(): SimNode[] {
+    return this.nodes.filter(({ raft }) => raft?.core.installing === false && !raft.state.pager.failure);
+  }
+
+  sleep(leastMs: number, mostMs = leastMs): Promise<void> {
+    return new Promise((resume) => this.simulation.events.after(this.rng.between(leastMs, mostMs), resume));
+  }
+
+  /** Resolves to false if the disks have been too full for all `tries`. */
+  async change(kind: 'put' | 'delete', numbers: readonly number[], tries: number): Promise<boolean> {
+    const values = numbers.map((n) => Buffer.alloc(pick(this.rng, this.#sizes), `${n}.${++this.#version} `));
+    const changes = numbers.map((n, i) =>
+      kind === 'put' ? { key: keyOf(n), value: values[i] } : { key: keyOf(n), delete: true as const },
+    );
+    for (let code; (code = await codeOf(this.#map.transact({ changes }))) !== 'ok'; await this.sleep(500)) {
+      if (code !== 'DISK_FULL') throw new Error(`a ${kind} has failed with ${code}`);
+      if (--tries === 0) return false;
+    }
+    for (const [i, n] of numbers.entries())
+      if (kind === 'put') this.model.set(n, values[i]!);
+      else this.model.delete(n);
+    return true;
+  }
+
+  async check(n: number): Promise<void> {
+    try {
+      assert.deepEqual(await this.#map.get(keyOf(n)), this.model.get(n), `key ${n} is wrong`);
+    } catch (error) {
+      if (!this.lost.has(n) || (error as CordwoodError).code !== 'DATA_LOST') throw error;
+    }
+  }
+
+  /** Lets time pass until `work` has ended. No node may stop by itself, unless it finds no byte on its disk. */
+  async run<T>(work: Promise<T>): Promise<T> {
+    let hasEnded = false;
+    work.finally(() => (hasEnded = true)).catch(() => undefined);
+    await this.simulation.until('the end of the work', () => hasEnded, 600_000);
+    return work;
+  }
+
+  /** Runs up to `count` of some `faults`, one after the other. */
+  async inject(faults: readonly Fault[], count: number): Promise<void> {
+    const chosen = upTo(3).map(() => pick(this.rng, faults));
+    for (; count > 0; count--) {
+      await this.sleep(0, pick(this.rng, [50, 300, 2000]));
+      const fault = pick(this.rng, chosen);
+      this.simulation.trace(`fault: ${fault.name}`);
+      await fault(this);
+    }
+  }
+
+  /** Checks all keys below `count`, and that a vacuum leaves the nodes whole and equal. Resolves to the time of the run. */
+  async finish(count: number): Promise<number> {
+    await this.run(Promise.all(upTo(count).map((n) => this.check(n))));
+    assert.ok(await this.run(this.change('delete', [count, ...this.lost], PATIENCE)));
+    if (process.env['NV']) return this.simulation.run(3000).then(() => 0);
+    const vacuum = await this.run(this.client.admin.vacuum());
+    assert.ok(vacuum.done, JSON.stringify(vacuum));
+    await this.healed();
+    return this.simulation.events.nowMs;
+  }
+}
+
+/** A long value rots on one node, and pages of keys rot on the first, so a third node has both. */
+function helicalRot({ nodes, rng, running }: DiskChaos): void {
+  // A repair needs room for what it replaces.
+  const isFull = nodes[0]!.storage.disk.space().freeBytes < DISK_BYTES;
+  const share = pick(rng, isFull ? [0.01, 0.03] : [0.01, 0.05, 0.3]);
+  const isOf = ({ id }: SimNode, place: Place): boolean =>
+    id === 1 + (place.span === null ? 0 : numberOf(place) % nodes.length);
+  if (nodes.length > 1)
+    for (const node of running)
+      rot(node, (place) => isOf(node, place) && rng.next() < share, below(rng, 400));
+}
+
+function lostValue({ lost, model, rng, running }: DiskChaos): void {
+  if (lost.size === 3 || model.size === 0) return;
+  const n = pick(rng, [...model.keys()]);
+  lost.add(n);
+  for (const node of running) rot(node, (place) => place.span !== null && numberOf(place) === n, 20, 3, 50);
+}
+
+async function crash(chaos: DiskChaos): Promise<void> {
+  const { nodes, rng } = chaos;
+  const victims = rng.next() < 0.5 ? nodes : [pick(rng, nodes)];
+  for (const node of victims) node.crash(rng.next() < 0.5);
+  await chaos.sleep(0, 500);
+  for (const node of victims) node.start();
+  await chaos.sleep(300);
+}
+
+async function passingError(chaos: DiskChaos): Promise<void> {
+  const { rng, running } = chaos;
+  const victims = running.filter(() => rng.next() < 0.7);
+  const end = beginFault(victims, pick(rng, ['EIO', 'EMFILE'] as const));
+  await chaos.sleep(0, 1000);
+  end();
+}
+
+/** Another program takes most of the free space for a while. */
+async function otherFiles(chaos: DiskChaos): Promise<void> {
+  const share = chaos.rng.between(0.3, 0.9);
+  const disks = chaos.nodes.map(({ storage }) => storage.disk);
+  const taken = disks.map((disk) => Math.floor(share * disk.space().freeBytes));
+  for (const [i, disk] of disks.entries()) disk.capacityBytes -= taken[i]!;
+  await chaos.sleep(0, 4000);
+  for (const [i, disk] of disks.entries()) disk.capacityBytes += taken[i]!;
+  // A node stops if its log cannot be written.
+  await chaos.sleep(100);
+  for (const node of chaos.nodes) node.start();
+  await chaos.sleep(300);
+}
+
+/** Keys are written, deleted and read during the faults. Resolves to the simulated time. */
+export async function rotChaos(seed: number, options: ScenarioOptions = {}): Promise<number> {
+  const chaos = new DiskChaos(seed, [1, 3, 3, 3, 5], options);
+  const { rng } = chaos;
+  const count = 100 * WRITERS;
+  for (let n = 0; n < count; n += 20) await chaos.run(chaos.change('put', upTo(n + 20).slice(n), 1));
+  let isOver = false;
+  const write = async (writer: number): Promise<void> => {
+    for (; !isOver; await chaos.sleep(0, 100)) {
+      const n = writer + WRITERS * below(rng, count / WRITERS);
+      if (rng.next() < 0.5) await chaos.check(n);
+      else assert.ok(await chaos.change(rng.next() < 0.8 ? 'put' : 'delete', [n], 1));
+    }
+  };
+  const faults = chaos.inject([helicalRot, helicalRot, lostValue, crash, passingError], 8);
+  await chaos.run(Promise.all([faults.then(() => (isOver = true)), ...upTo(WRITERS).map(write)]));
+  return chaos.finish(count);
+}
+
+/** The data fills the disks, and half of it is deleted in random order during the faults. Resolves to the simulated time. */
+export async function fullDiskChaos(seed: number, options: ScenarioOptions = {}): Promise<number> {
+  const chaos = new DiskChaos(seed, [1, 3], options);
+  const { nodes, rng } = chaos;
+  await chaos.put(1);
+  for (const { storage } of nodes) storage.fill(DISK_BYTES);
+  let count = 0;
+  while (await chaos.run(chaos.change('put', upTo(count + 6).slice(count), 4))) count += 6;
+  const left = upTo(count);
+  const pauseMs = pick(rng, [50_000, 200_000]) / count;
+  const remove = async (): Promise<void> => {
+    for (; left.length > count / 2; await chaos.sleep(0, pauseMs)) {
+      const numbers = upTo(2).flatMap(() => left.splice(below(rng, left.length), 1));
+      assert.ok(
+        await chaos.change('delete', numbers, PATIENCE),
+        `deletions are refused at ${left.length} of ${count}`,
+      );
+      if (rng.next() < 0.2) await chaos.check(numbers[0]!);
+    }
+  };
+  const faults = chaos.inject([helicalRot, lostValue, crash, passingError, otherFiles], 4);
+  await chaos.run(Promise.all([faults, ...upTo(WRITERS).map(remove)]));
+  assert.ok(await chaos.run(chaos.change('put', [0], PATIENCE)), 'the space has not come back');
+  // A member that needs a snapshot must have room for the data twice.
+  for (const { storage } of nodes) storage.empty();
+  await chaos.simulation.run(1000);
+  return chaos.finish(count);
+}
