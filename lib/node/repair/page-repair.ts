@@ -20,6 +20,7 @@ import type { Amendments } from './amendments.ts';
 import { AwaitedFile } from './awaited-file.ts';
 import { KnownDamage, type KnownDamageDeps } from './known-damage.ts';
 import { hasLostMajority } from '../members/minority.ts';
+import { AbsentVolume, NO_PAGE_FILES } from './missing/absent-volume.ts';
 import { BulkRepair, type BulkRepairDeps } from './missing/bulk-repair.ts';
 import { damageFindings } from './missing/loss-reports.ts';
 import { PageFetch, type PageFetchDeps } from './page-fetch.ts';
@@ -97,6 +98,7 @@ export class PageRepair {
   readonly #faults: ReadFaults;
   readonly #awaited: AwaitedFile;
   readonly #bulk: BulkRepair;
+  readonly #volume: AbsentVolume;
   readonly #known: KnownDamage;
   readonly #successors: Successors;
   #obstacle: Obstacle | null = null;
@@ -125,6 +127,7 @@ export class PageRepair {
     this.#awaited = new AwaitedFile(deps);
     this.#known = new KnownDamage(deps);
     this.#bulk = new BulkRepair(deps);
+    this.#volume = new AbsentVolume(deps);
     this.#isSurveying = this.#isActive = deps.state.pager.bad.isSearching;
     this.#successors = new Successors(deps, this.#notices);
   }
@@ -143,7 +146,7 @@ export class PageRepair {
    * that the log still has, or take away the way back to a state that a peer needs.
    */
   get holdsSnapshots(): boolean {
-    if (!this.#fetch.isDone && !this.#needsRoomFirst) return true;
+    if ((!this.#fetch.isDone && !this.#needsRoomFirst) || this.#volume.isAwaited) return true;
     if (!this.#isActive) return false;
     const { receiver, repair } = this.#deps;
     const isNeeded =
@@ -285,6 +288,7 @@ export class PageRepair {
       ...this.#deps.undoneCommands.findings(),
     );
     if (!this.isOutOfService) return findings;
+    if (this.#volume.isAwaited) return [problem('node', 'QUARANTINED', NO_PAGE_FILES), ...findings];
     const text = this.isStuck
       ? `entry ${this.#obstacle!.index} needs a damaged page that no node has supplied, and nothing after it is applied${this.#wayOut}`
       : REPAIRING;
@@ -313,6 +317,7 @@ export class PageRepair {
     if (!isOwn) {
       this.saved();
       this.#bulk.end();
+      this.#volume.isAwaited = false;
     }
     if (this.rewind.isWanted) this.#rewinds++;
     this.rewind.end();
@@ -355,10 +360,11 @@ export class PageRepair {
     else if (lost === null) this.#repair(now);
     else this.#recover(lost, now);
 
+    this.#volume.turn(now, this.#fetch.counts.pages);
     const { rewind } = this;
+    const awaitsData = this.#bulk.isAwaited || this.#volume.isAwaited;
     const isBehind = applier.applied < this.#servedIndex || this.#notices.unsavedIndex < Infinity;
-    if (lost !== null || this.#isBlocked || rewind.isWanted || isBehind || this.#bulk.isAwaited)
-      this.#leaveService();
+    if (lost !== null || this.#isBlocked || rewind.isWanted || isBehind || awaitsData) this.#leaveService();
     else this.isOutOfService = false;
     // A peer that has denied the page may since have returned to a later state that it had kept.
     const needs =

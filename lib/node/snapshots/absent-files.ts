@@ -22,7 +22,7 @@ export const ABSENCES: Readonly<Record<Absence, string>> = {
 };
 
 /** Whether a page file is missing or may not be opened, so that its data may yet come back. */
-export function isAbsent({ device }: PageFiles, { number }: PageFile): boolean {
+export function isAbsent({ device }: PageFiles, { number }: Pick<PageFile, 'number'>): boolean {
   return device.absenceOf({ file: number, position: 0, length: 0 }) !== null;
 }
 

@@ -169,3 +169,30 @@ t.test(
     t.notMatch(said(cluster.nodes[0]!), 'below another');
   },
 );
+
+for (const outcome of ['mounted', 'moved back', 'given up'])
+  t.test(`all nodes start without their page files, which are then ${outcome}`, async (t) => {
+    const cluster = await new DamagedCluster(3).withValues(20);
+    const { client, nodes, simulation } = cluster;
+    await cluster.one(client.admin.vacuum());
+    await cluster.one(client.push('new', valueOf(1)));
+    const putBacks = nodes.map((node) => takeAway(node, () => true));
+    await start(cluster);
+    await simulation.run(6000);
+    const calls = [client.push('new', valueOf(2)), client.map('v').put('more', 1)].map(codeOf);
+    await simulation.run(2000);
+    for (const node of nodes) t.match(said(node), /mounted.*pages-gone/);
+    for (const [i, node] of nodes.entries()) {
+      if (outcome !== 'moved back') node.crash(false);
+      const { disk } = node.storage;
+      // A volume hides what was written to the directory below it.
+      if (outcome === 'mounted') for (const path of pageFilesOf(node)) disk.unlink(path);
+      if (outcome === 'given up') replaceSmallFile(disk, 'data', 'pages-gone', new Uint8Array(0));
+      else putBacks[i]!();
+    }
+    if (outcome !== 'moved back') await start(cluster);
+    await cluster.done(calls, false);
+    await simulation.run(5000);
+    t.equal((await cluster.unread(20)).length, outcome === 'given up' ? 20 : 0);
+    for (const n of [2, 1]) t.ok(valueOf(n).equals((await cluster.one(client.pop('new'))) as Buffer));
+  });
