@@ -89,6 +89,19 @@ for (const hasSnapshot of [true, false])
     await cluster.simulation.until('the end of the quarantine', () => !away.core.quarantined, 5000);
   });
 
+t.test('an entry that rots after the start is left out', async (t) => {
+  const cluster = await new DamagedCluster(3).withValues(20);
+  const away = await leaveBehind(cluster);
+  const { file, offset } = [...entriesOnDisk(away).values()]
+    .filter(({ bodyBytes }) => bodyBytes > 30_000)
+    .at(-2)!;
+  away.start();
+  await cluster.simulation.until('its start', () => away.raft !== null, 5000);
+  changeBytes(away, file, offset + 500, offset + 600, (byte) => ~byte);
+  await caughtUp(cluster, away);
+  t.ok(hasSavedValue(away));
+});
+
 t.test('a half changed state without a snapshot is saved after a restart', async (t) => {
   const { restore } = t.capture(Snapshots.prototype, 'maybeTake');
   const cluster = new DamagedCluster(3);

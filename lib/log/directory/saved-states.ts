@@ -49,7 +49,7 @@ export class SavedStates {
     this.#directory = directory;
   }
 
-  /** A file is named for the last entry of the log, which a restart does not change. */
+  /** A file is named for its last entry. */
   pathOf({ index, term }: EntryId): string {
     return `${this.#directory}/replaced-${index}-${term}.backup`;
   }
@@ -109,6 +109,13 @@ export class SavedStates {
   /** Leaves out the empty files, with which an operator lets the node go on without a copy. */
   savedPaths(): string[] {
     return this.paths().filter((path) => sizeOfFile(this.#disk, path) > 0);
+  }
+
+  /** Removes those empty files. Returns whether there were any. */
+  removeEmpty(): boolean {
+    const paths = this.paths().filter((path) => sizeOfFile(this.#disk, path) === 0);
+    for (const path of paths) this.#disk.unlink(path);
+    return paths.length > 0;
   }
 
   /** Throws unless `bytes` are free. */

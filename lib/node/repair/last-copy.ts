@@ -9,10 +9,15 @@ import type { LogTail } from '../../log/snapshots/backup-file.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { AbsentFiles, cannotOpen, GIVE_UP_ALL } from '../snapshots/absent-files.ts';
+import type { DamagedOffer } from '../snapshots/snapshot-receiver.ts';
 
 /** In election timeouts: the pause after a failure. Each attempt reads all data. */
 const RETRY = 10;
 const READ_BYTES = 1 << 20;
+/** For one request. A sender with more damage than it can list calls all its files damaged, also each new one. */
+const MAX_SAVES = 4;
+/** How long an operator's empty file counts. It must not give up the last copy after some later damage. */
+const WAIVER_MS = 3_600_000;
 
 const HALF_CHANGED =
   'this node may have the last copy of damaged data, and a damaged page of its own keeps it from saving that. Its files are ' +
@@ -29,6 +34,14 @@ export interface LastCopyDeps extends Pick<
   readonly pageRepair: { readonly cannotRewind: boolean; readonly blockedIndex: Index };
 }
 
+/** What has been saved since the node began to ask for a snapshot. */
+interface Request {
+  readonly wantedIndex: Index;
+  /** The damaged files of those offers, each with its sender. */
+  readonly losses: Set<string>;
+  saves: number;
+}
+
 /**
  * Saves the state of a follower before a snapshot with damaged pages replaces it. It may have the last copy of what they held.
  * No node can use that for a repair: the log that would tell whether the data has changed since is gone. An operator may know.
@@ -39,38 +52,46 @@ export class LastCopy {
   readonly #absent: AbsentFiles;
   /** Null until the directory has been read. */
   #paths: string[] | null = null;
-  #failure: { readonly path: string; readonly text: string } | null = null;
+  #failure: { readonly isCurrent: () => boolean; readonly text: string } | null = null;
   /** `Infinity` during an attempt. */
   #dueMs = 0;
-  /**
-   * Set if the log leads up to the snapshot. It then keeps growing, and so may the state. The file is named once for each request
-   * of a snapshot, or the node would save one state after the other.
-   */
-  #request: { readonly index: Index; readonly path: string } | null = null;
+  /** Set if the log leads up to the snapshot. */
+  #request: Request | null = null;
+  #waivedUntilMs = -Infinity;
+  /** Whether an attempt has failed at an entry, so that the next one reads past damage. */
+  #hasBadEntry = false;
   #awaited = { text: '', untilMs: -Infinity };
 
   constructor(deps: LastCopyDeps) {
     this.#deps = deps;
     this.#absent = new AbsentFiles(deps);
+    attempt(() => this.#takeWaiver());
   }
 
-  /** Returns whether a damaged snapshot of the entry `index` may replace the state. If not, it begins to save that. */
-  release(index: Index, incomingBytes: number, isLogCurrent: boolean, hasGaps: boolean): boolean {
+  /** Returns whether that snapshot may replace the state. If not, it begins to save that. */
+  release(offer: DamagedOffer): boolean {
     const { core, environment, failed, options, pageRepair, repair, state } = this.#deps;
+    const { damagedFiles, index, isLogCurrent } = offer;
     const files = environment.savedStates;
     if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
     if (this.#awaitsFile()) return false;
     // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or is held up before it.
     // A gap may have been made while it was away.
-    if (isLogCurrent && !hasGaps && index < pageRepair.blockedIndex) return true;
+    if (isLogCurrent && !damagedFiles.includes(0) && index < pageRepair.blockedIndex) return true;
     if (this.#dueMs === Infinity || core.installing) return false;
     if (!isLogCurrent) this.#request = null;
-    else if (this.#request?.index !== repair.wantedIndex)
-      this.#request = {
-        index: repair.wantedIndex,
-        path: files.pathOf({ index: state.appliedIndex, term: core.termAt(state.appliedIndex) }),
-      };
-    if (files.paths().includes(this.#pathIn(files))) return true;
+    else if (this.#request?.wantedIndex !== repair.wantedIndex)
+      this.#request = { wantedIndex: repair.wantedIndex, losses: new Set(), saves: 0 };
+    // The sender has applied the entries up to `index`, but may have lost what they wrote.
+    const last = isLogCurrent ? Math.max(index, state.appliedIndex) : core.lastIndex;
+    const path = files.pathOf({ index: last, term: core.termAt(last) });
+    this.#takeWaiver();
+    if (
+      options.runtime.now() < this.#waivedUntilMs ||
+      this.#hasSavedFor(offer) ||
+      files.paths().includes(path)
+    )
+      return true;
     // A half changed state cannot be saved. A rewind will undo that, or else a start, which applies nothing unasked.
     if (state.pager.failure !== null) {
       if (pageRepair.cannotRewind) failed(new CordwoodError('LOG_FAILED', HALF_CHANGED));
@@ -80,9 +101,7 @@ export class LastCopy {
     // Without the snapshot that it follows, a log makes no backup. An empty one would only raise hopes.
     const hasNoTail = (): boolean => files.damagedTail(core.snapshotMetaAt(0), core.term) === null;
     if (core.lastIndex === 0 && attempt(hasNoTail) === true) return true;
-    // The leader has applied the entries that hold up this node, but may have lost what they wrote.
-    const lastIndex = !isLogCurrent ? core.lastIndex : index < pageRepair.blockedIndex ? 0 : index;
-    void this.#save(files, incomingBytes, lastIndex);
+    void this.#save(files, path, last, offer);
     return false;
   }
 
@@ -94,7 +113,7 @@ export class LastCopy {
     const saved = (this.#paths ?? []).map((path) => warning('disk', 'LAST_COPY', adviceFor(path)));
     if (this.#deps.options.runtime.now() < this.#awaited.untilMs)
       saved.unshift(problem('disk', 'LAST_COPY', this.#awaited.text));
-    return this.#failure !== null && this.#failure.path === this.#pathIn(files)
+    return this.#failure?.isCurrent() === true
       ? [problem('disk', 'LAST_COPY', this.#failure.text), ...saved]
       : saved;
   }
@@ -114,26 +133,45 @@ export class LastCopy {
     return nowMs < this.#awaited.untilMs;
   }
 
-  #pathIn(files: SavedStates): string {
-    const { core, repair } = this.#deps;
-    if (this.#request?.index === repair.wantedIndex) return this.#request.path;
-    return files.pathOf({ index: core.lastIndex, term: core.termAt(core.lastIndex) });
+  /** Any empty file will do: the cluster may have moved on since the node has named one. */
+  #takeWaiver(): void {
+    const { environment, options } = this.#deps;
+    if (environment.savedStates?.removeEmpty() !== true) return;
+    this.#waivedUntilMs = options.runtime.now() + WAIVER_MS;
+    options.logger.warn(
+      { code: 'LAST_COPY' },
+      "as the empty file has asked, for an hour a snapshot may replace this node's data unsaved",
+    );
   }
 
-  async #save(files: SavedStates, incomingBytes: number, lastIndex: Index): Promise<void> {
-    const { backups, log, loop, options, space } = this.#deps;
-    const path = this.#pathIn(files);
+  /** Snapshots may follow each other faster than a state is saved. A newer one with the same damage has lost nothing newer. */
+  #hasSavedFor(offer: DamagedOffer): boolean {
+    if (this.#request === null) return false;
+    const { losses, saves } = this.#request;
+    return saves >= MAX_SAVES || (saves > 0 && lossesOf(offer).every((loss) => losses.has(loss)));
+  }
+
+  async #save(files: SavedStates, path: string, last: Index, offer: DamagedOffer): Promise<void> {
+    const { backups, core, log, loop, options, repair, space, state } = this.#deps;
+    const request = this.#request;
     this.#dueMs = Infinity;
     try {
       files.removeUnfinished();
       const own = log.snapshots.latest;
       // With less, the node would catch up only to refuse the leader's entries.
-      const spareBytes = incomingBytes + fullMark(space.markBytes);
-      files.checkRoom(spareBytes + (own === null ? 0 : own.sizeBytes + pageBytesOf(own)));
-      const backup = backups.ofOwnState(this.#tail(files, lastIndex));
+      const spareBytes = offer.bytes + fullMark(space.markBytes);
+      let bytes = own === null ? 0 : own.sizeBytes + pageBytesOf(own);
+      for (let index = state.appliedIndex + 1; index <= last; index++) bytes += core.state.log.sizeAt(index);
+      files.checkRoom(spareBytes + bytes);
+      const backup = backups.ofOwnState(this.#tail(files, last));
       await files.write(path, backup, spareBytes).finally(() => backup.close());
       this.#paths = this.#failure = null;
       this.#dueMs = 0;
+      this.#hasBadEntry = false;
+      if (request !== null) {
+        request.saves++;
+        for (const loss of lossesOf(offer)) request.losses.add(loss);
+      }
       options.logger.warn({ code: 'LAST_COPY' }, adviceFor(path));
     } catch (error) {
       // The directory may belong to another process by now.
@@ -143,17 +181,23 @@ export class LastCopy {
         `this node may have the last copy of damaged data, and does not catch up until it has saved that: ${messageOf(error)}. ` +
         `Free up space or check its disk. Or stop it, copy its directory elsewhere for cordwood recover, create the empty file ${path}, and start it`;
       if (text !== this.#failure?.text) options.logger.error({ code: 'LAST_COPY' }, text);
-      this.#failure = { path, text };
+      const isCurrent = (): boolean =>
+        request === null ? core.lastIndex === last : repair.wantedIndex === request.wantedIndex;
+      this.#failure = { isCurrent, text };
       this.#dueMs = options.runtime.now() + RETRY * options.electionTimeoutMs;
     }
   }
 
-  #tail(files: SavedStates, lastIndex: Index): LogTail | null {
+  #tail(files: SavedStates, last: Index): LogTail | null {
     const { core, options, state } = this.#deps;
-    const end = core.snapshotMetaAt(Math.max(lastIndex, state.appliedIndex));
-    if (end.index > state.appliedIndex) return { end, records: this.#records(state.appliedIndex + 1, end) };
-    const salvaged = hasDamagedLog(core.state) ? files.damagedTail(end, core.term) : null;
-    if (salvaged === null) return null;
+    const base = core.snapshotMetaAt(state.appliedIndex);
+    const isDamaged = this.#hasBadEntry || hasDamagedLog(core.state);
+    const salvaged = isDamaged ? files.damagedTail(base, core.term) : null;
+    if (salvaged === null) {
+      if (last <= base.index) return null;
+      const end = core.snapshotMetaAt(last);
+      return { end, records: this.#records(base.index + 1, end) };
+    }
     const { lost, slices } = salvaged;
     if (lost.length > 0)
       options.logger.error(
@@ -169,12 +213,19 @@ export class LastCopy {
   async *#records(first: Index, end: EntryId): LogTail['records'] {
     const { core, log } = this.#deps;
     for (let next = first; next <= end.index;) {
-      const { bytes, last } = await log.read(next, end.index, READ_BYTES);
+      const { bytes, last } = await log.read(next, end.index, READ_BYTES).catch((error: unknown) => {
+        this.#hasBadEntry = CordwoodError.is(error) && error.code === 'LOG_DAMAGED';
+        throw error;
+      });
       if (core.termAt(end.index) !== end.term) throw new Error('a leader has replaced the end of its log');
       yield bytes;
       next = last + 1;
     }
   }
+}
+
+function lossesOf({ damagedFiles, from }: DamagedOffer): string[] {
+  return damagedFiles.map((file) => `${from} ${file}`);
 }
 
 function adviceFor(path: string): string {

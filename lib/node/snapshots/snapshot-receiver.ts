@@ -20,13 +20,22 @@ import type { StateRepair } from './state-repair.ts';
 import type { Progress } from './transfer-notices.ts';
 import { readAll } from './snapshot-content.ts';
 
+/** A snapshot with losses that a peer offers. */
+export interface DamagedOffer {
+  readonly from: NodeId;
+  readonly index: Index;
+  readonly bytes: number;
+  /** Whether this node has asked for it, and has the log that leads up to it. */
+  readonly isLogCurrent: boolean;
+  /** The sender's numbers. 0 stands for gaps. */
+  readonly damagedFiles: readonly number[];
+}
+
 export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
   readonly answers?: { admits(from: NodeId, manifest: SnapshotManifest): boolean };
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes' | 'markBytes'>;
   readonly repair?: Pick<StateRepair, 'takesFrom' | 'wants'> & { readonly isOptional?: boolean };
-  readonly lastCopy?: {
-    release(index: Index, incomingBytes: number, isLogCurrent: boolean, hasGaps: boolean): boolean;
-  };
+  readonly lastCopy?: { release(offer: DamagedOffer): boolean };
 }
 
 /** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
@@ -224,10 +233,12 @@ export class SnapshotReceiver {
       const isCurrent = repair?.wants(meta.index) === true && core.termAt(meta.index) === meta.term;
       if (mayLose && isCurrent && repair.isOptional === true)
         throw new CordwoodError('BUSY', 'the snapshot has damage');
-      if (
-        mayLose &&
-        lastCopy?.release(meta.index, totalBytes, isCurrent, damagedSlots!.includes(0)) === false
-      )
+      const slots = new Set(damagedSlots);
+      const damagedFiles = [{ number: 0, slot: 0 }, ...theirs].flatMap(({ number, slot }) =>
+        slots.has(slot) ? number : [],
+      );
+      const offer = { from, index: meta.index, bytes: totalBytes, isLogCurrent: isCurrent, damagedFiles };
+      if (mayLose && lastCopy?.release(offer) === false)
         throw new CordwoodError('BUSY', 'the state has not been saved yet');
       const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
       const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages, damagedSlots });

@@ -1,8 +1,11 @@
 // What a member saves if its log is current, and a snapshot with losses is to replace its state.
 import t from 'tap';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
+import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
+import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
+import { LastCopy } from '../../../lib/node/repair/last-copy.ts';
 import { PageFetch } from '../../../lib/node/repair/page-fetch.ts';
-import { DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, holdUp, VALUE } from '../support/left-behind.ts';
 import { isValueOf, rot } from '../support/rot.ts';
 
@@ -18,6 +21,52 @@ t.test('one that is held up saves the entries that it could not apply', async (t
   const file = BackupFile.open(behind.storage.disk, adviceOf(behind)!.split(' ')[0]!);
   t.ok([...file.entries()].some(({ bytes }) => Buffer.from(bytes).includes(VALUE)));
   file.close();
+});
+
+t.test('it saves again for new losses, but not for each new snapshot', async (t) => {
+  const release = Reflect.get(LastCopy.prototype, 'release');
+  let isSlow = true;
+  t.capture(LastCopy.prototype, 'release', function (this: LastCopy, ...given: Parameters<typeof release>) {
+    return release.apply(this, given) && !isSlow;
+  });
+  const cluster = new DamagedCluster(3);
+  const { client, nodes, simulation } = cluster;
+  const behind = await holdUp(cluster);
+  const { disk } = behind.storage;
+  const saved = (): string[] => disk.files().filter((path) => path.includes('replaced-'));
+  await simulation.until('the file', () => saved().length > 0, 30_000);
+  const later = 'written later '.repeat(100);
+  await cluster.one(client.map('v').put(keyOf(8), later));
+  const others = nodes.filter((node) => node !== behind);
+  for (const node of others) await cluster.save(node);
+  await simulation.run(3000);
+  t.equal(saved().length, 1);
+  for (const node of others) crashAndRot(node, Buffer.from(later));
+  for (const node of others) node.start();
+  isSlow = false;
+  await caughtUp(cluster, behind);
+  t.ok(saved().some((path) => Buffer.from(disk.content(path)).includes(later)));
+});
+
+t.test('the empty file lets it go on although the cluster has moved on, and only once', async (t) => {
+  t.capture(SavedStates.prototype, 'checkRoom', () => {
+    throw new Error('no room');
+  });
+  const cluster = new DamagedCluster(3);
+  const behind = await holdUp(cluster);
+  await cluster.simulation.until(
+    'the finding',
+    () => behind.raft !== null && adviceOf(behind) !== undefined,
+    30_000,
+  );
+  const [, name] = /the empty file data\/(\S+),/.exec(adviceOf(behind)!)!;
+  behind.crash(false);
+  await cluster.one(cluster.client.push('s', 1));
+  await cluster.save(cluster.leader);
+  replaceSmallFile(behind.storage.disk, 'data', name!, new Uint8Array(0));
+  behind.start();
+  await caughtUp(cluster, behind);
+  t.notOk(behind.storage.disk.exists(`data/${name!}`));
 });
 
 t.test('one that goes on applying saves its state once', async (t) => {
