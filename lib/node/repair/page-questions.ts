@@ -72,11 +72,7 @@ export class PageQuestions {
       if (!connected.has(peer) || !this.#answering.has(peer)) return 'does not answer';
       return reports.of(peer)?.quarantined === true ? 'is in quarantine' : 'has not caught up';
     };
-    return [...new Set(peers.map(whyOf))]
-      .map(
-        (why) => `Node ${peers.filter((peer) => whyOf(peer) === why).join(', ')} may have a copy, but ${why}`,
-      )
-      .join('. ');
+    return peers.map((peer) => `Node ${peer} may have a copy, but ${whyOf(peer)}`).join('. ');
   }
 
   #describeLack(): string {

@@ -112,10 +112,10 @@ t.test("a discard leaves what a follower's missing file may have", async (t) => 
   const cluster = new DamagedCluster(3);
   const { client, nodes, simulation } = cluster;
   const id = await cluster.one(client.queue('q').push(valueOf(2000)));
-  // The pages of keys go to another file than the value.
-  await cluster.put(30);
-  await cluster.one(client.queue('q').push(1));
   await filled(cluster);
+  // The pages of keys go to another file than the value.
+  await cluster.one(client.queue('q').push(1));
+  await cluster.saveAll();
   const putBack = takeAway(nodes[2]!, (content) => content.includes(partOf(2000)));
   for (const node of nodes.slice(0, 2)) crashAndRot(node, partOf(2000));
   await start(cluster);
