@@ -3,6 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
+import { NOT_DELIVERED } from '../../log/disk/disk-error.ts';
 import type { LogDamage } from '../../log/log-store.ts';
 import { pageFileNumber } from '../../log/pages/page-directory.ts';
 import { versionsOf } from '../../machine/questions.ts';
@@ -164,7 +165,9 @@ export class Snapshots {
   /** Replaces data that was found damaged on disk. A new snapshot makes the old files unnecessary. */
   renew(damage: LogDamage): void {
     const text = 'damage at rest: data on the disk is damaged, so a new snapshot is taken to replace it';
-    this.#deps.options.logger.error({ ...damage }, text);
+    const { logger } = this.#deps.options;
+    if (damage.reason === NOT_DELIVERED) logger.warn({ ...damage }, READS_FAIL);
+    else logger.error({ ...damage }, text);
     this.#damagedFiles.add(basename(damage.file));
     this.renewPages(pageFileNumber(damage.file) === null ? (damage.coveredBy ?? 0) : undefined);
   }
@@ -457,6 +460,8 @@ export class Snapshots {
   }
 }
 
+const READS_FAIL =
+  'reads of a page file keep failing. Its data may be intact, and moves to another file as a precaution: check the disk and the limit of open files';
 const TOO_SLOW =
   'the log grows faster than a snapshot is written: look at the disk of this node, and at what else uses it; or send less';
 const TOO_LARGE =

@@ -1,7 +1,7 @@
 // A second in which no node can open or read any file stops none of them, whatever they are doing.
 import t from 'tap';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { DamagedCluster } from '../support/damaged-cluster.ts';
+import { DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { beginFault } from '../support/passing-fault.ts';
 
 const moments: Record<string, (cluster: DamagedCluster, node: SimNode) => Promise<unknown>> = {
@@ -39,6 +39,19 @@ for (const code of ['EIO', 'EMFILE'] as const)
       await cluster.verify();
       t.equal(cluster.count('starts'), starts);
     });
+
+t.test('failed reads are not logged as damage', async (t) => {
+  let log = '';
+  const cluster = await new DamagedCluster(1, { trace: (line) => void (log += line) }).withValues(20);
+  const end = beginFault(cluster.nodes, 'EIO');
+  const value = cluster.client.map('v').get(keyOf(3));
+  await cluster.simulation.run(1500);
+  end();
+  await cluster.one(value);
+  await cluster.simulation.run(15_000);
+  t.match(log, 'reads of a page file keep failing');
+  t.notMatch(log, 'damage at rest');
+});
 
 t.test('a discard leaves the pages of a file that may come back', async (t) => {
   const cluster = new DamagedCluster(1);
