@@ -10,7 +10,7 @@ export interface KeptStateDeps extends Pick<
   readonly answers: { readonly mayDiffer: boolean; readonly isWrong: boolean };
   readonly applier: { readonly applied: Index };
   readonly snapshots: {
-    readonly counts: { readonly running: boolean };
+    readonly isRunning: boolean;
     draft(): Promise<DraftSnapshot | null>;
   };
 }
@@ -75,7 +75,7 @@ export class KeptState {
   commit(onDone: () => void): void {
     const { core, options, snapshots, wake } = this.#deps;
     const { index } = this;
-    if (this.#draft === null || this.isBusy || snapshots.counts.running) return;
+    if (this.#draft === null || this.isBusy || snapshots.isRunning) return;
     // See `Snapshots.maybeTake`.
     if (index > core.durableIndex || !core.hardStateDurable) return;
     options.logger.warn(

@@ -36,7 +36,7 @@ const COMBINED = 'a page is damaged on all nodes, and has been put together from
 
 export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'liveness' | 'state'> {
   readonly applier: { readonly applied: Index };
-  readonly snapshots: { readonly counts: { readonly running: boolean }; renewPages(through?: Index): void };
+  readonly snapshots: { readonly isRunning: boolean; renewPages(through?: Index): void };
 }
 
 export interface LostPage {
@@ -347,7 +347,7 @@ export class PageFetch {
   /** Repeats a repair that a rewind has undone. Returns whether it did. */
   #recall({ page }: PageJob, store: Store, frozen: BadPage | null): boolean {
     const known = this.#remembered.get(recordOf(page));
-    if (known === undefined || this.#deps.snapshots.counts.running) return false;
+    if (known === undefined || this.#deps.snapshots.isRunning) return false;
     // More of a stack's slab may have been in use at the time of the snapshot. An address without a file may be another slab's now.
     if ((known.place.span !== null || page.file.number === 0) && holds(store, page, known.place) !== true)
       return false;
@@ -359,7 +359,7 @@ export class PageFetch {
     const { applier, options, snapshots, state } = this.#deps;
     const { page, place, store } = job;
     // A snapshot that is being written has listed its slabs, and would lack those that the new page refers to.
-    if (!job.isCheckable(applier.applied) || snapshots.counts.running || !state.pager.bad.has(page)) return;
+    if (!job.isCheckable(applier.applied) || snapshots.isRunning || !state.pager.bad.has(page)) return;
     const isThere = holds(store!, page, place!);
     if (isThere === false) job.locate(null, 0);
     if (isThere !== true) return;

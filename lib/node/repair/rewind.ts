@@ -70,7 +70,7 @@ export class Rewind {
       this.#isRunning ||
       this.kept.isCommitting ||
       now < this.#retryMs ||
-      snapshots.counts.running
+      snapshots.isRunning
     )
       return;
     if (this.reach === Infinity) this.end();

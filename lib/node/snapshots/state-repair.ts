@@ -10,7 +10,7 @@ export interface StateRepairDeps extends Pick<
 > {
   readonly snapshots: {
     ask(reason: 'repair of a peer'): void;
-    readonly counts: { readonly running: boolean };
+    readonly isRunning: boolean;
   };
   readonly transfers: { send(peer: NodeId, hasState: boolean): void };
 }
@@ -104,7 +104,7 @@ export class StateRepair {
     // One that the log no longer reaches cannot say what it lacks, and would never be offered a damaged snapshot.
     const hasState = core.progressOf(peer)?.state !== 'snapshot';
     if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer, hasState);
-    else if (!snapshots.counts.running) snapshots.ask('repair of a peer');
+    else if (!snapshots.isRunning) snapshots.ask('repair of a peer');
   }
 
   #keepAsking(
