@@ -120,6 +120,7 @@ export class BadPages {
   readonly #pages = new Map<Address, BadPage>();
   #hasDropped = false;
   #unchecked = new Set<PageFile>();
+  readonly #toEmpty = new WeakSet<PageFile>();
   #search: Generator<void, void, undefined> | null = null;
 
   constructor(pools: ReadonlySet<PagedPool>, room: DiskRoom) {
@@ -226,6 +227,12 @@ export class BadPages {
     this.#unchecked.add(file);
   }
 
+  /** Like `check`, and the good slabs leave the file. The cleaner cannot do that, because it follows the headers. */
+  empty(file: PageFile): void {
+    this.#toEmpty.add(file);
+    this.check(file);
+  }
+
   /** Called when another state has been restored, which may use other records of the same files. */
   startAgain(files: PageFiles): void {
     for (const { file } of this.#pages.values()) this.check(file);
@@ -302,7 +309,11 @@ export class BadPages {
     if (isBehind && first.absence !== null && this.has(first) && position < file.syncedBytes) {
       if (files.corrector.copyAt(file, position, bytes) === null)
         this.#note(files, pool, slab, first.absence);
-    } else if (files.read(address, bytes) === null) firstAbsent.set(file, this.add(files, pool, slab));
+      return;
+    }
+    const content = files.read(address, bytes);
+    if (content === null) firstAbsent.set(file, this.add(files, pool, slab));
+    else if (this.#toEmpty.has(file)) pool.leaveFile(slab, content);
   }
 
   /** It follows the tables and not the records, whose headers may be what is damaged. So it never reads garbage. */
@@ -314,9 +325,10 @@ export class BadPages {
       for (let slab = 0; slab < pool.numbers && !pool.isRetired; slab++) {
         const address = pool.addressOf(slab);
         if (address !== 0 && wanted.has(files.fileOf(address))) {
+          const file = files.fileOf(address);
+          const mustLeave = this.#toEmpty.has(file) || positionOf(address) >= file.syncedBytes;
           // Its memory may be the last good copy, and must not be evicted unwritten. But a full disk cannot take the whole cache.
-          const isDurable = positionOf(address) < files.fileOf(address).syncedBytes;
-          if (pool.isInMemory(slab) && (this.#room.isAmple || !isDurable)) pool.willChange(slab);
+          if (pool.isInMemory(slab) && (mustLeave || this.#room.isAmple)) pool.willChange(slab);
           else {
             if (!pool.isInMemory(slab)) this.#probe(files, pool, slab, firstAbsent);
             else if (files.read(address, pool.bytes(slab)) === null) pool.willChange(slab);

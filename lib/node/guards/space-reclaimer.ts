@@ -3,7 +3,7 @@ import { poolsOf, type SlabPool } from '../../bytes/slab-pool.ts';
 import type { Index } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { PageRepair } from '../repair/page-repair.ts';
-import { CLEANING_FILES } from '../snapshots/snapshot-schedule.ts';
+import { Overdraft } from '../shortage/overdraft.ts';
 import { HYSTERESIS, type SpaceGuard } from './space-guard.ts';
 
 /* Amounts of spare space, in multiples of the low mark. */
@@ -19,11 +19,8 @@ const LAST_FLOOR = 1 / 32;
 /** Freeing this much is worth a snapshot of its own. */
 const WORTH = 1 / 4;
 
-/* Times, in election timeouts. */
-/** For so long, entries wait for a snapshot that has failed or that a repair holds back. */
+/** For so many election timeouts, entries wait for a snapshot that has failed or that a repair holds back. */
 const PATIENCE = 60;
-/** A state that has not fitted on the disk for so long is given up. */
-const OVERDRAWN = 5;
 
 /** A follower whose entries wait stores no more than this many. */
 const MAX_BACKLOG = 16;
@@ -43,9 +40,11 @@ export interface SpaceReclaimerDeps extends Pick<
   readonly space: SpaceGuard;
   readonly pageRepair: Pick<PageRepair, 'awaitsEntries' | 'holdsSnapshots' | 'isOutOfService' | 'rewind'>;
   readonly snapshots: {
-    readonly counts: { readonly taken: number; readonly running: boolean };
+    readonly counts: { readonly taken: number };
+    readonly isRunning: boolean;
     readonly freedBytes: number;
     readonly hasFailed: boolean;
+    readonly retryMs: number;
     readonly mayFree: boolean;
     readonly rewoundBytes: number;
     ask(reason: 'disk nearly full'): void;
@@ -72,13 +71,15 @@ export class SpaceReclaimer {
   #measuringUntilMs = 0;
   #asked = { after: -1, untilMs: 0 };
   #awaitedSinceMs = Infinity;
-  #overdrawnSinceMs = Infinity;
-  #rewound: { snapshot: object | null; spareBytes: number } = { snapshot: null, spareBytes: 0 };
+  readonly #overdraft: Overdraft;
+  /** After a rewind, the old state's files take a moment to go. */
+  #settledMs = 0;
   /** The pools that may have something to pack, as of an entry. */
   #packing: { index: Index; pools: SlabPool[] } = { index: -1, pools: [] };
 
   constructor(deps: SpaceReclaimerDeps) {
     this.#deps = deps;
+    this.#overdraft = new Overdraft(deps);
   }
 
   /** The last entry that may be applied. A limit from before a rewind would let the whole log run at once. */
@@ -101,7 +102,10 @@ export class SpaceReclaimer {
     const { applier, core, pageRepair, space, state, wake } = this.#deps;
     const { room } = state.pager;
     const [isHolding, limit] = [this.isHolding, this.#limit];
-    if (applier.applied < this.#applied) wake();
+    if (applier.applied < this.#applied) {
+      this.#settledMs = now + this.#deps.options.electionTimeoutMs;
+      wake();
+    }
     this.#applied = applier.applied;
     const isPaged = space.known && state.savesByReference;
     if (isPaged) {
@@ -110,19 +114,20 @@ export class SpaceReclaimer {
     }
     if (!isPaged || space.spareBytes >= CAREFUL * space.markBytes) {
       if (limit === Infinity) return;
-      this.#limit = this.#awaitedSinceMs = this.#overdrawnSinceMs = Infinity;
+      this.#limit = this.#awaitedSinceMs = Infinity;
       this.isHolding = space.isBacklogged = room.isUrgent = false;
       space.returningBytes = room.keptBytes = 0;
     } else {
       const floorBytes = this.#floorBytes;
       const isShort = space.spareBytes < floorBytes;
       const isReclaiming = this.#reclaim(now, floorBytes + URGENT * space.markBytes);
-      this.isHolding = this.#awaitsSnapshot(now, isShort) || (isShort && isReclaiming);
+      this.isHolding =
+        this.#awaitsSnapshot(now, isShort) || (isShort && (isReclaiming || now < this.#settledMs));
       // The snapshot waits for the repair, and the repair for these entries.
       const waits = this.isHolding && !(pageRepair.holdsSnapshots && pageRepair.awaitsEntries);
       this.#limit = applier.applied + (waits ? 0 : 1);
       space.isBacklogged = waits && core.commitIndex > applier.applied + MAX_BACKLOG;
-      this.#rewindIfOverdrawn(now);
+      this.#overdraft.turn(now, this.isHolding);
       if (space.low && !this.isHolding) this.#pack();
     }
     if ((isHolding && !this.isHolding) || (this.#limit > limit && limit < core.commitIndex)) wake();
@@ -161,8 +166,8 @@ export class SpaceReclaimer {
     const { room } = pager;
     const { garbageBytes, maxFileBytes, removedFiles } = state.pager.files!;
     const { low, markBytes, spareBytes } = space;
-    const { freedBytes } = snapshots;
-    const { running, taken } = snapshots.counts;
+    const { freedBytes, isRunning } = snapshots;
+    const { taken } = snapshots.counts;
     const soonBytes = spareBytes + freedBytes;
     const wantedBytes = HYSTERESIS * markBytes - soonBytes;
 
@@ -183,15 +188,15 @@ export class SpaceReclaimer {
     const isWorthIt =
       freedBytes >= WORTH * markBytes || (low && (wantedBytes <= 0 || spareBytes < urgentBytes));
     const isDue = snapshots.hasFailed
-      ? spareBytes > 0 && now >= this.#asked.untilMs
+      ? spareBytes > 0 && now >= Math.max(snapshots.retryMs, this.#asked.untilMs)
       : this.#asked.after !== taken;
-    const mayAsk = !isCleaning && !running && isDue;
+    const mayAsk = !isCleaning && !isRunning && isDue;
     if (freedBytes > 0 && isWorthIt && mayAsk && room.level !== 'ample') {
       this.#asked = { after: taken, untilMs: now + options.electionTimeoutMs };
       snapshots.ask('disk nearly full');
     }
     const isAsked = this.#asked.after === taken && !snapshots.hasFailed && now < this.#asked.untilMs;
-    const isBusy = isCleaning || running || isAsked || now < this.#measuringUntilMs;
+    const isBusy = isCleaning || isRunning || isAsked || now < this.#measuringUntilMs;
     space.returningBytes = isBusy ? freedBytes + maxFileBytes : 0;
     return isBusy;
   }
@@ -203,32 +208,6 @@ export class SpaceReclaimer {
     const isAwaited = isShort && ((space.spareBytes > 0 && snapshots.mayFree) || pageRepair.holdsSnapshots);
     this.#awaitedSinceMs = isAwaited ? Math.min(this.#awaitedSinceMs, now) : Infinity;
     return isAwaited && now - this.#awaitedSinceMs < PATIENCE * options.electionTimeoutMs;
-  }
-
-  /**
-   * Entries may have changed more pages than the disk can take, while a repair needed them or other files had the space. The
-   * last snapshot had room to work in, so the log is applied again from there, this time in steps.
-   */
-  #rewindIfOverdrawn(now: number): void {
-    const { applier, core, log, options, pageRepair, snapshots, space, state } = this.#deps;
-    const { latest } = log.snapshots;
-    const cleaningBytes = CLEANING_FILES * state.pager.files!.maxFileBytes;
-    const isStuck = space.spareBytes < cleaningBytes && !this.isHolding && !pageRepair.holdsSnapshots;
-    this.#overdrawnSinceMs = isStuck ? Math.min(this.#overdrawnSinceMs, now) : Infinity;
-    if (now - this.#overdrawnSinceMs < OVERDRAWN * options.electionTimeoutMs) return;
-    this.#overdrawnSinceMs = now;
-    if (core.installing || pageRepair.rewind.reach > applier.applied) return;
-    const spareBytes = snapshots.rewoundBytes;
-    // With no more space than the last time, the same would happen again.
-    const last = this.#rewound;
-    if (spareBytes < (last.snapshot === latest ? last.spareBytes + URGENT * space.markBytes : cleaningBytes))
-      return;
-    this.#rewound = { snapshot: latest, spareBytes };
-    options.logger.warn(
-      { freeBytes: space.freeBytes },
-      'the changed pages do not fit on the disk, so the log is applied again in steps',
-    );
-    pageRepair.rewind.begin();
   }
 
   #pack(): void {

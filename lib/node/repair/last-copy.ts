@@ -224,8 +224,9 @@ export class LastCopy {
   }
 }
 
-function lossesOf({ damagedFiles, from }: DamagedOffer): string[] {
-  return damagedFiles.map((file) => `${from} ${file}`);
+function lossesOf({ damagedFiles, from, index }: DamagedOffer): string[] {
+  // Gaps cannot be told apart.
+  return damagedFiles.map((file) => (file === 0 ? `${from} gaps ${index}` : `${from} ${file}`));
 }
 
 function adviceFor(path: string): string {

@@ -1,5 +1,5 @@
 import type { RepairAnswer } from '../../../protocol/peer/peer-repair.ts';
-import { type BadPage, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import { RECORD_HEADER_BYTES } from '../../bytes/paging/page-record.ts';
 import type { Place } from '../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../core/types.ts';
@@ -11,7 +11,7 @@ import { hasLostMajority } from '../members/minority.ts';
 import { LossReports } from './missing/loss-reports.ts';
 import { copiesOf, crcOfAll, PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
-import { type Store, storesOf } from './stores.ts';
+import { holds, type Store, storesOf } from './stores.ts';
 import type { UnchangedSlabs } from './unchanged-slabs.ts';
 import { isPartOf, refillValue, wholeBytesFor } from './value-parts.ts';
 
@@ -89,6 +89,7 @@ export class PageFetch {
   #queued: PageJob[] = [];
   #batchUntilMs = 0;
   readonly #stores = new Map<BadPage['pool'], Store | null>();
+  #awaitedIndex: Index = 0;
   #dueMs = Infinity;
   /** `BadPages.changes` at the last look. */
   #seen = -1;
@@ -114,7 +115,7 @@ export class PageFetch {
 
   /** Whether a page gets its outcome only when more entries have been applied. */
   get awaitsEntries(): boolean {
-    return [...this.#jobs.values()].some((job) => !job.isCheckable(this.#deps.applier.applied));
+    return this.#jobs.size > 0 && this.#deps.applier.applied < this.#awaitedIndex;
   }
 
   get isIdle(): boolean {
@@ -265,6 +266,7 @@ export class PageFetch {
     this.isPending = jobs.some(({ page, isMoving }) => page.missing === null || isMoving);
     this.needsTransfer = jobs.some((job) => job.isLeftToTransfer);
     this.peersMayHelp = jobs.some((job) => job.mayBeElsewhere);
+    this.#awaitedIndex = jobs.reduce((most, job) => (job.isCheckable(most) ? most : job.readAt), 0);
     // Pages that were found in this very turn have no job yet.
     this.#seen = jobs.length === bad.count ? bad.changes : -1;
     if (this.isDone || bad.isFull) this.#reports.tell();
@@ -586,14 +588,4 @@ export class PageFetch {
 
 function recordOf({ file, position }: BadPage): string {
   return `${file.number} ${position}`;
-}
-
-/** Returns null while a page above it is bad. */
-function holds({ content }: Store, { slab }: BadPage, place: Place): boolean | null {
-  try {
-    return content.holds(slab, place);
-  } catch (error) {
-    if (error instanceof UnreadablePage) return null;
-    throw error;
-  }
 }

@@ -60,6 +60,7 @@ export type PageRepairDeps = OfParts &
     readonly receiver: { readonly isReceiving: boolean };
     readonly lastCopy: { findings(): Finding[] };
     readonly undoneCommands: { findings(): Finding[] };
+    readonly snapshots: { readonly stuckFiles: readonly number[] };
     readonly space: { readonly low: boolean };
     readonly reads: Queries;
     readonly waiting: Queries;
@@ -277,7 +278,12 @@ export class PageRepair {
     const { bad, files } = state.pager;
     // The peer has not been asked for the pages that are not listed.
     if (!this.#fetch.isDone || !pages.every(mayReplace) || (bad.isFull && hasState)) return [];
-    return [...(bad.isPartial ? files!.byNumber.keys() : new Set(pages.map(({ file }) => file.number)))];
+    // A member with a larger disk must be able to join.
+    const stuck = hasState ? [] : this.#deps.snapshots.stuckFiles;
+    return [
+      ...(bad.isPartial ? files!.byNumber.keys() : new Set(pages.map(({ file }) => file.number))),
+      ...stuck,
+    ];
   }
 
   findings(): Finding[] {
@@ -390,7 +396,8 @@ export class PageRepair {
     const { bad } = this.#deps.state.pager;
     if (!this.#deps.space.low || this.#isBlocked || bad.isSearching || !this.#fetch.awaitsEntries)
       return false;
-    return [...bad.all()].every(({ file }) => file.isRestored);
+    for (const { file } of bad.all()) if (!file.isRestored) return false;
+    return true;
   }
 
   get #down(): NodeId[] {

@@ -19,6 +19,7 @@ export class Rewind {
   readonly kept: KeptState;
   readonly #deps: RewindDeps;
   #wantedSinceMs = Infinity;
+  #keepsState = true;
   #retryMs = 0;
   #isRunning = false;
 
@@ -38,8 +39,10 @@ export class Rewind {
     return core.quarantined || index < core.prevIndex ? Infinity : index;
   }
 
-  begin(): void {
+  /** `keepsState`: see `KeptState`. */
+  begin(keepsState = true): void {
     if (this.isWanted) return;
+    this.#keepsState = keepsState;
     this.#wantedSinceMs = this.#deps.options.runtime.now();
     this.#deps.wake();
   }
@@ -85,8 +88,8 @@ export class Rewind {
       const snapshot = log.snapshots.latest!;
       if (!core.installing && applier.applied > snapshot.meta.index)
         this.unchanged.record(applier.applied, poolsOf(state.machine), snapshot.pages ?? []);
-      this.kept
-        .save()
+      const saving = this.#keepsState ? this.kept.save() : Promise.resolve();
+      saving
         .then(() => reinstall(snapshot))
         .catch((err: unknown) => {
           options.logger.warn({ err }, 'the snapshot cannot be opened; this is tried again');

@@ -1,4 +1,4 @@
-import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { type BadPage, unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { PagedPool } from '../../bytes/paging/paged-pool.ts';
 import type { Place, PoolContent } from '../../bytes/paging/pool-content.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
@@ -43,4 +43,10 @@ function nameOf({ machine }: PagedPart, place: Place): string | null {
   // The name may be on a bad page, too.
   const name = unlessLost(() => machine[NAME_KEYS]?.(place, place.span !== null) ?? null);
   return name instanceof UnreadablePage ? null : name;
+}
+
+/** Whether a bad page is still in that place; null while a page above it is bad. */
+export function holds({ content }: Store, { slab }: BadPage, place: Place): boolean | null {
+  const result = unlessLost(() => content.holds(slab, place));
+  return result instanceof UnreadablePage ? null : result;
 }

@@ -7,14 +7,20 @@ const MARKS_BESIDE_LOST = 4;
 /** For parity, and for the log meanwhile. */
 const MARGIN = 9 / 8;
 
+/** Damaged files, and whether each must stay for a bad page. */
+type Files = Map<PageFile, boolean>;
+
 /**
  * Chooses the damaged files whose good slabs a snapshot moves to other files. A file is freed only when that snapshot is
  * complete, so with one bad bit in each, moving all at once would need room for the data twice.
  */
 export class Evacuation {
   readonly #pager: Pager;
-  /** The files that the last snapshot has left out, and whether each has a bad page. */
-  #postponed = new Map<PageFile, boolean>();
+  /** What the last snapshot has left out. */
+  #postponed: Files = new Map();
+  /** These have nothing left to move. If they counted, they would come first each time, and the others never. */
+  readonly #moved = new WeakMap<PageFile, boolean>();
+  #plan: { readonly moving: Files; readonly postponed: Files } | null = null;
 
   constructor(pager: Pager) {
     this.#pager = pager;
@@ -29,31 +35,49 @@ export class Evacuation {
     return false;
   }
 
-  /** Call `end` when the snapshot has been written, or has failed. */
+  /** The numbers of the damaged files that the last snapshot names, and that no other will replace soon. */
+  get stuckFiles(): number[] {
+    return this.isDue || this.#plan !== null
+      ? []
+      : Array.from(this.#postponed.keys(), ({ number }) => number);
+  }
+
   begin(checkpoint: Checkpoint): void {
     const { bad, room } = this.#pager;
     const damaged = [...checkpoint.files.byNumber.values()].filter(
       ({ isDamaged, liveBytes }) => isDamaged && liveBytes > 0,
     );
-    const staying = new Set(Array.from(bad.all(), ({ file }) => file));
-    const moving: PageFile[] = [];
-    this.#postponed = new Map();
+    const withBadPages = new Set(Array.from(bad.all(), ({ file }) => file));
+    const [moving, postponed]: [Files, Files] = [new Map(), new Map()];
     let { spareBytes } = room;
     for (const file of damaged.sort((a, b) => a.liveBytes - b.liveBytes)) {
-      // A draft frees nothing either.
-      const stays = staying.has(file) || checkpoint.isDraft;
-      // Only the first may take the space at which writes are refused.
-      if (this.#neededBytes(file, stays) + (moving.length > 0 ? room.markBytes : 0) <= spareBytes) {
-        moving.push(file);
-        spareBytes -= MARGIN * file.liveBytes;
-      } else this.#postponed.set(file, staying.has(file));
+      const stays = withBadPages.has(file) || bad.isPartial;
+      if (this.#moved.get(file) === stays) continue;
+      // A draft frees nothing either. Only the first file may take so much that writes are refused.
+      const neededBytes = this.#neededBytes(file, stays || checkpoint.isDraft);
+      const fits = neededBytes + (moving.size > 0 ? room.markBytes : 0) <= spareBytes;
+      (fits ? moving : postponed).set(file, stays);
+      if (fits) spareBytes -= MARGIN * file.liveBytes;
     }
-    checkpoint.postponed = new Set(this.#postponed.keys());
-    room.moving = moving;
+    checkpoint.postponed = new Set(postponed.keys());
+    room.moving = [...moving.keys()];
+    this.#plan = { moving, postponed };
   }
 
-  end(): void {
-    this.#pager.room.moving = [];
+  /** Called when any snapshot has ended. */
+  end(isInForce: boolean): void {
+    const [pager, plan] = [this.#pager, this.#plan];
+    this.#plan = null;
+    pager.room.moving = [];
+    if (plan === null || !isInForce) return;
+    this.#postponed = plan.postponed;
+    for (const [file, stays] of plan.moving) {
+      this.#moved.set(file, stays);
+      if (stays || file.liveBytes === 0) continue;
+      // A snapshot moves only the slabs that it names, and the root of an empty tree would keep the whole file.
+      pager.bad.empty(file);
+      pager.onWork();
+    }
   }
 
   #neededBytes({ liveBytes }: PageFile, stays: boolean): number {

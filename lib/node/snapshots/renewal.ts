@@ -4,7 +4,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { RenewalReason, SnapshotFacts } from './snapshot-reason.ts';
 
 /** Election timeouts before the next attempt, after a failure. */
-export const RETRY_PAUSE = 5;
+const RETRY_PAUSE = 5;
 /** A log with this many segments may be scattered, whatever its size. */
 const MANY_SEGMENTS = 64;
 /** The size of the first segment; later ones are larger, unless a crash ended them. */

@@ -18,7 +18,7 @@ import { Evacuation } from './evacuation.ts';
 import { type CompactionDeps, LogCompaction } from './log-compaction.ts';
 import { type LastAttempt, LowDiskTimer } from './low-disk-timer.ts';
 import { ParityWatch } from './parity-watch.ts';
-import { Renewal, RETRY_PAUSE } from './renewal.ts';
+import { Renewal } from './renewal.ts';
 import { type DraftSnapshot, draftSnapshot } from './snapshot-content.ts';
 import { codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
 import {
@@ -39,6 +39,10 @@ const failedChannel = eventChannel('cordwood:snapshot:failed');
 const CERTAIN_SHARE = 0.9;
 /** States from this size on are reported if the machine writes them in one piece. */
 const LARGE_STATE_BYTES = 10_000_000;
+/** The pause after a failure grows with so many failures in a row. */
+const MAX_PAUSES = 20;
+/** These leave the disk to commits. */
+const UNHURRIED: readonly SnapshotReason[] = ['first page files', 'long log', 'with other nodes'];
 
 export interface SnapshotCounts {
   readonly taken: number;
@@ -119,8 +123,23 @@ export class Snapshots {
 
   /** Whether the next snapshot would give space back. */
   get mayFree(): boolean {
-    const isForDamage = this.#renewal.due?.reason === 'damage' || this.#evacuation.isDue;
+    const { due } = this.#renewal;
+    const isForDamage =
+      (due?.reason === 'damage' && due.through <= this.#deps.applier.applied) ||
+      (due === null && this.#evacuation.isDue);
     return isForDamage || (this.freedBytes > 0 && !this.#schedule.isWasteful);
+  }
+
+  /** When a snapshot that is urgently needed may be tried again; 0 unless the last one has failed. */
+  get retryMs(): number {
+    const { endedMs, failure, tookMs } = this.#last;
+    const pauseMs = Math.max(tookMs, this.#deps.options.electionTimeoutMs);
+    return failure === null ? 0 : endedMs + Math.min(failure.inARow, MAX_PAUSES) * pauseMs;
+  }
+
+  /** See `Evacuation.stuckFiles`. */
+  get stuckFiles(): number[] {
+    return this.#evacuation.stuckFiles;
   }
 
   /** See `SnapshotSchedule.rewoundBytes`. */
@@ -226,7 +245,7 @@ export class Snapshots {
       checkpoint,
       isCancelled: () => this.#isClosed,
     });
-    const end = (): void => this.#end();
+    const end = (): void => this.#end(false);
     this.#running = writing.then(end, end);
     return writing;
   }
@@ -249,7 +268,7 @@ export class Snapshots {
     const { appliedIndex: index, effects } = state;
     if ((state.savesByReference ? index : (effects?.changedIndex ?? 0)) <= this.#storedIndex) return;
     if (core.installing || index !== applier.applied || this.#deps.pageRepair.holdsSnapshots) return;
-    if (this.#preventsRollback || (!effects && this.#schedule.isWasteful)) return;
+    if (this.#preventsRollback || this.#schedule.isWasteful) return;
     const { electionTimeoutMs, runtime } = options;
     const untilMs = runtime.now() + electionTimeoutMs;
     // See `maybeTake` for why the log must have the entries first.
@@ -282,8 +301,7 @@ export class Snapshots {
   get #lacksBase(): boolean {
     const { log, options, state } = this.#deps;
     if (log.snapshots.latest !== null || !state.pager.isBeyondCache || !state.savesByReference) return false;
-    const dueMs = this.#last.endedMs + RETRY_PAUSE * options.electionTimeoutMs;
-    return options.runtime.now() >= dueMs && !this.#preventsRollback;
+    return options.runtime.now() >= this.retryMs && !this.#preventsRollback;
   }
 
   get #storedIndex(): Index {
@@ -328,17 +346,18 @@ export class Snapshots {
     this.#schedule.begun();
     this.#deps.rounds.begun(index);
     const startedMs = options.runtime.now();
-    const end = (report: () => void): void => {
+    const end = (isWritten: boolean, report: () => void): void => {
       const endedMs = options.runtime.now();
-      this.#end();
+      this.#end(isWritten);
       this.#last = { ...this.#last, endedMs, tookMs: endedMs - startedMs };
       if (!this.#isClosed) report();
       this.#deps.rounds.ended();
       if (this.#deps.space.low) this.#deps.wake();
     };
     this.#running = this.#write(meta, startedMs, reason).then(
-      (isWritten) => end(() => (isWritten ? this.#onWritten(meta, reason) : this.#onPutOff(reason))),
-      (error: unknown) => end(() => this.#onFailed(error as Error, reason)),
+      (isWritten) =>
+        end(isWritten, () => (isWritten ? this.#onWritten(meta, reason) : this.#onPutOff(reason))),
+      (error: unknown) => end(false, () => this.#onFailed(error as Error, reason)),
     );
   }
 
@@ -350,9 +369,9 @@ export class Snapshots {
     return checkpoint;
   }
 
-  #end(): void {
+  #end(isInForce: boolean): void {
     this.#running = null;
-    this.#evacuation.end();
+    this.#evacuation.end(isInForce);
   }
 
   async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<boolean> {
@@ -376,8 +395,7 @@ export class Snapshots {
     }
     const isCancelled = (): boolean =>
       isPremature || (reason !== 'shutdown' && (this.#isClosed || pageRepair.holdsSnapshots));
-    const hasTime =
-      checkpoint !== undefined && (reason === 'long log' || reason === 'with other nodes') && !space.low;
+    const hasTime = checkpoint !== undefined && UNHURRIED.includes(reason) && !space.low;
     const pace = hasTime ? this.#schedule.pace() : undefined;
     const replaced = log.snapshots.latest?.digest;
     const draft = await draftSnapshot(log.snapshots, meta, view, {

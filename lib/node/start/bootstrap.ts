@@ -119,7 +119,15 @@ export async function openNode(
     environment = await open(
       { ...options, onProgress: restoration.readLog },
       resolved,
-      { ...events.ofLog, onSnapshots: (snapshots) => restoration.begin(snapshots) },
+      {
+        ...events.ofLog,
+        onSnapshots: (snapshots) => restoration.begin(snapshots),
+        onSpace: (space) => {
+          // A checked replay needs it before there is a node.
+          empty.pager.room.freeBytes = space.freeBytes;
+          events.ofLog.onSpace(space);
+        },
+      },
       (device, ram, sizes) => {
         restoration.state.pager.memory.discard = ram.discard;
         restoration.state.startPaging(

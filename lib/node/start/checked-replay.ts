@@ -13,6 +13,8 @@ import { applyRecord } from '../loop/applier.ts';
 import { refusedBy } from '../repair/amendments.ts';
 
 const READ_BYTES = 1 << 18;
+/** Room for the cleaner, and for what the next entry changes. */
+const SPARE_FILES = 1.5;
 
 export interface Replayed {
   /** Bytes of log that were applied. */
@@ -57,8 +59,11 @@ export async function replayChecked(
   state.amended = refusedBy(log.recovery.configs);
   const replay = new Replay(state, effects, log, runtime, nextStep);
   try {
-    if (divergence === null) await replay.check(files, Infinity);
-    else if (await replay.mends(files, divergence)) files.endDivergence(divergence.index);
+    if (divergence === null) {
+      if (state.savesByReference) log.checkSpace(0);
+      // Only a node that has started can get space back between two entries.
+      if (!(await replay.check(files, Infinity, () => isShortOfSpace(state)))) return leaveRest();
+    } else if (await replay.mends(files, divergence)) files.endDivergence(divergence.index);
     else if (await replay.reachesSum(divergence)) files.endDivergence(0);
     else return { bytes: replay.bytes, divergence };
     return { bytes: replay.bytes, divergence: null };
@@ -89,8 +94,8 @@ class Replay {
     this.#runtime = runtime;
   }
 
-  /** Applies and checks the recorded entries before `endIndex`. */
-  async check(files: AnswerFiles, endIndex: Index): Promise<void> {
+  /** Applies and checks the recorded entries before `endIndex`. Resolves to false if `mustStop` has ended that early. */
+  async check(files: AnswerFiles, endIndex: Index, mustStop?: () => boolean): Promise<boolean> {
     const covered = this.#log.snapshots.latest?.meta;
     let run: AnswerRecord[] = [];
     for (const record of files.read()) {
@@ -101,9 +106,11 @@ class Replay {
       if (run.length === 2 * MAX_RECALLED) run = run.slice(MAX_RECALLED);
       if (record.index === covered?.index && record.term === covered.term) this.#recall(run);
       if (!this.#isAhead(record)) continue;
+      if (mustStop?.() === true) return false;
       await this.#applyThrough(record.index, (apply) => compare(apply, this.#effects, record, this.#advice));
       if (record.isAnswered) this.#effects.noteAnswered();
     }
+    return true;
   }
 
   /** Whether this code repeats the entries before a divergence, and then does what the client was told. */
@@ -155,6 +162,10 @@ class Replay {
       this.bytes += bytes;
     }
   }
+}
+
+function isShortOfSpace({ pager, savesByReference }: ReplicatedState): boolean {
+  return savesByReference && pager.room.spareBytes < SPARE_FILES * pager.files!.maxFileBytes;
 }
 
 /** Returns 0 for an entry that is not in the log, or if the log is damaged. */

@@ -1,10 +1,6 @@
-import type { PageFile } from '../../bytes/paging/page-files.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { SlabPool } from '../../bytes/slab-pool.ts';
 import { SlabWiper } from '../../bytes/slab-wiper.ts';
-
-/** A step looks at so many entries of a pool's table. */
-const STEP_SLABS = 4096;
 
 /** Yields what it waits for, or null if it can go on at once. */
 export type Steps<Result> = Generator<string | null, Result, undefined>;
@@ -30,20 +26,9 @@ export function* vacuumPages(pager: Pager): Steps<number | null> {
     const first = (files.firstKept = files.reserveNumber());
     const left = (): number =>
       [...files.byNumber.values()].reduce((sum, file) => sum + (file.number < first ? file.liveBytes : 0), 0);
-    const emptied = new Set<PageFile>();
     for (let bytes = left(); bytes > 0; bytes = left()) {
       const mib = Math.ceil(bytes / 2 ** 20);
       yield `it has ${mib} MiB left to rewrite${pager.room.level === 'ample' ? '' : ', and its disk is nearly full'}`;
-      const damaged = new Set<PageFile>();
-      let roomBytes = pager.room.freeBytes - pager.unsavedBytes - pager.room.keptBytes;
-      for (const file of files.byNumber.values()) {
-        if (!file.isDamaged || file.number >= first || emptied.has(file)) continue;
-        if (file.liveBytes === 0 || file.liveBytes > roomBytes) continue;
-        roomBytes -= file.liveBytes;
-        damaged.add(file);
-        emptied.add(file);
-      }
-      if (damaged.size > 0) for (const pool of pools) yield* whileInUse(pool, leave(pager, pool, damaged));
     }
     // This comes last: until now, slabs could be loaded that were not wiped.
     for (const pool of pools) yield* whileInUse(pool, pool.wipeMemory());
@@ -51,23 +36,6 @@ export function* vacuumPages(pager: Pager): Steps<number | null> {
   } finally {
     files.firstKept = 0;
     for (const pool of pools) pool.wiper = null;
-  }
-}
-
-/**
- * Moves a pool's slabs out of damaged files. The cleaner cannot follow their headers, and a snapshot moves only the slabs that
- * it names, which leaves the roots of empty trees, for example.
- */
-function* leave(
-  pager: Pager,
-  pool: SlabPool,
-  damaged: ReadonlySet<PageFile>,
-): Generator<void, void, undefined> {
-  for (let slab = 0; slab < pool.numbers; slab++) {
-    const address = pool.addressOf(slab);
-    const moves = address !== 0 && damaged.has(pager.files!.fileOf(address));
-    if (moves) pool.leaveFile(slab, pool.isInMemory(slab) ? new Uint8Array(0) : pager.read(pool, slab));
-    if (moves || slab % STEP_SLABS === 0) yield;
   }
 }
 

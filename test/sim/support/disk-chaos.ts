@@ -96,7 +96,6 @@ class DiskChaos extends DamagedCluster {
   async finish(count: number): Promise<number> {
     await this.run(Promise.all(upTo(count).map((n) => this.check(n))));
     assert.ok(await this.run(this.change('delete', [count, ...this.lost], PATIENCE)));
-    if (process.env['NV']) return this.simulation.run(3000).then(() => 0);
     const vacuum = await this.run(this.client.admin.vacuum());
     assert.ok(vacuum.done, JSON.stringify(vacuum));
     await this.healed();

@@ -10,7 +10,7 @@ type AbsentVolumeDeps = Pick<CommonDeps, 'log' | 'options' | 'state'>;
 
 /**
  * A node without any of its page files may have started before their volume was mounted, and so may its peers. A snapshot would
- * move what is in the log to files that the volume then hides. So the node takes none until some of its data has turned up.
+ * move what is in the log to files that the volume then hides. So the node takes none until most of its data has turned up.
  */
 export class AbsentVolume {
   isAwaited: boolean;
@@ -26,7 +26,8 @@ export class AbsentVolume {
     if (!this.isAwaited) return;
     const { log, options, state } = this.#deps;
     const { bad, files } = state.pager;
-    if (repairedPages > 0 || bad.isEmpty) this.isAwaited = false;
+    // A peer in the same plight can supply the few pages that its log has written anew.
+    if (repairedPages > bad.count || bad.isEmpty) this.isAwaited = false;
     else if (now >= this.#lookMs) {
       this.#lookMs = now + options.electionTimeoutMs;
       // A volume brings all files at once.

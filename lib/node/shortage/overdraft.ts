@@ -1,0 +1,50 @@
+import type { Index } from '../../core/types.ts';
+import type { StoredSnapshot } from '../../log/log-store.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { PageRepair } from '../repair/page-repair.ts';
+import { CLEANING_FILES } from '../snapshots/snapshot-schedule.ts';
+
+/** In election timeouts: how long the cleaner must have lacked room. It doubles with each rewind that has not helped. */
+const PATIENCE = 5;
+
+const GOING_BACK = 'the changed pages do not fit on the disk, so the log is applied again in steps';
+
+export interface OverdraftDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'state'> {
+  readonly applier: { readonly applied: Index };
+  readonly pageRepair: Pick<PageRepair, 'holdsSnapshots' | 'rewind'>;
+  readonly snapshots: { readonly rewoundBytes: number };
+}
+
+/**
+ * Entries may have changed more pages than the disk can take, while a repair needed them or other files had the space. If the
+ * last snapshot has room to work in, the log is applied again from there, and this time `SpaceReclaimer` sets the pace.
+ */
+export class Overdraft {
+  readonly #deps: OverdraftDeps;
+  #sinceMs = Infinity;
+  #last: { snapshot: StoredSnapshot | null; spareBytes: number; times: number } | null = null;
+
+  constructor(deps: OverdraftDeps) {
+    this.#deps = deps;
+  }
+
+  /** `isHolding`: whether space is on its way. */
+  turn(now: number, isHolding: boolean): void {
+    const { applier, core, log, options, pageRepair, snapshots, state } = this.#deps;
+    const { files, room } = state.pager;
+    const neededBytes = CLEANING_FILES * files!.maxFileBytes;
+    const isStuck =
+      room.spareBytes < neededBytes && !isHolding && !core.installing && !pageRepair.holdsSnapshots;
+    this.#sinceMs = isStuck ? Math.min(this.#sinceMs, now) : Infinity;
+    const timeouts = (now - this.#sinceMs) / options.electionTimeoutMs;
+    if (timeouts < PATIENCE || pageRepair.rewind.reach > applier.applied) return;
+    const [last, snapshot, spareBytes] = [this.#last, log.snapshots.latest, snapshots.rewoundBytes];
+    const times =
+      last?.snapshot === snapshot && spareBytes < last.spareBytes + neededBytes / 2 ? last.times : 0;
+    if (spareBytes < neededBytes || timeouts < PATIENCE * 2 ** times) return;
+    this.#last = { snapshot, spareBytes, times: times + 1 };
+    this.#sinceMs = Infinity;
+    options.logger.warn({ code: 'DISK_FULL' }, GOING_BACK);
+    pageRepair.rewind.begin(false);
+  }
+}
