@@ -3,6 +3,8 @@ import type { PageFile, PageFiles } from './page-files.ts';
 
 /** Spare space, in low marks. */
 export const AMPLE = 2;
+/** The copy of a file takes more than its records: parity, and the log meanwhile. */
+export const MARGIN: number = 9 / 8;
 
 interface RoomPager {
   readonly files: PageFiles | null;
@@ -35,6 +37,11 @@ export class DiskRoom {
     let bytes = this.freeBytes - this.#pager.unsavedBytes - this.tableBytes;
     for (const { liveBytes } of this.moving) bytes -= liveBytes;
     return bytes;
+  }
+
+  /** The spare space without which the cleaner may find no file that it can copy. */
+  get cleaningBytes(): number {
+    return MARGIN * this.#pager.files!.maxFileBytes;
   }
 
   /** Like the `level`, but as of now. */

@@ -2,8 +2,7 @@ import { MAX_PACKED_BYTES } from '../../bytes/keyed/tree-packer.ts';
 import { poolsOf, type SlabPool } from '../../bytes/slab-pool.ts';
 import type { Index } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { PageRepair } from '../repair/page-repair.ts';
-import { Overdraft } from '../shortage/overdraft.ts';
+import { Overdraft, type OverdraftDeps } from './overdraft.ts';
 import { HYSTERESIS, type SpaceGuard } from './space-guard.ts';
 
 /* Amounts of spare space, in multiples of the low mark. */
@@ -38,7 +37,10 @@ export interface SpaceReclaimerDeps extends Pick<
   readonly batchSize: { limitBytes: number };
   readonly applier: { readonly applied: Index };
   readonly space: SpaceGuard;
-  readonly pageRepair: Pick<PageRepair, 'awaitsEntries' | 'holdsSnapshots' | 'isOutOfService' | 'rewind'>;
+  readonly pageRepair: OverdraftDeps['pageRepair'] & {
+    readonly awaitsEntries: boolean;
+    readonly isOutOfService: boolean;
+  };
   readonly snapshots: {
     readonly counts: { readonly taken: number };
     readonly isRunning: boolean;

@@ -1,11 +1,10 @@
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
+import { MARGIN } from '../../bytes/paging/disk-room.ts';
 import type { PageFile } from '../../bytes/paging/page-files.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 
 /** A file that stays for a lost page gives no space back, so its copy must leave this many low marks. */
 const MARKS_BESIDE_LOST = 4;
-/** For parity, and for the log meanwhile. */
-const MARGIN = 9 / 8;
 
 /** Damaged files, and whether each must stay for a bad page. */
 type Files = Map<PageFile, boolean>;

@@ -23,8 +23,6 @@ const REPLAY_MS = 2_500;
 /** Page files that only the last snapshot needs are worth a new one from these shares of `snapshotLogBytes` and the data. */
 const FREED_LOG_SHARE = 1 / 8;
 const FREED_DATA_SHARE = 1 / 4;
-/** The room that the cleaner needs, in page files. */
-export const CLEANING_FILES: number = 9 / 8;
 /** A snapshot that is not urgent pauses after each step while it has saved more than this for each byte of new log. */
 const SAVED_PER_LOG_BYTE = 1.5;
 const PAUSE_MS = 15;
@@ -126,11 +124,11 @@ export class SnapshotSchedule {
   /** Whether a snapshot would leave the cleaner no room for a file, and less than the last one has. No rewind could undo that. */
   get isWasteful(): boolean {
     const { applier, log, state } = this.#deps;
-    const { files, room } = state.pager;
+    const { room } = state.pager;
     if (room.level === 'ample' || log.snapshots.latest?.pages === undefined) return false;
     const logBytes = applier.appliedBytes - this.#writtenAtBytes;
     const afterBytes = room.spareBytes + this.freedBytes + logBytes;
-    return afterBytes < CLEANING_FILES * files!.maxFileBytes && afterBytes < this.rewoundBytes;
+    return afterBytes < room.cleaningBytes && afterBytes < this.rewoundBytes;
   }
 
   /** Whether enough has happened since the last time that this was true to be worth a look. Each turn asks. */

@@ -1,11 +1,14 @@
 // Rot, crashes and passing errors at random moments, on ample disks and on disks that the data has filled.
 import assert from 'node:assert/strict';
+import { basename, dirname } from 'node:path/posix';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import type { Random } from '../../../lib/core/random.ts';
+import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { below, pick, rngFor, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import { codeOf, DamagedCluster, keyOf, upTo } from './damaged-cluster.ts';
+import { pageFilesOf } from './paged-cluster.ts';
 import { beginFault } from './passing-fault.ts';
 import { rot } from './rot.ts';
 
@@ -73,7 +76,7 @@ class DiskChaos extends DamagedCluster {
     }
   }
 
-  /** Lets time pass until `work` has ended. No node may stop by itself, unless it finds no byte on its disk. */
+  /** Lets time pass until `work` has ended. */
   async run<T>(work: Promise<T>): Promise<T> {
     let hasEnded = false;
     work.finally(() => (hasEnded = true)).catch(() => undefined);
@@ -81,9 +84,9 @@ class DiskChaos extends DamagedCluster {
     return work;
   }
 
-  /** Runs up to `count` of some `faults`, one after the other. */
+  /** Runs `count` of some `faults`, one after the other. */
   async inject(faults: readonly Fault[], count: number): Promise<void> {
-    const chosen = upTo(3).map(() => pick(this.rng, faults));
+    const chosen = upTo(4).map(() => pick(this.rng, faults));
     for (; count > 0; count--) {
       await this.sleep(0, pick(this.rng, [50, 300, 2000]));
       const fault = pick(this.rng, chosen);
@@ -96,8 +99,8 @@ class DiskChaos extends DamagedCluster {
   async finish(count: number): Promise<number> {
     await this.run(Promise.all(upTo(count).map((n) => this.check(n))));
     assert.ok(await this.run(this.change('delete', [count, ...this.lost], PATIENCE)));
-    const vacuum = await this.run(this.client.admin.vacuum());
-    assert.ok(vacuum.done, JSON.stringify(vacuum));
+    const result = await this.run(this.client.admin.vacuum());
+    assert.ok(result.done, JSON.stringify(result));
     await this.healed();
     return this.simulation.events.nowMs;
   }
@@ -129,6 +132,34 @@ async function crash(chaos: DiskChaos): Promise<void> {
   await chaos.sleep(0, 500);
   for (const node of victims) node.start();
   await chaos.sleep(300);
+}
+
+/** The first node loses the ends of some page files, or all of them. */
+async function filesCut(chaos: DiskChaos): Promise<void> {
+  const { nodes, rng } = chaos;
+  if (nodes.length === 1) return;
+  const [node, share] = [nodes[0]!, pick(rng, [0.1, 0.6, 1])];
+  const { disk } = node.storage;
+  node.crash(false);
+  node.storage.tainted = true;
+  for (const path of pageFilesOf(node).filter(() => rng.next() < share)) {
+    const content = disk.content(path);
+    replaceSmallFile(disk, dirname(path), basename(path), content.slice(0, below(rng, content.length)));
+  }
+  node.start();
+  await chaos.sleep(300);
+}
+
+async function frozenNode(chaos: DiskChaos): Promise<void> {
+  const node = pick(chaos.rng, chaos.nodes);
+  node.pause();
+  await chaos.sleep(0, 1500);
+  node.resume();
+}
+
+/** It goes on during the next faults, and may fail. */
+function vacuum({ client }: DiskChaos): void {
+  void codeOf(client.admin.vacuum());
 }
 
 async function passingError(chaos: DiskChaos): Promise<void> {
@@ -167,7 +198,10 @@ export async function rotChaos(seed: number, options: ScenarioOptions = {}): Pro
       else assert.ok(await chaos.change(rng.next() < 0.8 ? 'put' : 'delete', [n], 1));
     }
   };
-  const faults = chaos.inject([helicalRot, helicalRot, lostValue, crash, passingError], 8);
+  const faults = chaos.inject(
+    [helicalRot, helicalRot, lostValue, crash, passingError, filesCut, frozenNode, vacuum],
+    8,
+  );
   await chaos.run(Promise.all([faults.then(() => (isOver = true)), ...upTo(WRITERS).map(write)]));
   return chaos.finish(count);
 }

@@ -1,8 +1,6 @@
 import type { Index } from '../../core/types.ts';
 import type { StoredSnapshot } from '../../log/log-store.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { PageRepair } from '../repair/page-repair.ts';
-import { CLEANING_FILES } from '../snapshots/snapshot-schedule.ts';
 
 /** In election timeouts: how long the cleaner must have lacked room. It doubles with each rewind that has not helped. */
 const PATIENCE = 5;
@@ -11,7 +9,10 @@ const GOING_BACK = 'the changed pages do not fit on the disk, so the log is appl
 
 export interface OverdraftDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'state'> {
   readonly applier: { readonly applied: Index };
-  readonly pageRepair: Pick<PageRepair, 'holdsSnapshots' | 'rewind'>;
+  readonly pageRepair: {
+    readonly holdsSnapshots: boolean;
+    readonly rewind: { readonly reach: Index; begin(keepsState: boolean): void };
+  };
   readonly snapshots: { readonly rewoundBytes: number };
 }
 
@@ -31,8 +32,8 @@ export class Overdraft {
   /** `isHolding`: whether space is on its way. */
   turn(now: number, isHolding: boolean): void {
     const { applier, core, log, options, pageRepair, snapshots, state } = this.#deps;
-    const { files, room } = state.pager;
-    const neededBytes = CLEANING_FILES * files!.maxFileBytes;
+    const { room } = state.pager;
+    const neededBytes = room.cleaningBytes;
     const isStuck =
       room.spareBytes < neededBytes && !isHolding && !core.installing && !pageRepair.holdsSnapshots;
     this.#sinceMs = isStuck ? Math.min(this.#sinceMs, now) : Infinity;
