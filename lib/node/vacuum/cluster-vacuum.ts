@@ -60,7 +60,7 @@ export class ClusterVacuum {
     checkOptions(options, { index: wholeNumber(1), timeoutMs: timeMs, signal });
     const { core, loop, state } = this.#deps;
     const limits = { deadlineMs: loop.now + (options.timeoutMs ?? 60_000), signal: options.signal };
-    await readBarrier(this.#deps, limits);
+    await this.#catchUp(limits);
     const { index = state.appliedIndex } = options;
     if (index > state.appliedIndex)
       throw new CordwoodError('BAD_OPTION', `no vacuum had the index ${index}: leave it out to begin one`);
@@ -71,6 +71,19 @@ export class ClusterVacuum {
       })),
     );
     return { done: members.every((member) => member.state === 'done'), index, members };
+  }
+
+  /** A repair refuses reads for a moment, and clients do not repeat the requests of operators. */
+  async #catchUp(limits: WaitLimits): Promise<void> {
+    const { electionTimeoutMs, loop, runtime } = this.#deps;
+    for (; ; await pause(runtime, electionTimeoutMs / 2, limits.signal))
+      try {
+        await readBarrier(this.#deps, limits);
+        return;
+      } catch (error) {
+        const isBusy = CordwoodError.is(error) && error.code === 'BUSY';
+        if (!isBusy || loop.now + electionTimeoutMs >= limits.deadlineMs) throw error;
+      }
   }
 
   async #follow(id: NodeId, index: Index, isNew: boolean, limits: WaitLimits): Promise<VacuumProgress> {
