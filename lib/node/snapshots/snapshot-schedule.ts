@@ -32,7 +32,7 @@ const QUIET_MS = 100;
 const LOOK_BYTES = 64 << 10;
 
 export interface ScheduleDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
-  readonly applier: Pick<Applier, 'appliedBytes' | 'busyMs' | 'reads'>;
+  readonly applier: Pick<Applier, 'applied' | 'appliedBytes' | 'busyMs' | 'reads'>;
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
 }
 
@@ -112,22 +112,28 @@ export class SnapshotSchedule {
     return this.freedBytes >= before;
   }
 
-  /** The spare space that the state would have if it went back to the last snapshot; 0 if that is not by reference. */
+  /** About how much log the next snapshot would cover. */
+  get logBytes(): number {
+    const { applier, log } = this.#deps;
+    const isAhead = applier.applied > (log.snapshots.latest?.meta.index ?? 0);
+    return isAhead ? applier.appliedBytes - this.#writtenAtBytes : 0;
+  }
+
+  /** The spare space that the state would have if it went back to the last snapshot; 0 if there is none. */
   get rewoundBytes(): number {
     const { latest } = this.#deps.log.snapshots;
+    if (latest === null) return 0;
     const { files, room } = this.#deps.state.pager;
-    return latest?.pages === undefined
-      ? 0
-      : room.freeBytes + files!.bytes - pageBytesOf(latest) - room.tableBytes;
+    const dataBytes = latest.pages === undefined ? latest.sizeBytes : pageBytesOf(latest);
+    return room.freeBytes + files!.bytes - dataBytes - room.tableBytes;
   }
 
   /** Whether a snapshot would leave the cleaner no room for a file, and less than the last one has. No rewind could undo that. */
   get isWasteful(): boolean {
-    const { applier, log, state } = this.#deps;
+    const { log, state } = this.#deps;
     const { room } = state.pager;
     if (room.level === 'ample' || log.snapshots.latest?.pages === undefined) return false;
-    const logBytes = applier.appliedBytes - this.#writtenAtBytes;
-    const afterBytes = room.spareBytes + this.freedBytes + logBytes;
+    const afterBytes = room.spareBytes + this.freedBytes + this.logBytes;
     return afterBytes < room.cleaningBytes && afterBytes < this.rewoundBytes;
   }
 

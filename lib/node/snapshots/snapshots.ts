@@ -147,9 +147,11 @@ export class Snapshots {
     return this.#schedule.rewoundBytes;
   }
 
-  /** See `SnapshotSchedule.freedBytes`. */
+  /** What the next snapshot would give back: page files, and on a nearly full disk a long log. */
   get freedBytes(): number {
-    return this.#schedule.freedBytes;
+    const { freedBytes, logBytes } = this.#schedule;
+    const { low, markBytes } = this.#deps.space;
+    return freedBytes + (low && logBytes >= markBytes / 2 ? logBytes : 0);
   }
 
   /** How many damaged files have been replaced. */

@@ -280,12 +280,12 @@ function* aboutDiskAndProcess(node: DescribedNode): Generator<Finding> {
   const neededBytes = catchUpBytesOf(node);
   const { refusedBytes } = node.receiver;
   if (refusedBytes > 0) {
-    const text = `this node cannot catch up: the leader's snapshot takes ${refusedBytes} bytes, and ${space.freeBytes} are free. Give it a larger disk, or remove data`;
+    const text = `this node cannot catch up: the leader's snapshot takes ${refusedBytes} bytes, and ${space.freeBytes} are free. Give it a larger disk, or remove data. If the others are healthy, you can also replace it with an empty node`;
     yield problem('disk', 'DISK_TOO_SMALL', text, {
       data: { neededBytes: refusedBytes, freeBytes: space.freeBytes },
     });
   } else if (space.known && !space.low && neededBytes > space.freeBytes) {
-    const text = `a copy of the data takes ${neededBytes} bytes, and ${space.freeBytes} are free: this node could not catch up after a long absence`;
+    const text = `a copy of the data takes ${neededBytes} bytes, and ${space.freeBytes} are free: this node could not catch up after a long absence, which may be seconds once the disks are nearly full`;
     yield warning('disk', 'DISK_TOO_SMALL', text, { data: { neededBytes, freeBytes: space.freeBytes } });
   }
   if (space.low) {

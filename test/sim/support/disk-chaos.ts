@@ -3,7 +3,10 @@ import assert from 'node:assert/strict';
 import { basename, dirname } from 'node:path/posix';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import type { Random } from '../../../lib/core/random.ts';
+import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
+import { combine } from '../../../lib/machine/combined/combine.ts';
+import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { below, pick, rngFor, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
@@ -17,6 +20,9 @@ const DISK_BYTES = 1 << 20;
 /** For so many half seconds in a row, a deletion may be refused. */
 const PATIENCE = 60;
 const WRITERS = 3;
+
+/** The empty trees of all data types would take a fifth of such a disk. */
+const machine = (): StateMachine => combine({ name: 'maps', parts: [new MapPart()] });
 
 type Fault = (chaos: DiskChaos) => Promise<void> | void;
 
@@ -34,7 +40,7 @@ class DiskChaos extends DamagedCluster {
   constructor(seed: number, nodeCounts: readonly number[], { trace }: ScenarioOptions) {
     const rng = rngFor(seed, 1);
     const options = { snapshotLogBytes: pick(rng, [64 << 10, 1 << 30]) };
-    super(pick(rng, nodeCounts), { seed: FIRST_PAGED_SEED + (seed % 1e8), options, trace });
+    super(pick(rng, nodeCounts), { seed: FIRST_PAGED_SEED + (seed % 1e8), machine, options, trace });
     this.rng = rng;
     this.#sizes = pick(rng, [[400], [2000], [400, 400, 400, 2000]]);
     if (rng.next() < 0.3) for (const { memory } of this.nodes) memory.imposedCacheBytes = DISK_BYTES / 2;
@@ -178,7 +184,7 @@ async function otherFiles(chaos: DiskChaos): Promise<void> {
   for (const [i, disk] of disks.entries()) disk.capacityBytes -= taken[i]!;
   await chaos.sleep(0, 4000);
   for (const [i, disk] of disks.entries()) disk.capacityBytes += taken[i]!;
-  // A node stops if its log cannot be written.
+  // A simulated log cannot wait for space, and stops its node.
   await chaos.sleep(100);
   for (const node of chaos.nodes) node.start();
   await chaos.sleep(300);
@@ -230,7 +236,10 @@ export async function fullDiskChaos(seed: number, options: ScenarioOptions = {})
   await chaos.run(Promise.all([faults, ...upTo(WRITERS).map(remove)]));
   assert.ok(await chaos.run(chaos.change('put', [0], PATIENCE)), 'the space has not come back');
   // A member that needs a snapshot must have room for the data twice.
-  for (const { storage } of nodes) storage.empty();
+  for (const node of nodes) {
+    node.storage.empty();
+    node.start();
+  }
   await chaos.simulation.run(1000);
   return chaos.finish(count);
 }

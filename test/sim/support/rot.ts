@@ -61,7 +61,10 @@ export function rot(
   count = 1,
 ): number {
   const { storage } = node;
-  const hits = recordsOf(node, isHit);
+  // The file may have been cut short.
+  const hits = recordsOf(node, isHit).filter(
+    ([path, offset]) => offset + byte + count <= storage.disk.content(path).length,
+  );
   for (const [path, offset] of [...hits, ...copiesOf(node, hits)])
     for (let i = 0; i < count; i++) storage.disk.corrupt(path, offset + byte + i, mask);
   storage.tainted = true;
