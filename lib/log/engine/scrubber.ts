@@ -218,7 +218,7 @@ export class Scrubber {
     try {
       while (reader.position < reader.file.bytes) {
         const piece = reader.skip(PIECE_BYTES);
-        if (areKnown) copies.add(piece, needs);
+        if (areKnown) copies.add(piece, needs, 1);
         yield;
         // The space of a removed file is freed only when it is closed.
         if (!this.#disk.exists(reader.path)) break;

@@ -35,6 +35,8 @@ const MAX_BYTES = 2 * MAX_FILE_BYTES;
 const MAX_FAILURES = 8;
 /** With less free space than this share of its page files, a node refuses growth. */
 const LOW_SHARE = 1 / 20;
+/** A nearly full disk is where all files get rewritten. If new ones left the whole low mark, soon none would have copies. */
+const MARKS_FOR_NEW_FILES = 1 / 3;
 
 export function copiesPathOf(pagePath: string): string {
   return pagePath.replace(/pages$/, 'inner');
@@ -111,14 +113,14 @@ export class InnerCopies {
     }
   }
 
-  /** Takes the next bytes of the page file, and copies the inner pages that `load` has not found. */
-  add(piece: Uint8Array, needs: SpaceNeeds): void {
+  /** Takes the next bytes of the page file, and copies the inner pages that `load` has not found, if so many low `marks` stay free. */
+  add(piece: Uint8Array, needs: SpaceNeeds, marks: number = MARKS_FOR_NEW_FILES): void {
     const seam = Buffer.concat([this.#rest, piece.subarray(0, COPY_BYTES)]);
     const entries = [...this.#entriesIn(seam, this.#next), ...this.#entriesIn(piece, this.#seen)];
     this.#seen += piece.length;
     const last = piece.length > COPY_BYTES ? piece : seam;
     this.#rest = copyOf(last, last.length - (this.#seen - this.#next), last.length);
-    if (entries.length > 0) attempt(() => this.#append(Buffer.concat(entries), needs));
+    if (entries.length > 0) attempt(() => this.#append(Buffer.concat(entries), needs, marks));
   }
 
   sync(): void {
@@ -163,10 +165,10 @@ export class InnerCopies {
     return parts;
   }
 
-  #append(entries: Uint8Array, { pageBytes, comingBytes }: SpaceNeeds): void {
+  #append(entries: Uint8Array, { pageBytes, comingBytes }: SpaceNeeds, marks: number): void {
     const disk = this.#disk;
     const space = disk.space(posix.dirname(this.#path));
-    const keptBytes = lowMark(space, 0) + LOW_SHARE * pageBytes + comingBytes;
+    const keptBytes = marks * (lowMark(space, 0) + LOW_SHARE * pageBytes) + comingBytes;
     if (space.freeBytes - entries.length < keptBytes) return;
     try {
       withFile(disk, disk.open(this.#path, disk.exists(this.#path) ? 'write' : 'create'), (fd) => {

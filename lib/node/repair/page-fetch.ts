@@ -235,7 +235,11 @@ export class PageFetch {
     const { peers } = this.#questions;
     if (now < this.#batchUntilMs) {
       this.#batch.push(...this.#queued.splice(0, BATCH_JOBS - this.#batch.length));
-      for (const job of this.#batch) if (job.isComplete && job.page !== frozen) this.#refill(job, frozen);
+      for (const job of this.#batch.filter(({ page }) => page !== frozen && bad.has(page)))
+        if (job.isComplete) this.#refill(job, frozen);
+        // An inner page may have thousands of lost values below it, which are skipped one by one.
+        else if (job.isWanting && job.stub !== null && this.#ageOf(job.page) >= PATIENCE)
+          this.#judge(job, now, last !== null);
       this.#batch = this.#batch.filter(
         (job) => job.isWanting && bad.has(job.page) && job.asked.size < peers.length,
       );

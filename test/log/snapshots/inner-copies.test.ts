@@ -191,6 +191,15 @@ t.test('copies take no space that a snapshot or a transfer needs', async (t) => 
   t.strictSame([...copiesIn(own!), ...copiesIn(other!)], []);
 });
 
+t.test('new files get their copies below the low mark, too', async (t) => {
+  const { totalBytes, freeBytes } = original.disk.space();
+  const disk = replace(original.disk.clone(), first);
+  disk.capacityBytes = Math.floor(1.06 * (totalBytes - freeBytes));
+  const copies = new InnerCopies(disk, pagesOf(first), original.state.pager.files!.byNumber.get(1)!);
+  copies.add(disk.content(pagesOf(first)), { pageBytes: 0, comingBytes: 0 });
+  t.strictSame(copiesIn(disk).sort(), copiesIn(original.disk).sort());
+});
+
 t.test('copies go with their page file, or at the next start', async (t) => {
   const replica = await saved();
   const { disk, state } = replica;

@@ -3,7 +3,7 @@ import t from 'tap';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
-import { fullDiskChaos, rotChaos } from '../support/disk-chaos.ts';
+import { fullDiskChaos, lossChaos, rotChaos } from '../support/disk-chaos.ts';
 import { rotValue } from '../support/left-behind.ts';
 import { beginFault } from '../support/passing-fault.ts';
 
@@ -119,6 +119,7 @@ t.test('a node that nobody has asked for a snapshot outlasts a failed read', asy
 });
 
 t.test('random faults', async (t) => {
-  for (const seed of [0, 1]) await t.resolves(rotChaos(seed));
+  await t.resolves(rotChaos(0));
+  await t.resolves(lossChaos(0));
   await t.resolves(fullDiskChaos(12));
 });

@@ -3,7 +3,7 @@ import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { ScenarioFailure, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import { importAll } from '../../support/import-all.ts';
 import type { Pair } from '../pairs/pair-run.ts';
-import { fullDiskChaos, rotChaos } from '../support/disk-chaos.ts';
+import { fullDiskChaos, lossChaos, rotChaos } from '../support/disk-chaos.ts';
 import { lockChaos } from '../support/lock-chaos.ts';
 import { mapChaos } from '../support/map-chaos.ts';
 import { queueScenario } from '../support/queue-scenario.ts';
@@ -49,6 +49,7 @@ export const kinds: Kinds = {
   },
   rot: { chunk: 2, run: rotChaos },
   'full-disk': { chunk: 1, run: fullDiskChaos },
+  loss: { chunk: 2, run: lossChaos },
   pairs: {
     chunk: 4,
     async run(seed, options) {

@@ -74,6 +74,10 @@ class DiskChaos extends DamagedCluster {
     return true;
   }
 
+  async putAll(count: number): Promise<void> {
+    for (let n = 0; n < count; n += 20) await this.run(this.change('put', upTo(n + 20).slice(n), 1));
+  }
+
   async check(n: number): Promise<void> {
     try {
       assert.deepEqual(await this.#map.get(keyOf(n)), this.model.get(n), `key ${n} is wrong`);
@@ -140,11 +144,8 @@ async function crash(chaos: DiskChaos): Promise<void> {
   await chaos.sleep(300);
 }
 
-/** The first node loses the ends of some page files, or all of them. */
-async function filesCut(chaos: DiskChaos): Promise<void> {
-  const { nodes, rng } = chaos;
-  if (nodes.length === 1) return;
-  const [node, share] = [nodes[0]!, pick(rng, [0.1, 0.6, 1])];
+/** Kills a node, and cuts this `share` of its page files short. */
+function cutFiles(node: SimNode, rng: Random, share: number): void {
   const { disk } = node.storage;
   node.crash(false);
   node.storage.tainted = true;
@@ -152,7 +153,13 @@ async function filesCut(chaos: DiskChaos): Promise<void> {
     const content = disk.content(path);
     replaceSmallFile(disk, dirname(path), basename(path), content.slice(0, below(rng, content.length)));
   }
-  node.start();
+}
+
+async function filesCut(chaos: DiskChaos): Promise<void> {
+  const { nodes, rng } = chaos;
+  if (nodes.length === 1) return;
+  cutFiles(nodes[0]!, rng, pick(rng, [0.1, 0.6, 1]));
+  nodes[0]!.start();
   await chaos.sleep(300);
 }
 
@@ -195,7 +202,7 @@ export async function rotChaos(seed: number, options: ScenarioOptions = {}): Pro
   const chaos = new DiskChaos(seed, [1, 3, 3, 3, 5], options);
   const { rng } = chaos;
   const count = 100 * WRITERS;
-  for (let n = 0; n < count; n += 20) await chaos.run(chaos.change('put', upTo(n + 20).slice(n), 1));
+  await chaos.putAll(count);
   let isOver = false;
   const write = async (writer: number): Promise<void> => {
     for (; !isOver; await chaos.sleep(0, 100)) {
@@ -241,5 +248,38 @@ export async function fullDiskChaos(seed: number, options: ScenarioOptions = {})
     node.start();
   }
   await chaos.simulation.run(1000);
+  return chaos.finish(count);
+}
+
+/**
+ * All nodes lose many pages in a crash, so data is lost and commands are undone. The rest must be served, and a discard must
+ * make the cluster whole. Resolves to the simulated time.
+ */
+export async function lossChaos(seed: number, options: ScenarioOptions = {}): Promise<number> {
+  const chaos = new DiskChaos(seed, [1, 3, 3, 3], options);
+  const { client, model, nodes, rng } = chaos;
+  const count = 300;
+  await chaos.putAll(count);
+  await chaos.run(client.admin.vacuum());
+  const saved = new Map(model);
+  for (let n = below(rng, count); n < count; n += 15) await chaos.run(chaos.change('put', [n], 1));
+  for (const node of nodes) cutFiles(node, rng, pick(rng, [0.2, 0.5, 0.9]));
+  const { disk } = pick(rng, nodes).storage;
+  if (rng.next() < 0.5) for (const path of disk.files()) if (path.endsWith('.inner')) disk.unlink(path);
+  for (const node of nodes) node.start();
+  await chaos.run(chaos.inject([crash, frozenNode], below(rng, 3)));
+  const check = async (n: number): Promise<void> => {
+    const read = client.map('v').get(keyOf(n));
+    if ((await codeOf(read)) === 'DATA_LOST') return;
+    const value = (await read) as Buffer;
+    const isTold = nodes.some(({ storage }) => storage.disk.files().some((path) => path.includes('undone-')));
+    assert.ok(model.get(n)!.equals(value) || (isTold && saved.get(n)!.equals(value)), `key ${n} is wrong`);
+  };
+  await chaos.run(Promise.all(upTo(count).map(check)));
+  for (let round = 0; round < 3; round++) {
+    await chaos.simulation.run(5000);
+    await chaos.run(codeOf(client.admin.discardLost()));
+  }
+  await chaos.putAll(count);
   return chaos.finish(count);
 }
