@@ -3,7 +3,7 @@ import t from 'tap';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
-import { fullDiskChaos, lossChaos, rotChaos } from '../support/disk-chaos.ts';
+import { fullDiskChaos, lossChaos, onlyMaps, rotChaos } from '../support/disk-chaos.ts';
 import { rotValue } from '../support/left-behind.ts';
 import { beginFault } from '../support/passing-fault.ts';
 
@@ -12,7 +12,7 @@ const OPTIONS = { minFreeBytes: 100_000, snapshotLogBytes: 1 << 30 };
 const roomOf = ({ raft }: SimNode) => raft!.state.pager.room;
 
 async function withFree(size: number, freeBytes: number): Promise<DamagedCluster> {
-  const cluster = await new DamagedCluster(size, { options: OPTIONS }).withValues(COUNT);
+  const cluster = await new DamagedCluster(size, { machine: onlyMaps, options: OPTIONS }).withValues(COUNT);
   await cluster.one(cluster.client.admin.vacuum());
   for (const { storage } of cluster.nodes) storage.fill(freeBytes);
   await cluster.simulation.run(500);

@@ -22,7 +22,7 @@ const PATIENCE = 60;
 const WRITERS = 3;
 
 /** The empty trees of all data types would take a fifth of such a disk. */
-const machine = (): StateMachine => combine({ name: 'maps', parts: [new MapPart()] });
+export const onlyMaps = (): StateMachine => combine({ name: 'maps', parts: [new MapPart()] });
 
 type Fault = (chaos: DiskChaos) => Promise<void> | void;
 
@@ -40,7 +40,12 @@ class DiskChaos extends DamagedCluster {
   constructor(seed: number, nodeCounts: readonly number[], { trace }: ScenarioOptions) {
     const rng = rngFor(seed, 1);
     const options = { snapshotLogBytes: pick(rng, [64 << 10, 1 << 30]) };
-    super(pick(rng, nodeCounts), { seed: FIRST_PAGED_SEED + (seed % 1e8), machine, options, trace });
+    super(pick(rng, nodeCounts), {
+      seed: FIRST_PAGED_SEED + (seed % 1e8),
+      machine: onlyMaps,
+      options,
+      trace,
+    });
     this.rng = rng;
     this.#sizes = pick(rng, [[400], [2000], [400, 400, 400, 2000]]);
     if (rng.next() < 0.3) for (const { memory } of this.nodes) memory.imposedCacheBytes = DISK_BYTES / 2;
