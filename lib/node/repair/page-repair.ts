@@ -409,6 +409,9 @@ export class PageRepair {
     const advice = this.#awaited.advice(this.#culprit);
     if (advice !== null) return `: ${advice}`;
     const down = this.#down;
+    const late = this.#notices.peerBefore(this.blockedIndex);
+    if (late !== undefined)
+      return ` while node ${late} is held up at an earlier one: see cordwood explain there, or give up its copy with cordwood member remove ${late}`;
     if (down.length === 0 || this.#deps.amendments.consentTo(this.#obstacle!, down) !== undefined)
       return ' until the running members agree to refuse it';
     const commands = down.map((id) => `cordwood member remove ${id}`).join(', ');

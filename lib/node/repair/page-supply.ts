@@ -101,8 +101,9 @@ export class PageSupply {
       (isPast && rewind.reach > last)
     )
       return 'unable';
-    const cannotAdvance =
-      isStuck || core.quarantined || (core.commitIndex < first && isInMinority(this.#deps));
+    const isFull = state.pager.room.level === 'full';
+    const lacksEntries = core.commitIndex < first && (isFull || isInMinority(this.#deps));
+    const cannotAdvance = isStuck || core.quarantined || lacksEntries || (isFull && state.pager.isBehind);
     if (cannotAdvance && applier.applied < first) return 'unable';
     if (last !== null)
       this.#holds.set(peer, { last, untilMs: options.runtime.now() + options.electionTimeoutMs });

@@ -109,6 +109,11 @@ export class RepairNotices {
     return this.#heard.get(peer)?.notice.index ?? 0;
   }
 
+  /** Returns a peer that is held up at an earlier entry, if there is one. */
+  peerBefore(index: Index): NodeId | undefined {
+    return [...this.#heard.keys()].find((peer) => (this.indexOf(peer) || Infinity) < index);
+  }
+
   /** Returns what a member says at present. It may be this node. */
   of(member: NodeId): Standing | undefined {
     return member === this.#deps.options.id ? this.#own : this.#heard.get(member)?.notice;
