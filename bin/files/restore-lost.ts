@@ -71,9 +71,10 @@ export async function restoreLost(
 export async function mergeLostValues({ client, source, origin, items }: LostRestore): Promise<void> {
   for (const item of items) {
     if (!isPlainMap(item) || item.kept === 0 || item.as !== item.name) continue;
-    const { exact, left } = await refillMap({ client, source, index: origin.index }, item.name);
+    const { exact, left, noted } = await refillMap({ client, source, index: origin.index }, item.name);
     item.kept -= exact.length;
     item.written += exact.length;
+    if (noted > 0) left.push(`${counted(noted, 'key')} behind lost pages: restore with --lost`);
     for (const what of left) item.notes.push(oneLine(`STILL LOST: ${what}`));
   }
 }

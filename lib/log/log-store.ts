@@ -284,7 +284,7 @@ export interface Recovery {
   readonly shortPages?: ShortPages;
 }
 
-/** @internal The page files of a snapshot that are missing, cut short or cannot be opened. */
+/** The page files of a snapshot that are missing, cut short or cannot be opened. */
 export interface ShortPages {
   readonly numbers: readonly number[];
   /** Whether they are half of its files or more. */

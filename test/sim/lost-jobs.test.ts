@@ -6,7 +6,7 @@ import { describePlace } from '../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { pageFilesOf, valueOf } from './support/paged-cluster.ts';
-import { rot } from './support/rot.ts';
+import { forgetReadAhead, rot } from './support/rot.ts';
 
 const rotJob = (node: SimNode, id: number): number =>
   rot(node, (place, store) => describePlace(store, place) === `job ${id} in the queue "q"`);
@@ -209,6 +209,7 @@ t.test('a backup waits for a node that applies its log again', async (t) => {
   await cluster.saveAll();
   const raft = cluster.leader.raft!;
   for (const node of cluster.nodes) rotJob(node, ids[0]!);
+  cluster.nodes.forEach(forgetReadAhead);
   const refused = t.rejects(queue.take(), { code: 'DATA_LOST' });
   await cluster.simulation.until(
     'the damage',

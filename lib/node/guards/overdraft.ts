@@ -7,13 +7,13 @@ const PATIENCE = 5;
 
 const GOING_BACK = 'the changed pages do not fit on the disk, so the log is applied again in steps';
 
-export interface OverdraftDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'state'> {
+export interface OverdraftDeps extends Pick<CommonDeps, 'connected' | 'core' | 'log' | 'options' | 'state'> {
   readonly applier: { readonly applied: Index };
   readonly pageRepair: {
     readonly holdsSnapshots: boolean;
     readonly rewind: { readonly reach: Index; begin(keepsState: boolean): void };
   };
-  readonly snapshots: { readonly rewoundBytes: number };
+  readonly snapshots: { readonly dependsOnMemory: boolean; readonly rewoundBytes: number };
 }
 
 /**
@@ -23,6 +23,7 @@ export interface OverdraftDeps extends Pick<CommonDeps, 'core' | 'log' | 'option
 export class Overdraft {
   readonly #deps: OverdraftDeps;
   #sinceMs = Infinity;
+  #seen: StoredSnapshot | null = null;
   #last: { snapshot: StoredSnapshot | null; spareBytes: number; times: number } | null = null;
 
   constructor(deps: OverdraftDeps) {
@@ -34,12 +35,17 @@ export class Overdraft {
     const { applier, core, log, options, pageRepair, snapshots, state } = this.#deps;
     const { room } = state.pager;
     const neededBytes = room.cleaningBytes;
-    const isStuck =
-      room.spareBytes < neededBytes && !isHolding && !core.installing && !pageRepair.holdsSnapshots;
+    const snapshot = log.snapshots.latest;
+    // Snapshots that fail do not count, or their retries would keep starting the wait again.
+    const isStuck = room.spareBytes < neededBytes && snapshot === this.#seen && !core.installing;
+    this.#seen = snapshot;
     this.#sinceMs = isStuck ? Math.min(this.#sinceMs, now) : Infinity;
+    if (isHolding || pageRepair.holdsSnapshots) return;
     const timeouts = (now - this.#sinceMs) / options.electionTimeoutMs;
     if (timeouts < PATIENCE || pageRepair.rewind.reach > applier.applied) return;
-    const [last, snapshot, spareBytes] = [this.#last, log.snapshots.latest, snapshots.rewoundBytes];
+    // Nobody could supply it afterwards, whereas more space saves it.
+    if (snapshots.dependsOnMemory && this.#deps.connected.size === 0) return;
+    const [last, spareBytes] = [this.#last, snapshots.rewoundBytes];
     const times =
       last?.snapshot === snapshot && spareBytes < last.spareBytes + neededBytes / 2 ? last.times : 0;
     if (spareBytes < neededBytes || timeouts < PATIENCE * 2 ** times) return;

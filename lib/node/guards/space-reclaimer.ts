@@ -32,7 +32,7 @@ const BATCH_SHARE = 1 / 4;
 
 export interface SpaceReclaimerDeps extends Pick<
   CommonDeps,
-  'core' | 'log' | 'options' | 'reports' | 'state' | 'wake'
+  'connected' | 'core' | 'log' | 'options' | 'reports' | 'state' | 'wake'
 > {
   readonly batchSize: { limitBytes: number };
   readonly applier: { readonly applied: Index };
@@ -41,14 +41,13 @@ export interface SpaceReclaimerDeps extends Pick<
     readonly awaitsEntries: boolean;
     readonly isOutOfService: boolean;
   };
-  readonly snapshots: {
+  readonly snapshots: OverdraftDeps['snapshots'] & {
     readonly counts: { readonly taken: number };
     readonly isRunning: boolean;
     readonly freedBytes: number;
     readonly hasFailed: boolean;
     readonly retryMs: number;
     readonly mayFree: boolean;
-    readonly rewoundBytes: number;
     ask(reason: 'disk nearly full'): void;
   };
 }

@@ -71,6 +71,7 @@ export class Applier {
   #spare: Uint8Array | null = null;
   #generation = 0;
   #appliedBytes: number;
+  #resetAtBytes = 0;
 
   constructor(deps: ApplierDeps) {
     this.#deps = deps;
@@ -82,6 +83,11 @@ export class Applier {
   /** Unlike the state's own index, this follows a leader's snapshot only once the core has installed it, too. */
   get applied(): Index {
     return this.#applied;
+  }
+
+  /** `appliedBytes` when a snapshot last replaced the state. */
+  get resetAtBytes(): number {
+    return this.#resetAtBytes;
   }
 
   /** Bytes of log applied since the node started. They decide when a snapshot is due. */
@@ -137,6 +143,7 @@ export class Applier {
   /** Starts again after `applied`, because a snapshot has replaced the state. */
   reset(applied: Index): void {
     this.#applied = applied;
+    this.#resetAtBytes = this.#appliedBytes;
     this.#slice = null;
     this.#ahead = null;
     this.#spare = null;

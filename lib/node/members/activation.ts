@@ -208,6 +208,8 @@ export class Activation {
     const { config, configIndex, term } = core;
     if (!dryRun)
       await untilCommitted(core, loop, configIndex, term, waiting, () => isCommitted(core, config));
+    if (this.#inactive(this.#useful).some((feature) => this.#isUnchecked(feature)))
+      throw new CordwoodError('BUSY', UNCHECKED, dryRun ? {} : { outcome: 'unknown' });
     return { activated, features: (config.features ?? []).filter((feature) => !isCommandList(feature)) };
   }
 

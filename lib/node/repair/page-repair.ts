@@ -366,7 +366,7 @@ export class PageRepair {
     else if (lost === null) this.#repair(now);
     else this.#recover(lost, now);
 
-    this.#volume.turn(now, this.#fetch.counts.pages);
+    this.#volume.turn(now);
     const { rewind } = this;
     const awaitsData = this.#bulk.isAwaited || this.#volume.isAwaited;
     const isBehind = applier.applied < this.#servedIndex || this.#notices.unsavedIndex < Infinity;
@@ -410,7 +410,7 @@ export class PageRepair {
     if (advice !== null) return `: ${advice}`;
     const down = this.#down;
     const late = this.#notices.peerBefore(this.blockedIndex);
-    if (late !== undefined)
+    if (late !== undefined && down.length === 0)
       return ` while node ${late} is held up at an earlier one: see cordwood explain there, or give up its copy with cordwood member remove ${late}`;
     if (down.length === 0 || this.#deps.amendments.consentTo(this.#obstacle!, down) !== undefined)
       return ' until the running members agree to refuse it';

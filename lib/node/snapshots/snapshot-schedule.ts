@@ -32,7 +32,7 @@ const QUIET_MS = 100;
 const LOOK_BYTES = 64 << 10;
 
 export interface ScheduleDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
-  readonly applier: Pick<Applier, 'applied' | 'appliedBytes' | 'busyMs' | 'reads'>;
+  readonly applier: Pick<Applier, 'applied' | 'appliedBytes' | 'busyMs' | 'reads' | 'resetAtBytes'>;
   readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
 }
 
@@ -116,7 +116,7 @@ export class SnapshotSchedule {
   get logBytes(): number {
     const { applier, log } = this.#deps;
     const isAhead = applier.applied > (log.snapshots.latest?.meta.index ?? 0);
-    return isAhead ? applier.appliedBytes - this.#writtenAtBytes : 0;
+    return isAhead ? applier.appliedBytes - Math.max(this.#writtenAtBytes, applier.resetAtBytes) : 0;
   }
 
   /** The spare space that the state would have if it went back to the last snapshot; 0 if there is none. */

@@ -100,6 +100,7 @@ export async function openSystemEnvironment(
       return statSync(`${directory.path}/${LOG_DIRECTORY}`, { bigint: true });
     }, signal);
     const disk = waitingDisk(directory.path);
+    // Only until `started`. The reserve covers a program that is out of descriptors, so this blocks only if the host is.
     disk.patient = true;
     const releaseReserve = keepDescriptors('node');
     undo.unshift(releaseReserve);

@@ -76,13 +76,14 @@ export class ClusterVacuum {
   /** A repair refuses reads for a moment, and clients do not repeat the requests of operators. */
   async #catchUp(limits: WaitLimits): Promise<void> {
     const { electionTimeoutMs, loop, runtime } = this.#deps;
-    for (; ; await pause(runtime, electionTimeoutMs / 2, limits.signal))
+    for (;;)
       try {
         await readBarrier(this.#deps, limits);
         return;
       } catch (error) {
         const isBusy = CordwoodError.is(error) && error.code === 'BUSY';
         if (!isBusy || loop.now + electionTimeoutMs >= limits.deadlineMs) throw error;
+        await pause(runtime, electionTimeoutMs / 2, limits.signal);
       }
   }
 

@@ -8,7 +8,7 @@ import { DamagedCluster } from '../../sim/support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, rotValue } from '../../sim/support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from '../../sim/support/log-rot.ts';
 import { PagedCluster, valueOf } from '../../sim/support/paged-cluster.ts';
-import { isValueOf, rot } from '../../sim/support/rot.ts';
+import { forgetReadAhead, isValueOf, rot } from '../../sim/support/rot.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { CommandHost } from '../support/run-command.ts';
@@ -39,6 +39,7 @@ rot(damaged.leader, (place, { owner }) => {
   if (place.span === null) return place.height === 0 && textOf(place).startsWith('keys\0') && ++leaves === 2;
   return isValueOf(place, 'key 2') || isValueOf(place, 'b\x1finput');
 });
+forgetReadAhead(damaged.leader);
 const saved = async (): Promise<void> => {
   const chunks: Uint8Array[] = [];
   for await (const chunk of await damaged.leader.raft!.backup()) chunks.push(Buffer.from(chunk));

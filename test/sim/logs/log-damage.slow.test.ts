@@ -66,6 +66,11 @@ for (const nodes of [1, 3]) {
       for (const copy of [0, 4096]) flipBit(node, 'data/vote', copy + 24);
     });
     await start(cluster);
+    await cluster.simulation.until(
+      'the starts',
+      () => cluster.nodes.every(({ raft }) => raft !== null),
+      10_000,
+    );
     for (const { raft } of cluster.nodes) t.ok(raft!.metrics().integrity!.logCorrections >= 4);
     t.strictSame(
       await healed(cluster),

@@ -5,6 +5,7 @@ import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { fullDiskChaos, lossChaos, onlyMaps, rotChaos } from '../support/disk-chaos.ts';
 import { rotValue } from '../support/left-behind.ts';
+import { valueOf } from '../support/paged-cluster.ts';
 import { beginFault } from '../support/passing-fault.ts';
 
 const COUNT = 160;
@@ -93,6 +94,23 @@ for (const crashes of [false, true])
       ]);
     },
   );
+
+t.test('a single node does not give up the last copy in its memory for space', async (t) => {
+  const cluster = await withFree(1, 1 << 30);
+  const { client, leader, simulation } = cluster;
+  leader.memory.imposedCacheBytes = 4 << 20;
+  await simulation.run(2000);
+  await cluster.unread(COUNT);
+  await cluster.done(upTo(COUNT / 2).map((n) => client.map('v').put(keyOf(2 * n), valueOf(2 * n))));
+  leader.storage.fill(130_000);
+  t.ok(rotValue(leader, 7));
+  const { pager } = leader.raft!.state;
+  for (const number of pager.files!.byNumber.keys()) pager.markDamaged(number, 0);
+  await simulation.run(5000);
+  leader.storage.empty();
+  t.strictSame(await cluster.unread(COUNT), []);
+  await cluster.healed();
+});
 
 t.test('a repair keeps the log for a member that is away', async (t) => {
   const cluster = await new DamagedCluster(5).withValues(20);

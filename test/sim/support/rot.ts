@@ -1,6 +1,7 @@
 // Damage that is aimed at what pages hold, since their layout differs from node to node.
 import { positionOf, RECORD_HEADER_BYTES } from '../../../lib/bytes/paging/page-record.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
+import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
 import { SNAPSHOT_DIRECTORY } from '../../../lib/log/directory-layout.ts';
 import { copiesPathOf, CopyIndex } from '../../../lib/log/pages/inner-copies.ts';
 import { pageFilePath } from '../../../lib/log/pages/page-directory.ts';
@@ -70,6 +71,13 @@ export function rot(
   storage.tainted = true;
   storage.damages++;
   return hits.length;
+}
+
+/** What a running node has read ahead, also for `rot`, may be a good copy. */
+export function forgetReadAhead({ raft }: SimNode): void {
+  const files = raft!.state.pager.files!;
+  const readAhead = Object.assign(new ReadAhead(files.device), { reads: files.readAhead.reads });
+  Object.assign(files, { readAhead });
 }
 
 /** Whether a place is that of a value whose key ends with `text`. */

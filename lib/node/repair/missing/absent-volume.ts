@@ -1,16 +1,17 @@
+import { mayComeBack } from '../../../bytes/paging/bad-pages.ts';
 import { PAGE_DIRECTORY } from '../../../log/directory-layout.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import { GIVE_UP_ALL, isAbsent } from '../../snapshots/absent-files.ts';
 
 export const NO_PAGE_FILES: string =
-  'all page files of this node are missing, and no other node has supplied their data so far. ' +
+  'all page files of this node are missing, and other nodes have not supplied all their data so far. ' +
   `If that stays so, stop it, check that ${PAGE_DIRECTORY}/ is mounted or put the files back, and start it. ${GIVE_UP_ALL}`;
 
 type AbsentVolumeDeps = Pick<CommonDeps, 'log' | 'options' | 'state'>;
 
 /**
  * A node without any of its page files may have started before their volume was mounted, and so may its peers. A snapshot would
- * move what is in the log to files that the volume then hides. So the node takes none until most of its data has turned up.
+ * move what is in the log to files that the volume then hides. So the node takes none until all its data has turned up.
  */
 export class AbsentVolume {
   isAwaited: boolean;
@@ -22,16 +23,18 @@ export class AbsentVolume {
     this.isAwaited = deps.log.recovery.shortPages?.areAllMissing === true;
   }
 
-  turn(now: number, repairedPages: number): void {
+  turn(now: number): void {
     if (!this.isAwaited) return;
     const { log, options, state } = this.#deps;
     const { bad, files } = state.pager;
-    // A peer in the same plight can supply the few pages that its log has written anew.
-    if (repairedPages > bad.count || bad.isEmpty) this.isAwaited = false;
+    // Not at the first repair: a peer without its volume can still supply the pages that its log has written anew.
+    if (bad.isEmpty) this.isAwaited = false;
     else if (now >= this.#lookMs) {
       this.#lookMs = now + options.electionTimeoutMs;
       // A volume brings all files at once.
-      this.isAwaited = isAbsent(files!, { number: log.recovery.shortPages!.numbers[0]! });
+      this.isAwaited =
+        isAbsent(files!, { number: log.recovery.shortPages!.numbers[0]! }) &&
+        (bad.isSearching || bad.isPartial || [...bad.all()].some(mayComeBack));
     }
   }
 }
