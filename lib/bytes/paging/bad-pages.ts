@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { setNewest } from '../../util/recently-used.ts';
 import type { DiskRoom } from './disk-room.ts';
 import type { Absence } from './page-device.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
@@ -11,6 +12,7 @@ const MAX_PAGES = 1 << 16;
 const FEW_PAGES = 1 << 12;
 /** This share more is for pages that somebody has asked for. Those that the search has found may all lie below these. */
 const SPARE_SHARE = 1 / 8;
+const MAX_OBSTACLES = 256;
 /** A step of that search ends after so many slabs, or so many reads. */
 const STEP_SLABS = 1 << 16;
 const STEP_READS = 64;
@@ -115,8 +117,11 @@ export class BadPages {
   rescued = 0;
   /** Tests lower it. */
   maxPages: number = MAX_PAGES;
-  /** The last page that a command has needed. It is listed however many there are, also after a rewind. */
-  #obstacle: Pick<BadPage, 'address' | 'slab'> | null = null;
+  /**
+   * The last pages that commands have needed. They are listed however many there are, also after a rewind. With only the very
+   * last, two commands would take turns in meeting an unlisted page.
+   */
+  readonly #obstacles = new Map<Address, Slab>();
   readonly #pools: ReadonlySet<PagedPool>;
   readonly #room: DiskRoom;
   readonly #pages = new Map<Address, BadPage>();
@@ -139,6 +144,11 @@ export class BadPages {
     return this.#search !== null || this.#unchecked.size > 0;
   }
 
+  /** Whether the search has listed all that it will for now. */
+  get isListed(): boolean {
+    return !this.isSearching || this.isFull;
+  }
+
   get count(): number {
     return this.#pages.size;
   }
@@ -156,8 +166,7 @@ export class BadPages {
   /** Makes room in a list that is too short. Nobody can reach these pages, and they must not keep others from being found. */
   dropHidden(pages: readonly BadPage[]): void {
     this.#hasDropped ||= pages.length > 0;
-    for (const { address, pool } of pages)
-      if (address !== this.#obstacle?.address) this.forget(address, pool);
+    for (const { address, pool } of pages) if (!this.#obstacles.has(address)) this.forget(address, pool);
   }
 
   all(): Iterable<BadPage> {
@@ -172,10 +181,15 @@ export class BadPages {
     return this.#pages.get(page.address) === page;
   }
 
+  /** Whether a command has needed it. */
+  isObstacle({ address }: BadPage): boolean {
+    return this.#obstacles.has(address);
+  }
+
   /** Called after `files.read` has failed. The page is remembered unless it belongs to a state that has been replaced. */
   add(files: PageFiles, pool: PagedPool, slab: Slab, isForCommand = false): BadPage {
     const address = pool.addressOf(slab);
-    if (isForCommand) this.#obstacle = { address, slab };
+    if (isForCommand) setNewest(this.#obstacles, address, slab, MAX_OBSTACLES);
     const absence = files.wasReadWhole ? null : absenceOf(files, address, pool.bytes(slab));
     const page = this.#note(files, pool, slab, absence);
     if (!files.wasReadWhole) {
@@ -257,7 +271,8 @@ export class BadPages {
       this.#search = null;
       this.changes++;
     }
-    if (this.count >= this.#limit) this.#findObstacle(files);
+    if (this.count >= this.#limit)
+      for (const [address, slab] of this.#obstacles) this.#findObstacle(files, address, slab);
     return true;
   }
 
@@ -282,10 +297,9 @@ export class BadPages {
   /** Without room, a lost page makes way, so that whoever asks for this one gets an answer. The search finds either again. */
   #list(page: BadPage): void {
     const pages = this.#pages;
-    if (pages.size >= (1 + SPARE_SHARE) * this.#limit && page.address !== this.#obstacle?.address) {
-      const [first, second] = pages.values();
-      const oldest = first!.address === this.#obstacle?.address ? second! : first!;
-      const left = oldest.missing?.isLost === true ? oldest : page;
+    if (pages.size >= (1 + SPARE_SHARE) * this.#limit && !this.isObstacle(page)) {
+      const oldest = this.#oldest;
+      const left = oldest?.missing?.isLost === true ? oldest : page;
       this.check(left.file);
       if (left === page) return;
       pages.delete(left.address);
@@ -293,9 +307,13 @@ export class BadPages {
     pages.set(page.address, page);
   }
 
-  #findObstacle(files: PageFiles): void {
-    if (this.#obstacle === null || this.#pages.has(this.#obstacle.address)) return;
-    const { address, slab } = this.#obstacle;
+  get #oldest(): BadPage | undefined {
+    for (const page of this.#pages.values()) if (!this.isObstacle(page)) return page;
+    return undefined;
+  }
+
+  #findObstacle(files: PageFiles, address: Address, slab: Slab): void {
+    if (this.#pages.has(address)) return;
     for (const pool of this.#pools) {
       const isThere = slab < pool.numbers && pool.addressOf(slab) === address && !pool.isInMemory(slab);
       if (isThere && files.read(address, pool.bytes(slab)) === null) this.add(files, pool, slab);

@@ -99,7 +99,7 @@ export class KeptState {
     const { pager } = state;
     const isPossible = (): boolean => !loop.stopped && !core.installing && pager.failure === null;
     for (let attempts = 1; ; attempts++) {
-      while (pager.bad.isSearching && !pager.bad.isFull && isPossible()) await pause(options.runtime, 1);
+      while (!pager.bad.isListed && isPossible()) await pause(options.runtime, 1);
       try {
         return isPossible() ? await snapshots.draft() : null;
       } catch (error) {

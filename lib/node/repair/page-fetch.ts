@@ -9,7 +9,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import { combinePage, isSamePage } from './damaged-copies.ts';
 import { hasLostMajority } from '../members/minority.ts';
 import { LossReports } from './missing/loss-reports.ts';
-import { copiesOf, crcOfAll, PageJob } from './page-job.ts';
+import { copiesOf, crcOfAll, MAX_CONTENT_BYTES, PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
 import { holds, type Store, storesOf } from './stores.ts';
 import type { UnchangedSlabs } from './unchanged-slabs.ts';
@@ -108,9 +108,7 @@ export class PageFetch {
   /** Whether all pages that have been found have an outcome. */
   get isDone(): boolean {
     const { bad } = this.#deps.state.pager;
-    return (
-      !this.isPending && (bad.isEmpty || ((!bad.isSearching || bad.isFull) && this.#seen === bad.changes))
-    );
+    return !this.isPending && (bad.isEmpty || (bad.isListed && this.#seen === bad.changes));
   }
 
   /** Whether a page gets its outcome only when more entries have been applied. */
@@ -226,14 +224,14 @@ export class PageFetch {
   }
 
   /** `last` is the entry beyond which this node cannot go, if there is one. The page `frozen` is left as it is. */
-  turn(now: number, last: Index | null, frozen: BadPage | null): void {
+  turn(now: number, last: Index | null, frozen: BadPage | null, looksAtAll: boolean): void {
     const { options, state } = this.#deps;
     const { bad } = state.pager;
     if (this.#search !== null) this.#stepSearch(this.#search);
     if (this.#combining.size > 0) this.#stepCombining();
     if (now < this.dueMs && this.#seen === bad.changes) return;
     const { peers } = this.#questions;
-    if (now < this.#batchUntilMs) {
+    if (now < this.#batchUntilMs && !looksAtAll) {
       this.#batch.push(...this.#queued.splice(0, BATCH_JOBS - this.#batch.length));
       for (const job of this.#batch.filter(({ page }) => page !== frozen && bad.has(page)))
         if (job.isComplete) this.#refill(job, frozen);
@@ -264,7 +262,7 @@ export class PageFetch {
     this.#questions.turn(now, wanting, last);
     this.#judgeAll(due, now, last !== null);
     [this.#batch, this.#queued] = [[], wanting.filter(({ asked }) => asked.size < peers.length)];
-    if (this.#search === null && (!bad.isSearching || bad.isFull)) this.#beginSearch();
+    if (this.#search === null && bad.isListed) this.#beginSearch();
 
     const jobs = this.#current();
     this.isPending = jobs.some(({ page, isMoving }) => page.missing === null || isMoving);
@@ -383,7 +381,9 @@ export class PageFetch {
       else job.abandon(this.#questions.peers);
       return;
     }
-    if (this.#rememberedBytes + content.length <= MAX_REMEMBERED_BYTES) {
+    // The next replay would stop at that command again.
+    const moreBytes = state.pager.bad.isObstacle(page) ? MAX_CONTENT_BYTES : 0;
+    if (this.#rememberedBytes + content.length <= MAX_REMEMBERED_BYTES + moreBytes) {
       this.#remembered.set(recordOf(page), replacement);
       this.#rememberedBytes += content.length;
     }

@@ -12,7 +12,7 @@ import type { Index, NodeId } from '../../core/types.ts';
 import type { Store } from './stores.ts';
 
 /** The content of one page is collected in memory. For more, as below a page near a tree's root, a snapshot is fetched. */
-const MAX_CONTENT_BYTES = 64 << 20;
+export const MAX_CONTENT_BYTES: number = 64 << 20;
 
 /** Why a peer has not supplied the next piece: it cannot read it either, it cannot be asked for it, or it did not say. */
 export type Denial = 'lacks' | 'unable' | 'silent';

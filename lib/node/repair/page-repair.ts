@@ -458,14 +458,15 @@ export class PageRepair {
 
   #repair(now: number): void {
     const { applier, core, repair, snapshots, state } = this.#deps;
+    const { bad } = state.pager;
     const [fetch, notices, obstacle] = [this.#fetch, this.#notices, this.#obstacle];
     // The snapshot of a decision waits for the peers' answers, so these must not be for a later entry.
     const limit = Math.min(this.blockedIndex - 1, notices.unsavedIndex);
     const last = limit < Infinity ? limit : null;
     let lostAt = this.#lostAt();
     // Having said that a page is lost, the node must not run the command after all: the others may be refusing it.
-    fetch.turn(now, last, lostAt === null ? null : this.#culprit);
-    this.#isSurveying &&= state.pager.bad.isSearching && !state.pager.bad.isFull;
+    fetch.turn(now, last, lostAt === null ? null : this.#culprit, this.#isSurveying && bad.isListed);
+    this.#isSurveying &&= !bad.isListed;
     lostAt = this.#lostAt();
     if (obstacle !== null && this.isStuck) obstacle.canSkip ??= fetch.isOfJob(this.#culprit!);
     if (this.#deniedObstacle([]) !== null) this.#deps.lostCommands?.standsBefore(obstacle!, this.#culprit!);
@@ -487,11 +488,11 @@ export class PageRepair {
     const isLeftBehind = this.isStuck && !this.#mayPass(obstacle!) && this.#hasGoneOn(obstacle!.index);
     if (this.isStuck && this.#hasKept(obstacle!) && fetch.isLackedBy(this.#culprit!, [])) this.rewind.undo();
     else if (fetch.needsRewind && this.rewind.reach < Infinity) this.rewind.begin();
-    else if (fetch.needsRewind) this.#fetchSnapshot([...state.pager.bad.all()][0]);
+    else if (fetch.needsRewind) this.#fetchSnapshot([...bad.all()][0]);
     else if (fetch.needsTransfer) repair.beginForPage(null);
     // A leader that has yet to reach the entry would send the same damage.
     else if (isLeftBehind) repair.beginForPage(null, 0, obstacle!.index);
-    else if (this.#bulk.isWanted && !state.pager.bad.isEmpty) repair.beginOptional();
+    else if (this.#bulk.isWanted && !bad.isEmpty) repair.beginOptional();
     else if (repair.isForPage) repair.end();
     const isAlone = repair.isForPage && hasLostMajority(this.#deps);
     const needsSource =

@@ -108,7 +108,7 @@ export class UndoneCommands {
     if (!isDeepStrictEqual(this.#unlisted, this.#noted)) texts.push(describe(this.#unlisted!));
     if (lists.length > 0)
       texts.push(
-        `the commands in ${counted(lists.length, 'file')} may have been acknowledged, but failed when they ran again after data was lost. None of their changes are in force, also to undamaged keys. Repeat what you need, then delete the files: ${lists.slice(0, MAX_NAMED).join(', ')}`,
+        `the commands in ${counted(lists.length, 'file')} may have been acknowledged, but failed when they ran again after data was lost. None of their changes are in force, also to undamaged keys, unless you have restarted all nodes with that data back. Check that, repeat what you need, then delete the files: ${lists.slice(0, MAX_NAMED).join(', ')}`,
       );
     return texts.map((text) => problem('disk', 'DATA_LOST', text));
   }

@@ -13,6 +13,7 @@ class LoneNode {
   readonly priorities = new Map<NodeId, number>();
   readonly reaches = new Map<NodeId, NodeId[]>();
   readonly space = { low: false };
+  readonly heldUp = new Map<NodeId, { index: number }>();
   readonly handOver: HandOver;
   readonly health: Health;
 
@@ -44,6 +45,7 @@ class LoneNode {
       liveness: { canVote: (id: NodeId) => id === 1 || this.live.has(id) },
       quiescence: { knowsIfLive: () => true },
       space: this.space,
+      pageRepair: { noticeOf: (id: NodeId) => this.heldUp.get(id) },
       summaries: {
         look: () => undefined,
         of: (id: NodeId) =>
@@ -128,4 +130,7 @@ t.test('a leader without space chooses the node with most of it that can be elec
   node.reaches.set(3, []);
   node.pass(2, false);
   t.strictSame(node.handedTo, [3, 2]);
+  node.heldUp.set(2, { index: 7 });
+  node.pass(4, false);
+  t.strictSame(node.handedTo, [3, 2], 'not one that a repair holds up');
 });

@@ -108,7 +108,11 @@ export class Deployment {
   run(script: () => Promise<void>, between?: () => Promise<void>): Promise<void> {
     const { simulation } = this;
     const fail = (error: unknown): void => simulation.fail(error as Error);
-    this.#replacements.in(process, { emitWarning: (warning: unknown) => fail(new Error(String(warning))) });
+    const emitWarning = (warning: unknown, options?: { code?: string }): void => {
+      // That is how a cache says that it works on without storing.
+      if (options?.code !== 'CORDWOOD_CACHE_FULL') fail(new Error(String(warning)));
+    };
+    this.#replacements.in(process, { emitWarning });
     return this.#replacements.during(async () => {
       const state = { isOver: false };
       const restore = ['uncaughtException', 'unhandledRejection'].map((event) => takeOver(event, fail));

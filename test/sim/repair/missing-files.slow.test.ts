@@ -108,6 +108,26 @@ for (const maxPages of [undefined, 16]) {
   });
 }
 
+t.test('a full list has all pages that commands have needed, also after a rewind', async (t) => {
+  const cluster = await filled(new DamagedCluster(1));
+  takeAway(cluster.leader, allButKeysAnd7);
+  await start(cluster, 16);
+  const { bad, files, pools } = cluster.nodes[0]!.raft!.state.pager;
+  const pool = [...pools.all].find(({ numbers }) => numbers > COUNT)!;
+  const isBad = (slab: number): boolean =>
+    pool.addressOf(slab) !== 0 &&
+    !pool.isInMemory(slab) &&
+    files!.read(pool.addressOf(slab), pool.bytes(slab)) === null;
+  const needed = upTo(pool.numbers)
+    .filter(isBad)
+    .slice(-2)
+    .map((slab) => bad.add(files!, pool, slab, true));
+  bad.startAgain(files!);
+  while (!bad.isListed) bad.step(files!);
+  t.ok(bad.isFull);
+  t.equal(needed.filter(({ address }) => bad.at(address) !== undefined).length, 2);
+});
+
 t.test("a discard leaves what a follower's missing file may have", async (t) => {
   const cluster = new DamagedCluster(3);
   const { client, nodes, simulation } = cluster;
