@@ -269,15 +269,15 @@ export class PageRepair {
     const pages = [...state.pager.bad.all()];
     const isBehind = (id: NodeId): boolean =>
       (this.#notices.indexOf(id) || Infinity) <= (log.snapshots.latest?.meta.index ?? 0);
-    const witnesses =
-      isBehind(peer) && state.engineLevel >= LAST_COPY_LEVEL
-        ? core.config.members.map(({ id }) => id).filter((id) => connected.has(id) && !isBehind(id))
-        : [peer];
+    const saves = isBehind(peer) && state.engineLevel >= LAST_COPY_LEVEL;
+    const witnesses = saves
+      ? core.config.members.map(({ id }) => id).filter((id) => connected.has(id) && !isBehind(id))
+      : [peer];
     const mayReplace = (page: BadPage): boolean =>
       !hasState || this.#fetch.isHidden(page) || this.#fetch.isLackedBy(page, witnesses);
     const { bad, files } = state.pager;
     // The peer has not been asked for the pages that are not listed.
-    if (!this.#fetch.isDone || !pages.every(mayReplace) || (bad.isFull && hasState)) return [];
+    if (!this.#fetch.isDone || !pages.every(mayReplace) || (bad.isFull && hasState && !saves)) return [];
     // A member with a larger disk must be able to join.
     const stuck = hasState ? [] : this.#deps.snapshots.stuckFiles;
     return [

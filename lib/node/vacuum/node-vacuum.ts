@@ -98,10 +98,11 @@ export class NodeVacuum {
   async #attempt(): Promise<void> {
     const { core, log, loop, pageRepair, receiver, services, snapshots, state } = this.#deps;
     const { pager } = state;
-    const startMs = loop.now;
+    let behindMs = loop.now;
     do {
       await this.#pause('it is catching up, or repairing its data');
-      this.#checkLosses(loop.now - startMs);
+      if (state.appliedIndex < this.#wantedIndex) behindMs = loop.now;
+      this.#checkLosses(loop.now - behindMs);
     } while (
       state.appliedIndex < this.#wantedIndex ||
       core.installing ||

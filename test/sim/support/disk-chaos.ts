@@ -47,6 +47,8 @@ class DiskChaos extends DamagedCluster {
       trace,
     });
     this.rng = rng;
+    // As if there were more bad pages than a node can list.
+    if (seed % 4 === 3) this.simulation.onUp = ({ raft }) => (raft!.state.pager.bad.maxPages = 32);
     this.#sizes = pick(rng, [[400], [2000], [400, 400, 400, 2000]]);
     if (rng.next() < 0.3) for (const { memory } of this.nodes) memory.imposedCacheBytes = DISK_BYTES / 2;
     this.simulation.trace(
@@ -280,7 +282,15 @@ export async function lossChaos(seed: number, options: ScenarioOptions = {}): Pr
     const isTold = nodes.some(({ storage }) => storage.disk.files().some((path) => path.includes('undone-')));
     assert.ok(model.get(n)!.equals(value) || (isTold && saved.get(n)!.equals(value)), `key ${n} is wrong`);
   };
-  await chaos.run(Promise.all(upTo(count).map(check)));
+  // A short list has room for the pages of so many readers.
+  for (let n = 0; n < count; n += 4)
+    await chaos.run(
+      Promise.all(
+        upTo(n + 4)
+          .slice(n)
+          .map(check),
+      ),
+    );
   for (let round = 0; round < 3; round++) {
     await chaos.simulation.run(5000);
     await chaos.run(codeOf(client.admin.discardLost()));
