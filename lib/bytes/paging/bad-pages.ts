@@ -113,8 +113,6 @@ export class BadPages {
   isPaused = false;
   /** Whether it stops early for the same reason. A long list slows down a node that its peers may need. */
   listsFew = false;
-  /** How many slabs have been saved from damaged files because they were in memory. */
-  rescued = 0;
   /** Tests lower it. */
   maxPages: number = MAX_PAGES;
   /**
@@ -336,11 +334,6 @@ export class BadPages {
     else if (this.#toEmpty.has(file)) pool.leaveFile(slab, content);
   }
 
-  #rescue(pool: PagedPool, slab: Slab): void {
-    pool.willChange(slab);
-    this.rescued++;
-  }
-
   /** It follows the tables and not the records, whose headers may be what is damaged. So it never reads garbage. */
   *#searchIn(files: PageFiles, wanted: ReadonlySet<PageFile>): Generator<void, void, undefined> {
     const firstAbsent = new Map<PageFile, BadPage>();
@@ -353,10 +346,10 @@ export class BadPages {
           const file = files.fileOf(address);
           const mustLeave = this.#toEmpty.has(file) || positionOf(address) >= file.syncedBytes;
           // Its memory may be the last good copy, and must not be evicted unwritten. But a full disk cannot take the whole cache.
-          if (pool.isInMemory(slab) && (mustLeave || this.#room.isAmple)) this.#rescue(pool, slab);
+          if (pool.isInMemory(slab) && (mustLeave || this.#room.isAmple)) pool.willChange(slab);
           else {
             if (!pool.isInMemory(slab)) this.#probe(files, pool, slab, firstAbsent);
-            else if (files.read(address, pool.bytes(slab)) === null) this.#rescue(pool, slab);
+            else if (files.read(address, pool.bytes(slab)) === null) pool.willChange(slab);
             if (++reads % STEP_READS === 0 || files.readAhead.reads >= waits + STEP_WAITS || this.isFull) {
               yield;
               waits = files.readAhead.reads;

@@ -44,7 +44,7 @@ export class Overdraft {
     const timeouts = (now - this.#sinceMs) / options.electionTimeoutMs;
     if (timeouts < PATIENCE || pageRepair.rewind.reach > applier.applied) return;
     // Nobody could supply it afterwards, whereas more space saves it.
-    if (snapshots.dependsOnMemory && this.#deps.connected.size === 0) return;
+    if (snapshots.dependsOnMemory && !core.config.voters.some((id) => this.#deps.connected.has(id))) return;
     const [last, spareBytes] = [this.#last, snapshots.rewoundBytes];
     const times =
       last?.snapshot === snapshot && spareBytes < last.spareBytes + neededBytes / 2 ? last.times : 0;

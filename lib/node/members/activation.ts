@@ -193,10 +193,11 @@ export class Activation {
     const { dryRun = false, timeoutMs = 60_000 } = options;
     const waiting = { deadlineMs: loop.now + timeoutMs, signal: options.signal };
     let activated: readonly string[] = [];
+    let inactive = activated;
     const isProposed = (): boolean => {
       mustLead(core);
       throwIfAborted(options.signal);
-      const inactive = this.#inactive(this.#useful);
+      inactive = this.#inactive(this.#useful);
       // The repair that the check waits for may need the others.
       activated = inactive.filter((feature) => !this.#isUnchecked(feature));
       if (activated.length === 0 && inactive.length > 0) throw new CordwoodError('BUSY', UNCHECKED);
@@ -208,7 +209,7 @@ export class Activation {
     const { config, configIndex, term } = core;
     if (!dryRun)
       await untilCommitted(core, loop, configIndex, term, waiting, () => isCommitted(core, config));
-    if (this.#inactive(this.#useful).some((feature) => this.#isUnchecked(feature)))
+    if (activated.length < inactive.length)
       throw new CordwoodError('BUSY', UNCHECKED, dryRun ? {} : { outcome: 'unknown' });
     return { activated, features: (config.features ?? []).filter((feature) => !isCommandList(feature)) };
   }

@@ -128,7 +128,7 @@ export class PageRepair {
     this.#awaited = new AwaitedFile(deps);
     this.#known = new KnownDamage(deps);
     this.#bulk = new BulkRepair(deps);
-    this.#volume = new AbsentVolume(deps);
+    this.#volume = new AbsentVolume(deps, this.#fetch);
     this.#isSurveying = this.#isActive = deps.state.pager.bad.isSearching;
     this.#successors = new Successors(deps, this.#notices);
   }

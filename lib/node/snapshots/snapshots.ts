@@ -84,8 +84,6 @@ export class Snapshots {
   /** The files that the next snapshot for damage replaces. */
   readonly #damagedFiles = new Set<string>();
   #replacedFiles = 0;
-  /** `BadPages.rescued` at the last snapshot. */
-  #rescued = 0;
   /** A large state is reported again when it has doubled, not with each snapshot. */
   #reportFromBytes = LARGE_STATE_BYTES;
 
@@ -141,8 +139,7 @@ export class Snapshots {
 
   /** Whether damage may have left some data only in the present state. */
   get dependsOnMemory(): boolean {
-    const isRescued = this.#deps.state.pager.bad.rescued > this.#rescued;
-    return this.#damagedFiles.size > 0 && (isRescued || this.#renewal.replacesLog);
+    return this.#damagedFiles.size > 0;
   }
 
   /** See `Evacuation.stuckFiles`. */
@@ -449,7 +446,6 @@ export class Snapshots {
   #onWritten({ index, term }: SnapshotMeta, reason: SnapshotReason): void {
     const { id, logger } = this.#deps.options;
     this.#last = { ...this.#last, failure: null };
-    this.#rescued = this.#deps.state.pager.bad.rescued;
     this.#counts.taken++;
     this.#counts.lastDurationMs = this.#last.tookMs;
     logger.info({ index, reason }, 'snapshot taken');

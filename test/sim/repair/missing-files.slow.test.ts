@@ -108,6 +108,19 @@ for (const maxPages of [undefined, 16]) {
   });
 }
 
+t.test('a member without files takes part in refusals once it has all that is left', async (t) => {
+  const cluster = await filled(new DamagedCluster(3));
+  const { client, nodes, simulation } = cluster;
+  takeAway(nodes[0]!, () => true);
+  for (const node of nodes.slice(1)) crashAndRot(node, partOf(1000));
+  await start(cluster);
+  await simulation.run(10_000);
+  t.equal(await cluster.one(codeOf(client.pop('s'))), 'DATA_LOST');
+  await cluster.put(1);
+  await cluster.save(nodes[0]!);
+  t.notMatch(said(nodes[0]!), 'QUARANTINED');
+});
+
 t.test('a full list has all pages that commands have needed, also after a rewind', async (t) => {
   const cluster = await filled(new DamagedCluster(1));
   takeAway(cluster.leader, allButKeysAnd7);

@@ -26,6 +26,8 @@ export const onlyMaps = (): StateMachine => combine({ name: 'maps', parts: [new 
 
 type Fault = (chaos: DiskChaos) => Promise<void> | void;
 
+/** As if there were more bad pages than a node can list. */
+const listsFew = (seed: number): boolean => seed % 4 === 3;
 const numberOf = ({ key }: Place): number => Number(Buffer.from(key.subarray(-4)).toString());
 
 /** A map with a model of it, and faults that leave a good copy of every value but the `lost` ones. */
@@ -47,8 +49,7 @@ class DiskChaos extends DamagedCluster {
       trace,
     });
     this.rng = rng;
-    // As if there were more bad pages than a node can list.
-    if (seed % 4 === 3) this.simulation.onUp = ({ raft }) => (raft!.state.pager.bad.maxPages = 32);
+    if (listsFew(seed)) this.simulation.onUp = ({ raft }) => (raft!.state.pager.bad.maxPages = 32);
     this.#sizes = pick(rng, [[400], [2000], [400, 400, 400, 2000]]);
     if (rng.next() < 0.3) for (const { memory } of this.nodes) memory.imposedCacheBytes = DISK_BYTES / 2;
     this.simulation.trace(
@@ -283,14 +284,9 @@ export async function lossChaos(seed: number, options: ScenarioOptions = {}): Pr
     assert.ok(model.get(n)!.equals(value) || (isTold && saved.get(n)!.equals(value)), `key ${n} is wrong`);
   };
   // A short list has room for the pages of so many readers.
-  for (let n = 0; n < count; n += 4)
-    await chaos.run(
-      Promise.all(
-        upTo(n + 4)
-          .slice(n)
-          .map(check),
-      ),
-    );
+  const readers = listsFew(seed) ? 4 : count;
+  for (let n = 0; n < count; n += readers)
+    await chaos.run(Promise.all(upTo(readers).map((i) => check(n + i))));
   for (let round = 0; round < 3; round++) {
     await chaos.simulation.run(5000);
     await chaos.run(codeOf(client.admin.discardLost()));

@@ -1,4 +1,4 @@
-import { mayComeBack } from '../../../bytes/paging/bad-pages.ts';
+import { type BadPage, mayComeBack } from '../../../bytes/paging/bad-pages.ts';
 import { PAGE_DIRECTORY } from '../../../log/directory-layout.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import { GIVE_UP_ALL, isAbsent } from '../../snapshots/absent-files.ts';
@@ -9,16 +9,24 @@ export const NO_PAGE_FILES: string =
 
 type AbsentVolumeDeps = Pick<CommonDeps, 'log' | 'options' | 'state'>;
 
+/** See `PageFetch`. */
+interface Outcomes {
+  isHidden(page: BadPage): boolean;
+  lost(): readonly { readonly page: BadPage; readonly awaited: readonly unknown[] }[];
+}
+
 /**
  * A node without any of its page files may have started before their volume was mounted, and so may its peers. A snapshot would
- * move what is in the log to files that the volume then hides. So the node takes none until all its data has turned up.
+ * move what is in the log to files that the volume then hides. So the node takes none while more of its data may turn up.
  */
 export class AbsentVolume {
   isAwaited: boolean;
   readonly #deps: AbsentVolumeDeps;
+  readonly #fetch: Outcomes;
   #lookMs = 0;
 
-  constructor(deps: AbsentVolumeDeps) {
+  constructor(deps: AbsentVolumeDeps, fetch: Outcomes) {
+    this.#fetch = fetch;
     this.#deps = deps;
     this.isAwaited = deps.log.recovery.shortPages?.areAllMissing === true;
   }
@@ -33,8 +41,17 @@ export class AbsentVolume {
       this.#lookMs = now + options.electionTimeoutMs;
       // A volume brings all files at once.
       this.isAwaited =
-        isAbsent(files!, { number: log.recovery.shortPages!.numbers[0]! }) &&
-        (bad.isSearching || bad.isPartial || [...bad.all()].some(mayComeBack));
+        isAbsent(files!, { number: log.recovery.shortPages!.numbers[0]! }) && this.#expectsMore();
     }
+  }
+
+  /** A page that all peers have lost for good must not count: they need this node's snapshots to refuse commands. */
+  #expectsMore(): boolean {
+    const { bad } = this.#deps.state.pager;
+    if (bad.isSearching || bad.isPartial) return true;
+    const lost = new Set(
+      this.#fetch.lost().flatMap(({ awaited, page }) => (awaited.length === 0 ? page : [])),
+    );
+    return [...bad.all()].some((page) => mayComeBack(page) && !lost.has(page) && !this.#fetch.isHidden(page));
   }
 }
