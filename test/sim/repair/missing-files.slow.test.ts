@@ -121,6 +121,25 @@ t.test('a member without files takes part in refusals once it has all that is le
   t.notMatch(said(nodes[0]!), 'QUARANTINED');
 });
 
+t.test(
+  'a member without its volume does not call a map lost of which its peers lack one value',
+  async (t) => {
+    const cluster = await filled(new DamagedCluster(3));
+    const { nodes, simulation } = cluster;
+    const putBack = takeAway(nodes[0]!, () => true);
+    const { disk } = nodes[0]!.storage;
+    for (const path of disk.files()) if (path.endsWith('.inner')) disk.unlink(path);
+    for (const node of nodes.slice(1)) crashAndRot(node, partOf(7));
+    await start(cluster);
+    await simulation.run(10_000);
+    t.match(said(nodes[0]!), 'all page files of this node are missing');
+    t.strictSame(await cluster.unread(COUNT), [7]);
+    putBack();
+    await cluster.healed();
+    t.strictSame(await cluster.unread(COUNT), []);
+  },
+);
+
 t.test('a full list has all pages that commands have needed, also after a rewind', async (t) => {
   const cluster = await filled(new DamagedCluster(1));
   takeAway(cluster.leader, allButKeysAnd7);

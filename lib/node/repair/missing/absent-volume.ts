@@ -1,4 +1,5 @@
 import { type BadPage, mayComeBack } from '../../../bytes/paging/bad-pages.ts';
+import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { PAGE_DIRECTORY } from '../../../log/directory-layout.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import { GIVE_UP_ALL, isAbsent } from '../../snapshots/absent-files.ts';
@@ -12,7 +13,12 @@ type AbsentVolumeDeps = Pick<CommonDeps, 'log' | 'options' | 'state'>;
 /** See `PageFetch`. */
 interface Outcomes {
   isHidden(page: BadPage): boolean;
-  lost(): readonly { readonly page: BadPage; readonly awaited: readonly unknown[] }[];
+  lost(): readonly {
+    readonly page: BadPage;
+    readonly place: Place;
+    readonly mayBePartial: boolean;
+    readonly awaited: readonly unknown[];
+  }[];
 }
 
 /**
@@ -49,9 +55,10 @@ export class AbsentVolume {
   #expectsMore(): boolean {
     const { bad } = this.#deps.state.pager;
     if (bad.isSearching || bad.isPartial) return true;
-    const lost = new Set(
-      this.#fetch.lost().flatMap(({ awaited, page }) => (awaited.length === 0 ? page : [])),
-    );
+    const lost = new Set<BadPage>();
+    // The peers may have all of a tree but one value.
+    for (const { awaited, mayBePartial, page, place } of this.#fetch.lost())
+      if (awaited.length === 0 && !(mayBePartial && place.span === null)) lost.add(page);
     return [...bad.all()].some((page) => mayComeBack(page) && !lost.has(page) && !this.#fetch.isHidden(page));
   }
 }
