@@ -313,7 +313,7 @@ export class BadPages {
   #findObstacle(files: PageFiles, address: Address, slab: Slab): void {
     if (this.#pages.has(address)) return;
     for (const pool of this.#pools) {
-      const isThere = slab < pool.numbers && pool.addressOf(slab) === address && !pool.isInMemory(slab);
+      const isThere = pool.isAt(slab, address) && !pool.isInMemory(slab);
       if (isThere && files.read(address, pool.bytes(slab)) === null) this.add(files, pool, slab);
     }
   }

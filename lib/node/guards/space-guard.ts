@@ -26,8 +26,7 @@ export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'repo
  * there is space again, the node accepts everything again.
  */
 export class SpaceGuard {
-  /** The first mark, and the free space that would be left after a snapshot by reference, as of the last `review`. */
-  markBytes = 0;
+  /** The free space that would be left after a snapshot by reference, as of the last `review`. */
   spareBytes: number = Infinity;
   /** Set by `SpaceReclaimer`: how much of the used space is about to be freed, and whether batches must wait for that. */
   returningBytes = 0;
@@ -56,6 +55,11 @@ export class SpaceGuard {
   /** Whether the log has reported how much space there is. */
   get known(): boolean {
     return this.#free !== null;
+  }
+
+  /** The first mark, as of the last `review`. */
+  get markBytes(): number {
+    return this.#deps.state.pager.room.markBytes;
   }
 
   get freeBytes(): number {
@@ -91,7 +95,7 @@ export class SpaceGuard {
       mark = Math.floor(Math.max(mark, SLACK_SHARE * liveBytes, SLACK_FILES * maxFileBytes));
       this.spareBytes = room.spareBytes;
     }
-    this.markBytes = room.markBytes = mark;
+    room.markBytes = mark;
     const low = this.spareBytes < mark * (this.#low ? HYSTERESIS : 1);
     // Cleaning begins before the mark, so that garbage alone refuses no write.
     room.level = this.#full ? 'full' : this.spareBytes < AMPLE * mark ? 'low' : 'ample';

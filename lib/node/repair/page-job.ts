@@ -108,10 +108,8 @@ export class PageJob {
     this.#pieces = [];
     this.#bytes = 0;
     this.copies.clear();
-    this.slab = this.combining = this.stub = null;
-    this.denials.clear();
-    this.awaited = [];
-    this.asked.clear();
+    this.slab = this.combining = null;
+    this.#forgetAnswers();
   }
 
   wasTold(denial: Denial): boolean {
@@ -152,10 +150,7 @@ export class PageJob {
     this.#pieces.push(entryWithoutValue(rest.key, this.stub!));
     this.#bytes += this.stub!.valueBytes;
     this.rest = { ...rest, key: Buffer.concat([rest.key, Uint8Array.of(0)]) };
-    this.stub = null;
-    this.denials.clear();
-    this.awaited = [];
-    this.asked.clear();
+    this.#forgetAnswers();
   }
 
   /** Takes what `peer` has copied after the entry `index`. Returns false if it is too much. */
@@ -172,12 +167,8 @@ export class PageJob {
       return true;
     }
     // Those that lacked the last piece may have the next.
-    if (content.length > 0 || rest === null || Buffer.compare(rest.key, this.rest!.key) > 0) {
-      this.denials.clear();
-      this.awaited = [];
-      this.asked.clear();
-      this.stub = null;
-    }
+    if (content.length > 0 || rest === null || Buffer.compare(rest.key, this.rest!.key) > 0)
+      this.#forgetAnswers();
     this.awaited = this.awaited.filter((each) => each.peer !== peer);
     if (awaitedFile !== undefined) this.awaited = [...this.awaited, { peer, number: awaitedFile }];
     this.stub = stub ?? this.stub;
@@ -187,6 +178,14 @@ export class PageJob {
     if (damaged !== undefined) this.copies.set(peer, damaged);
     if (end === 'unreadable') this.deny(peer, 'lacks');
     return (this.#bytes += content.length) <= MAX_CONTENT_BYTES;
+  }
+
+  /** What peers have said holds only for the `rest` that they were asked for. */
+  #forgetAnswers(): void {
+    this.stub = null;
+    this.denials.clear();
+    this.awaited = [];
+    this.asked.clear();
   }
 }
 
