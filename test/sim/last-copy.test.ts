@@ -148,8 +148,6 @@ for (const wayOut of ['space', 'an empty file'])
     else {
       away.crash(false);
       replaceSmallFile(away.storage.disk, 'data', name!, new Uint8Array(0));
-      // A snapshot may take the last byte for a moment, and the simulator's log cannot wait for space as its thread does.
-      disk.capacityBytes += 100_000;
       away.start();
     }
     await cluster.one(client.push('s', 2));

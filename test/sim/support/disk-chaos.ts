@@ -96,9 +96,7 @@ class DiskChaos extends DamagedCluster {
 
   /** Lets time pass until `work` has ended. */
   async run<T>(work: Promise<T>): Promise<T> {
-    let hasEnded = false;
-    work.finally(() => (hasEnded = true)).catch(() => undefined);
-    await this.simulation.until('the end of the work', () => hasEnded, 600_000);
+    await this.done([work], false, 600_000);
     return work;
   }
 

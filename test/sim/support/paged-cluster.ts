@@ -42,7 +42,7 @@ export class PagedCluster {
   }
 
   /** Lets time pass until `calls` have ended. With `restarts`, nodes that stop are started again. */
-  async done<T>(calls: Promise<T>[], restarts = true): Promise<T[]> {
+  async done<T>(calls: Promise<T>[], restarts = true, limitMs = 60_000): Promise<T[]> {
     let hasEnded = false;
     const all = Promise.all(calls);
     all.finally(() => (hasEnded = true)).catch(() => undefined);
@@ -50,7 +50,7 @@ export class PagedCluster {
       if (restarts) for (const node of this.simulation.nodes) node.start();
       return hasEnded;
     };
-    await this.simulation.until('the calls', look, 60_000);
+    await this.simulation.until('the calls', look, limitMs);
     return all;
   }
 
