@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { describeDamage } from '../../lib/node/guards/quarantine-guard.ts';
+import { describeDamage } from '../../lib/node/health/quarantine-guard.ts';
 import { realpathSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
 import { type DirectoryLock, lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';

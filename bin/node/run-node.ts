@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';
-import { dedicateProcess, processMemory } from '../../lib/node/guards/process-memory.ts';
+import { dedicateProcess, processMemory } from '../../lib/node/shortage/process-memory.ts';
 import { throwIfAborted } from '../../lib/util/runtime.ts';
 import { shellCommand } from '../../lib/util/text.ts';
 import type { Server } from '../../lib/server/index.ts';

@@ -24,7 +24,7 @@ export type { CommandWaiters, WorkContext } from '../machine/work-context.ts';
 export type { Finding, FindingCode, FindingCodes } from '../util/finding.ts';
 export type { IntegrityStatus } from './status/status.ts';
 export type { PagingStatus } from '../bytes/paging/pager.ts';
-export type { MemoryStatus } from './guards/memory-guard.ts';
+export type { MemoryStatus } from './shortage/memory-guard.ts';
 export type { LatencyCounts } from './loop/latency.ts';
 export type { InvariantCode } from '../core/invariant.ts';
 export type { NodeFailure } from './node-failure.ts';

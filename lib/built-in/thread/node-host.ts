@@ -2,7 +2,7 @@ import type { MessagePort } from 'node:worker_threads';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { LocalChannel } from '../../client/link/local-channel.ts';
 import type { Backup } from '../../node/api/backup.ts';
-import { joinMemoryShares } from '../../node/guards/memory-shares.ts';
+import { joinMemoryShares } from '../../node/shortage/memory-shares.ts';
 import { nodeWithin } from '../../operations/namespace-view.ts';
 import { Scope } from '../../operations/scope.ts';
 import type { Server } from '../../server/server.ts';

@@ -5,7 +5,7 @@ import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
 import { threadFile } from '../../log/thread/worker-thread.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
-import { lendMemoryShare } from '../../node/guards/process-memory.ts';
+import { lendMemoryShare } from '../../node/shortage/process-memory.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { failureOf, type NodeFailure } from '../../node/node-failure.ts';
 import { isolated } from '../../util/listeners.ts';

@@ -2,7 +2,7 @@
 import type { Levels } from '../../../protocol/client/client-codec.ts';
 import type { WorkPhase } from '../../../protocol/peer/peer-report.ts';
 import type { Backup, BackupOptions } from '../../node/api/backup.ts';
-import type { MemoryShare } from '../../node/guards/memory-shares.ts';
+import type { MemoryShare } from '../../node/shortage/memory-shares.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import type { NodeFailure } from '../../node/node-failure.ts';
 import type { RaftNode as EngineNode } from '../../node/node.ts';

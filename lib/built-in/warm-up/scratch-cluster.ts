@@ -6,7 +6,7 @@ import { PeerFile } from '../../log/directory/peer-file.ts';
 import { MemoryDisk } from '../../log/disk/memory-disk.ts';
 import { DirectLogStore } from '../../log/engine/direct-log-store.ts';
 import { DirectPageDevice } from '../../log/pages/direct-page-device.ts';
-import { processMemory } from '../../node/guards/process-memory.ts';
+import { processMemory } from '../../node/shortage/process-memory.ts';
 import { announcedFeatures } from '../../node/members/activation.ts';
 import type { OpenEnvironment } from '../../node/start/bootstrap.ts';
 import { introductionTo } from '../../transport/handshake.ts';

@@ -1,7 +1,7 @@
 import { canWrite } from '../../core/quorum.ts';
 import type { Message } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { AnswerCheck } from '../guards/answer-check.ts';
+import type { AnswerCheck } from '../answers/answer-check.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 
 export interface LastEntriesDeps extends Pick<

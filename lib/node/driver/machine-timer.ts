@@ -4,7 +4,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { WallClocks } from '../clock/wall-clocks.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Admission } from '../requests/admission.ts';
 

@@ -1,6 +1,6 @@
 import type { Effects, Persist } from '../../core/effects.ts';
 import type { AckChannel } from '../../log/log-store.ts';
-import { reapSessions } from '../guards/session-reaper.ts';
+import { reapSessions } from '../shortage/session-reaper.ts';
 import { SendEpochs } from '../loop/record-buffer.ts';
 import { type TurnSteps, TurnTimer } from '../loop/turn-loop.ts';
 import type { Unserved } from '../requests/pending-reads.ts';

@@ -21,7 +21,7 @@ import { type Finding, info } from '../../util/finding.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { AnswerCheck } from '../guards/answer-check.ts';
+import type { AnswerCheck } from '../answers/answer-check.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
 

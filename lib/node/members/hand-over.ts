@@ -3,8 +3,8 @@ import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import { canElect, canWrite } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { Health } from '../guards/health.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { Health } from '../health/health.ts';
+import type { SpaceGuard } from '../shortage/space-guard.ts';
 
 // All times here are counted in election timeouts.
 

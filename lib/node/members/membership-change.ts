@@ -6,7 +6,7 @@ import { QUORUMS } from '../../machine/features.ts';
 import { throwIfAborted } from '../../util/runtime.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { SpaceGuard } from '../shortage/space-guard.ts';
 import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import { lacksFeatures } from '../peers/peer-registry.ts';
 import type { Activation } from './activation.ts';

@@ -3,8 +3,8 @@ import { hiddenBehind } from '../../machine/hidden-machine.ts';
 import { nestedIn } from '../../machine/questions.ts';
 import type { Askable } from '../../machine/router.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import type { MemoryGuard } from '../guards/memory-guard.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { MemoryGuard } from './memory-guard.ts';
+import type { SpaceGuard } from './space-guard.ts';
 import type { Shortage } from './policy.ts';
 import { Reserve } from './reserve.ts';
 

@@ -1,7 +1,7 @@
 import type { Index, NodeId } from '../../core/types.ts';
 import { pageBytesOf } from '../../log/pages/named-pages.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { SnapshotSchedule } from './snapshot-schedule.ts';
 import type { SnapshotTransfers } from './snapshot-transfers.ts';

@@ -13,7 +13,7 @@ import type { SnapshotWriter, StoredSnapshot } from '../../log/log-store.ts';
 import { decodePageList, pageBytesOf } from '../../log/pages/named-pages.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import type { StateRepair } from './state-repair.ts';

@@ -1,7 +1,7 @@
 import type { StoredSnapshot } from '../../log/log-store.ts';
 import { pageBytesOf } from '../../log/pages/named-pages.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 
 /**

@@ -12,7 +12,7 @@ import { eventChannel } from '../../util/diagnostics.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { SpaceGuard } from '../shortage/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import { Evacuation } from './evacuation.ts';
 import { type CompactionDeps, LogCompaction } from './log-compaction.ts';

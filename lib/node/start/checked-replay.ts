@@ -6,7 +6,7 @@ import type { LogStore, Recovery } from '../../log/log-store.ts';
 import type { Effects } from '../../machine/effects.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import { type Runtime, yieldToIo } from '../../util/runtime.ts';
-import { advice } from '../guards/divergence.ts';
+import { advice } from '../answers/divergence.ts';
 import type { Unchecked } from '../loop/answer-recorder.ts';
 import { compare, MAX_RECALLED } from '../loop/answer-records.ts';
 import { applyRecord } from '../loop/applier.ts';

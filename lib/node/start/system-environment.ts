@@ -13,7 +13,7 @@ import { PageThread } from '../../log/thread/page-thread.ts';
 import { openLogStore, openJournalStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { warning } from '../../util/finding.ts';
-import { processMemory, shareMemory } from '../guards/process-memory.ts';
+import { processMemory, shareMemory } from '../shortage/process-memory.ts';
 import { everyStep } from '../../util/every-step.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { bootstrapOf, nobody, type ResolvedOptions } from '../options/options.ts';

@@ -2,7 +2,7 @@ import type { ErrorCode } from '../../../protocol/errors.ts';
 import type { Config, Index, NodeId, Role, Term } from '../../core/types.ts';
 import type { PagingStatus } from '../../bytes/paging/pager.ts';
 import type { ClockOffsets } from '../clock/wall-clocks.ts';
-import type { MemoryStatus } from '../guards/memory-guard.ts';
+import type { MemoryStatus } from '../shortage/memory-guard.ts';
 import type { LatencyCounts } from '../loop/latency.ts';
 import type { QuorumView } from '../members/quorum-view.ts';
 import type { BackupStatus, ServiceStatus } from '../services/node-service.ts';

@@ -1,7 +1,7 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
 import type { IntegrityStatus } from '../../node/status/status.ts';
 import type { PagingStatus } from '../../bytes/paging/pager.ts';
-import type { MemoryStatus } from '../../node/guards/memory-guard.ts';
+import type { MemoryStatus } from '../../node/shortage/memory-guard.ts';
 import type { BackupStatus } from '../../node/services/node-service.ts';
 import type { NodeMetrics } from '../../node/status/status.ts';
 import type { MetricSink } from '../../operations/metric-sink.ts';

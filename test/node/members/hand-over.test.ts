@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { NodeId, Role } from '../../../lib/core/types.ts';
-import { Health, type HealthDeps } from '../../../lib/node/guards/health.ts';
+import { Health, type HealthDeps } from '../../../lib/node/health/health.ts';
 import { HandOver, type HandOverDeps } from '../../../lib/node/members/hand-over.ts';
 
 /** Node 1 of three with a clock of its own; an election timeout is 1,000 ms. */

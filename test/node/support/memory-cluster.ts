@@ -2,7 +2,7 @@ import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
-import type { ProcessMemory } from '../../../lib/node/guards/memory-guard.ts';
+import type { ProcessMemory } from '../../../lib/node/shortage/memory-guard.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
 import type { Transport, TransportEvents } from '../../../lib/transport/transport.ts';

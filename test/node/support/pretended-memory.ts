@@ -1,5 +1,5 @@
 import { StackMachine } from '../../../lib/index.ts';
-import type { ProcessMemory } from '../../../lib/node/guards/memory-guard.ts';
+import type { ProcessMemory } from '../../../lib/node/shortage/memory-guard.ts';
 
 const MIB = 1 << 20;
 

@@ -6,7 +6,7 @@ import { JOURNAL_TERM, journalSnapshotMeta } from '../../../log/journal-format.t
 import type { LogStore } from '../../../log/log-store.ts';
 import { CrdtData, type CrdtView, replicaId } from '../state/index.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
-import { describeDamage } from '../../../node/guards/quarantine-guard.ts';
+import { describeDamage } from '../../../node/health/quarantine-guard.ts';
 import { readNewest, writeSnapshot } from '../../../node/snapshots/snapshot-content.ts';
 import { pause } from '../../../util/runtime.ts';
 import { type Journal, readJournal } from './journal.ts';

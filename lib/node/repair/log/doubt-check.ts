@@ -2,7 +2,7 @@ import type { Term } from '../../../core/types.ts';
 import { laterOf } from '../../../log/repair/log-assembly.ts';
 import { namedNodes } from '../../../util/text.ts';
 import type { CommonDeps } from '../../common-deps.ts';
-import type { QuarantineGuard } from '../../guards/quarantine-guard.ts';
+import type { QuarantineGuard } from '../../health/quarantine-guard.ts';
 import type { PeerMemory } from '../../peers/peer-registry.ts';
 import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';
 import { ENDS_IN_DOUBT } from './log-repair.ts';

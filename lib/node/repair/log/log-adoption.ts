@@ -7,7 +7,7 @@ import {
 import type { Append, EntryId } from '../../../core/types.ts';
 import { bytesOfCopy, copyOfOffer, EntryCopies } from '../../../log/repair/entry-copies.ts';
 import type { CommonDeps } from '../../common-deps.ts';
-import type { SpaceGuard } from '../../guards/space-guard.ts';
+import type { SpaceGuard } from '../../shortage/space-guard.ts';
 import type { RecordBuffer } from '../../loop/record-buffer.ts';
 import type { EntryQuestions } from './entry-questions.ts';
 

@@ -6,7 +6,7 @@ import { describeChance } from '../../../log/segments/correct-record.ts';
 import type { Logger } from '../../../util/logger.ts';
 import { namedNodes } from '../../../util/text.ts';
 import type { CommonDeps } from '../../common-deps.ts';
-import { endingOf, type QuarantineGuard } from '../../guards/quarantine-guard.ts';
+import { endingOf, type QuarantineGuard } from '../../health/quarantine-guard.ts';
 import type { EntryCache } from '../../loop/entry-cache.ts';
 import type { PeerMemory } from '../../peers/peer-registry.ts';
 import { type EntryQuestions, NO_ENTRIES } from './entry-questions.ts';

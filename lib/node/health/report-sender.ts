@@ -4,10 +4,10 @@ import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { encodeReport, type PeerReport } from '../../../protocol/peer/peer-report.ts';
 import type { Config } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { AnswerCheck } from './answer-check.ts';
+import type { AnswerCheck } from '../answers/answer-check.ts';
 import type { Health } from './health.ts';
-import type { MemoryGuard } from './memory-guard.ts';
-import type { SpaceGuard } from './space-guard.ts';
+import type { MemoryGuard } from '../shortage/memory-guard.ts';
+import type { SpaceGuard } from '../shortage/space-guard.ts';
 
 /**
  * If nothing changes, a report is repeated after this many election timeouts. A peer that connects gets one at once.

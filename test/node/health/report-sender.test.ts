@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ReportSender, type ReportSenderDeps } from '../../../lib/node/guards/report-sender.ts';
+import { ReportSender, type ReportSenderDeps } from '../../../lib/node/health/report-sender.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 
 const TIMEOUT_MS = 1000;

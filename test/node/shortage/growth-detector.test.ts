@@ -1,6 +1,6 @@
 import { encode } from '@msgpack/msgpack';
 import t from 'tap';
-import { GrowthDetector } from '../../../lib/node/guards/growth-detector.ts';
+import { GrowthDetector } from '../../../lib/node/shortage/growth-detector.ts';
 
 const KIB = 1024;
 

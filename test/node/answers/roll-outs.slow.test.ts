@@ -9,7 +9,7 @@ import {
   defineMachine,
   type TickMeta,
 } from '../../../lib/machine/index.ts';
-import { AnswerCheck } from '../../../lib/node/guards/answer-check.ts';
+import { AnswerCheck } from '../../../lib/node/answers/answer-check.ts';
 import type { NodeOptions } from '../../../lib/node/options/node-options.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { simulateUpgrade } from '../../../lib/testing/simulate-upgrade.ts';

@@ -3,7 +3,7 @@ import {
   cgroupLimitBytes,
   cgroupUsedBytes,
   oldGenerationBytes,
-} from '../../../lib/node/guards/memory-limits.ts';
+} from '../../../lib/node/shortage/memory-limits.ts';
 
 const MIB = 1 << 20;
 const UNLIMITED = '9223372036854771712\n';

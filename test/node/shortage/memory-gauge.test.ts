@@ -1,11 +1,11 @@
 import t from 'tap';
-import { firstCacheBytes, MemoryGauge, type MemoryGaugeDeps } from '../../../lib/node/guards/memory-gauge.ts';
+import { firstCacheBytes, MemoryGauge, type MemoryGaugeDeps } from '../../../lib/node/shortage/memory-gauge.ts';
 import {
   type HeldMemory,
   type ProcessMemory,
   processMemory,
   shareMemory,
-} from '../../../lib/node/guards/process-memory.ts';
+} from '../../../lib/node/shortage/process-memory.ts';
 
 const MIB = 1 << 20;
 

@@ -4,7 +4,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { combine, defineMachine } from '../../../lib/index.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
-import { processMemory } from '../../../lib/node/guards/memory-guard.ts';
+import { processMemory } from '../../../lib/node/shortage/memory-guard.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { SimMemory } from '../../../lib/testing/cluster/sim-memory.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { lendMemoryShare, processMemory, shareMemory } from '../../../lib/node/guards/process-memory.ts';
+import { lendMemoryShare, processMemory, shareMemory } from '../../../lib/node/shortage/process-memory.ts';
 
 const GIB = 2 ** 30;
 

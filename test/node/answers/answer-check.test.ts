@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
-import { AnswerCheck, type AnswerCheckDeps } from '../../../lib/node/guards/answer-check.ts';
+import { AnswerCheck, type AnswerCheckDeps } from '../../../lib/node/answers/answer-check.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { silent } from '../../../lib/util/logger.ts';
 
