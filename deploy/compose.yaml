@@ -5,7 +5,7 @@
 name: cordwood
 
 x-node: &node
-  image: cordwood:0.3.0
+  image: cordwood:0.4.0
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]

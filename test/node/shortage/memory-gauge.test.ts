@@ -1,5 +1,9 @@
 import t from 'tap';
-import { firstCacheBytes, MemoryGauge, type MemoryGaugeDeps } from '../../../lib/node/shortage/memory-gauge.ts';
+import {
+  firstCacheBytes,
+  MemoryGauge,
+  type MemoryGaugeDeps,
+} from '../../../lib/node/shortage/memory-gauge.ts';
 import {
   type HeldMemory,
   type ProcessMemory,
