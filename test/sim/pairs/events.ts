@@ -19,7 +19,7 @@ import { pick } from '../../../lib/testing/scenario.ts';
 import { type Deployment, MIN_FREE_BYTES } from './deployment.ts';
 import { diskEvents } from './disk-events.ts';
 import type { ClusterEvent } from './pair-run.ts';
-import { BEFORE_LEVELS, type Release, RELEASE_0_2 } from './releases.ts';
+import { BEFORE_LEVELS, type Release, RELEASE_0_2, RELEASE_0_3 } from './releases.ts';
 
 /** Longer than a call may take by default. */
 const PAST_CALLS_MS = 8000;
@@ -143,6 +143,7 @@ export const events: readonly ClusterEvent[] = [
   ...diskEvents,
   rollingUpgrade('rolling upgrade', BEFORE_LEVELS),
   rollingUpgrade('rolling upgrade from 0.2', RELEASE_0_2),
+  rollingUpgrade('rolling upgrade from 0.3', RELEASE_0_3),
   {
     name: 'scaling up and down',
     losesNodes: true,

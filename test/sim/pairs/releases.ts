@@ -24,6 +24,15 @@ export const RELEASE_0_2: Release = {
   ],
 };
 
+export const RELEASE_0_3: Release = {
+  order: 3,
+  features: [
+    ...BEFORE_LEVELS.features,
+    ...'engine-level:4 level:3 map.level:4 counter.level:3 queue.level:4 bullmq.level:3'.split(' '),
+    ...'transaction transaction.level:3 namespace namespace.level:3'.split(' '),
+  ],
+};
+
 /** A version that has brought something new. */
 export type Version = '0.2.0' | '0.3.0' | '0.4.0';
 
