@@ -10,6 +10,7 @@ import type { PollOutcome } from '../transport/certificates/polled-files.ts';
 import { CloseHooks } from '../util/close-hooks.ts';
 import type { Finding } from '../util/finding.ts';
 import { checkListener, EventSource } from '../util/listeners.ts';
+import { systemRuntime } from '../util/runtime.ts';
 import type { Backup, BackupOptions } from './api/backup.ts';
 import { isReadyNow, type ReadyOptions, waitUntilReady } from './api/ready.ts';
 import type { Requests } from './api/requests.ts';
@@ -38,6 +39,7 @@ import { startFailure } from './start/start-failure.ts';
 import { openSystemEnvironment } from './start/system-environment.ts';
 import type { Explanation } from './status/explain.ts';
 import { logOutages } from './status/log-outages.ts';
+import { NodeWarnings } from './status/node-warnings.ts';
 import type { MembersView, NodeMetrics, NodeStatus } from './status/status.ts';
 import type { Telemetry } from './telemetry/telemetry.ts';
 
@@ -94,6 +96,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   /** @internal */
   readonly closeHooks: CloseHooks = new CloseHooks();
   readonly #driver: Driver;
+  #warnings: NodeWarnings | null = null;
 
   protected constructor(driver: unknown) {
     super();
@@ -345,6 +348,12 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     return this.#driver.view.addFindings(checkListener(source));
   }
 
+  /** @internal For a node without a logger. */
+  warnThrough(warnings: NodeWarnings): void {
+    this.#warnings = warnings;
+    warnings.watch({ id: this.id, closed: this.closed, findings: () => this.#driver.view.cheapFindings() });
+  }
+
   /**
    * Checks the certificate files for other nodes now, and loads changed ones. The node does so by itself within 10 s.
    * Resolves to null without TLS.
@@ -417,6 +426,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   close(options: CloseOptions = {}): Promise<void> {
     const { transfer = true } = options;
     const driver = this.#driver;
+    this.#warnings?.look();
     const sinceMs = driver.options.runtime.now();
     const close = (): Promise<void> => driver.close(transfer);
     const leave = (): Promise<void> =>
@@ -442,6 +452,30 @@ export async function startNode<Node extends RaftNode>(
   construct: (driver: Driver) => Node,
   defaults: NodeDefaults,
   open: OpenEnvironment = openSystemEnvironment,
+): Promise<Node> {
+  if (given !== Object(given) || given.logger !== undefined || open !== openSystemEnvironment)
+    return startAny(given, construct, defaults, open);
+  const warnings = new NodeWarnings(systemRuntime);
+  try {
+    // The options may be inherited, and what is wrong with them must still be refused.
+    const options = Object.setPrototypeOf(
+      { ...given, logger: warnings.logger },
+      Object.getPrototypeOf(given) as object | null,
+    ) as EngineOptions;
+    const node = await startAny(options, construct, defaults, open);
+    node.warnThrough(warnings);
+    return node;
+  } catch (error) {
+    warnings.close();
+    throw error;
+  }
+}
+
+async function startAny<Node extends RaftNode>(
+  given: EngineOptions,
+  construct: (driver: Driver) => Node,
+  defaults: NodeDefaults,
+  open: OpenEnvironment,
 ): Promise<Node> {
   // What is no object at all is refused with the other options.
   const { services: own, ...rest } = (given as EngineOptions | undefined) ?? {};

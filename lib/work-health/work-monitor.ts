@@ -236,10 +236,10 @@ export class WorkMonitor implements NodeService {
   }
 
   /** Without a leader no work can be done, and a replica that is behind shows jobs that are long done. */
-  findings(): Finding[] {
+  findings(onlyCheap = false): Finding[] {
     const { core, state } = this.#node;
     const isCurrent = core.leader !== 0 && core.commitIndex - state.appliedIndex <= MAX_LAG_ENTRIES;
-    return isCurrent ? findingsOf(this.survey().queues) : [];
+    return isCurrent && !onlyCheap ? findingsOf(this.survey().queues) : [];
   }
 
   /** With a `namespace`, lists only its queues; `''` is the default one. */

@@ -10,6 +10,7 @@ import { divertEvents } from '../../util/diagnostics.ts';
 import type { Finding } from '../../util/finding.ts';
 import { type Logger, loggerTo } from '../../util/logger.ts';
 import { systemRuntime, yieldToIo } from '../../util/runtime.ts';
+import { divertWarnings } from '../../util/warn-once.ts';
 import {
   FACTS,
   type Node,
@@ -155,6 +156,7 @@ export function hostNode(port: MessagePort, { blocking, memory }: NodeThreadData
     channel?.flush();
   };
   joinMemoryShares(memory);
+  divertWarnings((code, message) => link.tell('onWarning', code, message));
   divertEvents((name, message) => notify(() => link.call('onEvent', name, message)));
 }
 

@@ -10,6 +10,7 @@ import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { failureOf, type NodeFailure } from '../../node/node-failure.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
+import { warnProcess } from '../../util/warn-once.ts';
 import type { NodeSide, NodeThreadData, ProgramSide, Views } from './sides.ts';
 import { ThreadChannel } from './thread-channel.ts';
 import { ThreadLink } from './thread-link.ts';
@@ -61,6 +62,7 @@ export class NodeThread {
       onLevels: (levels) => void (this.levels = levels),
       onFailure: (failure) => this.#fail(failure),
       onEvent: (name, message) => channel(name).publish(message),
+      onWarning: warnProcess,
       onChannelEnd: (id, error) => {
         const events = this.#channels.get(id);
         this.#channels.delete(id);
@@ -113,7 +115,8 @@ export class NodeThread {
       new CordwoodError('CLOSED', message, { cause: failure }),
       new CordwoodError('CLOSED', message, { cause: failure, outcome: 'unknown' }),
     );
-    isolated(() => logger?.error({ err: failure }, failure.message));
+    if (logger === undefined) warnProcess('CORDWOOD_NODE_ERROR', message);
+    else isolated(() => logger.error({ err: failure }, failure.message));
     this.#fail(failure);
     this.#setLeader(null);
   }

@@ -54,6 +54,7 @@ export interface ProgramSide {
   onFailure(failure: NodeFailure): void;
   /** An event of `node:diagnostics_channel`. */
   onEvent(name: string, message: unknown): void;
+  onWarning(code: string, message: string): void;
   onChannelEnd(id: number, error: Error | undefined): void;
   /** The node has released everything. `error` is what its `close` rejects with. */
   onClosed(last: Views, error: Error | undefined): void;

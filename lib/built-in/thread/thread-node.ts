@@ -70,6 +70,7 @@ const FORWARDS: Record<Exclude<keyof Node, keyof ThreadNode | (typeof FACTS)[num
   adminOps: null,
   onCertificates: null,
   tellIdentities: null,
+  warnThrough: null,
 };
 
 /** What a program has in place of a node that runs in a worker thread. */

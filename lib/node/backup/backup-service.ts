@@ -201,7 +201,10 @@ class BackupService implements NodeService {
     const isShipped = (await Promise.all(this.#shipments)).every(Boolean);
     if (!isShipped) {
       const reason = this.#troubles.lastReason ?? 'the store is slow';
-      this.#node.logger.warn({ reason }, 'backup: this node stops before it has shipped its last entries');
+      this.#node.logger.warn(
+        { reason, needsOperator: true },
+        'backup: this node stops before it has shipped its last entries',
+      );
     }
     await this.#claims?.close(isShipped);
   }

@@ -99,7 +99,7 @@ export async function restoreIfEmpty(
         owner,
         check,
         isUnchecked: settings.acceptOtherReplay,
-        warn: (text) => logger.warn({}, text),
+        warn: (text) => logger.warn({ needsOperator: true }, text),
       }),
     );
   } finally {
@@ -173,7 +173,10 @@ async function claim(
     if (await claims.isReleased(before)) return;
     await pause(runtime, RELEASE_POLL_MS);
   }
-  logger.warn({}, 'the node before this one did not stop in an orderly way: its last writes may be lost');
+  logger.warn(
+    { needsOperator: true },
+    'the node before this one did not stop in an orderly way: its last writes may be lost',
+  );
 }
 
 /** Resolves to null only if nothing has ever been shipped. */

@@ -52,7 +52,7 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
     if (doubt === null) return null;
     if (!alone) return describeDamage(doubt);
     logger.warn(
-      { file: doubt.file },
+      { file: doubt.file, needsOperator: true },
       `the log is complete, so the node continues alone: ${describeDamage(doubt)}`,
     );
     return null;
@@ -140,7 +140,7 @@ export class QuarantineGuard {
       ending?.isExact === true ? ending : null,
     );
     options.logger.error(
-      { reason },
+      { code: 'QUARANTINED', reason },
       `the node is in quarantine until it has fetched ${ending === null ? 'its data from the leader' : 'the missing entries from other nodes'}`,
     );
   }
@@ -177,7 +177,7 @@ export class QuarantineGuard {
     const { core, failed, log, options } = this.#deps;
     this.#reason = `entry ${index}, which this node has acknowledged, is not in its log: the files are older than that`;
     this.#sinceMs = options.runtime.now();
-    options.logger.error({ reason: this.#reason }, 'the node is in quarantine');
+    options.logger.error({ code: 'QUARANTINED', reason: this.#reason }, 'the node is in quarantine');
     try {
       await log.setQuarantine(this.#reason);
     } catch (error) {

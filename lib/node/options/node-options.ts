@@ -201,7 +201,7 @@ export interface NodeOptions {
   readonly backupTo?: string | BackupSettings | undefined;
   /** Called repeatedly with the progress while the node reads its data directory, which can take a while. */
   readonly onProgress?: ((progress: RecoveryProgress) => void) | undefined;
-  /** Default: no logging. */
+  /** Without one, what endangers data or needs a person is a process warning (docs/warnings.md). */
   readonly logger?: Logger | undefined;
   /** Clock, timers and random numbers, for tests and the simulator. */
   readonly runtime?: Runtime | undefined;

@@ -46,7 +46,7 @@ export async function startReplica<Node extends Closable>(
     const slots = await volume.survey();
     const placement = { ...found, wasUnnamed: wasUnnamed(slots, found) };
     const warning = refuseOtherCluster(slots, placement, volume.files);
-    if (warning !== null) logger.warn({ dataDir: volume.files.path }, warning);
+    if (warning !== null) logger.warn({ dataDir: volume.files.path, needsOperator: true }, warning);
     return await new ReplicaStart({ options, host, volume, placement, logger, signal }, common, start).run();
   } catch (error) {
     throw unusable(error, path.resolve(options.dataDir));

@@ -111,7 +111,8 @@ export interface NodeService {
 
   /** Called when the node has caught up: resolves when it may count as ready. Rejects if `limits` end the wait. */
   ready?(limits: WaitLimits): Promise<void>;
-  findings?(): Iterable<Finding>;
+  /** With `onlyCheap`, nobody has asked, so the service must not read data for them. */
+  findings?(onlyCheap: boolean): Iterable<Finding>;
   /** For status pages and metrics; null if the service holds no data on this node and can accept none. */
   status?(): ServiceStatus | null;
   /** Bytes of data in memory that are in no snapshot of the machine. */

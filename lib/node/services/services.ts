@@ -102,8 +102,8 @@ export class Services {
     for (const service of this.#having('ready')) await service.ready(limits);
   }
 
-  *findings(): Generator<Finding> {
-    for (const service of this.#having('findings')) yield* service.findings();
+  *findings(onlyCheap = false): Generator<Finding> {
+    for (const service of this.#having('findings')) yield* service.findings(onlyCheap);
   }
 
   /** Returns the status of the service with this name; null if there is none, or it has no status. */

@@ -24,10 +24,14 @@ export interface Explanation {
  * Explains why there is no leader, why writes wait or why a peer lags, as this node sees it. `added` returns the findings of
  * other parts of the program.
  */
-export function explain(node: DescribedNode, added: () => readonly Finding[]): Explanation {
+export function explain(
+  node: DescribedNode,
+  added: () => readonly Finding[],
+  onlyCheap = false,
+): Explanation {
   // Once a node has stopped, everything else is out of date.
   const findings =
-    node.failure !== null || node.loop.stopped ? aboutNode(node) : [...aboutAll(node), ...added()];
+    node.failure !== null || node.loop.stopped ? aboutNode(node) : [...aboutAll(node, onlyCheap), ...added()];
   const problems = findings.filter(({ severity }) => severity === 'problem');
   // Lost data fails alone, and must not hide what stops all calls.
   const worst = problems.find(({ code }) => code !== 'DATA_LOST') ?? problems[0];
@@ -39,7 +43,7 @@ export function explain(node: DescribedNode, added: () => readonly Finding[]): E
   };
 }
 
-function aboutAll(node: DescribedNode): Finding[] {
+function aboutAll(node: DescribedNode, onlyCheap: boolean): Finding[] {
   node.loop.pollLog();
   const leader = aboutLeader(node);
   return [
@@ -60,7 +64,7 @@ function aboutAll(node: DescribedNode): Finding[] {
     // Replicas add joining nodes by themselves.
     ...(node.options.slot === null ? aboutJoiningNodes(node.core.config, node.joiningNodes.waiting) : []),
     ...node.wallClocks.findings(),
-    ...node.services.findings(),
+    ...node.services.findings(onlyCheap),
     ...node.catchUp.findings(),
   ];
 }

@@ -154,8 +154,16 @@ export class NodeView {
   }
 
   explain(): Explanation {
-    return explain(this.#node, () => [...this.#sources].flatMap((source) => source()));
+    return explain(this.#node, this.#added);
   }
+
+  /** The findings of a running node for which it need not read its data. */
+  cheapFindings(): readonly Finding[] {
+    if (this.#node.failure !== null || this.#node.loop.stopped) return [];
+    return explain(this.#node, this.#added, true).findings;
+  }
+
+  readonly #added = (): Finding[] => [...this.#sources].flatMap((source) => source());
 
   addFindings(source: () => readonly Finding[]): () => void {
     this.#sources.add(source);

@@ -5,7 +5,7 @@ import { spareText, spareVoters, type SpareVoters } from '../../node/members/quo
 import type { ServiceStatus } from '../../node/services/node-service.ts';
 import type { MembersView, MemberView, NodeStatus } from '../../node/status/status.ts';
 import type { Telemetry } from '../../node/telemetry/telemetry.ts';
-import { adviceFor } from './finding-advice.ts';
+import { adviceFor } from '../../node/status/finding-advice.ts';
 import type {
   Overview,
   OverviewClients,

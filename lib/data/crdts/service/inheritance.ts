@@ -36,7 +36,10 @@ export class Inheritance {
     const { logger } = this.#deps;
     const { path } = this.#source;
     if (wasGivenUp(this.#old.data, data)) {
-      logger.warn({ path }, 'the removed node had changes of CRDTs that were given up by its forced removal');
+      logger.warn(
+        { path, needsOperator: true },
+        'the removed node had changes of CRDTs that were given up by its forced removal',
+      );
     } else {
       absorb(data, this.#old.data, (records) => journal.hear(records, 0, records.length));
       sync.hearKeys(this.#old.keys.encode());

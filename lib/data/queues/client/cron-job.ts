@@ -76,7 +76,9 @@ export async function startCron(
   const { timeLimitMs, maxIdleMs = WEEK_MS, closeGraceMs } = options;
   const {
     onError = (error: unknown): void => {
-      process.emitWarning(`the cron job ${JSON.stringify(name)} has failed: ${String(error)}`);
+      process.emitWarning(`the cron job ${JSON.stringify(name)} has failed: ${String(error)}`, {
+        code: 'CORDWOOD_CRON_FAILED',
+      });
     },
   } = options;
   // They would share one queue, and each time only one of them would run.

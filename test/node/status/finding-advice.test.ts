@@ -1,6 +1,6 @@
 import t from 'tap';
 import { FindingCodes } from '../../../lib/util/finding.ts';
-import { adviceFor } from '../../../lib/server/overview/finding-advice.ts';
+import { adviceFor } from '../../../lib/node/status/finding-advice.ts';
 
 const finding = { message: 'it is so', node: 1, about: 2, addresses: [] };
 /** Findings that only describe how things are. */
