@@ -141,7 +141,7 @@ t.test('deadlines: no call ends early, or more than a tick late', async (t) => {
           if (call.deadline > now) throw new Error('early');
           deadlines.remove(call);
           expired.add(call);
-        });
+        }, () => undefined);
         const calls = timeouts.map(([timeoutMs, remove], i) => {
           const call = makeCall(i);
           deadlines.add(call, now + timeoutMs);

@@ -19,6 +19,11 @@ const CALL_BYTES = 600;
 /** Of the calls without a time limit of their own, one in 64 per turn reads the clock. The others reuse that time. */
 const LOOK_MASK = 63;
 
+/** A command is urgent for the last fifth of its time. A short timeout leaves more, so that a commit still fits. */
+function urgentMsOf(timeoutMs: number): number {
+  return timeoutMs === Infinity ? 0 : Math.floor(Math.max(timeoutMs / 5, Math.min(0.75 * timeoutMs, 500)));
+}
+
 /** What the registry needs of the object that sends the calls. */
 export interface CallHost {
   /**
@@ -28,6 +33,8 @@ export interface CallHost {
   turnNow(exact: boolean): number;
   /** A new call waits in its queue. `bytes` is the size of its frame. */
   onQueued(bytes: number): void;
+  /** A command has little time left. This must not make or settle calls. */
+  onUrgent(call: Call): void;
   onExpired(call: Call): void;
   onAborted(call: Call, reason: unknown): void;
   /** Called every `TICK_MS` while there are calls. */
@@ -74,9 +81,7 @@ export class CallRegistry {
     this.#host = host;
     const nowMs = runtime.now();
     this.clock = new RunningClock(nowMs, settings.timeoutMs);
-    this.#deadlines = new Deadlines(nowMs, (call) => {
-      host.onExpired(call);
-    });
+    this.#deadlines = new Deadlines(nowMs, (call) => host.onExpired(call), (call) => host.onUrgent(call));
     this.#signals = new AbortSignals((call, reason) => {
       host.onAborted(call, reason);
     });
@@ -103,6 +108,7 @@ export class CallRegistry {
     const realMs = this.#host.turnNow(exact);
     if (!this.#ticking) this.clock.tick(realMs);
     if (timeoutMs !== this.#settings.timeoutMs) this.clock.allowFor(timeoutMs);
+    if (call.wantsSession) call.urgentMs = urgentMsOf(timeoutMs);
     this.#hold(call, this.clock.at(realMs) + timeoutMs, options?.signal);
     call.awaitsAnswer = options?.awaitsAnswer === true;
     if (call.route.isBackground === true) this.#background++;
@@ -138,6 +144,7 @@ export class CallRegistry {
   /** Gives a call whose time is over some more. */
   prolong(call: Call, ms: number): void {
     this.#deadlines.remove(call);
+    call.urgentMs = 0;
     this.#deadlines.add(call, this.clock.at(this.#runtime.now()) + ms);
   }
 
@@ -217,6 +224,7 @@ export class CallRegistry {
       offset,
       bytes,
     );
+    single.urgentMs = call.urgentMs;
     single.session = session;
     single.seq = session === null ? 0 : call.seq + place;
     call.count--;

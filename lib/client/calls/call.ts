@@ -95,6 +95,8 @@ export class Call implements Queued<Call>, Watched<Call> {
 
   /** On the `RunningClock` of its registry. */
   deadline = 0;
+  /** So long before its deadline, a command becomes urgent; 0 for other calls. */
+  urgentMs = 0;
   wheelSlot = -1;
   wheelPrevious: Call | null = null;
   wheelNext: Call | null = null;

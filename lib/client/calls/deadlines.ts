@@ -10,18 +10,20 @@ const SLOTS = 256;
 export class Deadlines {
   readonly #slots: (Call | null)[] = Array.from({ length: SLOTS }, () => null);
   readonly #onExpired: (call: Call) => void;
+  readonly #onUrgent: (call: Call) => void;
   #lastTick: number;
   size = 0;
 
-  constructor(nowMs: number, onExpired: (call: Call) => void) {
+  constructor(nowMs: number, onExpired: (call: Call) => void, onUrgent: (call: Call) => void) {
     this.#lastTick = Math.floor(nowMs / TICK_MS);
     this.#onExpired = onExpired;
+    this.#onUrgent = onUrgent;
   }
 
   add(call: Call, deadline: number): void {
     // Rounded up, so that a call may end a tick late but never early. A slot that has just been passed would cost a
     // whole turn.
-    const slot = Math.max(Math.ceil(deadline / TICK_MS), this.#lastTick + 1) % SLOTS;
+    const slot = Math.max(Math.ceil((deadline - call.urgentMs) / TICK_MS), this.#lastTick + 1) % SLOTS;
     const head = this.#slots[slot] ?? null;
     // V8 stores a whole number without allocating memory for it.
     call.deadline = Math.ceil(deadline);
@@ -45,7 +47,7 @@ export class Deadlines {
     this.size--;
   }
 
-  /** Gives every call whose deadline has passed to `onExpired`, which must remove it. */
+  /** Gives every call whose deadline has passed to `onExpired`, which must remove it, and in each tick the urgent ones to `onUrgent`. */
   advance(nowMs: number): void {
     const tick = Math.floor(nowMs / TICK_MS);
     const first = Math.max(this.#lastTick + 1, tick - SLOTS + 1);
@@ -57,6 +59,11 @@ export class Deadlines {
         // Settling runs no code of the caller, because promises settle later. So only this removal changes the list.
         const next: Call | null = call.wheelNext;
         if (call.deadline <= nowMs) this.#onExpired(call);
+        else if (call.deadline - call.urgentMs <= nowMs) {
+          this.remove(call);
+          this.add(call, call.deadline);
+          this.#onUrgent(call);
+        }
         call = next;
       }
     }

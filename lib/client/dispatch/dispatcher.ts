@@ -50,6 +50,8 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   readonly #outcomes: CallOutcomes;
   /** The connection of the latest answer. */
   #answering: NodeConnection | null = null;
+  /** Whether this tick has found an urgent command on the wire. One that is sent again can be held back again. */
+  #hasUrgent = false;
   readonly #pinned = new WeakMap<NodeConnection, PinnedConnection>();
 
   constructor(
@@ -154,6 +156,10 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.sender.flushSoon(bytes);
   }
 
+  onUrgent(call: Call): void {
+    this.#hasUrgent ||= call.connection !== null;
+  }
+
   onExpired(call: Call): void {
     this.#outcomes.expired(call);
   }
@@ -165,6 +171,8 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   onTick(nowMs: number): void {
     const { link, sender } = this;
     link.watch(nowMs);
+    if (this.#hasUrgent) this.#sessions.hurry();
+    this.#hasUrgent = false;
     this.calls.clock.isPaused = sender.pace.holdsCalls && link.active?.stalled === false;
     if (link.active === null && link.isShutOut(nowMs)) this.#outcomes.endWaits();
   }

@@ -56,6 +56,7 @@ export class SessionKeeper {
   readonly #ttlMs: number;
   #session: ClientSession | null = null;
   #opening = false;
+  #isHurrying = false;
   /** The same in every attempt to open one session, so that the cluster opens only one. */
   #nonce = '';
   #lastUsedMs = 0;
@@ -80,6 +81,13 @@ export class SessionKeeper {
   /** A command of the session is being sent, which also keeps the session alive. */
   used(nowMs: number): void {
     this.#lastUsedMs = nowMs;
+  }
+
+  /** Makes the leader pass on the commands that it holds back for a transaction, as any keep-alive does. */
+  hurry(): void {
+    if (this.#isHurrying || this.#session === null) return;
+    this.#isHurrying = true;
+    void this.#keepAlive(this.#session, MIN_OPEN_MS).then(() => (this.#isHurrying = false));
   }
 
   ended(session: ClientSession): void {
@@ -140,12 +148,12 @@ export class SessionKeeper {
     this.#cancelTimer = runtime.timer(Math.max(1, Math.ceil(dueMs)), () => {
       const session = this.#session;
       if (session === null) return;
-      if (runtime.now() - this.#lastUsedMs >= idleMs) this.#keepAlive(session, idleMs);
+      if (runtime.now() - this.#lastUsedMs >= idleMs) void this.#keepAlive(session, idleMs);
       this.#keepAliveLater();
     });
   }
 
-  #keepAlive(session: ClientSession, timeoutMs: number): void {
+  #keepAlive(session: ClientSession, timeoutMs: number): Promise<void> {
     const queue = this.#queue;
     this.#lastUsedMs = queue.runtime.now();
     const { maker, routes } = queue;
@@ -156,7 +164,7 @@ export class SessionKeeper {
       setSession(out.view, out.position - WRITE_HEADER_BYTES, id, nextSeq, nextSeq - lowest);
     };
     const options = { timeoutMs: Math.ceil(timeoutMs) };
-    maker.make(routes.keepAlive, 0, writeIds, decodeNothing, options).then(
+    return maker.make(routes.keepAlive, 0, writeIds, decodeNothing, options).then(
       () => {},
       (error: unknown) => {
         if ((error as CordwoodError).code === 'SESSION_EXPIRED') queue.sessionEnded(session);

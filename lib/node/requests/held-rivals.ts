@@ -27,14 +27,15 @@ interface HeldWrite {
   readonly footprint: Footprint;
   /** Holds that began after it came do not concern it, or it could starve in its turn. */
   readonly newestHold: number;
-  readonly dueMs: number;
+  dueMs: number;
 }
 
 export type HeldRivalsDeps = Pick<CommonDeps, 'core' | 'loop' | 'replies' | 'machine' | 'state'>;
 
 /**
  * Keeps writes out of the leader's log while a transaction that has lost several times has a hold on their keys. They
- * are delayed and not refused, so no client has to know of this, and those of one client stay in order.
+ * are delayed and not refused, so no client has to know of this, and those of one client stay in order. A client whose
+ * write is about to time out sends a keep-alive, which ends the delay.
  */
 export class HeldRivals {
   readonly #deps: HeldRivalsDeps;
@@ -73,6 +74,7 @@ export class HeldRivals {
     let from = start;
     for (let at = start, next: number; at < end && this.isActive; at = next) {
       next = at + 4 + readU32(bytes, at);
+      if (bytes[at + 4] === Kind.keepAlive) this.#makeDue(frameSession(bytes, at));
       if (bytes[at + 4] === Kind.openSession || bytes[at + 4] === Kind.keepAlive) continue;
       // Each forwarded run has a sink of its own.
       const sender = frameSession(bytes, at) || (sink.forwarded === true ? 0 : sink);
@@ -125,6 +127,10 @@ export class HeldRivals {
   get #clusterMs(): number {
     const { clock, timeMs } = this.#deps.state;
     return Math.max(clock?.read() ?? 0, timeMs);
+  }
+
+  #makeDue(session: number): void {
+    for (const write of this.#writes) if (write.sender === session) this.#dueMs = write.dueMs = this.#deps.loop.now;
   }
 
   #keep(write: HeldWrite): void {

@@ -20,7 +20,8 @@ class Setup {
     const host: CallHost = {
       turnNow: () => this.runtime.now(),
       onQueued: () => undefined,
-      onExpired: (call) => {
+      onUrgent: () => undefined,
+onExpired: (call) => {
         this.expired.push(call);
         this.fail(call, 'TIMEOUT');
       },

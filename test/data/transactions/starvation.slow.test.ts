@@ -122,3 +122,21 @@ t.test('a slow transaction does not starve beside a client that writes other key
   await bank.stop();
   t.ok(longestMs < 2200, 'but an entry is renewed in time');
 });
+
+t.test('a slow transaction times out no plain write', async (t) => {
+  const bank = await new Bank().open();
+  for (const timeoutMs of [100, 1500, 2500])
+    for (const [rival, options] of [
+      [bank.simulation.client({ timeoutMs }), undefined],
+      [bank.clientOf(bank.follower), { timeoutMs }],
+    ] as const) {
+      const puts: Promise<unknown>[] = [];
+      const put = (): Promise<unknown> => rival.map('orders').put(`${puts.length}`, 1, options).then(() => 'done', String);
+      const read = async (tx: Transaction): Promise<void> => {
+        await tx.map('orders').count();
+        if (puts.length < 2) puts.push(put());
+      };
+      t.equal(await attemptsOf(bank, bank.simulation.client({ timeoutMs: 5000 }), 3000, read), 3);
+      t.strictSame(await bank.done(Promise.all(puts)), ['done', 'done'], `within ${timeoutMs} ms`);
+    }
+});

@@ -9,7 +9,7 @@ const LEAST_LIMIT_MS = 2000;
 /** The share of a call's time for which a hold may delay it. */
 const SHARE = 0.8;
 
-/** The calls of rivals should not time out meanwhile. Their limits are unknown, but mostly they run the same program. */
+/** Rivals go ahead before they time out, so a longer hold is of no use. Mostly they run the same program. */
 function limitFor(callTimeoutMs: number): number {
   return Math.min(Math.max(Math.floor(SHARE * callTimeoutMs), LEAST_LIMIT_MS), MAX_HOLD_MS);
 }
@@ -29,7 +29,7 @@ export function tooSlowAdvice(tookMs: number, callTimeoutMs: number, key: string
   const limitMs = limitFor(callTimeoutMs);
   const cause = `. Its function took ${Math.round(tookMs)} ms, during which others changed ${key}`;
   const remedy = 'Do slow work before the transaction';
-  if (tookMs < limitMs) return `${cause}. ${remedy}, or raise its timeoutMs`;
+  if (tookMs < limitMs) return `${cause}. ${remedy}, or raise its timeoutMs and that of the clients that write this data`;
   const raise = limitMs < MAX_HOLD_MS ? ', or raise the timeoutMs of all clients that write this data' : '';
   return `${cause}, and their writes can be delayed for only ${limitMs} ms. ${remedy}${raise}`;
 }
