@@ -29,6 +29,8 @@ export const LOW_FILL = 0.8;
 /** Collections take at most one part in so many of the time, apart from a burst when the memory is full. */
 const COLLECTION_SHARE = 20;
 const BURST_MS = 60_000;
+/** A server that has no memory to spare collects when this much may be garbage. */
+const GARBAGE_BYTES = 12 * MIB;
 /** After this time, the limit and the result of a collection may have changed, whatever the node did. */
 const STALE_MS = 5000;
 /** The kernel is asked no more often than this. That reads several files. */
@@ -115,7 +117,7 @@ export class MemoryGauge {
   #limit = { bytes: 0, readMs: -Infinity };
   /** How large the cache may be by the kernel's count. */
   #byKernel = { bytes: Infinity, readMs: -Infinity };
-  #collected = { ms: -Infinity, version: '', fill: 0 };
+  #collected = { ms: -Infinity, version: '', fill: 0, neededBytes: 0 };
   /** Until when the time that collections have taken keeps others from being made. */
   #collectionsPaidMs = 0;
   /** The moment of which a snapshot is to show how large the state was; null if none is awaited. */
@@ -225,7 +227,7 @@ export class MemoryGauge {
       neededBytes,
       this.#mostCacheBytes,
     );
-    this.#collected = { ms: nowMs, version: this.#version, fill };
+    this.#collected = { ms: nowMs, version: this.#version, fill, neededBytes };
     const isUnknown = state.heapBytes + state.unpagedBytes === Infinity || this.#serviceBytes > 0;
     if (isUnknown && this.#probe === null && fill >= Math.max(LOW_FILL, 1.1 * this.#probedFill)) {
       this.#probedFill = fill;
@@ -264,7 +266,12 @@ export class MemoryGauge {
     // many small ones use that up, too, and a snapshot may hold on to what they have removed.
     if (fill >= fullFrom)
       return isFull ? this.isChanged(nowMs) && this.mayCollect(nowMs + BURST_MS) : this.mayCollect(nowMs);
-    if (isCacheTooLarge) return this.mayCollect(nowMs);
+    // The smallest cache cannot give way, and V8 does not know the limit: it lets 60 MiB of garbage gather.
+    const isCrowdedByGarbage =
+      this.#memory.cacheShare === undefined &&
+      pager.memoryBytes >= roomForCache(this.#limit.bytes, neededBytes) &&
+      neededBytes >= this.#collected.neededBytes + GARBAGE_BYTES;
+    if (isCacheTooLarge || isCrowdedByGarbage) return this.mayCollect(nowMs);
     const mayDiffer = Math.abs(fill - this.#collected.fill) > 0.02 || nowMs - this.#collected.ms >= STALE_MS;
     return fill >= LOW_FILL && mayDiffer && nowMs >= this.#collectionsPaidMs;
   }
