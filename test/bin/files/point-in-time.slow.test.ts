@@ -372,9 +372,10 @@ await t.test('a backup of one namespace holds no other', async (t) => {
   const args = ['restore', file, '--addr', server.address, '--namespace', 'copy', '--as', 'shop'];
   t.match(await cordwood(args), { code: 0 });
   t.equal(await shop.counter('visits').get(), 12);
-  const ofDefault = await fetch(`http://${server.address}/v1/admin/backup?namespace=default`).then((answer) =>
-    answer.text(),
-  );
+  const answer = await fetch(`http://${server.address}/v1/admin/backup?namespace=default`);
+  t.equal(answer.headers.get('cordwood-namespace'), 'default');
+  t.match(answer.headers.get('content-disposition'), /-only-default\.backup"$/);
+  const ofDefault = await answer.text();
   t.ok(ofDefault.includes('another app') && !ofDefault.includes('carts'));
   t.equal((await fetch(`http://${server.address}/v1/admin/backup?namespace=none`)).status, 404);
 });

@@ -196,7 +196,9 @@ export function backupRoute(node: Requests): Route {
       incoming.socket.once('close', leave);
       try {
         const backup = await node.backup({ timeoutMs: call.timeoutMs, signal: gone.signal, namespace });
-        const name = `cordwood-${backup.origin.clusterId.slice(0, 8)}-${backup.index}.backup`;
+        // The name outlasts the headers, and a part must not be taken for the whole.
+        const part = namespace === undefined ? '' : `-only-${namespace}`;
+        const name = `cordwood-${backup.origin.clusterId.slice(0, 8)}-${backup.index}${part}.backup`;
         const headers = {
           'content-disposition': `attachment; filename="${name}"`,
           'x-cordwood-index': String(backup.index),
