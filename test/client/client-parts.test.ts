@@ -137,11 +137,15 @@ t.test('deadlines: no call ends early, or more than a tick late', async (t) => {
       (start, timeouts, advances) => {
         let now = start;
         const expired = new Set<Call>();
-        const deadlines = new Deadlines(now, (call) => {
-          if (call.deadline > now) throw new Error('early');
-          deadlines.remove(call);
-          expired.add(call);
-        }, () => undefined);
+        const deadlines = new Deadlines(
+          now,
+          (call) => {
+            if (call.deadline > now) throw new Error('early');
+            deadlines.remove(call);
+            expired.add(call);
+          },
+          () => undefined,
+        );
         const calls = timeouts.map(([timeoutMs, remove], i) => {
           const call = makeCall(i);
           deadlines.add(call, now + timeoutMs);

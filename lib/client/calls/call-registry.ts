@@ -81,7 +81,11 @@ export class CallRegistry {
     this.#host = host;
     const nowMs = runtime.now();
     this.clock = new RunningClock(nowMs, settings.timeoutMs);
-    this.#deadlines = new Deadlines(nowMs, (call) => host.onExpired(call), (call) => host.onUrgent(call));
+    this.#deadlines = new Deadlines(
+      nowMs,
+      (call) => host.onExpired(call),
+      (call) => host.onUrgent(call),
+    );
     this.#signals = new AbortSignals((call, reason) => {
       host.onAborted(call, reason);
     });

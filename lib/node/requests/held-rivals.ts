@@ -130,7 +130,8 @@ export class HeldRivals {
   }
 
   #makeDue(session: number): void {
-    for (const write of this.#writes) if (write.sender === session) this.#dueMs = write.dueMs = this.#deps.loop.now;
+    for (const write of this.#writes)
+      if (write.sender === session) this.#dueMs = write.dueMs = this.#deps.loop.now;
   }
 
   #keep(write: HeldWrite): void {

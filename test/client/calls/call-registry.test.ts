@@ -21,7 +21,7 @@ class Setup {
       turnNow: () => this.runtime.now(),
       onQueued: () => undefined,
       onUrgent: () => undefined,
-onExpired: (call) => {
+      onExpired: (call) => {
         this.expired.push(call);
         this.fail(call, 'TIMEOUT');
       },

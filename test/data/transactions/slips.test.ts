@@ -46,22 +46,24 @@ t.test('a forgotten await is caught by the changes before it, or by those after 
         .map('stock')
         .get('apple')
         .then((left) => tx.stack('slip').push(left)),
-    (tx) => {
-      tx.map('slip').put('order', 1);
-      void tx
-        .map('stock')
-        .get('apple')
-        .then(() => setImmediate());
-    },
+    (tx) => tx.stack('slip').push({ left: Number(tx.map('stock').get('apple')) }),
   ];
   for (const slip of slips) await t.rejects(client.transaction(slip), { code: 'BAD_COMMAND' });
+  const unproven = (tx: Transaction): void => {
+    tx.map('slip').put('order', 1);
+    void tx
+      .map('stock')
+      .get('apple')
+      .then(() => setImmediate());
+  };
+  await t.rejects(client.transaction(unproven, { strict: true }), { code: 'BAD_COMMAND' });
   t.strictSame(
     [await client.map('slip').count(), await client.transaction((tx) => tx.stack('slip').size())],
     [0, 0],
   );
 });
 
-t.test('so is one whose answer the transaction knows already', async (t) => {
+t.test('with strict, so is one whose answer the transaction knows already', async (t) => {
   type Step = (tx: Transaction) => unknown;
   const get: Step = (tx) => tx.map('stock').get('apple');
   const cases: Record<string, [before: Step, read: Step]> = {
@@ -82,12 +84,12 @@ t.test('so is one whose answer the transaction knows already', async (t) => {
       throw new Error('came to its end');
     };
     await t.rejects(
-      client.transaction(async (tx) => sum(tx, false)),
+      client.transaction(async (tx) => sum(tx, false), { strict: true }),
       { code: 'BAD_COMMAND' },
       name,
     );
     await t.rejects(
-      client.transaction((tx) => sum(tx, true)),
+      client.transaction((tx) => sum(tx, true), { strict: true }),
       { message: 'came to its end' },
     );
   }
@@ -117,6 +119,13 @@ t.test('a read under way that nothing depends on only causes a warning', async (
     tx.counter('harmless').add();
   });
   t.strictSame([await client.stack('harmless').size(), await client.counter('harmless').get()], [1, 3]);
+  for (const read of [apples, async (tx: Transaction) => Number(await apples(tx))])
+    for (const isNeeded of [false, true])
+      await client.transaction(async (tx) => {
+        const left = read(tx);
+        tx.counter('one branch').add(isNeeded ? Number(await left) : 1);
+      });
+  t.equal(await client.counter('one branch').get(), 12);
   t.match(warnings.splice(0), [/reads were under way/]);
 });
 
@@ -174,6 +183,20 @@ t.test('a transaction inside another happens at most once', async (t) => {
   );
   t.strictSame(await counts('new keys'), [10, 0]);
   t.strictSame(warnings, []);
+});
+
+t.test('an independent transaction is committed in each attempt of the one around it', async (t) => {
+  let attempts = 0;
+  await client.transaction(async (tx) => {
+    await client.transaction((inner) => inner.counter('ids').add(), { independent: true });
+    await tx.counter('contended').get();
+    if (++attempts === 1) await other.counter('contended').add();
+    tx.counter('contended').add(10);
+  });
+  t.strictSame(
+    [await client.counter('ids').get(), await client.counter('contended').get(), warnings],
+    [2, 11, []],
+  );
 });
 
 t.test(
@@ -341,4 +364,17 @@ t.test('a generator function, and a promise in a value, are refused with a code'
       ...refusal,
       message: /await it/,
     });
+});
+
+t.test('an option that cannot change the result refuses no transaction', async (t) => {
+  await client.map('pages').put('ann', 1);
+  const first = await client.transaction(async (tx) => {
+    const { value } = await tx
+      .map('pages')
+      .list('', { after: null, before: null } as never)
+      .next();
+    tx.map('pages').delete('ann', { ttlMs: 5, idempotencyKey: null } as never);
+    return value;
+  });
+  t.strictSame([first, await client.map('pages').count()], [{ key: 'ann', value: 1 }, 0]);
 });

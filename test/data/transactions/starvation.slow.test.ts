@@ -131,7 +131,11 @@ t.test('a slow transaction times out no plain write', async (t) => {
       [bank.clientOf(bank.follower), { timeoutMs }],
     ] as const) {
       const puts: Promise<unknown>[] = [];
-      const put = (): Promise<unknown> => rival.map('orders').put(`${puts.length}`, 1, options).then(() => 'done', String);
+      const put = (): Promise<unknown> =>
+        rival
+          .map('orders')
+          .put(`${puts.length}`, 1, options)
+          .then(() => 'done', String);
       const read = async (tx: Transaction): Promise<void> => {
         await tx.map('orders').count();
         if (puts.length < 2) puts.push(put());

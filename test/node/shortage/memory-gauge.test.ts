@@ -117,29 +117,32 @@ t.test('a process without a free descriptor keeps the figures that it had', asyn
   t.strictSame([memory.held(), memory.limitBytes()], before);
 });
 
-t.test('a server whose cache cannot shrink collects its garbage before that outgrows the limit', async (t) => {
-  const mostGarbageWith = (limitMib: number): number => {
-    let [garbage, most] = [0, 0];
-    const memory = {
-      atStart: { heap: 20 * MIB, buffers: 0 },
-      heapLimitBytes: Infinity,
-      limitBytes: () => limitMib * MIB,
-      held: () => ({ heap: 20 * MIB, buffers: (24 + garbage) * MIB }),
-      collect: () => void (garbage = 0),
+t.test(
+  'a server whose cache cannot shrink collects its garbage before that outgrows the limit',
+  async (t) => {
+    const mostGarbageWith = (limitMib: number): number => {
+      let [garbage, most] = [0, 0];
+      const memory = {
+        atStart: { heap: 20 * MIB, buffers: 0 },
+        heapLimitBytes: Infinity,
+        limitBytes: () => limitMib * MIB,
+        held: () => ({ heap: 20 * MIB, buffers: (24 + garbage) * MIB }),
+        collect: () => void (garbage = 0),
+      };
+      const pager = { budgetBytes: 8 * MIB, memoryBytes: 8 * MIB, pinnedBytes: 0 };
+      const deps = {
+        state: { heapBytes: 0, unpagedBytes: 0, pager },
+        options: { runtime: { now: () => 0 } },
+        log: { snapshots: { latest: null } },
+        services: { memoryBytes: () => 0 },
+      };
+      const gauge = new MemoryGauge(deps as unknown as MemoryGaugeDeps, memory);
+      for (let i = 0; i < 60; i++) {
+        most = Math.max(most, ++garbage);
+        gauge.read(1, false, 0);
+      }
+      return most;
     };
-    const pager = { budgetBytes: 8 * MIB, memoryBytes: 8 * MIB, pinnedBytes: 0 };
-    const deps = {
-      state: { heapBytes: 0, unpagedBytes: 0, pager },
-      options: { runtime: { now: () => 0 } },
-      log: { snapshots: { latest: null } },
-      services: { memoryBytes: () => 0 },
-    };
-    const gauge = new MemoryGauge(deps as unknown as MemoryGaugeDeps, memory);
-    for (let i = 0; i < 60; i++) {
-      most = Math.max(most, ++garbage);
-      gauge.read(1, false, 0);
-    }
-    return most;
-  };
-  t.strictSame([mostGarbageWith(200), mostGarbageWith(1000)], [12, 60]);
-});
+    t.strictSame([mostGarbageWith(200), mostGarbageWith(1000)], [12, 60]);
+  },
+);

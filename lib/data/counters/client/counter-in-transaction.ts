@@ -1,7 +1,7 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
-import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
+import { checkRemovalOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
 import { Counters } from '../operations.ts';
 
 /** A counter inside `client.transaction`. Transactions that only add to it never conflict over it. */
@@ -43,7 +43,7 @@ export class CounterInTransaction {
   /** Resets the counter to 0. */
   delete(): void;
   delete(options?: unknown): void {
-    checkChangeOptions(this.#attempt, options);
+    checkRemovalOptions(this.#attempt, options);
     this.#attempt.change(Counters.delete, { name: this.name });
     this.#base = this.#added = 0;
   }

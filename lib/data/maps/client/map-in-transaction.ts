@@ -18,7 +18,11 @@ import { checkNow, type StandardSchema } from '../../../util/standard-schema.ts'
 import { Locks } from '../../locks/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
 import { PlainFields } from '../../transactions/client/short-lived.ts';
-import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
+import {
+  checkChangeOptions,
+  checkReadOptions,
+  checkRemovalOptions,
+} from '../../transactions/client/step-options.ts';
 import { MapOp, Maps } from '../operations.ts';
 import { type LockCondition, writeKeyOp } from './map-codec.ts';
 import { OwnChanges } from './own-changes.ts';
@@ -127,7 +131,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
 
   /** Deletes a key, if it is there. */
   delete(key: string, options?: ChangeConditions): void {
-    checkChangeOptions(this.#attempt, options, CONDITIONS);
+    checkRemovalOptions(this.#attempt, options, CONDITIONS);
     this.#write(Maps.delete, { name: this.name, key }, options ?? NO_OPTIONS);
     this.#own.set(key, undefined);
   }
@@ -157,6 +161,9 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     prefix = '',
     options: TransactionListOptions = NO_OPTIONS,
   ): AsyncGenerator<{ key: string; value: Value }, void, undefined> {
+    // The cursor of a first page is null if it comes from a URL or from JSON.
+    if (options?.after === null) options = { ...options, after: undefined };
+    if (options?.before === null) options = { ...options, before: undefined };
     checkOptions(options, LIST_RULES);
     const { limit = Infinity } = options;
     const range = this.#open(prefix, options);

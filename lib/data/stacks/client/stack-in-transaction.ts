@@ -6,7 +6,11 @@ import type { Decode } from '../../../client/calls/call.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import { eachElement } from '../../../machine/shared/operation-codec.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
-import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
+import {
+  checkChangeOptions,
+  checkReadOptions,
+  checkRemovalOptions,
+} from '../../transactions/client/step-options.ts';
 import { MAX_PEEKED_VALUES, Stacks } from '../operations.ts';
 
 /** A stack inside `client.transaction`. Transactions that only push onto it never conflict over it. */
@@ -43,8 +47,8 @@ export class StackInTransaction<T = unknown> {
   /** Removes the top value and resolves to it; to undefined if the stack is empty or does not exist. */
   pop(): Promise<T | undefined>;
   async pop(options?: unknown): Promise<T | undefined> {
-    checkChangeOptions(this.#attempt, options);
-    this.#attempt.willChange(true);
+    checkRemovalOptions(this.#attempt, options);
+    this.#attempt.willChange();
     return decode(await this.#attempt.known(this.#pushed.pop() ?? this.#storedAt(this.#pops++))) as
       | T
       | undefined;

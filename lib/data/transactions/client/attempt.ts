@@ -11,7 +11,7 @@ import { yieldToIo } from '../../../util/runtime.ts';
 import { MAX_STEPS } from '../operations.ts';
 import { shortLivedArray } from './short-lived.ts';
 import { nameOfStep, Step } from './steps.ts';
-import { StrayReads } from './stray-reads.ts';
+import { notAwaited, StrayReads } from './stray-reads.ts';
 import type { TimeLimit } from './time-limit.ts';
 import { ViewReader, type ViewReaders, type WriteQuery } from './view-reader.ts';
 
@@ -69,7 +69,7 @@ export class Attempt {
   unchecked = 0;
   readonly #calls: PinningCalls;
   readonly #limit: TimeLimit;
-  readonly #strays = new StrayReads();
+  readonly #strays: StrayReads;
   /** The first handles, as type, name and handle in turn, and the others by type and name. */
   readonly #firstHandles: unknown[] = shortLivedArray();
   #handles: Map<string, unknown> | undefined;
@@ -86,7 +86,8 @@ export class Attempt {
   #ownSinceMs: number;
 
   /** @internal */
-  constructor(readers: ViewReaders, limit: TimeLimit, hasKey: boolean, nowMs: number) {
+  constructor(readers: ViewReaders, limit: TimeLimit, hasKey: boolean, nowMs: number, isStrict: boolean) {
+    this.#strays = new StrayReads(isStrict);
     this.#calls = readers.calls;
     this.#limit = limit;
     this.#turnedMs = this.#ownSinceMs = nowMs;
@@ -192,11 +193,10 @@ export class Attempt {
     if (this.#phase === Phase.ended || this.#phase === Phase.abandoned) throw closed();
   }
 
-  /** @internal Like `assertOpen`, for a change that a handle keeps until the end. `isRead`: whether it is a read, too. */
-  willChange(isRead = false): void {
+  /** @internal Like `assertOpen`, for a change that a handle keeps until the end. */
+  willChange(): void {
     this.assertOpen();
     this.#strays.onChange(this.#phase === Phase.ending);
-    if (isRead) this.#strays.excuse();
   }
 
   /** @internal For a handle that also reads outside the transaction. */
@@ -222,7 +222,7 @@ export class Attempt {
   /** @internal Called when the function has ended. */
   beginEnd(): void {
     if (this.#phase === Phase.running) this.#phase = Phase.ending;
-    this.#strays.onEnd(this.#readsUnderWay);
+    if (this.#readsUnderWay > 0) this.#strays.onStray();
     this.#spend();
   }
 
@@ -240,10 +240,11 @@ export class Attempt {
   end(hasThrown: boolean): void {
     if (this.#phase !== Phase.ending) return;
     try {
-      if (!hasThrown) this.#strays.check();
+      if (!hasThrown && this.#strays.areSlip) throw notAwaited();
       // What a function throws is validated, too, if it may rest on reads from different moments.
       if (!hasThrown || this.reader.isMixed || this.reader.isProvisional)
         for (const addSteps of this.#atEnd) addSteps();
+      if (!hasThrown) this.#strays.check(this.changes);
       this.#phase = hasThrown ? Phase.discarded : Phase.ended;
     } catch (error) {
       this.#phase = Phase.discarded;
@@ -273,7 +274,7 @@ export class Attempt {
   }
 
   #mustPause(): boolean {
-    this.#strays.onRead(this.#phase !== Phase.running);
+    if (this.#phase !== Phase.running) this.#strays.onStray();
     const nowMs = this.#spend();
     return (
       this.#limit.error !== null ||
@@ -297,8 +298,7 @@ export class Attempt {
   #underWay<T>(read: Promise<T>): Promise<T> {
     this.#readsUnderWay++;
     const done = (): void => {
-      this.#strays.onAnswer(--this.#readsUnderWay);
-      if (this.#readsUnderWay > 0) return;
+      if (--this.#readsUnderWay > 0) return;
       this.#ownSinceMs = this.#calls.runtime.now();
       const then = this.#onAnswered;
       this.#onAnswered = null;

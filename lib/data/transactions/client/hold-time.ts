@@ -29,7 +29,8 @@ export function tooSlowAdvice(tookMs: number, callTimeoutMs: number, key: string
   const limitMs = limitFor(callTimeoutMs);
   const cause = `. Its function took ${Math.round(tookMs)} ms, during which others changed ${key}`;
   const remedy = 'Do slow work before the transaction';
-  if (tookMs < limitMs) return `${cause}. ${remedy}, or raise its timeoutMs and that of the clients that write this data`;
+  if (tookMs < limitMs)
+    return `${cause}. ${remedy}, or raise its timeoutMs and that of the clients that write this data`;
   const raise = limitMs < MAX_HOLD_MS ? ', or raise the timeoutMs of all clients that write this data' : '';
   return `${cause}, and their writes can be delayed for only ${limitMs} ms. ${remedy}${raise}`;
 }

@@ -32,7 +32,9 @@ export class SideEffects {
   #hasNested = false;
   /** The beginnings of the commands that this attempt has sent. */
   #heads: Buffer[] = [];
-  #hasKeyedNested = false;
+  #hasSafeNested = false;
+  /** Whether the program knows that it writes in each attempt, and needs no warning. */
+  #isDeclared = false;
   #writingAttempts = 0;
   #ownConflicts = 0;
   #isWatched = false;
@@ -51,7 +53,7 @@ export class SideEffects {
 
   /** Whether the last attempt has sent commands. */
   get hasWritten(): boolean {
-    return this.#heads.length > 0 || this.#hasKeyedNested;
+    return this.#heads.length > 0 || this.#hasSafeNested;
   }
 
   /** Whether further attempts would only do more harm. */
@@ -69,7 +71,7 @@ export class SideEffects {
   watch(work: () => unknown): unknown {
     this.#hadNested ||= this.#hasNested;
     this.#heads = [];
-    this.#hasKeyedNested = false;
+    this.#hasSafeNested = false;
     this.#isWatched = true;
     watched++;
     commandWatch.listener = SideEffects.#onCommand;
@@ -96,15 +98,20 @@ export class SideEffects {
 
   /** Like `admitNested`, for one with a key. `isNew`: whether it had another in the last attempt, so that the key is no protection. */
   admitKeyed(isNew: boolean): void {
-    this.#hasKeyedNested = true;
+    this.#hasSafeNested = true;
     if (isNew) this.#refuseNested(', and with another idempotencyKey than before');
+  }
+
+  /** Like `admitNested`, for one that the program has declared safe to repeat. */
+  admitIndependent(): void {
+    this.#hasSafeNested = this.#isDeclared = true;
   }
 
   #refuseNested(detail: string): never {
     throw (this.fault ??= new CordwoodError(
       'UNSUPPORTED',
       `client.transaction was called inside a transaction that had to run again${detail}. The outer one has changed nothing, ` +
-        'but the inner one may have been committed once, in an earlier attempt. Pass tx to the inner function instead',
+        'but the inner one may have been committed once, in an earlier attempt. Pass tx to the inner function instead, or give it independent: true if it may be repeated',
       { outcome: 'unknown' },
     ));
   }
@@ -121,6 +128,7 @@ export class SideEffects {
     if (effects.#heads.push(Buffer.from(bytes.subarray(start, Math.min(end, start + HEAD_BYTES)))) > 1)
       return;
     effects.#writingAttempts++;
+    if (effects.#isDeclared) return;
     warnOnce(
       'CORDWOOD_WRITE_IN_TRANSACTION',
       `the function of a transaction is running again, and writes through a client: that is repeated in each attempt. ${USE_TX}`,

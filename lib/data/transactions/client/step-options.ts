@@ -40,10 +40,22 @@ export function checkChangeOptions(
   }
 }
 
+/** Like `checkChangeOptions`, for a change that leaves nothing that could expire. */
+export function checkRemovalOptions(attempt: Attempt, options: unknown, obeyed?: readonly string[]): void {
+  if (!namesIn(options).includes('ttlMs')) return checkChangeOptions(attempt, options, obeyed);
+  warnIgnored('ttlMs', 'use it with put of a map or add of a counter');
+  checkChangeOptions(attempt, { ...(options as object), ttlMs: undefined }, obeyed);
+}
+
+/** A null lock is no absent condition: it may be one that could not be acquired. */
+function isAbsent(name: string, value: unknown): boolean {
+  return value === undefined || (value === null && name !== 'ifLock');
+}
+
 const NONE: readonly string[] = [];
 
 /** A number has no effect, because `keys.forEach(map.delete, map)` passes the index of each key. */
 function namesIn(options: unknown): readonly string[] {
   if (typeof options !== 'object' || options === null) return NONE;
-  return Object.entries(options).flatMap(([name, value]) => (value === undefined ? [] : name));
+  return Object.entries(options).flatMap(([name, value]) => (isAbsent(name, value) ? [] : name));
 }

@@ -1,89 +1,70 @@
-import { nextTick } from 'node:process';
 import { CordwoodError } from '../../../../protocol/errors.ts';
-import { soon } from '../../../util/runtime.ts';
+import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
+import type { Step } from './steps.ts';
 
 const AWAIT_THEM =
   'Await each of them: in place of forEach(async …), use for … of, or await Promise.all(items.map(…))';
 
-/** Taken now, because the fake timers of test runners replace it. */
-const afterMicrotasks = nextTick;
-let turn = 0;
-let isCounting = false;
-
-/** Returns a number that stays the same until all microtasks have run, so before any timer or I/O. */
-function currentTurn(): number {
-  if (!isCounting) soon(() => afterMicrotasks(endTurn));
-  isCounting = true;
-  return turn;
-}
-
-function endTurn(): void {
-  turn++;
-  isCounting = false;
-}
-
 /**
- * Judges the reads that a function has left under way. The loser of a `Promise.race` does no harm, but a forgotten `await`
- * would commit half a transaction, or `undefined - 1`. There are two signs of one: a change that comes after the function's
- * end, and a function with changes that has waited for nothing since its last read.
+ * Judges the reads that a function has left under way. A right program may leave one, such as the loser of a `Promise.race` or
+ * a read that only one branch needs. So they cause a warning, unless the changes show that an `await` is missing: one comes
+ * after the function's end, or was computed from a promise.
  */
 export class StrayReads {
   /** How many changes the function has made. */
   changes = 0;
+  readonly #isStrict: boolean;
   #hasAny = false;
-  #hasChanges = false;
   #hasLateChange = false;
-  #hasNotWaited = false;
-  /** The turn in which the last read began; −1 if an answer has come since. */
-  #readInTurn = -1;
-  #excusedTurn = -1;
+
+  constructor(isStrict: boolean) {
+    this.#isStrict = isStrict;
+  }
 
   /** Whether nothing may be committed. */
   get areSlip(): boolean {
-    return this.#hasAny && (this.#hasLateChange || (this.#hasChanges && this.#hasNotWaited));
+    return this.#hasAny && (this.#isStrict || this.#hasLateChange);
+  }
+
+  /** Called if a read is under way when the function ends, or begins after that. */
+  onStray(): void {
+    this.#hasAny = true;
   }
 
   /** `isLate`: whether the function has ended. */
-  onRead(isLate: boolean): void {
-    if (isLate) this.#hasAny = true;
-    else this.#readInTurn = currentTurn();
-  }
-
-  onAnswer(othersUnderWay: number): void {
-    this.#readInTurn = -1;
-    // This may have won a race, whose loser can begin its next read before the function ends.
-    if (othersUnderWay > 0) this.excuse();
-  }
-
   onChange(isLate: boolean): void {
     this.changes++;
-    if (isLate) this.#hasLateChange = true;
-    else this.#hasChanges = true;
+    this.#hasLateChange ||= isLate;
   }
 
-  /** Lets the function end in this turn without waiting, as after a `pop` whose value is not needed. */
-  excuse(): void {
-    this.#excusedTurn = currentTurn();
+  /** @throws CordwoodError `BAD_COMMAND` if a change was computed from a read that was not awaited */
+  check(changes: readonly Step[]): void {
+    if (!this.#hasAny) return;
+    if (changes.some(usesPromise)) throw notAwaited();
+    warnOnce(
+      'CORDWOOD_READ_NOT_AWAITED',
+      `the function of a transaction ended while reads were under way. ${AWAIT_THEM}. With strict: true, it would have failed`,
+    );
   }
+}
 
-  onEnd(readsUnderWay: number): void {
-    const began = this.#readInTurn;
-    this.#hasAny = readsUnderWay > 0;
-    this.#hasNotWaited = began === turn && began !== this.#excusedTurn;
-  }
+export function notAwaited(): CordwoodError {
+  return new CordwoodError(
+    'BAD_COMMAND',
+    `the transaction has changed nothing, because its function ended while reads were under way. ${AWAIT_THEM}`,
+  );
+}
 
-  /** @throws CordwoodError `BAD_COMMAND` if nothing may be committed */
-  check(): void {
-    if (this.areSlip)
-      throw new CordwoodError(
-        'BAD_COMMAND',
-        `the transaction has changed nothing, because its function ended while reads were under way. ${AWAIT_THEM}`,
-      );
-    if (this.#hasAny)
-      warnOnce(
-        'CORDWOOD_READ_NOT_AWAITED',
-        `the function of a transaction ended while reads were under way. ${AWAIT_THEM}`,
-      );
-  }
+function usesPromise({ fields }: Step): boolean {
+  return Object.values(fields).some((field) =>
+    isOfPromise(field instanceof Uint8Array ? decodeOrKeep(field, 0, field.length) : field),
+  );
+}
+
+/** Whether a value contains what a promise becomes in a sum or in a text. */
+function isOfPromise(value: unknown): boolean {
+  if (typeof value === 'string') return value.includes('[object Promise]');
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return Number.isNaN(value);
+  return Object.values(value).some(isOfPromise);
 }

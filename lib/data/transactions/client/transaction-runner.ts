@@ -5,6 +5,7 @@ import {
   callback,
   checkOptions,
   filledText,
+  flag,
   required,
   type Rules,
   signal,
@@ -42,6 +43,13 @@ export interface TransactionOptions {
    * fingerprint fails with `KEY_REUSED`.
    */
   readonly fingerprint?: unknown;
+  /** Fail with `BAD_COMMAND` if the function ends while any read is under way. Default false: that causes a warning. */
+  readonly strict?: boolean | undefined;
+  /**
+   * Declares that this transaction may be committed once for each attempt of a transaction around it, as one that draws an
+   * id may. Default false: the outer one fails with `UNSUPPORTED` if it has to run again.
+   */
+  readonly independent?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -50,6 +58,8 @@ const RULES: Rules<TransactionOptions> = {
   maxAttempts: wholeNumber(1),
   idempotencyKey: filledText,
   fingerprint: { form: 'any value', fits: () => true },
+  strict: flag,
+  independent: flag,
   signal,
 };
 const NO_OPTIONS: TransactionOptions = {};
@@ -117,7 +127,13 @@ export class TransactionRunner<Handle> {
       let keysBefore = 0;
       for (let attempts = 1; ; attempts++, beganMs = runtime.now()) {
         limit.assertNotOver();
-        const attempt = new Attempt(this.#readers, limit, idempotencyKey !== undefined, beganMs);
+        const attempt = new Attempt(
+          this.#readers,
+          limit,
+          idempotencyKey !== undefined,
+          beganMs,
+          options.strict === true,
+        );
         limit.attempt = attempt;
         use?.beginAttempt(effects);
         if (effects !== undefined) effects.lastKeys = [keysBefore, this.#keys.count];
@@ -144,7 +160,8 @@ export class TransactionRunner<Handle> {
           continue;
         }
         if (isWriter && outer !== undefined) {
-          if (idempotencyKey === undefined) outer.admitNested();
+          if (options.independent === true) outer.admitIndependent();
+          else if (idempotencyKey === undefined) outer.admitNested();
           else outer.admitKeyed(this.#keys.hadOtherKey(idempotencyKey, work, ...outer.lastKeys));
         }
         const tookMs = endedMs - beganMs;
