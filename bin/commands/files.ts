@@ -1,14 +1,14 @@
 import type { Command, Option } from 'commander';
 import { PART_OPTIONS } from '../../lib/built-in/copy-imports.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
-import type { RestoreIntoOptions } from '../files/restore-into.ts';
+import type { RestoreIntoOptions } from '../../lib/restore/restore-into.ts';
 import { clusterOptions, connectionOptions } from '../../lib/command-line/cluster-options.ts';
 import { integer, time } from '../../lib/command-line/numbers.ts';
 import type { BackupCommandOptions } from '../files/backup.ts';
 import type { InspectOptions } from '../files/inspect.ts';
-import type { RecoverOptions } from '../files/recover.ts';
+import type { RecoverOptions } from '../../lib/restore/recover.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
-import type { RestoreOptions } from '../files/restore.ts';
+import type { RestoreOptions } from '../../lib/restore/restore.ts';
 
 /** Adds the commands for backups, and for the data of stopped nodes. They need much of a node, so they load it late. */
 export function register(program: Command): void {
@@ -101,11 +101,11 @@ function registerRestore(program: Command): void {
         : 'a part of the data: add --namespace, --map or --queue';
       throw new UsageError(`${stray.long} is for ${use}`);
     }
-    const { refuseDirectory } = await import('../files/backup-source.ts');
+    const { refuseDirectory } = await import('../../lib/restore/backup-source.ts');
     refuseDirectory(source);
     process.exitCode = await (isPart
-      ? import('../files/restore-into.ts').then(({ restoreInto }) => restoreInto(source, options))
-      : import('../files/restore.ts').then(({ restore }) => restore(source, options)));
+      ? import('../../lib/restore/restore-into.ts').then(({ restoreInto }) => restoreInto(source, options))
+      : import('../../lib/restore/restore.ts').then(({ restore }) => restore(source, options)));
   });
 }
 
@@ -161,7 +161,7 @@ function registerRecover(program: Command): void {
     .option('--yes', 'do not ask for confirmation')
     .option('--force', 'proceed even if the directories are a majority, which could keep running as it is')
     .action(async (directories: string[], options: RecoverOptions) => {
-      const { recover } = await import('../files/recover.ts');
+      const { recover } = await import('../../lib/restore/recover.ts');
       process.exitCode = await recover(directories, options);
     });
 }

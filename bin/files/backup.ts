@@ -1,11 +1,8 @@
 import fs from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import path from 'node:path';
-import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
-import { describeState, type StateDescription } from '../../lib/machine/sessions/state-snapshot.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { errorIn, HttpAsker, readText } from '../cluster/ask-node.ts';
@@ -15,9 +12,10 @@ import { ExitCode, isOfDisk, UsageError, describeFailure } from '../../lib/comma
 import { toStderr } from '../../lib/command-line/numbers.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { renameWhenUnshared } from '../../lib/log/disk/sharing.ts';
-import { endBySignal, SIGNALS } from '../../lib/command-line/stop-signals.ts';
-import { describeGaps } from './backup-gaps.ts';
-import { ProgressDisk, StepProgress } from './progress-disk.ts';
+import { removeOnSignal } from '../../lib/command-line/stop-signals.ts';
+import { describeGaps } from '../../lib/restore/backup-gaps.ts';
+import { ProgressDisk, StepProgress } from '../../lib/restore/progress-disk.ts';
+import { type CheckedBackup, openBackup } from '../../lib/restore/open-backup.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
   readonly force?: boolean;
@@ -69,20 +67,6 @@ function placeOf(given: string, force: boolean): string {
   if (!found.isFile()) throw new UsageError(`${given} exists and is not a regular file: choose another name`);
   if (!force) throw new UsageError(`${given} already exists: use --force to replace it`);
   return fs.realpathSync(file);
-}
-
-/** Calls `remove` if the command is interrupted. Returns a function that stops this. */
-export function removeOnSignal(remove: () => void): () => void {
-  const onSignal = (signal: NodeJS.Signals): void => {
-    remove();
-    forget();
-    endBySignal(signal);
-  };
-  const forget = (): void => {
-    for (const signal of SIGNALS) process.off(signal, onSignal);
-  };
-  for (const signal of SIGNALS) process.on(signal, onSignal);
-  return forget;
 }
 
 /** Only files with such a name and the ending of the series are ever removed. Sorted by name, they are in the order of their time. */
@@ -209,31 +193,6 @@ export async function inspectBackup(file: string, json: boolean): Promise<number
     if (json) printLine(JSON.stringify({ file, whole: false, problem: error.message }));
     process.stderr.write(`${describeFailure(error).line}\n`);
     return ExitCode.negative;
-  }
-}
-
-/** A backup that has been read from its first byte to its last. */
-export interface CheckedBackup {
-  readonly backup: BackupFile;
-  readonly state: StateDescription;
-}
-
-/** Throws if any part of the backup is damaged. The caller closes it. */
-export function openBackup(disk: ProgressDisk, file: string): Promise<CheckedBackup> {
-  const size = fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0;
-  return disk.during(`checking ${file}`, 2 * size, () => readBackup(disk, file));
-}
-
-async function readBackup(disk: ProgressDisk, file: string): Promise<CheckedBackup> {
-  const opened = BackupFile.open(disk, file);
-  try {
-    const state = await describeState(Readable.from(opened.content()));
-    if (state.appliedIndex !== opened.meta.index)
-      throw new CordwoodError('SNAPSHOT_DAMAGED', `${file}: the state in it is that of another entry`);
-    return { backup: opened, state };
-  } catch (error) {
-    opened.close();
-    throw error;
   }
 }
 

@@ -12,9 +12,9 @@ import { SERVER_MACHINE } from '../../lib/machine/holdings.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
-import { openRepository, type SourceOptions, timeIn } from './backup-source.ts';
-import { type DestructiveCommand, DestructiveCommands } from './destructive-commands.ts';
-import { StepProgress } from './progress-disk.ts';
+import { openRepository, type SourceOptions, timeIn } from '../../lib/restore/backup-source.ts';
+import { type DestructiveCommand, DestructiveCommands } from '../../lib/restore/destructive-commands.ts';
+import { StepProgress } from '../../lib/restore/progress-disk.ts';
 
 export interface InspectContinuousOptions extends SourceOptions {
   readonly verify?: boolean;

@@ -163,3 +163,17 @@ function argumentsOf(pid: number): string[] {
     return [];
   }
 }
+
+/** Calls `remove` if the command is interrupted. Returns a function that stops this. */
+export function removeOnSignal(remove: () => void): () => void {
+  const onSignal = (signal: NodeJS.Signals): void => {
+    remove();
+    forget();
+    endBySignal(signal);
+  };
+  const forget = (): void => {
+    for (const signal of SIGNALS) process.off(signal, onSignal);
+  };
+  for (const signal of SIGNALS) process.on(signal, onSignal);
+  return forget;
+}

@@ -32,6 +32,7 @@ const LAYERS = [
   'lib/command-line',
   'lib/data',
   'lib/built-in',
+  'lib/restore',
   'lib/dapr',
   'lib/testing',
   'bin',

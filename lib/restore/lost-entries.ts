@@ -1,12 +1,12 @@
 import type { EntryRange } from '../../protocol/peer/peer-log-repair.ts';
-import { isoTime } from '../../lib/command-line/print.ts';
-import { EntryKind } from '../../lib/core/types.ts';
-import type { DoubtfulEntry, SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
-import { type LostEntries, type StandIn, standInsOf } from '../../lib/log/repair/stand-ins.ts';
-import { describeChance } from '../../lib/log/segments/correct-record.ts';
-import { covers } from '../../lib/machine/features.ts';
-import { encodeRestoration, Restoration } from '../../lib/machine/sessions/restoration.ts';
-import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { isoTime } from '../command-line/print.ts';
+import { EntryKind } from '../core/types.ts';
+import type { DoubtfulEntry, SalvagedLog } from '../log/directory/salvage-log.ts';
+import { type LostEntries, type StandIn, standInsOf } from '../log/repair/stand-ins.ts';
+import { describeChance } from '../log/segments/correct-record.ts';
+import { covers } from '../machine/features.ts';
+import { encodeRestoration, Restoration } from '../machine/sessions/restoration.ts';
+import { bootstrapOf } from '../node/options/options.ts';
 
 export function nameEntries({ first, last }: EntryRange): string {
   return first === last ? `entry ${first}` : `entries ${first} to ${last}`;

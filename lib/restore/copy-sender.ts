@@ -1,6 +1,6 @@
-import type { Answer } from '../../lib/client/client-core.ts';
-import type { Client } from '../../lib/client/client.ts';
-import type { CopyStep, DataCopy } from '../../lib/operations/data-copy.ts';
+import type { Answer } from '../client/client-core.ts';
+import type { Client } from '../client/client.ts';
+import type { CopyStep, DataCopy } from '../operations/data-copy.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../protocol/errors.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';

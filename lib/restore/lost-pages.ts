@@ -1,15 +1,15 @@
 import { Readable } from 'node:stream';
-import type { PageDevice } from '../../lib/bytes/paging/page-device.ts';
-import type { Place } from '../../lib/bytes/paging/pool-content.ts';
-import type { DirectoryReport } from '../../lib/log/directory/inspect-directory.ts';
-import { SavedStates } from '../../lib/log/directory/saved-states.ts';
-import { attempt } from '../../lib/log/disk/disk-error.ts';
-import type { Disk } from '../../lib/log/disk/disk.ts';
-import { DirectPageDevice } from '../../lib/log/pages/direct-page-device.ts';
-import { contentOfFile } from '../../lib/log/snapshots/snapshot-file.ts';
-import type { SnapshotReport } from '../../lib/log/snapshots/snapshot-files.ts';
-import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
-import { describePlace, storesOf } from '../../lib/node/repair/stores.ts';
+import type { PageDevice } from '../bytes/paging/page-device.ts';
+import type { Place } from '../bytes/paging/pool-content.ts';
+import type { DirectoryReport } from '../log/directory/inspect-directory.ts';
+import { SavedStates } from '../log/directory/saved-states.ts';
+import { attempt } from '../log/disk/disk-error.ts';
+import type { Disk } from '../log/disk/disk.ts';
+import { DirectPageDevice } from '../log/pages/direct-page-device.ts';
+import { contentOfFile } from '../log/snapshots/snapshot-file.ts';
+import type { SnapshotReport } from '../log/snapshots/snapshot-files.ts';
+import { ReplicatedState } from '../machine/sessions/replicated-state.ts';
+import { describePlace, storesOf } from '../node/repair/stores.ts';
 import { ownPartsIn, withStandIns } from './past-machine.ts';
 
 /** A snapshot without page files is loaded into memory. A larger one has gaps only until a restored node takes its first. */

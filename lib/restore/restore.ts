@@ -1,25 +1,16 @@
 import path from 'node:path';
-import { PART_BYTES } from '../../lib/backup/images.ts';
-import { findRestorePoint } from '../../lib/backup/restore-point.ts';
-import { SERVICES } from '../../lib/built-in/services.ts';
-import { ExitCode } from '../../lib/command-line/exit-codes.ts';
-import { toStderr } from '../../lib/command-line/numbers.ts';
-import { printLine } from '../../lib/command-line/print.ts';
-import type { Config } from '../../lib/core/types.ts';
-import {
-  type Beginning,
-  streamNewDirectory,
-  writeNewDirectory,
-} from '../../lib/log/directory/new-directory.ts';
-import type { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
-import {
-  beginningAt,
-  firstConfig,
-  firstEntries,
-  type Successor,
-} from '../../lib/node/backup/restored-log.ts';
+import { PART_BYTES } from '../backup/images.ts';
+import { findRestorePoint } from '../backup/restore-point.ts';
+import { SERVICES } from '../built-in/services.ts';
+import { ExitCode } from '../command-line/exit-codes.ts';
+import { toStderr } from '../command-line/numbers.ts';
+import { printLine } from '../command-line/print.ts';
+import type { Config } from '../core/types.ts';
+import { type Beginning, streamNewDirectory, writeNewDirectory } from '../log/directory/new-directory.ts';
+import type { BackupFile } from '../log/snapshots/backup-file.ts';
+import { beginningAt, firstConfig, firstEntries, type Successor } from '../node/backup/restored-log.ts';
 import { recordTimeMs, recordsIn } from '../../protocol/record.ts';
-import { openBackup } from './backup.ts';
+import { openBackup } from './open-backup.ts';
 import { describeLostEntries, WITHOUT_ENTRIES } from './backup-gaps.ts';
 import {
   describePoint,

@@ -1,24 +1,24 @@
 import path from 'node:path';
-import { describeDamage } from '../../lib/node/health/quarantine-guard.ts';
+import { describeDamage } from '../node/health/quarantine-guard.ts';
 import { realpathSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
-import { type DirectoryLock, lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
+import { type DirectoryLock, lockDirectory } from '../log/directory-lock/directory-lock.ts';
 import {
   type DirectoryReport,
   inspectDirectory,
   refuseOtherDirectory,
-} from '../../lib/log/directory/inspect-directory.ts';
-import { writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
-import { SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
-import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { Restoration } from '../../lib/machine/sessions/restoration.ts';
-import { firstConfig, firstEntries } from '../../lib/node/backup/restored-log.ts';
-import { combineLogs, planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
-import { SERVICES } from '../../lib/built-in/services.ts';
-import { namedNodes, oneLine } from '../../lib/util/text.ts';
+} from '../log/directory/inspect-directory.ts';
+import { writeNewDirectory } from '../log/directory/new-directory.ts';
+import { SalvagedLog } from '../log/directory/salvage-log.ts';
+import { NodeDisk } from '../log/disk/node-disk.ts';
+import { Restoration } from '../machine/sessions/restoration.ts';
+import { firstConfig, firstEntries } from '../node/backup/restored-log.ts';
+import { combineLogs, planRecovery, type RecoveryPlan } from '../node/members/recovery-plan.ts';
+import { SERVICES } from '../built-in/services.ts';
+import { namedNodes, oneLine } from '../util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
-import { isoTime, printError, printLine } from '../../lib/command-line/print.ts';
+import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
+import { isoTime, printError, printLine } from '../command-line/print.ts';
 import { describeDoubt, describeLost, standInsFor } from './lost-entries.ts';
 import { type LostPages, lostPagesOf } from './lost-pages.ts';
 import {

@@ -1,8 +1,8 @@
 import { readdirSync, statSync } from 'node:fs';
-import { LOG_DIRECTORY, PAGE_DIRECTORY, SNAPSHOT_DIRECTORY } from '../../lib/log/directory-layout.ts';
-import { attempt } from '../../lib/log/disk/disk-error.ts';
-import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { oneLine } from '../../lib/util/text.ts';
+import { LOG_DIRECTORY, PAGE_DIRECTORY, SNAPSHOT_DIRECTORY } from '../log/directory-layout.ts';
+import { attempt } from '../log/disk/disk-error.ts';
+import { NodeDisk } from '../log/disk/node-disk.ts';
+import { oneLine } from '../util/text.ts';
 
 /** A step that takes no longer than this is not reported. */
 const QUIET_MS = 2_000;

@@ -1,6 +1,6 @@
-import { arrayLength, headerBytes, msgpackEnd, opOf, strLength } from '../../lib/bytes/msgpack-in-place.ts';
-import { MapOp } from '../../lib/data/maps/operations.ts';
-import { storeName } from '../../lib/data/workflows/layout.ts';
+import { arrayLength, headerBytes, msgpackEnd, opOf, strLength } from '../bytes/msgpack-in-place.ts';
+import { MapOp } from '../data/maps/operations.ts';
+import { storeName } from '../data/workflows/layout.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 

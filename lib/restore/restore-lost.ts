@@ -1,10 +1,10 @@
-import type { Client } from '../../lib/client/client.ts';
-import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
-import { toStderr } from '../../lib/command-line/numbers.ts';
-import { printLine } from '../../lib/command-line/print.ts';
-import { copy as mapCopy } from '../../lib/data/maps/copy.ts';
-import type { CopySource } from '../../lib/operations/data-copy.ts';
-import { counted, oneLine } from '../../lib/util/text.ts';
+import type { Client } from '../client/client.ts';
+import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
+import { toStderr } from '../command-line/numbers.ts';
+import { printLine } from '../command-line/print.ts';
+import { copy as mapCopy } from '../data/maps/copy.ts';
+import type { CopySource } from '../operations/data-copy.ts';
+import { counted, oneLine } from '../util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import type { Origin } from './copy-progress.ts';
 import type { Item } from './copy-sender.ts';

@@ -1,5 +1,5 @@
-import type { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
-import { counted } from '../../lib/util/text.ts';
+import type { BackupFile } from '../log/snapshots/backup-file.ts';
+import { counted } from '../util/text.ts';
 
 /** Names what a backup file lacks; null if it has everything. */
 export function describeGaps(backup: BackupFile): string | null {

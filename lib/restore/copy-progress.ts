@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
-import { writeArrayHeader } from '../../lib/bytes/msgpack-in-place.ts';
-import type { Client } from '../../lib/client/client.ts';
-import { Counters } from '../../lib/data/counters/operations.ts';
-import { TransactionOp } from '../../lib/data/transactions/operations.ts';
-import { encoded, PROGRESS_PREFIX, tryOn } from '../../lib/operations/data-copy.ts';
+import { writeArrayHeader } from '../bytes/msgpack-in-place.ts';
+import type { Client } from '../client/client.ts';
+import { Counters } from '../data/counters/operations.ts';
+import { TransactionOp } from '../data/transactions/operations.ts';
+import { encoded, PROGRESS_PREFIX, tryOn } from '../operations/data-copy.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/operations/operation.ts';

@@ -1,10 +1,10 @@
-import type { Client } from '../../lib/client/client.ts';
-import { Counters } from '../../lib/data/counters/operations.ts';
-import { Maps } from '../../lib/data/maps/operations.ts';
-import { readableEntries } from '../../lib/data/maps/readable-entries.ts';
-import { type CopySource, encoded, PROGRESS_PREFIX, tryOn } from '../../lib/operations/data-copy.ts';
-import { MAX_PAGE_LENGTH } from '../../lib/operations/run-operation.ts';
-import { counted } from '../../lib/util/text.ts';
+import type { Client } from '../client/client.ts';
+import { Counters } from '../data/counters/operations.ts';
+import { Maps } from '../data/maps/operations.ts';
+import { readableEntries } from '../data/maps/readable-entries.ts';
+import { type CopySource, encoded, PROGRESS_PREFIX, tryOn } from '../operations/data-copy.ts';
+import { MAX_PAGE_LENGTH } from '../operations/run-operation.ts';
+import { counted } from '../util/text.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { afterOf, type Fields, type Operation, type Result } from '../../protocol/operations/operation.ts';

@@ -1,15 +1,15 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
-import { readKeyFile } from '../../lib/backup/backup-keys.ts';
-import { listText, type Target } from '../../lib/backup/choose-history.ts';
-import { Repository } from '../../lib/backup/repository.ts';
-import type { RestorePoint } from '../../lib/backup/restore-point.ts';
-import { isUrl, openStore } from '../../lib/backup/stores/open-store.ts';
-import { UsageError } from '../../lib/command-line/exit-codes.ts';
-import { toStderr } from '../../lib/command-line/numbers.ts';
-import { isoTime } from '../../lib/command-line/print.ts';
-import { IDENTITY_FILE } from '../../lib/log/directory/identity.ts';
-import { attempt } from '../../lib/log/disk/disk-error.ts';
+import { readKeyFile } from '../backup/backup-keys.ts';
+import { listText, type Target } from '../backup/choose-history.ts';
+import { Repository } from '../backup/repository.ts';
+import type { RestorePoint } from '../backup/restore-point.ts';
+import { isUrl, openStore } from '../backup/stores/open-store.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { toStderr } from '../command-line/numbers.ts';
+import { isoTime } from '../command-line/print.ts';
+import { IDENTITY_FILE } from '../log/directory/identity.ts';
+import { attempt } from '../log/disk/disk-error.ts';
 
 /** The options of the commands that read a continuous backup. */
 export interface SourceOptions {
