@@ -4,6 +4,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { CommandHost } from '../bin/support/run-command.ts';
+import { CONNECTION_MARK } from './support/command-page.ts';
 import { documents, fences, readDocument } from './support/fences.ts';
 import { shellCommands } from './support/shell-commands.ts';
 import { root } from '../support/root.ts';
@@ -17,7 +18,7 @@ const OF_OTHER_PROGRAMS = new Map([
   ['docs/internals/troubleshooting.md', 'test'],
 ]);
 /** What this page says before the help begins. */
-const HELP_BEGINS = '\n## cordwood\n';
+const HELP_BEGINS = '\n## Connection options\n';
 
 interface Page {
   /** With the words that lead to it: `cordwood member add`. */
@@ -43,11 +44,25 @@ async function pages(words: readonly string[] = []): Promise<Page[]> {
 
 const all = await pages().finally(() => host.close());
 
+/** An option in a help, with the lines that continue it. */
+const OPTION = /^ {2}(?:-\w, )?--.*\n(?: {3}.*\n)*/gm;
+const wordsOf = (option: string): string => option.replaceAll(/\s+/g, ' ');
+const shared = all
+  .find(({ command }) => command === 'cordwood map get')!
+  .help.match(OPTION)!
+  .filter((option) => /^ {2}--(addr|ca|certs|token-file) /.test(option));
+
+function withoutShared(help: string): string {
+  const own = help.match(OPTION)?.filter((option) => shared.map(wordsOf).includes(wordsOf(option))) ?? [];
+  if (own.length < shared.length) return help;
+  return own.reduce((text, option, i) => text.replace(option, i === 0 ? CONNECTION_MARK : ''), help);
+}
+
 t.test('the page has the help of every command', async (t) => {
-  const sections = all.map(({ command, help }) => `## ${command}\n\n\`\`\`\n${help}\n\`\`\`\n`);
+  const sections = all.map(({ command, help }) => `## ${command}\n\n\`\`\`\n${withoutShared(help)}\n\`\`\`\n`);
   const text = readDocument(FILE);
   const head = text.slice(0, text.indexOf(HELP_BEGINS) + 1);
-  const now = `${head}${sections.join('\n')}`;
+  const now = `${head}## Connection options\n\nA command whose help says \`${CONNECTION_MARK.trim()}\` has all of these.\n\n\`\`\`\n${shared.join('')}\`\`\`\n\n${sections.join('\n')}`;
   if (process.env['UPDATE_DOCS'] === '1') writeFileSync(path.join(root, FILE), now);
   else t.equal(text, now, `UPDATE_DOCS=1 writes ${FILE} anew`);
 });

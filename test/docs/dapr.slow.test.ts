@@ -5,6 +5,7 @@ import t, { type Test } from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
 import { deliverySettings } from '../../lib/dapr/delivery.ts';
 import { composeFaults, misfits, type Resource, typed } from '../deploy/support/schemas.ts';
+import { readCommandPage } from './support/command-page.ts';
 import { fences, readDocument } from './support/fences.ts';
 import { root } from '../support/root.ts';
 
@@ -30,7 +31,7 @@ interface Deployment extends Resource {
   };
 }
 
-const commands = readDocument('docs/commands.md');
+const commands = readCommandPage();
 const help = commands.slice(commands.indexOf('\n## cordwood dapr\n')).split('\n## ', 2).join('');
 
 /** What is run with the image is a command with options that it has. */

@@ -5,6 +5,7 @@ import * as wire from '../../protocol/constants.ts';
 import * as published from '../../protocol/index.ts';
 import { ErrorCodes } from '../../protocol/errors.ts';
 import { emitPublishedTypes } from '../published-types.ts';
+import { readCommandPage } from '../docs/support/command-page.ts';
 import { root } from '../support/root.ts';
 import { readApi, type PublishedApi } from './published-api.ts';
 
@@ -26,7 +27,7 @@ export interface Surface {
 
 /** Reads the surface of these sources. `base` is the address of a server, `scratch` an empty directory. */
 export async function readSurface(base: string, scratch: string): Promise<Surface> {
-  const help = readFileSync(path.join(root, 'docs/commands.md'), 'utf8');
+  const help = readCommandPage();
   const http = readFileSync(path.join(root, 'docs/http.md'), 'utf8');
   return {
     api: publishedApi(scratch),
