@@ -35,6 +35,7 @@ const MODULES: readonly (readonly [
   [['reload'], () => import('./commands/reload.ts')],
   [['token'], () => import('./commands/token.ts')],
   [['backup', 'restore', 'inspect', 'recover'], () => import('./commands/files.ts')],
+  [['settle'], () => import('./commands/settle.ts')],
   [['cert'], () => import('./commands/cert.ts')],
 ];
 

@@ -59,7 +59,9 @@ function withoutShared(help: string): string {
 }
 
 t.test('the page has the help of every command', async (t) => {
-  const sections = all.map(({ command, help }) => `## ${command}\n\n\`\`\`\n${withoutShared(help)}\n\`\`\`\n`);
+  const sections = all.map(
+    ({ command, help }) => `## ${command}\n\n\`\`\`\n${withoutShared(help)}\n\`\`\`\n`,
+  );
   const text = readDocument(FILE);
   const head = text.slice(0, text.indexOf(HELP_BEGINS) + 1);
   const now = `${head}## Connection options\n\nA command whose help says \`${CONNECTION_MARK.trim()}\` has all of these.\n\n\`\`\`\n${shared.join('')}\`\`\`\n\n${sections.join('\n')}`;

@@ -209,7 +209,13 @@ export class AnswerFiles {
   /** Called when the state is right again: removes the records from `index` on, which are wrong, and then the note. */
   endDivergence(index: Index): void {
     this.removeFrom(index);
-    if (this.#disk.exists(this.divergencePath)) this.#disk.unlink(this.divergencePath);
+    this.removeDivergence();
+  }
+
+  removeDivergence(): void {
+    if (!this.#disk.exists(this.divergencePath)) return;
+    this.#disk.unlink(this.divergencePath);
+    this.#disk.syncDirectory(this.path);
   }
 
   /** Removes the records from `index` on, and those that have not been flushed. */

@@ -155,6 +155,12 @@ export class AnswerCheck {
     );
   }
 
+  /** Whether the commands of a user's machine must be refused, because a member that runs has another state. */
+  get refusesCommands(): boolean {
+    const { connected, options } = this.#deps;
+    return options.refuseWhileDiverged && [...this.#differing.keys()].some((peer) => connected.has(peer));
+  }
+
   /** Whether the state is wrong, or the nodes are finding out whether it is. */
   get holdsSnapshots(): boolean {
     return this.isWrong || this.#facts.someDispute(isOpen);
@@ -227,7 +233,7 @@ export class AnswerCheck {
     const divergence = { index, term: 0, digest: null, peer, isUndecidable: true, lateNode };
     this.#hasStopped = true;
     this.#deps.answerRecorder?.noteDivergence(divergence);
-    const text = advice.undecidable(divergence, this.#directory);
+    const text = advice.undecidable(divergence);
     return new CordwoodError('STATE_DIVERGED', `${text}. First, entry ${index} differs`);
   }
 
@@ -377,7 +383,7 @@ export class AnswerCheck {
   }
 
   #whyPaused(peer: NodeId, { awaited, difference }: Dispute): string {
-    return advice.paused(peer, [...awaited!], this.#directory) + detailOf(difference);
+    return advice.paused(peer, [...awaited!]) + detailOf(difference);
   }
 
   /** Asks with each heartbeat while this node pauses: it applies nothing, so there are no new sums to compare. */
@@ -511,7 +517,7 @@ export class AnswerCheck {
     }
     let text = isOutvoted ? advice.outvoted(against, dispute.report.checkIndex) : advice.contradicted(peer);
     if (!runsSameVersion) text = advice.betweenVersions(peer);
-    if (verdict === 'undecidable') text = advice.undecidable(divergence, this.#directory);
+    if (verdict === 'undecidable') text = advice.undecidable(divergence);
     this.#hasStopped = true;
     const stop = (): void => failed(new CordwoodError('STATE_DIVERGED', text + detailOf(difference)));
     // Otherwise the peer might go on with the others, as if its history had been chosen.
@@ -565,15 +571,8 @@ export class AnswerCheck {
     const { effectsExchange, logger, repair } = this.#deps;
     this.#isCatchingUp = false;
     logger.warn({ peer }, FETCHING + detail);
-    const failure = new CordwoodError(
-      'STATE_DIVERGED',
-      advice.noSource(peer, this.#deps.id, this.#directory) + detail,
-    );
+    const failure = new CordwoodError('STATE_DIVERGED', advice.noSource(peer, this.#deps.id) + detail);
     // The leader may have done the same as this node, and not know that it is wrong.
     repair.begin(failure, index, (leader) => effectsExchange.testify(leader, divergence));
-  }
-
-  get #directory(): string {
-    return this.#deps.answerRecorder?.files.path ?? 'answers';
   }
 }

@@ -64,20 +64,23 @@ export function verdictOf(facts: DisputeFacts): Verdict {
   return runsSameVersion && !isOutvoted ? 'repair' : 'stop';
 }
 
-/** The sentences of `STATE_DIVERGED`. `directory` holds this node's verdict and the digests of the answers. */
+const SETTLE =
+  'stop all nodes, run cordwood settle --keep ID DIR on the data directory of each, and start them with the code of node ID';
+
+/** The sentences of `STATE_DIVERGED`. */
 export const advice = {
   /** No node stops for this, so it is only logged and explained. */
   allDiffer: (): string =>
     'no two nodes agree, so the machine does not do the same on every node. Each node keeps and serves data of its own, and ' +
     'a new leader would contradict what clients were told. Make a backup at the leader now. Let commands use meta.timeMs ' +
-    'in place of a clock, and take random values as input. Then restore that backup with the new code',
+    'in place of a clock, and take random values as input. Then close all nodes, run cordwood settle --keep ID DIR on the ' +
+    'data directory of each, with the id of the leader, and start the new code',
 
   /** No node stops for this either. */
-  paused: (peer: NodeId, awaited: readonly NodeId[], directory: string): string =>
+  paused: (peer: NodeId, awaited: readonly NodeId[]): string =>
     `this node and node ${peer} differ, and node ${awaited.join(' or ')} may have answered clients, so this node ` +
     `serves nothing. Nothing was deleted. Start node ${awaited.join(' and ')} with the code that it ran. If it is lost for ` +
-    `good, choose the history that is to stay: stop each node that has the other, remove its directory answers ` +
-    `(here it is ${directory}), and start it with the code of the chosen one`,
+    `good, choose the node whose history is to stay: ${SETTLE}`,
 
   betweenVersions: (peer: NodeId): string =>
     `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +
@@ -95,24 +98,21 @@ export const advice = {
     'version, and let the new code do as the old one did while meta.version is the old one',
 
   /** The `peer` is this node itself if it has lost its records, and others remember what it has answered. */
-  noSource: (peer: NodeId, own: NodeId, directory: string): string =>
+  noSource: (peer: NodeId, own: NodeId): string =>
     'the state of this node differs from what clients were told, and no node with the right one leads. ' +
     (peer === own
       ? 'Start this node with the code that it ran when it led. '
       : `Start node ${peer}, and then this node again. If node ${peer} is lost or cannot start, start this node with its code. `) +
     'If that ends here too, as it does if a command uses a clock or random numbers, the answers that differ are lost. To go ' +
-    `on without them, stop all nodes, remove ${directory} and the same directory of each other node, and start all with one code`,
+    `on without them, choose a node: ${SETTLE}. Add --accept-other-replay`,
 
-  undecidable: ({ peer, lateNode }: Divergence, directory: string): string =>
-    (lateNode === undefined
+  undecidable: ({ peer, lateNode }: Divergence): string =>
+    lateNode === undefined
       ? `this node and node ${peer} have both answered clients, and contradict each other. Nothing was deleted. Choose the ` +
-        'history that is to stay, and stop all nodes. On its node, remove the file answers/diverged, and on all others, the ' +
-        'directory answers. Then start all nodes with the code of the first, and again if one stops. '
+        `node whose history is to stay: ${SETTLE}`
       : `this node and node ${peer} contradict each other: node ${lateNode} has told a client something else than the others ` +
         'have done, and they have compacted their logs since. Nothing was deleted. Choose the history that is to stay. ' +
-        `For that of the others, remove the directory answers on node ${lateNode} and the file answers/diverged on each other ` +
-        `node that has stopped, and start these nodes with the code of the others. For that of node ${lateNode}, which lacks all ` +
+        `For that of the others, choose one of them: ${SETTLE}. For that of node ${lateNode}, which lacks all ` +
         'later writes, stop all nodes, run cordwood recover with its data directory alone, and start the new cluster with ' +
-        'the code that gave the answer. ') +
-    `Each node has answers in its data directory; here it is ${directory}`,
+        'the code that gave the answer',
 };

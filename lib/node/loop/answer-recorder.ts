@@ -50,10 +50,6 @@ export class AnswerRecorder {
     if (deps.unchecked !== undefined && deps.state.pager.lost === null) this.#reread();
   }
 
-  get files(): Pick<AnswerFiles, 'path'> {
-    return this.#deps.files;
-  }
-
   /** Whether this code may yet be refused, so that the code before it must be able to start. */
   get isChecking(): boolean {
     const { state, unchecked } = this.#deps;

@@ -149,6 +149,11 @@ export interface NodeOptions {
    */
   readonly holdVersion?: boolean | undefined;
   /**
+   * Refuses the commands of your own machine or parts with `UNSUPPORTED` while this node leads and knows that replicas
+   * disagree, as they do if a command reads a clock. Default false: it warns, and goes on.
+   */
+  readonly refuseWhileDiverged?: boolean | undefined;
+  /**
    * Time between heartbeats. Default 100. An idle leader sends one every seven tenths of `electionTimeoutMs`, if that
    * is longer.
    */

@@ -59,6 +59,7 @@ export interface ResolvedOptions {
   readonly priority: number;
   readonly leaseReads: boolean;
   readonly holdVersion: boolean;
+  readonly refuseWhileDiverged: boolean;
   readonly bootstrap: Config;
   readonly clusterName: string;
   readonly clientAddress: string;
@@ -114,6 +115,7 @@ const RULES: Rules<NodeOptions> = {
   priority: wholeNumber(0, MAX_PRIORITY),
   leaseReads: flag,
   holdVersion: flag,
+  refuseWhileDiverged: flag,
   heartbeatMs: timeMs,
   electionTimeoutMs: timeMs,
   restMs: wholeNumber(0, MAX_REST_MS),
@@ -220,6 +222,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     priority: options.priority ?? 0,
     leaseReads: options.leaseReads ?? false,
     holdVersion: options.holdVersion ?? false,
+    refuseWhileDiverged: options.refuseWhileDiverged ?? false,
     bootstrap: joins ? nobody : bootstrapOf(members),
     clusterName: options.clusterName ?? '',
     clientAddress: options.clientAddress === undefined ? '' : address('clientAddress', options.clientAddress),

@@ -4,6 +4,8 @@ import { GIVE_BACK_KEY_PREFIX, Kind, Status, WRITE_HEADER_BYTES } from '../../..
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
+import { PREFETCH } from '../../machine/abilities.ts';
+import { descend } from '../../machine/router.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { GiveWay } from '../loop/give-way.ts';
@@ -24,6 +26,11 @@ import type { Waiters } from './waiters.ts';
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
 export const IN_QUARANTINE = 'this node is in quarantine and does not serve';
 const NO_LEADER = 'no leader is known';
+const DIVERGED: WriteObjection = {
+  status: Status.unsupported,
+  message:
+    'the replicas of this machine disagree, so its commands are refused: cordwood explain names the next step',
+};
 
 /** How many election timeouts writes wait for a leader, if one can be elected. */
 const HOLD_FOR = 2;
@@ -44,6 +51,7 @@ export interface AdmissionDeps extends Pick<
   readonly shortage: Pick<NodeShortage, 'current'>;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
+  readonly answers?: { readonly refusesCommands: boolean };
   readonly lostCommands?: LostCommands;
   readonly waiters: Pick<Waiters, 'has'>;
 }
@@ -180,7 +188,8 @@ export class Admission {
     const full = shortage.current;
     const { isGated } = activation;
     const { lostCommands } = this.#deps;
-    if (full === null && !isGated && lostCommands?.isEmpty !== false) {
+    const isDiverged = this.#deps.answers?.refusesCommands === true;
+    if (full === null && !isDiverged && !isGated && lostCommands?.isEmpty !== false) {
       this.#openAfterTurn = loop.turns;
       pipeline.batcher.add(bytes, start, end, sink);
       return;
@@ -196,6 +205,12 @@ export class Admission {
         if (refusal !== null) return refusal;
       }
       if (command < 0) return null;
+      if (
+        isDiverged &&
+        !this.#deps.state.isRepeat(bytes, at) &&
+        descend(machine, PREFETCH, bytes, command, next).machine.isStable !== true
+      )
+        return DIVERGED;
       // The answer to a pop that has run must get through, although the next value is lost.
       const mayBeLost = lostCommands?.isEmpty === false && !this.#deps.state.isRepeat(bytes, at);
       return (

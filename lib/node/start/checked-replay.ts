@@ -45,7 +45,7 @@ export async function replayChecked(
 ): Promise<Replayed> {
   const divergence = files.readDivergence();
   if (divergence?.isUndecidable === true)
-    throw new CordwoodError('STATE_DIVERGED', advice.undecidable(divergence, files.path));
+    throw new CordwoodError('STATE_DIVERGED', advice.undecidable(divergence));
   const nextStep = adviceOf(files.path, restoresItself);
   const leaveRest = (): Replayed => {
     let through = 0;
@@ -185,7 +185,7 @@ function adviceOf(path: string, restoresItself: boolean): string {
   return (
     'Start the node once with the code that it ran before, and stop it with node.close(): then nothing is left to replay. ' +
     'If pages were being repaired, start all nodes like that, and first wait until they are ready. ' +
-    `After a restore, that is the code of the restored time. ${accept} remove ${path}. What it answered then is lost. ` +
-    'If other nodes stop with STATE_DIVERGED, stop all nodes first, and remove that directory of each.'
+    `After a restore, that is the code of the restored time. ${accept} so that what it answered then is lost, ` +
+    `stop all nodes, and run cordwood settle --keep ID --accept-other-replay DIR on the data directory of each.`
   );
 }

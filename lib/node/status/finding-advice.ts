@@ -58,8 +58,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   SNAPSHOT_FAILED: ({ node }) => [`Free up space on the disk of node ${node}, or do what the message says.`],
   SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or send less.`],
   ANSWERS_DIFFER: ({ node, about }) => [
-    `Start all nodes: a majority finds out whether node ${node} or node ${about} is faulty, and that node stops.`,
+    `Start all nodes: of nodes ${node} and ${about}, the one that has answered the client wins.`,
     'Check the memory of both hosts, and that a machine of your own is deterministic.',
+    'If the nodes cannot decide, stop them, and choose one with cordwood settle.',
   ],
   SETUP: ({ node }) => [`Change the setup of node ${node} as the message says, and restart it.`],
   LEADER_UNREACHABLE: ({ about }) => [

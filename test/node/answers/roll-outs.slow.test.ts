@@ -144,11 +144,11 @@ t.test(
       t.strictSame(await cluster.balances(), ['none', 'none']);
       await cluster.simulation.until('a node gives up', () => cluster.errors.size > 0, 20_000);
       t.match([...cluster.errors.values()][0], {
-        message: /no node with the right one leads.*remove \/answers and/,
+        message: /no node with the right one leads.*cordwood settle/,
       });
       for (const node of others) if (node.up) await cluster.stop(node);
       if (way === 'it returns') await cluster.start(OLD, leader);
-      if (way === 'the answers are given up') for (const node of others) cluster.removeAnswers(node);
+      if (way === 'the answers are given up') await cluster.settle(others, others[0], true);
       await cluster.start(way === 'its code' ? OLD : TOO_EARLY, ...others);
       await cluster.simulation.run(2000);
       t.strictSame(await cluster.balances(), balances, way);
@@ -298,7 +298,8 @@ t.test('they do not wait for a voter that has never led', async (t) => {
 t.test('if that leader is lost for good, an operator chooses', async (t) => {
   for (const keepsOdd of [true, false]) {
     const [cluster, , same, odd] = await unknownTruth(1);
-    await cluster.startWithoutAnswers(keepsOdd ? WITHOUT_VERSION : OLD, keepsOdd ? same : odd);
+    await cluster.settle([same, odd], keepsOdd ? odd : same);
+    await cluster.start(keepsOdd ? WITHOUT_VERSION : OLD, same, odd);
     const balance = keepsOdd ? 70 : 20;
     t.equal(await cluster.send(['add', 70]), balance);
     await cluster.simulation.run(200);
@@ -373,6 +374,40 @@ t.test('a machine with a clock keeps serving when its leader dies', async (t) =>
   t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
 });
 
+t.test('a machine whose replicas all differ can refuse commands until it is settled', async (t) => {
+  let ticks = 0;
+  const code: Code = () =>
+    builtInMachine({
+      parts: [
+        defineMachine({
+          name: 'clock',
+          collections: { times: collection<number>() },
+          commands: { stamp: ({ times }, time: number | null) => void times.set('last', time ?? ++ticks) },
+          queries: { last: ({ times }) => times.get('last') },
+        }),
+      ],
+    });
+  for (const seed of [1, 2, 3]) {
+    const cluster = new Cluster(code, seed, { refuseWhileDiverged: true });
+    const [leader] = await cluster.roles();
+    const client = cluster.simulation.client();
+    await cluster.send(['stamp', null]);
+    await cluster.simulation.run(1000);
+    const told = await cluster.done(client.ask(['last']));
+    t.type(told, 'number');
+    const refusal = await cluster.done(client.send(['stamp', 7]).catch((error: unknown) => error));
+    t.match(refusal, { code: 'UNSUPPORTED', message: /disagree/, outcome: 'not_applied' });
+    t.equal(await cluster.done(client.counter('other').add()), 1, 'the built-in types go on');
+    const { nodes } = cluster.simulation;
+    await cluster.settle(nodes, leader);
+    await cluster.start(code, ...nodes);
+    await cluster.simulation.run(3000);
+    t.strictSame([await cluster.balances('last'), cluster.errors.size], [[told, told, told], 0]);
+    await cluster.send(['stamp', -1]);
+    t.equal(await cluster.done(client.ask(['last'])), -1);
+  }
+});
+
 t.test('if a value that only a dead leader had is lost, the advice leads out in one pass', async (t) => {
   for (const [seed, isTriedAlone] of [
     [1, false],
@@ -389,7 +424,9 @@ t.test('if a value that only a dead leader had is lost, the advice leads out in 
     leader.crash(false);
     await cluster.simulation.until('a node gives up', () => cluster.errors.size > 0, 20_000);
     speakAgain();
-    t.match([...cluster.errors.values()][0], { message: /are lost. .* stop all nodes, remove \/answers / });
+    t.match([...cluster.errors.values()][0], {
+      message: /are lost. .* stop all nodes, run cordwood settle /,
+    });
     await cluster.start(code, leader);
     t.match(cluster.errors.get(leader), {
       code: 'INCOMPATIBLE_VERSION',
@@ -402,7 +439,7 @@ t.test('if a value that only a dead leader had is lost, the advice leads out in 
       for (const [{ id }, { message }] of cluster.errors) t.notMatch(message, `Start node ${id}`);
     }
     for (const node of nodes) if (node.up) await cluster.stop(node);
-    for (const node of nodes) cluster.removeAnswers(node);
+    await cluster.settle(nodes, leader, true);
     await cluster.start(code, ...nodes);
     for (let i = 0; i < 2; i++) {
       t.strictSame([await cluster.send(['stamp']), cluster.errors.size], ['done', 0]);
@@ -476,8 +513,7 @@ t.test('if two leaders have answered differently, an operator chooses', async (t
     await cluster.start(OLD, first);
     await cluster.start(OLD, first);
     await cluster.start(WITHOUT_VERSION, second);
-    const message =
-      /have both answered clients.*file answers\/diverged, and on all others, the directory answers\./;
+    const message = /have both answered clients.*cordwood settle --keep/;
     t.match(
       [cluster.errors.get(first), cluster.errors.get(second)],
       [{ message }, { message }],
@@ -485,14 +521,10 @@ t.test('if two leaders have answered differently, an operator chooses', async (t
     );
 
     const { nodes } = cluster.simulation;
-    for (const node of nodes) {
-      if (node.up) await cluster.stop(node);
-      const { answers } = node.storage;
-      const removed = node === (keepsFirst ? first : second) ? ['diverged'] : answers.readdir('/answers');
-      for (const name of removed) answers.unlink(`/answers/${name}`);
-    }
+    await cluster.settle(nodes, keepsFirst ? second : first);
+    await cluster.settle(nodes, keepsFirst ? first : second);
     await cluster.start(keepsFirst ? OLD : WITHOUT_VERSION, ...nodes);
-    await cluster.supervise(keepsFirst ? OLD : WITHOUT_VERSION);
+    await cluster.simulation.run(3000);
     t.strictSame(
       [await cluster.balances(), cluster.errors.size],
       [nodes.map(() => (keepsFirst ? -43 : 7)), 0],
@@ -659,11 +691,10 @@ t.test(
         await cluster.start(code, late);
         t.match(errors.get(late), { message }, 'also after a restart');
 
-        for (const node of others) if (node.up) await cluster.stop(node);
-        cluster.removeAnswers(late);
+        await t.rejects(cluster.settle(simulation.nodes, late), { message: /cordwood recover/ });
+        await cluster.settle(simulation.nodes, sender);
         await cluster.start(code, late);
         t.ok(late.core.lastIndex < 20, 'it has kept its own state');
-        sender.storage.answers.unlink('/answers/diverged');
         await cluster.start(code, ...others);
       }
       await cluster.send(['add', 0]);

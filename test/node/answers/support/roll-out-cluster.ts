@@ -1,3 +1,5 @@
+import { AnswerFiles } from '../../../../lib/log/directory/answer-files.ts';
+import { settle } from '../../../../lib/node/answers/settle.ts';
 import type { StateMachine } from '../../../../lib/machine/index.ts';
 import type { NodeOptions } from '../../../../lib/node/options/node-options.ts';
 import { clientAddressOf } from '../../../../lib/testing/cluster/sim-network.ts';
@@ -45,11 +47,11 @@ export class Cluster {
   }
 
   /** What each node that runs answers by itself. */
-  balances(): Promise<unknown[] | string> {
+  balances(query = 'balance'): Promise<unknown[] | string> {
     const ask = ({ id }: SimNode): Promise<unknown> =>
       this.simulation
         .client({ addresses: [clientAddressOf(id)], preferLeader: false, timeoutMs: 1000 })
-        .ask(['balance'], { level: 'local' })
+        .ask([query], { level: 'local' })
         .catch(() => 'none');
     return this.done(Promise.all(this.simulation.nodes.filter(({ up }) => up).map(ask)));
   }
@@ -91,6 +93,16 @@ export class Cluster {
     await this.stop(node);
     this.removeAnswers(node);
     await this.start(code, node);
+  }
+
+  /** Does what the errors advise: stops these nodes, and settles their directories. */
+  async settle(nodes: readonly SimNode[], kept: SimNode, acceptOtherReplay = false): Promise<void> {
+    for (const node of nodes) if (node.up) await this.stop(node);
+    const stopped = nodes.map(({ id, storage }) => ({
+      id,
+      answers: new AnswerFiles(storage.answers, '/answers', id),
+    }));
+    settle(stopped, { keep: kept.id, acceptOtherReplay });
   }
 
   removeAnswers({ storage: { answers } }: SimNode): void {
