@@ -3,9 +3,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
-import { startServer } from '../../lib/server/index.ts';
 import { root } from '../support/root.ts';
-import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { documentedMetrics, readMetrics } from './metrics.ts';
 import { missingApi } from './missing-api.ts';
 import { readSurface, type Surface } from './surface.ts';
 import { testDir } from '../support/test-dir.ts';
@@ -13,10 +12,8 @@ import { testDir } from '../support/test-dir.ts';
 const FILE = path.join(root, 'test/surface/surface.json');
 
 t.test('everything that was ever published is still there', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
-  const server = await startServer({ node: await cluster.leader(), listen: { port: 0 } });
-  t.teardown(() => server.close());
-  const now = await readSurface(`http://${server.address}`, testDir(t));
+  const now = readSurface(await readMetrics(t), testDir(t));
+  t.strictSame(documentedMetrics().filter((name) => !(name in now.metrics)), [], 'every documented metric is guarded');
   const before = JSON.parse(readFileSync(FILE, 'utf8')) as Surface;
   t.strictSame(missing(before, now), []);
   if (process.env['UPDATE_SURFACE'] === '1') writeFileSync(FILE, `${JSON.stringify(now, null, 1)}\n`);

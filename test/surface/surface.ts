@@ -25,8 +25,8 @@ export interface Surface {
   readonly wire: Readonly<Record<string, number>>;
 }
 
-/** Reads the surface of these sources. `base` is the address of a server, `scratch` an empty directory. */
-export async function readSurface(base: string, scratch: string): Promise<Surface> {
+/** Reads the surface of these sources. `scratch` is an empty directory. */
+export function readSurface(metrics: Surface['metrics'], scratch: string): Surface {
   const help = readCommandPage();
   const http = readFileSync(path.join(root, 'docs/http.md'), 'utf8');
   return {
@@ -37,7 +37,7 @@ export async function readSurface(base: string, scratch: string): Promise<Surfac
     errorCodes: [...ErrorCodes].sort(),
     // Another test holds the table of this page against the routes.
     routes: [...http.matchAll(/^\| `((?:GET|PUT|POST|DELETE) \/[^`]*)`/gm)].map(([, route]) => route!).sort(),
-    metrics: metricsOf(await (await fetch(`${base}/metrics`)).text()),
+    metrics,
     wire: numbersOf({ ...wire, ...published }),
   };
 }
@@ -65,11 +65,6 @@ function commandsOf(page: string): Surface['commands'] {
       ];
     }),
   );
-}
-
-function metricsOf(text: string): Surface['metrics'] {
-  const types = [...text.matchAll(/^# TYPE (cordwood_\w+) (\w+)$/gm)];
-  return Object.fromEntries(types.map(([, name, type]) => [name!, type!] as const).sort());
 }
 
 function numbersOf(module: Readonly<Record<string, unknown>>): Surface['wire'] {
