@@ -24,13 +24,24 @@ export async function readMetrics(t: Test): Promise<Record<string, string>> {
   const cluster = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const backupTo = `${directory}/backup`;
   const nodes = await Promise.all(
-    [1, 2].map((id) => RaftNode.start({ id, cluster, dataDir: `${directory}/${id}`, tls: tlsOf(id), backupTo })),
+    [1, 2].map((id) =>
+      RaftNode.start({ id, cluster, dataDir: `${directory}/${id}`, tls: tlsOf(id), backupTo }),
+    ),
   );
-  await using _nodes = { [Symbol.asyncDispose]: async () => void (await Promise.all(nodes.map((node) => node.close()))) };
+  await using _nodes = {
+    [Symbol.asyncDispose]: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+  };
   await nodes[0]!.ready();
   const node = nodes[nodes[0]!.leader!.id - 1]!;
   const auth = `${directory}/auth.json`;
-  writeFileSync(auth, JSON.stringify({ users: {}, anonymous: { rights: ['metrics'] }, namespaces: { shop: { maxBytes: 1e9 } } }));
+  writeFileSync(
+    auth,
+    JSON.stringify({
+      users: {},
+      anonymous: { rights: ['metrics'] },
+      namespaces: { shop: { maxBytes: 1e9 } },
+    }),
+  );
   await using server = await startServer({ node, listen: { port: 0 }, tls: tlsOf(node.id), auth });
   await using client = Client.local(node);
   await using shop = Client.local(node, { namespace: 'shop' });

@@ -13,7 +13,11 @@ const FILE = path.join(root, 'test/surface/surface.json');
 
 t.test('everything that was ever published is still there', async (t) => {
   const now = readSurface(await readMetrics(t), testDir(t));
-  t.strictSame(documentedMetrics().filter((name) => !(name in now.metrics)), [], 'every documented metric is guarded');
+  t.strictSame(
+    documentedMetrics().filter((name) => !(name in now.metrics)),
+    [],
+    'every documented metric is guarded',
+  );
   const before = JSON.parse(readFileSync(FILE, 'utf8')) as Surface;
   t.strictSame(missing(before, now), []);
   if (process.env['UPDATE_SURFACE'] === '1') writeFileSync(FILE, `${JSON.stringify(now, null, 1)}\n`);
