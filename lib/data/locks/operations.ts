@@ -40,6 +40,8 @@ export const LOCK_OPS = [40, 59] as const;
 export const LockLevel = {
   /** Has `withdraw`. Every release with this level also has a clock that runs by elapsed time. */
   withdrawal: 2,
+  /** A lease does not run between two leaders. */
+  leaderGaps: 3,
 } as const;
 
 export const MAX_LOCK_NAME_BYTES = 255;

@@ -49,3 +49,27 @@ t.test('after an hour without any node, a holder can still renew its lock', asyn
   const [renewed] = await done(simulation.client().send<[number]>([LockOp.renew, 'l', 'a', 60_000]));
   t.equal(renewed, token);
 });
+
+for (const [stepMs, restarts] of [
+  [3000, 1],
+  [HOUR_MS, 1],
+  [2000, 3],
+  [HOUR_MS, 3],
+] as const)
+  t.test(`a lease lasts if clocks gain ${stepMs} ms in each of ${restarts} restarts`, async (t) => {
+    const { simulation, done } = await begin();
+    const beganMs = simulation.nowMs;
+    await done(simulation.client().send([LockOp.acquire, 'l', 'cut off', 20_000]));
+    for (let i = 0; i < restarts; i++) {
+      for (const node of simulation.nodes) {
+        node.crash(false);
+        node.jumpWallClock(stepMs);
+      }
+      for (const node of simulation.nodes) node.start();
+      t.equal(await done(simulation.client().lock('l').tryAcquire()), null);
+    }
+    const restartsMs = simulation.nowMs - beganMs;
+    await done(simulation.client().lock('l').acquire());
+    const passedMs = simulation.nowMs - beganMs;
+    t.ok(passedMs >= 20_000 && passedMs <= 20_200 + restartsMs, `after ${passedMs} ms`);
+  });

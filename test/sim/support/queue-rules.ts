@@ -196,6 +196,8 @@ export class QueueRules {
     if (status !== Status.ok) {
       if (isHolder && (timeMs < job.endMs || (op === QueueOp.ack && job.mayBeLate)))
         throw new Error(`the holder of job ${id} was refused`);
+      if ((status === Status.notFound) !== (job === undefined))
+        throw new Error(`job ${id} is ${job ? 'not ' : ''}done, and a report on it got the status ${status}`);
       return;
     }
     if (!isHolder) throw new Error(`a late answer for job ${id} counted`);

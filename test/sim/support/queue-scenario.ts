@@ -130,7 +130,10 @@ export async function queueScenario(
     }
     // Also long after the lease has ended: then only an ack or a giveBack counts, until the job is taken again.
     const [job] = jobs.splice(Math.floor(rng.next() * jobs.length), 1);
-    return job!.settle(rng.next());
+    return job!.settle(rng.next()).catch((error: unknown) => {
+      // Another worker has finished the job since. `QueueRules` checks that for each such answer.
+      if (!CordwoodError.is(error) || error.code !== 'NOT_FOUND') throw error;
+    });
   }
 
   const result = await simulate<Input, Output>({

@@ -21,6 +21,8 @@ export class Claim {
   delayMs = 0;
   /** How often new leaders have prolonged it since its last renewal. */
   extensions = 0;
+  /** How long it had left when it was last prolonged; 0 before `LockLevel.leaderGaps`. */
+  extensionMs = 0;
   /** Whether the claim has expired and only keeps the lock locked for `delayMs`. */
   vanished = false;
 
@@ -33,6 +35,7 @@ export class Claim {
     this.delayMs = page.getUint32(at + 32, true);
     this.extensions = page.getUint32(at + 36, true);
     this.vanished = page.getUint32(at + 40, true) === 1;
+    this.extensionMs = page.getUint32(at + 44, true);
   }
 
   write(page: DataView, at: number): void {
@@ -44,6 +47,7 @@ export class Claim {
     page.setUint32(at + 32, this.delayMs, true);
     page.setUint32(at + 36, this.extensions, true);
     page.setUint32(at + 40, this.vanished ? 1 : 0, true);
+    page.setUint32(at + 44, this.extensions > 0 ? this.extensionMs : 0, true);
   }
 }
 

@@ -53,6 +53,7 @@ import { ClaimKey, TIME_BYTES, ZERO_IN_NAME } from './claim.ts';
 import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { runTimeOf } from '../../../machine/shared/due-times.ts';
 import { readAhead } from './forecast.ts';
+import { LeaderGaps } from './leader-gaps.ts';
 import { LockTable } from './lock-table.ts';
 import { withFactory } from '../../../machine/factories.ts';
 
@@ -69,6 +70,8 @@ const MAX_EXTENSIONS = 3;
 const FORMAT = 1;
 /** The same, with `LockTable.saveFresh` before the maps. */
 const WITH_FRESH_CLAIMS = 2;
+/** After the revision come `LeaderGaps.save` and `| hasFreshClaims u32 |`. */
+const WITH_GAPS = 3;
 
 /** Lets other parts check who holds a lock, so that they can refuse commands of a former holder. */
 export interface LockHolders {
@@ -109,6 +112,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   #table = new LockTable();
   /** When the present leader took over. */
   #ledSinceMs = 0;
+  #gaps = new LeaderGaps();
   /** Revision of the last change to any lock. */
   #revision = 0;
   /** How many more claims may be processed in this change. */
@@ -119,7 +123,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   #context: MachineContext | null = null;
 
   constructor() {
-    super(new Level(LockLevel.withdrawal, SINCE_RELEASE_2));
+    super(new Level(LockLevel.leaderGaps, SINCE_RELEASE_2));
     if (new.target === LockPart) withFactory(this, () => new LockPart());
   }
 
@@ -210,6 +214,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
     this.#revision = meta.revision;
+    if (this.#hasGaps) this.#gaps.note(meta.timeMs, false);
     this.#steps = MAX_STEPS;
     const op = this.#reader.command(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
@@ -295,6 +300,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     const { timeMs, newLeader } = meta;
     this.#revision = meta.revision;
     if (newLeader) this.#ledSinceMs = timeMs;
+    if (this.#hasGaps) this.#gaps.note(timeMs, newLeader);
     const table = this.#table;
     const key = this.#key;
     this.#steps = MAX_STEPS;
@@ -306,8 +312,13 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
 
   snapshot(): SnapshotView {
     const fresh = this.#table.saveFresh();
-    const header = new ByteWriter(20).u32(fresh !== null ? WITH_FRESH_CLAIMS : FORMAT);
+    const olderFormat = fresh !== null ? WITH_FRESH_CLAIMS : FORMAT;
+    const header = new ByteWriter(20).u32(this.#hasGaps ? WITH_GAPS : olderFormat);
     header.u64(this.#ledSinceMs).u64(this.#revision);
+    if (this.#hasGaps) {
+      this.#gaps.save(header);
+      header.u32(Number(fresh !== null));
+    }
     if (fresh !== null) header.bytes(fresh);
     return snapshotOf(this.#table.store, header);
   }
@@ -315,16 +326,24 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const table = new LockTable();
     table.store.pageLike(this.#table.store);
+    const gaps = new LeaderGaps();
     let [ledSinceMs, revision] = [0, 0];
-    await readSnapshot(chunks, 'locks', WITH_FRESH_CLAIMS, async (reader, format) => {
+    await readSnapshot(chunks, 'locks', WITH_GAPS, async (reader, format) => {
       ledSinceMs = await reader.u64();
       revision = await reader.u64();
-      if (format === WITH_FRESH_CLAIMS) await table.loadFresh(reader);
+      if (format === WITH_GAPS) await gaps.load(reader);
+      const hasFresh = format === WITH_GAPS ? (await reader.u32()) === 1 : format === WITH_FRESH_CLAIMS;
+      if (hasFresh) await table.loadFresh(reader);
       return table.store.maps;
     });
     this.#table = table;
+    this.#gaps = gaps;
     this.#ledSinceMs = ledSinceMs;
     this.#revision = revision;
+  }
+
+  get #hasGaps(): boolean {
+    return this.level.inForce >= LockLevel.leaderGaps;
   }
 
   /** Selects the claim of the command. Returns false if it has ended. */
@@ -483,15 +502,18 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   }
 
   /**
-   * Whether the selected claim has expired. If its client could not renew it because there was no leader, the claim is
-   * prolonged by the time that one renewal takes.
+   * Whether the selected claim has expired. After a change of leaders, it is prolonged by the time that may not have
+   * passed (`LeaderGaps`), and at least until its client has had the time for one renewal.
    */
   #hasEnded(key: ClaimKey, timeMs: number): boolean {
     const { claim } = this.#table;
     if (claim.endMs > timeMs) return false;
-    const graceEndMs = this.#ledSinceMs + Math.ceil(claim.leaseMs / 3);
+    const startMs = claim.endMs - (claim.extensions > 0 ? claim.extensionMs : claim.leaseMs);
+    const renewedByMs = this.#ledSinceMs + Math.ceil(claim.leaseMs / 3);
+    const graceEndMs = Math.max(renewedByMs, claim.endMs + this.#gaps.since(startMs));
     if (claim.vanished || claim.extensions >= MAX_EXTENSIONS || graceEndMs <= timeMs) return true;
     claim.extensions++;
+    claim.extensionMs = this.#hasGaps ? graceEndMs - timeMs : 0;
     this.#table.setEnd(key, graceEndMs);
     return false;
   }

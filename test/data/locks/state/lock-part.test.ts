@@ -4,7 +4,7 @@ import { LockPart } from '../../../../lib/data/locks/state/lock-part.ts';
 import { hashSnapshot } from '../../../../lib/machine/shared/snapshot-stream.ts';
 import { DISCARD } from '../../../../lib/machine/abilities.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { LockOp, MAX_WAITING_LEASE_MS } from '../../../../lib/data/locks/operations.ts';
+import { LockLevel, LockOp, MAX_WAITING_LEASE_MS } from '../../../../lib/data/locks/operations.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';
 import { PartRun } from '../../../machine/support/part-run.ts';
 
@@ -263,4 +263,27 @@ for (const owner of [0, 1, 2, 3])
     t.equal(locks.acquire('c', { wait: false }), undefined);
     locks.pass(10 * LEASE);
     t.match(locks.part.counts(), { locks: 0, lock_claims: 0 });
+  });
+
+for (const [level, leaders, leftMs] of [
+  [LockLevel.withdrawal, 1, LEASE / 3],
+  [LockLevel.leaderGaps, 1, LEASE - 1000],
+  [LockLevel.leaderGaps, 40, LEASE - 1000],
+] as const)
+  t.test(`at level ${level}, a lease has ${leftMs} ms left after ${leaders} gaps and a restore`, async (t) => {
+    const [locks, restored] = [new Locks(), new Locks()];
+    locks.part.level.inForce = restored.part.level.inForce = level;
+    locks.acquire('a');
+    locks.timeMs += 1000;
+    locks.acquire('b', { wait: false });
+    let { timeMs } = locks;
+    let revision = 10;
+    const tick = ({ part }: Locks, afterMs: number, newLeader = false): void =>
+      part.tick({ index: ++revision, revision, timeMs: (timeMs += afterMs), newLeader });
+    for (let i = 0; i < leaders; i++) tick(locks, 6000 / leaders, true);
+    await restored.part.restore(chunked(await collect(locks.part.snapshot()), 7));
+    tick(restored, leftMs - 1);
+    t.strictSame(restored.holders, ['a']);
+    tick(restored, 1);
+    t.strictSame(restored.holders, []);
   });
