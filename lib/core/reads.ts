@@ -4,9 +4,11 @@
  * once that index is applied.
  *
  * At most one round is in flight. Reads that come meanwhile share the next one, so their number costs nothing.
+ * A follower's read needs no round if that follower and the leader are a quorum (`confirmsItself`).
  */
-import { readValue } from './quorum.ts';
-import { sendHeartbeats } from './replication.ts';
+import type { Progress } from './progress.ts';
+import { canRead, readValue } from './quorum.ts';
+import { sendHeartbeat, sendHeartbeats } from './replication.ts';
 import { wakeLeader } from './quiescence.ts';
 import { servesClients } from './spare-followers.ts';
 import type { CoreState, PendingRead } from './state.ts';
@@ -29,8 +31,32 @@ export function readIndex(s: CoreState, token: number): void {
 
 export function handleReadRequest(s: CoreState, from: NodeId, m: ReadRequest): void {
   servesClients(s, from);
-  if (s.role === 'leader') s.reads.push({ token: m.token, from, round: 0, index: 0 });
-  else s.send(from, { kind: 'readResponse', term: s.term, token: m.token, index: 0, ok: false });
+  const asker = s.progress.get(from);
+  if (s.role !== 'leader') {
+    s.send(from, { kind: 'readResponse', term: s.term, token: m.token, index: 0, ok: false });
+  } else if (asker !== undefined && confirmsItself(s, asker)) {
+    // A leader that serves reads is not idle, or every pause that it announced would be ended by the next read.
+    wakeLeader(s);
+    s.quietSinceMs = s.nowMs;
+    // The follower must apply the index, and a response does not tell it that the entry in its own log is committed.
+    sendHeartbeat(s, asker);
+    s.send(from, { kind: 'readResponse', term: s.term, token: m.token, index: s.commitIndex, ok: true });
+  } else {
+    s.reads.push({ token: m.token, from, round: 0, index: 0 });
+  }
+}
+
+/**
+ * Whether a follower's request proves what a round would. The follower was in this term when it asked (dispatch.ts refuses
+ * older terms), and the leader is in it now. Both moments are after the read began. So if every election needs one of the
+ * two, no later leader existed when it began, however long the request was on its way.
+ *
+ * That holds only for the read in the request: others may have begun after it was sent. And a follower in quarantine does
+ * not count, because its disk may have lost a vote as well.
+ */
+function confirmsItself(s: CoreState, asker: Progress): boolean {
+  if (s.commitIndex < s.termStartIndex || asker.match < asker.neededIndex) return false;
+  return canRead(s.config, (id) => id === s.id || id === asker.id);
 }
 
 export function handleReadResponse(s: CoreState, from: NodeId, m: ReadResponse): void {

@@ -15,7 +15,7 @@ t.test('the names of features become levels', async (t) => {
   t.strictSame(levelsIn([]), { machine: 1, engine: 1 });
   t.strictSame(levelsIn(BEFORE_LEVELS.features), {
     map: 2,
-    lock: 3,
+    lock: 2,
     counter: 2,
     queue: 2,
     bullmq: 1,

@@ -1,4 +1,6 @@
 import t from 'tap';
+import type { RaftCore } from '../../lib/core/raft-core.ts';
+import { ackOf, type Config } from '../../lib/core/types.ts';
 import { Trio } from './support/trio.ts';
 
 t.test('a read fails if the leader that was asked leads again in a later term', async (t) => {
@@ -61,17 +63,68 @@ t.test('a read that arrives during a round waits for the next round', async (t) 
   const trio = new Trio(false);
   const leader = trio.lead();
   const { term } = leader;
-  const answered = (): number[] =>
-    trio.queue.flatMap(({ message }) => (message.kind === 'readResponse' ? [message.token] : []));
-  trio.receive(2, 1, { kind: 'readRequest', term, token: 7 });
-  trio.turn(1);
+  const answered = (): number[] => leader.drain().reads.map(({ token }) => token);
+  leader.readIndex(7);
+  t.strictSame(answered(), []);
   const { readRound } = leader.state;
-  trio.receive(3, 1, { kind: 'readRequest', term, token: 8 });
+  leader.readIndex(8);
+  trio.receive(3, 1, { kind: 'readRequest', term, token: 9 });
+  t.strictSame(answered(), [], "a follower's request may be older than both reads");
   const ack = { kind: 'heartbeatAck', term, sentAtMs: trio.now } as const;
   trio.receive(2, 1, { ...ack, readSeq: readRound });
-  trio.turn(1);
   t.strictSame(answered(), [7]);
   trio.receive(2, 1, { ...ack, readSeq: readRound + 1 });
-  trio.turn(1);
-  t.strictSame(answered(), [7, 8]);
+  t.strictSame(answered(), [8]);
+});
+
+/** Whether the leader answers node 2 without asking anybody. */
+function answersAtOnce(leader: RaftCore, term = leader.term): boolean {
+  leader.receive(2, { kind: 'readRequest', term, token: 7 });
+  return leader.drain().messages.some(({ message }) => message.kind === 'readResponse' && message.ok);
+}
+
+t.test('a follower of three can serve a read after one round trip', async (t) => {
+  const trio = new Trio(false);
+  const [leader, follower] = [trio.lead(), trio.core(2)];
+  const index = leader.propose(40);
+  trio.settle();
+  follower.readIndex(7);
+  for (const { message } of follower.drain().messages) leader.receive(2, message);
+  for (const { to, message } of leader.drain().messages) {
+    t.equal(to, 2);
+    follower.receive(1, message);
+  }
+  t.strictSame(follower.drain().reads, [{ token: 7, index }]);
+  t.equal(follower.commitIndex, index);
+});
+
+t.test('a request needs no round exactly if its sender and the leader are a quorum', async (t) => {
+  const five = [1, 2, 3, 4, 5];
+  const cases: [Partial<Config>, boolean][] = [
+    [{ copies: 3 }, true],
+    [{ voters: [1, 2] }, true],
+    [{ voters: [1, 2, 3, 4] }, false],
+    [{ voters: five }, false],
+    [{ voters: five, copies: 2 }, true],
+    [{ voters: [1, 3, 4], learners: [2] }, false],
+    [{ voters: [1], learners: [2] }, true],
+    [{ voters: [2, 3, 4] }, false],
+    [{ outgoing: [1, 2, 4] }, true],
+    [{ outgoing: [1, 3, 4] }, false],
+    [{ voters: [1, 3, 4], outgoing: [1, 2, 3] }, false],
+  ];
+  for (const [config, expected] of cases) {
+    const leader = new Trio(false).lead();
+    leader.state.configs.push(leader.lastIndex, { ...leader.config, ...config });
+    t.equal(answersAtOnce(leader), expected, JSON.stringify(config));
+  }
+});
+
+t.test('a request from an earlier term or from quarantine confirms nothing', async (t) => {
+  const leader = new Trio(false).lead();
+  t.notOk(answersAtOnce(leader, leader.term - 1));
+  leader.receive(2, { kind: 'lostLog', term: leader.term, nonce: 1 });
+  t.notOk(answersAtOnce(leader));
+  leader.receive(2, ackOf(leader.term, leader.lastIndex));
+  t.ok(answersAtOnce(leader), 'until the log is whole again');
 });

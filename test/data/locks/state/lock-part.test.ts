@@ -270,20 +270,23 @@ for (const [level, leaders, leftMs] of [
   [LockLevel.leaderGaps, 1, LEASE - 1000],
   [LockLevel.leaderGaps, 40, LEASE - 1000],
 ] as const)
-  t.test(`at level ${level}, a lease has ${leftMs} ms left after ${leaders} gaps and a restore`, async (t) => {
-    const [locks, restored] = [new Locks(), new Locks()];
-    locks.part.level.inForce = restored.part.level.inForce = level;
-    locks.acquire('a');
-    locks.timeMs += 1000;
-    locks.acquire('b', { wait: false });
-    let { timeMs } = locks;
-    let revision = 10;
-    const tick = ({ part }: Locks, afterMs: number, newLeader = false): void =>
-      part.tick({ index: ++revision, revision, timeMs: (timeMs += afterMs), newLeader });
-    for (let i = 0; i < leaders; i++) tick(locks, 6000 / leaders, true);
-    await restored.part.restore(chunked(await collect(locks.part.snapshot()), 7));
-    tick(restored, leftMs - 1);
-    t.strictSame(restored.holders, ['a']);
-    tick(restored, 1);
-    t.strictSame(restored.holders, []);
-  });
+  t.test(
+    `at level ${level}, a lease has ${leftMs} ms left after ${leaders} gaps and a restore`,
+    async (t) => {
+      const [locks, restored] = [new Locks(), new Locks()];
+      locks.part.level.inForce = restored.part.level.inForce = level;
+      locks.acquire('a');
+      locks.timeMs += 1000;
+      locks.acquire('b', { wait: false });
+      let { timeMs } = locks;
+      let revision = 10;
+      const tick = ({ part }: Locks, afterMs: number, newLeader = false): void =>
+        part.tick({ index: ++revision, revision, timeMs: (timeMs += afterMs), newLeader });
+      for (let i = 0; i < leaders; i++) tick(locks, 6000 / leaders, true);
+      await restored.part.restore(chunked(await collect(locks.part.snapshot()), 7));
+      tick(restored, leftMs - 1);
+      t.strictSame(restored.holders, ['a']);
+      tick(restored, 1);
+      t.strictSame(restored.holders, []);
+    },
+  );
