@@ -9,6 +9,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
+import { writeRequireEntries } from './bundle-library.mjs';
 import { asAscii, REPEATABLE_IMPORT } from './bundle.mjs';
 import { openBundle } from './open-bundle.mjs';
 import { COMPUTING_FLAGS } from './v8-flags.mjs';
@@ -134,6 +135,7 @@ await writeScript(
 for (const [module, load] of Object.entries(openBundle(project).modules))
   writeStandIn(project, module, Object.keys(load()));
 await writeCommand();
+for (const directory of ['build', 'build/bundled']) writeRequireEntries(directory);
 
 await writeScript(tap, [['tap.js', fileURLToPath(import.meta.resolve('tap'))]]);
 writeStandIn(tap, 'tap.js', ['default'], {

@@ -1,18 +1,19 @@
 // Puts the compiled command into few files, in place: node tools/bundle.mjs dist
 // Node takes a third of a millisecond for each file that it loads, and a node needs 230 of ours: bundled it is up after
-// 0.3 s, not 0.45. The library stays as it was compiled, and so do the files that the command is made of.
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+// 0.3 s, not 0.45. The files that the command is made of stay as they are. bundle-library.mjs does the same for the library.
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const root = fileURLToPath(new URL('..', import.meta.url));
+export const root = fileURLToPath(new URL('..', import.meta.url));
+export const canBundle = existsSync(path.join(root, 'node_modules/rolldown'));
 
 /** Hands the compiler's source maps to the bundler, so that the bundle's own lead to lib/, not to compiled files. */
 const compiledMaps = {
   name: 'compiled-maps',
   load(id) {
-    if (!existsSync(`${id}.map`)) return null;
+    if (id.includes('\0') || !existsSync(`${id}.map`)) return null;
     return { code: readFileSync(id, 'utf8'), map: JSON.parse(readFileSync(`${id}.map`, 'utf8')) };
   },
 };
@@ -26,7 +27,15 @@ const hasMaps = (at) => existsSync(at('bin/main.js.map'));
  */
 export const asAscii = (code) =>
   code.replace(/[^\0-\x7f]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
-const ascii = { name: 'ascii', renderChunk: (code) => ({ code: asAscii(code), map: null }) };
+
+/** A plugin that changes the text of each chunk. It must leave the lines where they are, for the source maps. */
+export const rewrite = (change) => ({
+  name: change.name,
+  renderChunk: (code, chunk) => ({ code: change(code, chunk), map: null }),
+});
+
+/** The bundler declares classes with `var`, which optimized code must load and check at every use. */
+const withConstantClasses = (code) => code.replace(/^var (?=[\w$]+ = class\b)/gm, 'const ');
 
 /**
  * Turns what a chunk imports from the others, and what it exports, into plain constants. V8 keeps each such name in a cell,
@@ -37,7 +46,7 @@ function withConstantBindings(code) {
   const pairsOf = (list) => list.split(', ').map((one) => [one.split(' ')[0], one.split(' ').at(-1)]);
   const each = (list, text) => pairsOf(list).map(text).join(', ');
   return code
-    .replace(/^import \{ (.+) \} from ('\..+');$/gm, (_, list, file) => {
+    .replace(/^import \{ (.+) \} from ("\..+");$/gm, (_, list, file) => {
       const cells = each(list, ([outer, inner]) => `${outer} as in$${inner}`);
       return `import { ${cells} } from ${file}; const ${each(list, ([, inner]) => `${inner} = in$${inner}`)};`;
     })
@@ -67,117 +76,131 @@ export const REPEATABLE_IMPORT = `(async (file) => ${CAN_REQUIRE} ? ${REQUIRE}(f
  */
 const repeatable = {
   name: 'repeatable',
-  renderDynamicImport: ({ moduleId }) =>
-    LOADS_LATE.test(moduleId) ? { left: REPEATABLE_IMPORT, right: ')' } : null,
+  transform: (code, id) =>
+    LOADS_LATE.test(id) ? { code: code.replace(/\bimport\(["'][^)]+\)/g, '__late($&)'), map: null } : null,
+  renderChunk: (code) => ({
+    code: code.replaceAll('__late(import(', `(${REPEATABLE_IMPORT}`).replaceAll('__late(', '('),
+    map: null,
+  }),
 };
 
-/** Circles of imports are the lint's business; everything else that the bundler remarks would be a fault of the package. */
+/** Whatever the bundler remarks about the code would be a fault of the package. */
 function refuse(level, log) {
-  // The compiler's helper for `import(variable)` looks for a copy of itself in `this`, and does without.
-  if (log.code === 'THIS_IS_UNDEFINED' && log.frame?.includes('var __rewriteRelativeImportExtension')) return;
-  if (log.code !== 'CIRCULAR_DEPENDENCY') throw new Error(`${level}: ${log.message}`);
+  if (!['PLUGIN_TIMINGS', 'INEFFECTIVE_DYNAMIC_IMPORT'].includes(log.code))
+    throw new Error(`${level}: ${log.message}`);
 }
 
-const PACKED = '@msgpack/msgpack';
-const packedAt = path.join(root, 'node_modules', PACKED);
+/** Packages stay outside, except the one that all threads need: it has 17 files, and each thread would load them. */
+const isExternal = (id) => id !== '@msgpack/msgpack' && !/^[.\0]/.test(id) && !path.isAbsolute(id);
 
-/** Takes the one package into the bundles that all threads need: it has 17 files, and each thread would load them. */
-const packed = {
-  name: 'packed',
-  resolveId(id) {
-    if (id !== PACKED) return null;
-    return path.join(packedAt, JSON.parse(readFileSync(path.join(packedAt, 'package.json'), 'utf8')).module);
-  },
-};
-
-/** The licence goes where the package does. */
-function banner({ moduleIds }) {
-  if (!moduleIds.some((id) => id.startsWith(packedAt))) return '';
-  return `/*\n${PACKED}:\n${readFileSync(path.join(packedAt, 'LICENSE'), 'utf8')}*/`;
+/** A licence goes where its package does. */
+function licences({ moduleIds }) {
+  const folders = moduleIds.flatMap((id) => /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/.exec(id) ?? []);
+  // The package itself may be built below node_modules.
+  const others = [...new Set(folders)].filter((folder) => path.basename(folder) !== 'cordwood');
+  const comments = others.map((folder) => {
+    const read = (file) => readFileSync(path.join(folder, file), 'utf8');
+    const licence = read(readdirSync(folder).find((file) => /^licen[cs]e/i.test(file)));
+    return `/*\n${JSON.parse(read('package.json')).name}:\n${licence}*/`;
+  });
+  return asAscii(comments.join('\n'));
 }
 
-/**
- * Writes a thread's program, which begins with the code `start`, into `file` as the text `name`. So the thread needs no
- * files when it starts. The map of `file` would no longer fit.
- */
-async function embedProgram(rollup, start, file, name) {
+/** Runs the bundler, and returns its chunks. They are written if `output` names a place. */
+export async function link({ plugins = [], ...input }, output) {
+  const { build } = await import('rolldown');
+  const result = await build({
+    platform: 'node',
+    tsconfig: false,
+    resolve: { mainFields: ['module', 'main'] },
+    external: isExternal,
+    onLog: refuse,
+    ...input,
+    plugins: [...plugins, rewrite(withConstantClasses), rewrite(asAscii)],
+    write: 'dir' in output || 'file' in output,
+    output: {
+      strict: output.format === 'cjs',
+      keepNames: true,
+      minify: false,
+      comments: false,
+      postBanner: licences,
+      sourcemapExcludeSources: true,
+      ...output,
+    },
+  });
+  const chunks = result.output.filter(({ type }) => type === 'chunk');
+  refuseCircles(chunks);
+  return chunks;
+}
+
+/** A chunk copies its imports into constants, so what it imports must have run to its end before. */
+function refuseCircles(chunks) {
+  const waiting = new Map(chunks.map(({ fileName, imports }) => [fileName, imports]));
+  while (waiting.size > 0) {
+    const ready = [...waiting].filter(([, imports]) => !imports.some((name) => waiting.has(name)));
+    if (ready.length === 0)
+      throw new Error(`some of these import each other: ${[...waiting.keys()].join(', ')}`);
+    for (const [name] of ready) waiting.delete(name);
+  }
+}
+
+/** Returns the program that begins with the code `start` as one text. A thread that runs it needs no files. */
+export async function programText(start, { plugins = [], ...options } = {}) {
   const text = {
     name: 'text',
-    resolveId: (id) => (id === 'start' ? id : null),
-    load: (id) => (id === 'start' ? start : null),
+    resolveId: { filter: { id: /^start$/ }, handler: (id) => id },
+    load: { filter: { id: /^start$/ }, handler: () => start },
   };
-  const bundled = await rollup({
-    input: 'start',
-    plugins: [text, packed, ascii],
-    external: isBuiltin,
-    onLog: refuse,
-  });
-  const { output } = await bundled.generate({ format: 'cjs', banner });
-  await bundled.close();
-  writeFileSync(file, `export const ${name} = ${JSON.stringify(output[0].code)};\n`);
+  const input = { input: 'start', external: isBuiltin, ...options, plugins: [text, ...plugins] };
+  const [{ code }] = await link(input, { format: 'cjs', codeSplitting: false, dynamicImportInCjs: false });
+  return code;
+}
+
+/** The start of a thread that gives one task to the default export of `file`: see `newTextThread`. */
+export const serving = (file) => `import serve from ${JSON.stringify(file)};
+import { parentPort } from 'node:worker_threads';
+parentPort.once('message', (task) => serve(task).then(() => parentPort.postMessage(null)));`;
+
+/** Writes a thread's program into `file` as the text `name`. The map of `file` would no longer fit. */
+function embed(program, file, name) {
+  writeFileSync(file, `export const ${name} = ${JSON.stringify(program)};\n`);
   rmSync(`${file}.map`, { force: true });
 }
 
-/**
- * Writes the command's log thread as one file. If it shared files with the command, it would load a dozen, on a start that waits
- * for it.
- */
-async function bundleLogThread(rollup, at) {
-  const bundled = await rollup({
-    input: at('lib/log/thread/log-worker.js'),
-    plugins: [compiledMaps, packed, ascii],
-    external: isBuiltin,
-    onLog: refuse,
-  });
-  await bundled.write({
-    file: at('bin/parts/log-worker.js'),
-    format: 'es',
-    banner,
-    sourcemap: hasMaps(at),
-    sourcemapExcludeSources: true,
-  });
-  await bundled.close();
+/** Embeds the programs of the threads that may start long after the process. */
+export async function embedPrograms(directory) {
+  const at = (name) => path.resolve(root, directory, name);
+  for (const name of ['snapshot', 'page']) {
+    const program = await programText(serving(at(`lib/log/thread/${name}-worker.js`)));
+    embed(program, at(`lib/log/thread/${name}-program.js`), `${name}Program`);
+  }
+  const json = await programText('', { input: at('lib/server/http/json/json-worker.js') });
+  embed(json, at('lib/server/http/json/json-program.js'), 'jsonProgram');
 }
 
-/**
- * Bundles `bin/cordwood.js` of a directory that the compiler has just written. Without the bundler (an install without
- * development dependencies) the command stays as it is, which works as well.
- */
+/** Bundles `bin/cordwood.js` of a directory that the compiler has just written. */
 export async function bundle(directory) {
-  if (!existsSync(path.join(root, 'node_modules/@rollup/wasm-node'))) return;
-  const { rollup } = await import('@rollup/wasm-node');
-  const at = (name) => path.join(root, directory, name);
-  for (const name of ['snapshot', 'page']) {
-    const start = `import serve from ${JSON.stringify(at(`lib/log/thread/${name}-worker.js`))};
-import { parentPort } from 'node:worker_threads';
-parentPort.once('message', (task) => serve(task).then(() => parentPort.postMessage(null)));`;
-    await embedProgram(rollup, start, at(`lib/log/thread/${name}-program.js`), `${name}Program`);
-  }
-  const json = `import ${JSON.stringify(at('lib/server/http/json/json-worker.js'))};`;
-  await embedProgram(rollup, json, at('lib/server/http/json/json-program.js'), 'jsonProgram');
-  const bundled = await rollup({
-    // The second is named so that nothing that it needs ends up in the first, which waits for it.
-    input: { cordwood: at('bin/cordwood.js'), 'parts/main': at('bin/main.js') },
-    plugins: [compiledMaps, packed, ascii, constants, repeatable],
-    external: (id) => id !== PACKED && !id.startsWith('.') && !path.isAbsolute(id),
-    onLog: refuse,
-  });
+  const at = (name) => path.resolve(root, directory, name);
+  await embedPrograms(directory);
+  const sourcemap = hasMaps(at);
+  const maps = sourcemap ? [compiledMaps] : [];
   rmSync(at('bin/parts'), { recursive: true, force: true });
-  const { output } = await bundled.write({
-    dir: at('bin'),
-    format: 'es',
-    entryFileNames: '[name].js',
-    chunkFileNames: 'parts/[name].js',
-    // A thread is to load what it needs, not what the parts that it needs could load.
-    hoistTransitiveImports: false,
-    banner,
-    sourcemap: hasMaps(at),
-    sourcemapExcludeSources: true,
-  });
-  await bundled.close();
-  // The thread's file is found by its name beside whoever starts it, which is in `parts`, too.
-  await bundleLogThread(rollup, at);
-  const early = output.find(({ imports }) => imports?.includes('cordwood.js'));
+  const chunks = await link(
+    {
+      // The second is named so that nothing that it needs ends up in the first, which waits for it.
+      input: { cordwood: at('bin/cordwood.js'), 'parts/main': at('bin/main.js') },
+      preserveEntrySignatures: 'strict',
+      plugins: [...maps, constants, repeatable],
+    },
+    { dir: at('bin'), format: 'es', chunkFileNames: 'parts/[name].js', sourcemap },
+  );
+  // The log thread's file is found by its name beside whoever starts it. If it shared files with the command, it would
+  // load a dozen, on a start that waits for it.
+  await link(
+    { input: at('lib/log/thread/log-worker.js'), plugins: maps },
+    { file: at('bin/parts/log-worker.js'), format: 'es', sourcemap },
+  );
+  const early = chunks.find(({ imports }) => imports.includes('cordwood.js'));
   // That file waits for the command, and would be waited for: the process would end with nothing done.
   if (early !== undefined) throw new Error(`${early.fileName} imports cordwood.js`);
 }

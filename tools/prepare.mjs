@@ -15,7 +15,8 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { bundle } from './bundle.mjs';
+import { bundleLibrary, writeRequireEntries } from './bundle-library.mjs';
+import { bundle, canBundle } from './bundle.mjs';
 
 const at = (name) => fileURLToPath(new URL(`../${name}`, import.meta.url));
 const compiler = ['@typescript/native/bin/tsc', 'typescript/lib/tsc.js']
@@ -62,15 +63,22 @@ function pruneDeclarations(directory) {
   }
 }
 
+/** An install without development dependencies has no bundler. The compiled files work as well, but load more slowly. */
+async function bundleAll(directory) {
+  writeRequireEntries(directory);
+  if (!canBundle) return;
+  await bundle(directory);
+  await bundleLibrary(directory);
+}
+
 /** Returns whether the build succeeded. Declarations keep their comments, for editors; the code does not need them. */
 async function build(directory) {
   say('building (1/2): compiling');
   const code = '--noCheck --removeComments --declaration false --isolatedDeclarations false';
   if (!(await compile(directory, canCheck ? code : `${code} --types null`))) return false;
-  say('building (2/2): bundling the command');
-  // The bundler keeps only one core busy, so the types are checked meanwhile.
+  say('building (2/2): bundling');
   const checking = canCheck ? compile(directory, '--emitDeclarationOnly') : true;
-  const [checked, bundled] = await Promise.allSettled([checking, bundle(directory)]);
+  const [checked, bundled] = await Promise.allSettled([checking, bundleAll(directory)]);
   // Where both fail, the compiler has said why.
   if (checked.value === false) return false;
   for (const { status, reason } of [checked, bundled]) if (status === 'rejected') throw reason;

@@ -1,2 +1,2 @@
-// A node starts threads from the files of its package, so the package must stay out of the bundle.
+// Next.js would otherwise put a copy of the package into each of its bundles.
 export default { serverExternalPackages: ['cordwood'] };

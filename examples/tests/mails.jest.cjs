@@ -1,7 +1,8 @@
+const { startTestNode } = require('cordwood/testing');
+
 let cordwood;
 beforeEach(async () => {
   jest.useFakeTimers();
-  const { startTestNode } = await import('cordwood/testing');
   cordwood = await startTestNode();
 });
 afterEach(() => cordwood.close());

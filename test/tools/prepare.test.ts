@@ -25,7 +25,7 @@ function checkout(t: Test, built = true): string {
     },
     dist: built ? { bin: { 'cordwood.js': 'old' }, lib: { 'worker.js': 'old' } } : {},
   });
-  for (const file of ['prepare.mjs', 'bundle.mjs'])
+  for (const file of ['prepare.mjs', 'bundle.mjs', 'bundle-library.mjs'])
     copyFileSync(path.join(root, 'tools', file), path.join(directory, 'tools', file));
   return directory;
 }

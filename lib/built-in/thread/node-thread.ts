@@ -3,7 +3,7 @@ import { MessageChannel, SHARE_ENV, Worker } from 'node:worker_threads';
 import type { Levels } from '../../../protocol/client/client-codec.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
-import { threadFile } from '../../log/thread/worker-thread.ts';
+import { threadSource } from '../../log/thread/worker-thread.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { lendMemoryShare } from '../../node/shortage/process-memory.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
@@ -36,17 +36,18 @@ export class NodeThread {
   readonly #channels = new Map<number, ChannelEvents>();
   #lastId = 0;
 
-  /** @throws CordwoodError `LOG_FAILED` in a bundle */
+  /** @throws CordwoodError `LOG_FAILED` if the package is incomplete */
   constructor(logger: Logger | undefined) {
     checkWorkingDirectory();
-    const file = threadFile('node-worker', '../', import.meta.url);
+    const source = threadSource('node-worker', '../', import.meta.url);
     const { port1, port2 } = new MessageChannel();
     const bell = new Int32Array(new SharedArrayBuffer(4));
     const memory = lendMemoryShare();
     const workerData: NodeThreadData = { blocking: { port: port2, bell }, memory: memory.share };
     let worker: Worker;
     try {
-      worker = new Worker(new URL(file), {
+      worker = new Worker(source, {
+        ...(typeof source === 'string' && { eval: true, execArgv: [] }),
         workerData,
         transferList: [port2],
         env: SHARE_ENV,

@@ -8,6 +8,7 @@ import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { makeRoomForThread, refillReserve } from '../disk/descriptor-reserve.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
 import { pageProgram } from './page-program.ts';
+import { portableProgram } from './portable-programs.ts';
 import { snapshotProgram } from './snapshot-program.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
@@ -49,7 +50,7 @@ export class WorkerThread {
   readonly ended: Promise<void>;
   readonly #portClosed: Promise<unknown>;
 
-  /** Throws if no thread can be started: see `checkWorkingDirectory` and `threadFile`. */
+  /** Throws if no thread can be started: see `checkWorkingDirectory` and `threadSource`. */
   constructor(name: WorkerName, task: object) {
     // A thread whose program is in files needs this thread's event loop to start, so nothing can be handed over to it.
     const mayHandOver = name !== 'log-worker' && PROGRAMS[name] !== null && !ahead.has(name);
@@ -102,32 +103,31 @@ function deathOf(name: WorkerName, error: unknown): CordwoodError {
 }
 
 function cannotStart(name: string, reason: string, cause?: unknown): CordwoodError {
-  const message =
-    `the thread '${name}' cannot start: ${reason}. If this program is bundled, leave cordwood out of the bundle ` +
-    "(mark 'cordwood' as external) and install it where the program runs";
+  const message = `the thread '${name}' cannot start: ${reason}. Install cordwood again where the program runs`;
   return new CordwoodError('LOG_FAILED', message, { cause });
 }
 
 /**
- * Returns the URL of a thread's file, which is in `folder` as seen from the module `here`. In a bundle that module is
- * elsewhere, and some bundlers remove `import.meta.url`.
+ * Returns the URL of a thread's file, which is in `folder` as seen from the module `here`. An app that was bundled or
+ * traced has no such file, and gets the thread's program as text.
  */
-export function threadFile(name: string, folder: string, here: string | undefined): string {
-  if (here?.startsWith('file:') !== true) throw cannotStart(name, `${name}.js cannot be found from here`);
-  const url = new URL(`${folder}${name}${here.endsWith('.ts') ? '.ts' : '.js'}`, here);
-  const file = fileURLToPath(url);
-  if (!existsSync(file)) throw cannotStart(name, `its file ${file} is missing`);
-  return url.href;
+export function threadSource(
+  name: WorkerName | 'node-worker',
+  folder: string,
+  here: string | undefined,
+): URL | string {
+  const url = here?.startsWith('file:') === true ? new URL(folder + name + path.extname(here), here) : null;
+  if (url !== null && existsSync(fileURLToPath(url))) return url;
+  const program = name === 'log-worker' || name === 'node-worker' ? portableProgram(name) : null;
+  if (program !== null) return program;
+  throw cannotStart(name, `its file ${url === null ? `${name}.js` : fileURLToPath(url)} is missing`);
 }
 
 function newThread(name: WorkerName): TaskThread {
   checkWorkingDirectory();
   try {
-    const program = PROGRAMS[name];
-    const thread =
-      program === null
-        ? newPool(name, threadFile(name, './', import.meta.url))
-        : newTextThread(name, program);
+    const source = PROGRAMS[name] ?? threadSource(name, './', import.meta.url);
+    const thread = typeof source === 'string' ? newTextThread(name, source) : newPool(name, source.href);
     // The task reports the failure, if there ever is a task.
     thread.died.catch(() => {});
     return thread;
@@ -154,7 +154,6 @@ function newPool(name: WorkerName, filename: string): TaskThread {
       recordTiming: false,
     });
   } catch (error) {
-    // Piscina has a file of its own for threads, which it cannot find from within a bundle.
     throw cannotStart(name, messageOf(error), error);
   }
   // Piscina would leave a task waiting forever if its thread ended before.

@@ -18,7 +18,7 @@ const CALLERS = 4;
 t.setTimeout(900_000);
 t.test('Vitest and Jest, with fake timers', { timeout: 300_000 }, async (t) => {
   install('jest@30', 'vitest@3');
-  const { dir, node } = open('tests', { NODE_OPTIONS: '--experimental-vm-modules', NO_COLOR: '1' });
+  const { dir, node } = open('tests', { NO_COLOR: '1' });
   fs.renameSync(path.join(dir, 'mails.vitest.js'), path.join(dir, 'mails.test.js'));
   const vitest = await node(path.join(modules, 'vitest/vitest.mjs'), 'run', '--testTimeout=60000');
   t.match(vitest, { code: 0, stdout: /Tests +1 passed/ }, 'Vitest');

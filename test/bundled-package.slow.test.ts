@@ -1,0 +1,129 @@
+// The library as it is shipped: loaded in each way, and bundled once more by an app.
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { compileFunction } from 'node:vm';
+import { build } from 'esbuild';
+import t from 'tap';
+import { root } from './support/root.ts';
+import { start } from './support/run-program.ts';
+
+// Not below the checkout, whose node_modules a bundle must not find.
+const base = fs.mkdtempSync(path.join(tmpdir(), 'cordwood-bundled-'));
+t.teardown(() => fs.rmSync(base, { recursive: true, force: true }));
+const app = path.join(base, 'app');
+const installed = path.join(app, 'node_modules/cordwood');
+const dist = path.join(installed, 'dist');
+for (const folder of ['lib', 'protocol', 'bin'])
+  fs.cpSync(path.join(root, 'build', folder), path.join(dist, folder), {
+    recursive: true,
+    filter: (file) => !/\.(map|ts)$/.test(file),
+  });
+fs.mkdirSync(path.join(dist, 'bench'));
+fs.copyFileSync(path.join(root, 'package.json'), path.join(installed, 'package.json'));
+fs.symlinkSync(path.join(root, 'node_modules'), path.join(installed, 'node_modules'));
+
+/** Resolves to what Node prints, on both streams. */
+async function node(cwd: string, ...args: string[]): Promise<string> {
+  const { stdout, stderr } = await start(process.execPath, args, { cwd }).finished;
+  return (stdout + stderr).trimEnd();
+}
+
+function run(code: string): Promise<string> {
+  fs.writeFileSync(path.join(app, 'program.mjs'), code);
+  return node(app, 'program.mjs');
+}
+
+const tool = (name: string): string => JSON.stringify(pathToFileURL(path.join(root, 'tools', name)).href);
+t.equal(
+  await run(`await (await import(${tool('bundle.mjs')})).embedPrograms(${JSON.stringify(dist)});
+    await (await import(${tool('bundle-library.mjs')})).bundleLibrary(${JSON.stringify(dist)});`),
+  '',
+);
+
+const NODES = `
+  import { Client, RaftNode } from 'cordwood';
+  (async () => {
+    for (const thread of [false, true]) {
+      const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: 'data', thread });
+      console.log(await Client.local(node).counter('starts').add());
+      await node.snapshot();
+      await node.close();
+    }
+  })().catch(({ code, message }) => console.log(code, message));`;
+
+t.test('import and require give the exports of the sources, once and by their names', async (t) => {
+  const compiled = pathToFileURL(path.join(root, 'build')).href;
+  const program = `
+    import assert from 'node:assert/strict';
+    import { createRequire } from 'node:module';
+    const require = createRequire(import.meta.url);
+    const twins = new Map();
+    for (const [name, { default: file }] of Object.entries(require('cordwood/package.json').exports)) {
+      if (file === undefined) continue;
+      const entry = 'cordwood' + name.slice(1);
+      const [imported, source] = [await import(entry), await import(file.replace('./dist', '${compiled}'))];
+      assert.deepEqual(Object.keys(imported), Object.keys(source));
+      for (const [key, value] of Object.entries(source)) {
+        assert.equal(require(entry)[key], imported[key]);
+        assert.equal(imported[key].name, value.name);
+        assert.equal(imported[key], twins.get(value) ?? imported[key]);
+        twins.set(value, imported[key]);
+      }
+    }
+    console.log(twins.size > 100);`;
+  t.equal(await run(program), 'true');
+});
+
+t.test('all that require loads is a plain script, as Jest needs it', async (t) => {
+  const scripts = fs
+    .readdirSync(dist, { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.cjs'));
+  t.ok(scripts.length > 20);
+  for (const name of scripts) {
+    const code = fs.readFileSync(path.join(dist, name), 'utf8');
+    compileFunction(code);
+    t.notOk(/\bimport\(["']/.test(code), name);
+  }
+});
+
+t.test('a node runs from the package', async (t) => {
+  t.equal(await run(NODES), '1\n2');
+});
+
+for (const [format, name] of [
+  ['esm', 'app.mjs'],
+  ['cjs', 'app.cjs'],
+] as const)
+  t.test(`a node runs from ${name}, which is all that there is`, async (t) => {
+    const place = path.join(base, format);
+    const { warnings } = await build({
+      stdin: { contents: NODES, resolveDir: app },
+      outfile: path.join(place, name),
+      bundle: true,
+      minify: format === 'cjs',
+      platform: 'node',
+      format,
+    });
+    t.strictSame(warnings, []);
+    fs.writeFileSync(path.join(place, 'log-worker.cjs'), 'throw new Error("a file of the app")');
+    t.equal(await node(place, name), '1\n2');
+  });
+
+t.test('a thread that dies during its start makes the start fail', async (t) => {
+  for (const [content, expected] of [
+    ['throw new Error("no luck")', /^LOG_FAILED .*'log-worker'.*no luck/],
+    ['process.exit(0)', /^LOG_FAILED .*'log-worker'.*exited/],
+    ['require("./left-behind.js")', /^LOG_FAILED .*'log-worker'.*left-behind.*Install cordwood again/s],
+    ['', /^LOG_FAILED .*'log-worker'/],
+  ] as const) {
+    fs.writeFileSync(path.join(dist, 'lib/parts/log-worker.cjs'), content);
+    t.match(await run(NODES), expected);
+  }
+});
+
+t.test('a node runs from a traced copy, which lacks the files of the threads', async (t) => {
+  for (const file of ['lib/parts/log-worker.cjs', 'lib/node-worker.cjs']) fs.rmSync(path.join(dist, file));
+  t.equal(await run(NODES), '3\n4');
+});

@@ -1,0 +1,215 @@
+// Replaces the compiled library with a few shared chunks in lib/parts/. It runs after bundle.mjs.
+//
+// The chunks are CommonJS, which Node, Jest and bundlers all load. Each entry point has a small file for `require` and
+// one for `import`. Both lead to the same chunks, so each class exists once. Nothing is minified.
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
+import path from 'node:path';
+import { link, programText, rewrite, root, serving } from './bundle.mjs';
+
+const { exports } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'));
+/** Such as `lib/client/index`. */
+const ENTRIES = Object.values(exports).flatMap(
+  (entry) => entry.default?.slice('./dist/'.length, -'.js'.length) ?? [],
+);
+
+const scriptsIn = (folder) =>
+  readdirSync(folder, { recursive: true }).flatMap((name) =>
+    name.endsWith('.js') ? [path.join(folder, name)] : [],
+  );
+const relative = (from, to) => path.relative(from, to).replaceAll(path.sep, '/');
+
+/** Writes the types for `require`, and the code that serves it as long as the library is not bundled. */
+export function writeRequireEntries(directory) {
+  for (const entry of ENTRIES) {
+    const [file, module] = [path.resolve(root, directory, entry), `'./${path.basename(entry)}.js'`];
+    writeFileSync(`${file}.cjs`, `module.exports = require(${module});\n`);
+    writeFileSync(
+      `${file}.d.cts`,
+      `// @ts-ignore Both kinds of module have the same types.\nexport * from ${module};\n`,
+    );
+  }
+}
+
+/** The modules that benchmarks import. They become entries too, so that benchmarks measure the code that is shipped. */
+function usedByBenchmarks(at) {
+  return scriptsIn(at('bench'))
+    .flatMap((file) =>
+      [...readFileSync(file, 'utf8').matchAll(/(?:from |import ?\(?)["'](\.[^"']+)\.js["']/g)].map(
+        ([, name]) => relative(at('.'), path.resolve(file, '..', name)),
+      ),
+    )
+    .filter((name) => !name.startsWith('bench/'));
+}
+
+/** Gives a chunk constants for what it takes from other chunks, and from the modules of Node that the hot path uses. */
+function withConstantImports(code) {
+  const REQUIRE =
+    /^(?:const|let) ([\w$]+) = require\(["'](?:\.[^"']+|node:(?:buffer|perf_hooks|timers|timers\/promises))["']\);$/gm;
+  for (const [i, [line, module]] of [...code.matchAll(REQUIRE)].entries()) {
+    const names = new Set();
+    const use = new RegExp(`(?<![\\w$])${module.replaceAll('$', '\\$')}\\.([\\w$]+)`, 'g');
+    code = code.replace(use, (_, name) => (names.add(name), `${name}$_${i}`));
+    const list = [...names].map((name) => `${name}: ${name}$_${i}`).join(', ');
+    code = code.replace(line, () => `${line} const { ${list} } = ${module};`);
+  }
+  return code;
+}
+
+/** No export ever changes, and a thousand getters take longer to define. */
+const withPlainExports = (code) =>
+  code.replace(
+    /^Object\.defineProperty\(exports, "([\w$]+)", \{\s+enumerable: true,\s+get: function \(\) \{\s+return ([\w$]+);\s+\}\s+\}\);/gm,
+    'exports.$1 = $2;',
+  );
+
+/** Loads these modules of Node at their first use. Many programs need none of them, and loading them reads no file. */
+function withLateBuiltIns(code) {
+  for (const [line, name, load] of code.matchAll(
+    /^let (\w+) = (require\("node:(?:tls|v8|child_process|dns\/promises|crypto)"\));$/gm,
+  ))
+    if (!code.includes(`(${name},`) && !code.includes(`(${name})`))
+      code = code.replace(line, `let ${name};`).replaceAll(`${name}.`, `(${name} ??= ${load}).`);
+  return code;
+}
+
+/** Piscina is loaded when a pool is made. A bundled app never makes one, and could not always load it. */
+const withLatePiscina = (code) =>
+  code
+    .replace(/^let piscina = require\("piscina"\);$/m, '')
+    .replace('new piscina.Piscina(', 'new (require("piscina").Piscina)(');
+
+/**
+ * Lets an app bundle the chunk again. An ES bundle has no `require` for Node's own modules. And the chunk knows its place
+ * only while it is a file of its own, so that it never takes a file of the app for one of the package.
+ */
+function portable(code, { fileName }) {
+  const isOwnFile = `typeof __filename === "string" && __filename.replaceAll("\\\\", "/").endsWith("/${fileName}")`;
+  const timers = `./${relative(path.dirname(fileName), 'lib/parts/timers.cjs')}`;
+  return code
+    .replaceAll(
+      '__moduleUrl',
+      () => `(${isOwnFile} ? require("node:url").pathToFileURL(__filename).href : undefined)`,
+    )
+    .replace(/(?<== )require\(("node:timers[^"]*")\)/g, `require("${timers}")[$1]`)
+    .replaceAll('require("node:', 'process.getBuiltinModule("node:');
+}
+
+/** Fake timers replace what `require` gives, but not what was imported. So the first of these two files keeps the real ones. */
+const TIMERS = {
+  'timers.cjs': `for (const name of ['node:timers', 'node:timers/promises']) exports[name] = { ...process.getBuiltinModule(name) };\n`,
+  'timers.js': `import * as timers from 'node:timers';
+import * as promises from 'node:timers/promises';
+import kept from './timers.cjs';
+Object.assign(kept, { 'node:timers': { ...timers }, 'node:timers/promises': { ...promises } });\n`,
+};
+
+/** Replaces portable-programs.ts with a function that returns `expression`. */
+const programs = (expression) => ({
+  name: 'programs',
+  resolveId: { filter: { id: /-program\.cjs$/ }, handler: (id) => ({ id, external: true }) },
+  load: {
+    filter: { id: /portable-programs\.js$/ },
+    handler: () => `export function portableProgram(name) { return ${expression}; }`,
+  },
+});
+
+/** Moves the programs that bundle.mjs has embedded to files of their own, where no rewriting of a chunk reaches them. */
+const embedded = (at) => ({
+  name: 'embedded',
+  load: {
+    filter: { id: /(snapshot|page|json)-program\.js$/ },
+    handler(id) {
+      const [, declaration, text] = /^(.+?) = (.+)/s.exec(readFileSync(id, 'utf8'));
+      const file = `${path.basename(id, '.js')}.cjs`;
+      writeFileSync(at(`lib/parts/${file}`), `module.exports = ${text}`);
+      return `${declaration} = require('./${file}');`;
+    },
+  },
+});
+
+/** Writes the log thread's file, and the texts for apps that leave the threads' files behind. */
+async function writeThreads(at) {
+  const logWorker = at('lib/log/thread/log-worker.js');
+  await link(
+    { input: logWorker, plugins: [withConstantImports, withLateBuiltIns].map(rewrite) },
+    { file: at('lib/parts/log-worker.cjs'), format: 'cjs', exports: 'named' },
+  );
+  const log = await programText(serving(logWorker), { plugins: [rewrite(withConstantImports)] });
+  const node = await programText('', {
+    input: at('lib/built-in/node-worker.js'),
+    external: (id) => isBuiltin(id) || ['piscina', 'bufferutil', 'utf-8-validate'].includes(id),
+    transform: { define: { 'import.meta.url': 'undefined' } },
+    plugins: [programs(JSON.stringify(log)), rewrite(withLatePiscina)],
+  });
+  for (const [name, text] of Object.entries({ log, node }))
+    writeFileSync(at(`lib/parts/${name}-program.cjs`), `module.exports = ${JSON.stringify(text)};\n`);
+}
+
+/** Returns the function that names a module's chunk. What `cordwood` loads is in four; the bundler splits the rest. */
+function chunkNames(at) {
+  let reached;
+  return (id, graph) => {
+    reached ??= ['lib/client/index.js', 'lib/engine.js', 'lib/index.js'].map((entry) => {
+      const modules = new Set([at(entry)]);
+      for (const module of modules)
+        for (const next of graph.getModuleInfo(module)?.importedIds ?? []) modules.add(next);
+      return modules;
+    });
+    const [inClient, inEngine, inAll] = reached.map((modules) => modules.has(id));
+    if (inClient) return inEngine ? 'common' : 'client';
+    if (inEngine) return 'engine';
+    return inAll ? 'data-types' : null;
+  };
+}
+
+/** Writes an entry that has no code of its own. The bundler would otherwise move a shared chunk to the entry's place. */
+function entryFor(module) {
+  writeFileSync(`${module}.entry.js`, `export * from './${path.basename(module)}.js';`);
+  return `${module}.entry.js`;
+}
+
+/** Bundles the library of a directory in which `bundle` has run. */
+export async function bundleLibrary(directory) {
+  const at = (name) => path.resolve(root, directory, name);
+  const entries = new Set([...ENTRIES, ...usedByBenchmarks(at)]);
+  await writeThreads(at);
+  const chunks = await link(
+    {
+      input: {
+        ...Object.fromEntries([...entries].map((entry) => [entry, entryFor(at(entry))])),
+        'lib/node-worker': at('lib/built-in/node-worker.js'),
+      },
+      cwd: at('.'),
+      preserveEntrySignatures: 'allow-extension',
+      makeAbsoluteExternalsRelative: false,
+      transform: { define: { 'import.meta.url': '__moduleUrl' } },
+      plugins: [
+        programs(`name === 'log-worker' ? require('./log-program.cjs') : require('./node-program.cjs')`),
+        embedded(at),
+        ...[withConstantImports, withPlainExports, withLateBuiltIns, withLatePiscina, portable].map(rewrite),
+      ],
+    },
+    {
+      dir: at('.'),
+      format: 'cjs',
+      exports: 'named',
+      entryFileNames: '[name].cjs',
+      chunkFileNames: 'lib/parts/[name].cjs',
+      dynamicImportInCjs: false,
+      externalLiveBindings: false,
+      codeSplitting: {
+        includeDependenciesRecursively: false,
+        groups: [{ debugName: 'layers', name: chunkNames(at) }],
+      },
+    },
+  );
+  for (const file of [...scriptsIn(at('lib')), ...scriptsIn(at('protocol'))]) rmSync(file);
+  for (const [name, code] of Object.entries(TIMERS)) writeFileSync(at(`lib/parts/${name}`), code);
+  for (const { name, exports } of chunks.filter(({ name }) => entries.has(name))) {
+    const code = `import './${relative(path.dirname(name), 'lib/parts/timers.js')}';
+import all from './${path.basename(name)}.cjs';
+export const { ${exports.join(', ')} } = all;\n`;
+    writeFileSync(at(`${name}.js`), code);
+  }
+}
