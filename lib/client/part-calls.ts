@@ -17,6 +17,7 @@ import { cannotObey, refusalOf, warnIgnored } from './calls/check-call.ts';
 import { keyOfStep } from './calls/keyed-steps.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from './options.ts';
 import { isRetryable } from './retry.ts';
+import { withFaultOf } from './whose-fault.ts';
 
 /** How the handles of maps, locks and counters send their requests. */
 export interface PartCalls {
@@ -177,7 +178,7 @@ export function decoderOf<T>(operation: Operation): Decode<T> {
       (status === Status.empty && empty !== undefined) ||
       (unless !== undefined && status === Status[unless]);
     if (isNo) return confirms === undefined ? undefined : false;
-    throw machineError(status, bytes, start, end);
+    throw withFaultOf(operation, machineError(status, bytes, start, end));
   };
   decoders.set(operation, decode);
   return decode as Decode<T>;

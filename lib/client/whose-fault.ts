@@ -1,21 +1,28 @@
 import type { CordwoodError } from '../../protocol/errors.ts';
+import type { Operation } from '../../protocol/operations/operation.ts';
 
 /**
  * What the code of an error does not say, and a worker must know when a handler throws it.
  *
  * - `program`: it would happen again, although its code is that of an outage.
+ * - `passing`: it passes by itself, although its code does not say so, as with the `LIMIT` of a full queue.
  * - `unclear`: an outage causes it, and so does a handler that is too slow.
  */
-export type Fault = 'program' | 'unclear';
+export type Fault = 'program' | 'passing' | 'unclear';
 
-const faults = new WeakMap<CordwoodError, Fault>();
+/** A program may have several copies of this package, whose workers must understand each other's errors. */
+const FAULT = Symbol.for('cordwood.fault');
 
 /** Returns the error. */
 export function withFault(fault: Fault, error: CordwoodError): CordwoodError {
-  faults.set(error, fault);
-  return error;
+  return Object.defineProperty(error, FAULT, { value: fault, configurable: true });
 }
 
 export function faultOf(error: CordwoodError): Fault | undefined {
-  return faults.get(error);
+  return (error as { readonly [FAULT]?: Fault })[FAULT];
+}
+
+/** Returns the error with which an operation was refused, marked as the operation declares. */
+export function withFaultOf({ limitPasses }: Operation, error: CordwoodError): CordwoodError {
+  return limitPasses === true && error.code === 'LIMIT' ? withFault('passing', error) : error;
 }

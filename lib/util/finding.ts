@@ -88,6 +88,7 @@ export const FindingCodes = [
   'QUEUE_NO_WORKER',
   'SCHEDULE_FAILING',
   'QUEUE_BACKLOG',
+  'QUEUE_JOBS_RETURNING',
   'QUEUE_FAILED_JOBS',
   'QUEUE_PAUSED',
 ] as const;

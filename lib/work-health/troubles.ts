@@ -16,6 +16,7 @@ export const TROUBLES: readonly Trouble['code'][] = [
   'QUEUE_NO_WORKER',
   'SCHEDULE_FAILING',
   'QUEUE_BACKLOG',
+  'QUEUE_JOBS_RETURNING',
   'QUEUE_FAILED_JOBS',
   'QUEUE_PAUSED',
 ];
@@ -35,6 +36,11 @@ export function troublesOf(queue: QueueReport, nowMs: number): Trouble[] {
   }
   if (!isUnserved && !paused && oldestWaitingMs >= OLD_BACKLOG_MS)
     troubles.push({ code: 'QUEUE_BACKLOG', text: `is falling behind: ${backlog()}` });
+  if (queue.returning !== undefined) {
+    const { jobs: count, firstId } = queue.returning;
+    const text = `keeps starting ${counted(count, 'job')} that cannot finish, such as job ${firstId}`;
+    troubles.push({ code: 'QUEUE_JOBS_RETURNING', text });
+  }
   if (jobs.failed > 0 && nowMs - lastFailedMs < RECENT_FAILURE_MS)
     troubles.push({ code: 'QUEUE_FAILED_JOBS', text: `has ${counted(jobs.failed, 'failed job')}` });
   if (paused && jobs.waiting > 0) troubles.push({ code: 'QUEUE_PAUSED', text: `is paused: ${backlog()}` });

@@ -24,6 +24,8 @@ export interface QueueReport {
   readonly lastTakenMs?: number | undefined;
   /** When a job last failed permanently. Only for data types in which failed jobs normally stay for ever. */
   readonly lastFailedMs?: number | undefined;
+  /** Jobs whose runs keep being broken off at no cost, counted up to 1,000, and the oldest of them. Absent if there are none. */
+  readonly returning?: { readonly jobs: number; readonly firstId: number } | undefined;
   /** They only grow, but may begin again at 0. */
   readonly totals: Readonly<Record<'pushed' | 'done' | 'failedTries' | 'failed', number>>;
   readonly schedules: readonly ScheduleReport[];
@@ -48,6 +50,7 @@ export interface Trouble {
     | 'QUEUE_NO_WORKER'
     | 'SCHEDULE_FAILING'
     | 'QUEUE_BACKLOG'
+    | 'QUEUE_JOBS_RETURNING'
     | 'QUEUE_FAILED_JOBS'
     | 'QUEUE_PAUSED';
   /** For people. It continues a sentence that begins with the queue. The size of a backlog follows a colon. */

@@ -47,6 +47,7 @@ const TAKEN_OUT_BEFORE = [
   'group',
   'priority',
   'maxTries',
+  'maxRuns',
   'backoffMs',
   'timeLimitMs',
   'keepResultMs',

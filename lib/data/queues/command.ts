@@ -95,7 +95,7 @@ async function runWork(
       const { why, said, printed } = await run(program, args, job);
       if (why !== null && said !== '' && keepsLogs) job.log('%s', said);
       // Ctrl-C also reaches the programs. They were stopped, and did not fail, also if they catch it and exit with 130.
-      if (why !== null && ending.signal.aborted) await job.giveBack();
+      if (why !== null && ending.signal.aborted) await job.release(`its worker was stopped: ${why}`);
       else if (why !== null) throw failure(why);
       // What it has printed went to stdout, even if somebody has asked for the result meanwhile.
       if (!job.keepsResult) return undefined;
@@ -104,7 +104,8 @@ async function runWork(
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
       fail(error);
-      return job.giveBack();
+      job.hasStarted = false;
+      return job.release(error);
     }
   };
   const signals = new StopSignals({ onStop: stop }, true);

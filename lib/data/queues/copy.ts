@@ -15,7 +15,7 @@ import {
 } from '../../operations/data-copy.ts';
 import { MAX_PAGE_LENGTH } from '../../operations/run-operation.ts';
 import { counted } from '../../util/text.ts';
-import { EARLIER_SETTINGS } from './job-fields.ts';
+import { EARLIER_SETTINGS, SETTINGS_BEFORE_RUNS } from './job-fields.ts';
 import { QueueLevel } from './levels.ts';
 import { QUEUE_SETTINGS, QueueOp, Queues } from './operations.ts';
 import { JOB_IDS_END } from './state/job-key.ts';
@@ -203,7 +203,8 @@ function setup(operation: Parameters<typeof encoded>[0], fields: Fields): CopySt
 /** The later settings are left out unless they are used, because they would end an upgrade of the cluster. */
 function listOf(settings: Result): (number | null)[] {
   const list = QUEUE_SETTINGS.map(({ name }) => (settings[name] as number | undefined) ?? null);
-  return list.slice(EARLIER_SETTINGS).some(Boolean) ? list : list.slice(0, EARLIER_SETTINGS);
+  const end = [EARLIER_SETTINGS, SETTINGS_BEFORE_RUNS].find((count) => !list.slice(count).some(Boolean));
+  return list.slice(0, end);
 }
 
 function defaultSettings(source: CopySource): Result {

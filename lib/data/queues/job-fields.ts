@@ -117,6 +117,14 @@ export const maxWaitMs: Field = optional(
     help: 'with --debounce: the job is due at the latest this long after the first push that it replaces',
   }),
 );
+export const maxRuns: Field = optional(
+  integer('maxRuns', {
+    min: 1,
+    max: MAX_TRIES,
+    since: QueueLevel.runs,
+    help: 'how often the job is started, for whatever reason; 1: at most once',
+  }),
+);
 export const worker: Field = optional(
   text('worker', {
     max: MAX_WORKER_BYTES,
@@ -142,11 +150,14 @@ export const QUEUE_SETTINGS: readonly Field[] = [
   jitterPercent,
   most('maxFailed', 0xffffffff, 'the most failed jobs that the queue keeps; the oldest are removed'),
   optional(time('keepFailedMs', { max: MAX_DELAY_MS, help: 'remove failed jobs after this time; 0: never' })),
+  most('maxRuns', MAX_TRIES, 'how often a job is started, for whatever reason'),
 ];
 /** Number of settings in the first version. */
 export const FIRST_SETTINGS = 5;
 /** Number of settings before the level `attempts`. */
 export const EARLIER_SETTINGS = 11;
+/** Number of settings before the level `runs`. */
+export const SETTINGS_BEFORE_RUNS = 14;
 
 export const counts: readonly Field[] = ['waiting', 'delayed', 'taken', 'failed'].map((field) =>
   integer(field),
@@ -187,6 +198,7 @@ export const takenJob: readonly Field[] = [
   optional(text('traceparent')),
   optional(integer('atOnce')),
   optional(flag('hasKey')),
+  optional(flag('isLastRun')),
 ];
 export const result: Field = optional(
   value({ since: QueueLevel.groups, word: 'result', json: 'result', help: 'the result of the job' }),

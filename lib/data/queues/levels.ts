@@ -7,4 +7,6 @@ export const QueueLevel = {
   debounce: 3,
   /** A job pays only for its own failures, and keeps a record of its attempts and, when it fails, its key. */
   attempts: 4,
+  /** Runs that cost no attempt are counted, have growing pauses, and end at `maxRuns`. One crash isolates no job. */
+  runs: 5,
 } as const;

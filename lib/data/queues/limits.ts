@@ -28,3 +28,8 @@ export const MAX_WORKER_BYTES = 100;
 export const MAX_LOG_BYTES = 4096;
 /** Maximum size of the record of a job's attempts. It affects results, so it must never change. */
 export const MAX_ATTEMPTS_BYTES: number = 16 * 1024;
+
+/** The shortest pause of a job that is postponed for the nth time, whatever its backoff is. It must never change. */
+export function leastPauseMs(times: number): number {
+  return Math.min(100 * 2 ** times, 30_000);
+}

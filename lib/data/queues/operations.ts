@@ -1,6 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import {
   data,
+  type Field,
   flag,
   integer,
   list,
@@ -33,6 +34,7 @@ import {
   JOB_OPTIONS,
   key,
   lease,
+  maxRuns,
   maxWaitMs,
   most,
   notFound,
@@ -81,6 +83,9 @@ const AS_BEFORE = [integer('dueMs', { max: 2 ** 43, since }), flag('waitsForKey'
 );
 /** For the same: ids continue as in a restored cluster, because the namespace may have given higher ones before a drop. */
 const skipsIds = optional(flag('skipsIds', { since }));
+const ofRuns = (field: string, help: string): Field =>
+  optional(flag(field, { since: QueueLevel.runs, help }));
+const isFailing = ofRuns('isFailing', 'its last attempt has failed, but the handler is still running');
 const pairs = values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE });
 const lines = text('lines', {
   max: MAX_LOG_BYTES,
@@ -141,10 +146,12 @@ export const Queues: Operations<
         maxWaitMs,
         ...AS_FAILED,
         ...AS_BEFORE,
+        maxRuns,
       ],
       {
         inTransactions: true,
         summary: 'add jobs',
+        limitPasses: true,
         help: 'Adds jobs at the end, all or none, and prints their ids. Creates the queue if there is none.',
         takes: [
           name,
@@ -162,6 +169,7 @@ export const Queues: Operations<
           traceparent,
           ...BACKOFF_OPTIONS,
           maxWaitMs,
+          maxRuns,
         ],
         variants: { pushMany: (fields) => 'values' in fields },
         answers: id,
@@ -180,10 +188,12 @@ export const Queues: Operations<
         runAtMs,
         traceparent,
         ...BACKOFF_OPTIONS,
+        maxRuns,
       ],
       {
         inTransactions: true,
         summary: 'add several jobs',
+        limitPasses: true,
         answers: id,
         run: async (pushMany, fields, send) => {
           const first = (await send(pushMany, fields))!['id'] as number;
@@ -280,7 +290,7 @@ export const Queues: Operations<
       takes: [name, pairs],
       answers: list('left', integer('place')),
     }),
-    extend: write([name, id, token, longer, optional(flag('begins', { since }))], {
+    extend: write([name, id, token, longer, optional(flag('begins', { since })), isFailing], {
       takes: [name, id, token, longer],
       summary: 'keep a job for longer',
       makesRoom: true,
@@ -322,6 +332,8 @@ export const Queues: Operations<
         optional(
           text('reason', { max: MAX_REASON_BYTES, since, help: 'why, for the record of its attempts' }),
         ),
+        ofRuns('unstarted', 'no work on it has begun, so this does not count towards --max-runs'),
+        ofRuns('postponed', 'an error that passes has stopped it: it gets a pause that grows each time'),
       ],
       {
         summary: 'give a job back untried',

@@ -157,6 +157,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   QUEUE_NO_WORKER: () => ['Start its workers, or check that they use this name and reach the cluster.'],
   SCHEDULE_FAILING: () => ['Look at why its jobs fail, and correct the handler.'],
   QUEUE_BACKLOG: () => ["Add workers, or raise their concurrency or the queue's limits."],
+  QUEUE_JOBS_RETURNING: () => [
+    'Inspect that job for the reason, such as a full queue. The setting maxRuns bounds such runs.',
+  ],
   QUEUE_FAILED_JOBS: () => ['Look at the reasons, then retry or discard the jobs.'],
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
   AUDIT_FAILED: ({ node }) => [`Free up space on the disk of the audit log of node ${node}.`],

@@ -1,8 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import { leavable } from '../../../client/leavable.ts';
-import { insist } from './insist.ts';
-import { JobFeed } from './worker/job-feed.ts';
-import { EXCLUSIVE_MS, suspectsOf } from './worker/suspects.ts';
+import { giveBack, JobFeed } from './worker/job-feed.ts';
+import { beginAlone, EXCLUSIVE_MS, suspectsOf } from './worker/suspects.ts';
 import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
 import type { Job } from './job.ts';
@@ -47,9 +46,10 @@ async function* jobsUntilLeft<Value>(
       if (isSuspect && job.end !== null) continue;
       // The program that left while this job was on its way would never settle it.
       if (left.aborted || (isSuspect && stopped.aborted)) {
-        await job.giveBack();
+        await giveBack([job]);
         return;
       }
+      job.hasStarted = true;
       yield job;
     }
   } finally {
@@ -70,7 +70,7 @@ function isolator<Value>({ stopped, suspects }: JobFeed<Value>): (job: Job<Value
     if (!collects()) await suspects.admit([job], () => isMoot() || collects());
     if (isMoot()) return;
     if (!collects()) last = { job, sinceMs: performance.now() };
-    if ((await insist(job, stopped, () => job.begin())) === null) job.startTimeLimit();
-    else job.lose();
+    await beginAlone(job, stopped);
+    if (job.timeLimitMs > 0) job.lease.limitTo(job.timeLimitMs);
   };
 }

@@ -29,6 +29,8 @@ export interface CronOptions {
   readonly leaseMs?: number | undefined;
   /** A run that takes longer has failed. Default: the setting of the job's queue, which has no limit at first. */
   readonly timeLimitMs?: number | undefined;
+  /** How often the work is started for one time, for whatever reason; 1: at most once. Default: the setting of its queue. */
+  readonly maxRuns?: number | undefined;
   /** If no program takes a run for this long, the job and its queue are removed. Default: a week. */
   readonly maxIdleMs?: number | undefined;
   /** How long `close` waits for a run before it gives it back. Default 3 s. */
@@ -66,6 +68,7 @@ export async function startCron(
     'name',
     'leaseMs',
     'timeLimitMs',
+    'maxRuns',
     'maxIdleMs',
     'closeGraceMs',
     'signal',
@@ -73,7 +76,7 @@ export async function startCron(
     'onFailed',
   ]);
   const { tz, name = tz === undefined ? cron : `${cron} ${tz}`, leaseMs, signal } = options;
-  const { timeLimitMs, maxIdleMs = WEEK_MS, closeGraceMs } = options;
+  const { timeLimitMs, maxRuns, maxIdleMs = WEEK_MS, closeGraceMs } = options;
   const {
     onError = (error: unknown): void => {
       process.emitWarning(`the cron job ${JSON.stringify(name)} has failed: ${String(error)}`, {
@@ -91,6 +94,8 @@ export async function startCron(
     // The default alone must not finalize an upgrade: after that, no node could go back to its earlier version.
     const mayExpire = options.maxIdleMs !== undefined || calls.level('queue') >= QueueLevel.debounce;
     const how = { maxIdleMs: mayExpire ? maxIdleMs : undefined, signal };
+    // Before the schedule, whose first job another program may take at once.
+    if (maxRuns !== undefined) await queue.set({ maxRuns }, { signal });
     const nextMs = await queue.schedule('cron', { cron, tz }, null, how);
     if (timeLimitMs !== undefined) await queue.set({ timeLimitMs }, { signal });
     return nextMs;

@@ -23,14 +23,9 @@ export function isUnrecoverable(thrown: unknown): boolean {
   }
 }
 
-/** The queues refuse with sentences that can never change. Other limits, such as a counter's range, do not pass. */
-const QUEUE_IS_FULL = /\bthe queues? (?:has|have) reached (?:its|their) limit\b/;
-
 /** Returns the error of a push of `count` jobs. If these would not even fit into the empty queue, waiting cannot help. */
-export function ofPushMany(error: unknown, count: number): unknown {
-  if (!CordwoodError.is(error) || error.code !== 'LIMIT') return error;
-  const maxJobs = Number(/ its limit of (\d+) jobs/.exec(error.message)?.[1]);
-  if (!(count > maxJobs)) return error;
+export function ofPushMany(error: CordwoodError, count: number, maxJobs = 0): CordwoodError {
+  if (maxJobs === 0 || count <= maxJobs) return error;
   const message = `${error.message}, so ${count} never fit: push fewer at a time, or raise maxJobs`;
   return withFault('program', new CordwoodError('LIMIT', message, { cause: error }));
 }
@@ -40,22 +35,34 @@ export function jobTimeout(message: string, outcome?: 'unknown'): CordwoodError 
   return withFault('program', new CordwoodError('TIMEOUT', message, { outcome }));
 }
 
+export function timeLimitError(): CordwoodError {
+  return jobTimeout('the job took longer than its time limit');
+}
+
 /**
  * Whether a handler has failed because Cordwood could not serve it for now: there was no leader, something was full, a rate
- * held it back, its token was changed, its lock lost or its client closed.
+ * held it back, its token was changed, or its lock lost. What a program has closed stays closed, so that is an outage only
+ * if the worker `isStopping`, too: the next process will have it open.
  */
-export function isOutage(thrown: unknown): boolean {
+export function isOutage(thrown: unknown, isStopping = true): boolean {
   return isCausedBy(thrown, (error) => {
     const fault = faultOf(error);
-    if (fault !== undefined) return fault === 'unclear';
-    if (error.code === 'LIMIT') return QUEUE_IS_FULL.test(error.message);
-    return error.code === 'UNAUTHENTICATED' || error.code === 'CLOSED' || isRetryable(error);
+    if (fault !== undefined) return fault !== 'program';
+    return error.code === 'CLOSED' ? isStopping : error.code === 'UNAUTHENTICATED' || isRetryable(error);
   });
 }
 
-/** Whether a handler that is too slow would throw this, too, in a cluster that is well. */
+/** Whether such an outage concerns every call, unlike one full queue or one lost lock. */
+export function isOfWholeCluster(thrown: unknown): boolean {
+  return isCausedBy(thrown, (error) => faultOf(error) === undefined && isRetryable(error));
+}
+
+/** Whether a handler would throw this in a cluster that is well, too: if it is too slow, or uses a revoked token. */
 export function isUnclear(thrown: unknown): boolean {
-  return isCausedBy(thrown, (error) => faultOf(error) === 'unclear');
+  return isCausedBy(
+    thrown,
+    (error) => faultOf(error) === 'unclear' || (error.code === 'UNAUTHENTICATED' && !isRetryable(error)),
+  );
 }
 
 /** Whether a handler has stopped waiting for Cordwood, as it does with `AbortSignal.timeout`. */

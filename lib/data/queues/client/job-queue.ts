@@ -135,9 +135,15 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     // The caller may reuse its array before the answer comes.
     const { length } = values;
     if (length === 0) return [];
-    const first = await this.#push(Queues.pushMany, undefined, values, options).catch((error: unknown) => {
-      throw ofPushMany(error, length);
-    });
+    const first = await this.#push(Queues.pushMany, undefined, values, options).catch(
+      async (error: unknown) => {
+        if (!CordwoodError.is(error) || error.code !== 'LIMIT') throw error;
+        const status = await this.status({ signal: options?.signal, timeoutMs: options?.timeoutMs }).catch(
+          () => undefined,
+        );
+        throw ofPushMany(error, length, status?.settings.maxJobs);
+      },
+    );
     return Array.from({ length }, (_, i) => first + i);
   }
 

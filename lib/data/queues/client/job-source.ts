@@ -102,7 +102,7 @@ export class JobSource<Value> implements JobOrigin {
     if (!renewsLate && this.calls.hasRate?.() !== true) return jobs;
     const nowMs = performance.now();
     // If this fails, the signal of the job aborts in time.
-    if (jobs.some((job) => job.renewalInMs(nowMs) < 0))
+    if (jobs.some((job) => job.lease.renewalInMs(nowMs) < 0))
       await Promise.allSettled(jobs.map((job) => job.extend()));
     return jobs;
   }

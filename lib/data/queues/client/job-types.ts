@@ -17,6 +17,11 @@ export interface JobOptions {
   readonly priority?: number | undefined;
   /** How often the job is tried. Default: the queue's setting. */
   readonly maxTries?: number | undefined;
+  /**
+   * How often its handler is started at most, also after crashes, outages and deployments, which cost no attempt. With 1,
+   * it runs at most once. A job that has used up its runs unfinished has failed. Default: the queue's setting.
+   */
+  readonly maxRuns?: number | undefined;
   /** Pause after the first failure. It doubles with each further one. Default: the queue's setting. */
   readonly backoffMs?: number | undefined;
   /** The longest such pause. Default: the queue's setting, or `backoffMs` if that is longer. */
@@ -56,7 +61,10 @@ export interface JobsOptions {
   readonly leaseMs?: number | undefined;
   /** Stops taking jobs. Jobs that were already taken are finished. */
   readonly signal?: AbortSignal | undefined;
-  /** How long `close` of the client or its node waits for running jobs before it gives them back. Default 3 s. */
+  /**
+   * How long `close` of the client or its node waits for running jobs before it gives them back. Their signals abort when a
+   * fifth of it is left, and a handler that uses its signal has this long again from then on. Default 3 s.
+   */
   readonly closeGraceMs?: number | undefined;
 }
 
@@ -289,9 +297,11 @@ export interface QueueSettings {
   readonly maxFailed?: number | undefined;
   /** Failed jobs are removed after this time. Default 0: never. */
   readonly keepFailedMs?: number | undefined;
+  /** How often the handler of a job is started at most, for whatever reason. Default 0: no limit. */
+  readonly maxRuns?: number | undefined;
 }
 
-/** The settings from `perMinute` on are left out until the queue has used one of them, a group or a priority; the last three until it has used one of these. */
+/** The settings from `perMinute` on are left out until the queue has used one of them, a group or a priority; the next three until it has used one of these; `maxRuns` while it is 0. */
 export type QueueStatus = QueueInfo & {
   readonly settings: QueueSettings &
     Required<
@@ -305,6 +315,7 @@ export type QueueStatus = QueueInfo & {
         | 'jitterPercent'
         | 'maxFailed'
         | 'keepFailedMs'
+        | 'maxRuns'
       >
     >;
 };

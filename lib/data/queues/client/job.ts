@@ -1,5 +1,4 @@
 import { performance } from 'node:perf_hooks';
-import { clearTimeout, setTimeout } from 'node:timers';
 import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { QueueLevel } from '../levels.ts';
@@ -10,29 +9,23 @@ import { refusalOf } from '../../../client/calls/check-call.ts';
 import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
-import { MAX_TIMER_MS } from '../../../util/check-options.ts';
 import { isListenedTo } from '../../../util/is-listened-to.ts';
-import { MovableTimer } from '../../../util/movable-timer.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
 import type { Cancellations } from './cancellations.ts';
-import { isOutage, isUnrecoverable, jobTimeout, reasonOf } from './failure.ts';
+import { describeFailure, isOutage, isUnrecoverable, reasonOf } from './failure.ts';
 import { hasCode, insist } from './insist.ts';
 import { JobLog } from './job-log.ts';
 import type { FailOptions } from './job-types.ts';
 import type { Standing } from './worker/outcomes.ts';
-import type { Renewals } from './worker/renewals.ts';
+import { Lease, type LeaseKeeper } from './lease.ts';
 import { wholeMs } from './push-options.ts';
 import type { SharedAcks } from './shared-acks.ts';
 
-/** The signal aborts this long before the lease ends, as a share of the lease. */
-const SAFETY = 0.1;
-/** Number of renewals during a lease. With several, one of them may fail. */
-const RENEWALS = 3;
-/** A new leader waits five seconds for renewals, so one that has failed in an outage is repeated sooner than that. */
-const RENEW_AGAIN_MS = 1000;
-/** The delay of a job that `fail` gives back, because its error was one of Cordwood. */
+/** Below the level `runs`: the delay of a job that `fail` postpones. */
 const POSTPONE_MS = 2000;
 const OF_FAIL = new Set(['final']);
 const NO_FIELDS: readonly unknown[] = [];
+const UNSTARTED = [null, null, true];
 
 /** The answer to a take. */
 export type TakenJob = readonly [
@@ -49,6 +42,7 @@ export type TakenJob = readonly [
   traceparent?: string | null,
   atOnce?: number | null,
   hasKey?: boolean,
+  isLastRun?: boolean,
 ];
 
 /** What the jobs of one queue have in common. */
@@ -57,16 +51,6 @@ export interface JobOrigin {
   readonly queue: string;
   readonly acks: SharedAcks;
   readonly cancellations: Cancellations;
-}
-
-/** Who renews a job. */
-export interface JobKeeper {
-  /** Whether the job is certain to be settled in the end. It is then renewed until the cluster refuses. */
-  readonly alwaysSettles: boolean;
-  /** Aborts when it takes no more jobs. */
-  readonly stopped: AbortSignal;
-  readonly renewals: Renewals;
-  readonly onOver: () => void;
 }
 
 /**
@@ -105,6 +89,12 @@ export class Job<Value = unknown> implements AsyncDisposable {
   readonly timeLimitMs: number;
   /** @internal Whether it has a key. Only known if its worker keeps a time limit for it. */
   readonly hasKey: boolean;
+  /** @internal Whether `maxRuns` allows no run after this one. */
+  readonly isLastRun: boolean;
+  /** @internal */
+  readonly lease: Lease;
+  /** @internal Whether `work` or `consume` has passed it to the program. */
+  hasStarted = false;
   /** @internal Set while the job is suspected of having crashed a worker: see `Suspects`. */
   atOnce: number | undefined;
   /** @internal Set once its handler has ended: whether the attempt counts. */
@@ -116,22 +106,12 @@ export class Job<Value = unknown> implements AsyncDisposable {
   /** @internal Whether a report on it is under way. Meaningless once it is settled. */
   isReporting = false;
   readonly #origin: JobOrigin;
-  #leaseMs: number;
-  /** The length that the program has asked for last. The cluster remembers only that of the take. */
-  #chosenMs: number | undefined;
-  /** When this worker must stop unless it renews the lease, and when the cluster ends it anyway, by this process's clock. */
-  #endMs: number;
-  #limitMs: number;
   #state: JobEnd | null = null;
   /** Why the program should stop. It is told through `signal` or `isOver`, if it reads them. */
   #stopReason: CordwoodError | null = null;
   #controller: AbortController | null = null;
   #wasSeenOver = false;
   #hearsOfCancel = false;
-  #leaseTimer: NodeJS.Timeout | undefined;
-  #limitTimer: MovableTimer | undefined;
-  #renewal: NodeJS.Timeout | undefined;
-  #keeper: JobKeeper | undefined;
   /** Set for the jobs of `work` and `consume`, also after they are over. */
   #workerStopped: AbortSignal | undefined;
   #log: JobLog | undefined;
@@ -155,6 +135,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
       10: traceparent,
       11: atOnce,
       12: hasKey,
+      13: isLastRun,
     } = taken;
     const keepsTime = taker !== undefined && (!taker.byHand || atOnce === 0);
     this.#origin = origin;
@@ -170,65 +151,49 @@ export class Job<Value = unknown> implements AsyncDisposable {
     this.timeLimitMs = timeLimitMs ?? 0;
     this.atOnce = atOnce ?? undefined;
     this.hasKey = hasKey === true;
-    this.#leaseMs = leaseMs;
-    this.#limitMs = keepsTime ? Infinity : sentMs + (timeLimitMs ?? Infinity);
-    this.#endMs = !keepsTime && leaseMs === timeLimitMs ? Infinity : sentMs + leaseMs * (1 - SAFETY);
+    this.isLastRun = isLastRun === true;
+    this.lease = new Lease(
+      this,
+      origin.calls,
+      sentMs,
+      leaseMs,
+      keepsTime ? Infinity : (timeLimitMs ?? Infinity),
+    );
   }
 
-  /** Whether the job fails permanently if this attempt fails. In `onError`, it is false if the attempt does not count. */
+  /** Whether the job fails permanently if this attempt fails. In `onError`, it says whether the job has. */
   get isLastTry(): boolean {
-    return this.counts !== false && this.tries >= (this.maxTries ?? Infinity);
+    return this.isLastRun || (this.counts !== false && this.tries >= (this.maxTries ?? Infinity));
   }
 
   /** How long the job was taken for, or extended last. */
   get leaseMs(): number {
-    return this.#leaseMs;
+    return this.lease.lengthMs;
   }
 
   /**
    * Aborts when the worker should stop: shortly before the lease ends or when another worker has the job (`CONFLICT`),
-   * at the job's time limit (`TIMEOUT`), when the job is cancelled (`NOT_FOUND`), and shortly before a closing worker's
-   * `closeGraceMs` is over (`CLOSED`).
+   * at the job's time limit (`TIMEOUT`), when the job is cancelled (`NOT_FOUND`), and when a closing worker will
+   * wait only for another `closeGraceMs` (`CLOSED`).
    */
   get signal(): AbortSignal {
     this.#noteInterest();
     this.#controller ??= new AbortController();
     if (this.#stopReason !== null) this.#controller.abort(this.#stopReason);
-    else this.#watch();
+    else this.lease.watch();
     return this.#controller.signal;
   }
 
   /** Whether the job was acknowledged, given back or failed, or is lost. */
   get isOver(): boolean {
     this.#noteInterest();
-    if (this.#keeper !== undefined && this.hasLapsed()) this.#lapse();
+    if (this.lease.keeper !== undefined && this.hasLapsed()) this.lease.lapse();
     return (this.#wasSeenOver = this.#state !== null || this.#stopReason?.code === 'CONFLICT');
   }
 
   /** Keeps the job for `leaseMs` from now on, but not past its time limit. Default: as long as before. */
-  async extend(leaseMs?: number, options?: CommandOptions): Promise<void> {
-    const sentMs = performance.now();
-    const askedMs = leaseMs ?? this.#chosenMs;
-    const wantedMs = askedMs ?? this.#leaseMs;
-    const extendedMs = (await this.#send(
-      { ...options, isRenewal: true },
-      QueueOp.extend,
-      fieldsOf(askedMs),
-    ))!;
-    const reachesLimit = this.#limitMs < Infinity && extendedMs < wantedMs;
-    if (!reachesLimit) {
-      this.#leaseMs = extendedMs;
-      this.#chosenMs = askedMs;
-    }
-    const earlierEndMs = this.#endMs;
-    this.#endMs = reachesLimit ? Infinity : sentMs + extendedMs * (1 - SAFETY);
-    if (this.#endMs >= earlierEndMs) return;
-    // The timers of the longer lease would fire when another worker has the job already.
-    if (this.#keeper !== undefined) this.#renewIn(this.#leaseMs / RENEWALS);
-    if (this.#leaseTimer === undefined) return;
-    clearTimeout(this.#leaseTimer);
-    this.#leaseTimer = undefined;
-    this.#watch();
+  extend(leaseMs?: number, options?: CommandOptions): Promise<void> {
+    return this.#extend(leaseMs, NO_FIELDS, options);
   }
 
   /**
@@ -239,9 +204,27 @@ export class Job<Value = unknown> implements AsyncDisposable {
     (this.#log ??= new JobLog(this.#origin, this)).add(parts);
   }
 
-  /** Reports how far the job has got: any value of up to 4 KiB. Rejects with `NOT_FOUND` if it was cancelled. */
-  async progress(progress: unknown, options?: CommandOptions): Promise<void> {
-    await this.#send(options, QueueOp.progress, [progress ?? null]);
+  /**
+   * Reports how far the job has got: any value of up to 4 KiB. It need not be awaited. If it is, it rejects with `NOT_FOUND`
+   * once the job is cancelled. In `work` and `consume`, a report that meets an outage is skipped, unless it has a `timeoutMs`.
+   */
+  progress(progress: unknown, options?: CommandOptions): Promise<void> {
+    const reported = this.#send(options, QueueOp.progress, [progress ?? null]).then(
+      () => undefined,
+      (error: unknown) => {
+        if (this.#workerStopped === undefined || options?.timeoutMs !== undefined || !isRetryable(error))
+          throw error;
+      },
+    );
+    // Progress often comes from an event listener, where a rejection would be unhandled and end the process.
+    reported.catch((error: unknown) => {
+      if (!isRetryable(error) && !hasCode(error, 'NOT_FOUND', 'CONFLICT', 'CLOSED', 'ABORTED'))
+        warnOnce(
+          'CORDWOOD_JOB_PROGRESS',
+          `the progress of job ${this.id} was refused: ${describeFailure(error)}`,
+        );
+    });
+    return reported;
   }
 
   /** Acknowledges that the job is done: no worker gets it again. */
@@ -267,7 +250,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
     await this.#report(QueueOp.ack, fieldsOf(result), options);
   }
 
-  /** Returns the job without counting an attempt. Another worker gets it after `delayMs`. */
+  /** Returns the job without counting an attempt; it counts towards `maxRuns`. Another worker gets it after `delayMs`. */
   async giveBack(delayMs?: number, options?: CommandOptions): Promise<void> {
     const refusal = delayMs === undefined ? refusalOf(options, ['delayMs']) : null;
     if (refusal !== null) throw refusal;
@@ -285,10 +268,12 @@ export class Job<Value = unknown> implements AsyncDisposable {
     const fields = isFinal ? [reasonOf(reason), isFinal] : [reasonOf(reason)];
     this.failure = { error: reason };
     const others = withoutFields(options, OF_FAIL);
+    const stopped = this.#workerStopped;
     const mayWait =
-      this.#workerStopped !== undefined && this.#origin.calls.level('queue') >= QueueLevel.attempts;
-    if (isFinal || !mayWait || !isOutage(reason)) return this.#report(QueueOp.fail, fields, others);
-    return this.#report(QueueOp.giveBack, [POSTPONE_MS, ...fields], others).then(() => POSTPONE_MS);
+      stopped !== undefined && this.#has(QueueLevel.attempts) && isOutage(reason, stopped.aborted);
+    if (isFinal || !mayWait) return this.#report(QueueOp.fail, fields, others);
+    const reported = this.#report(QueueOp.giveBack, this.#postponement(reason, POSTPONE_MS), others);
+    return this.#has(QueueLevel.runs) ? reported : reported.then(() => POSTPONE_MS);
   }
 
   /** For `await using`: fails the job if its block is left before the job is settled, as by an exception. */
@@ -336,7 +321,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** @internal Whether this worker can no longer be sure that it has the job. */
   hasLapsed(nowMs: number = performance.now()): boolean {
-    return this.#state !== null || Math.min(this.#endMs, this.#limitMs) <= nowMs;
+    return this.#state !== null || this.lease.hasLapsed(nowMs);
   }
 
   /** @internal Whether its ack can share a command with others. */
@@ -352,6 +337,21 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return answer;
   }
 
+  /** @internal Gives the job back at once. If it has started, the reason goes into its history. */
+  release(reason: unknown): Promise<unknown> {
+    if (!this.hasStarted)
+      return this.settle(QueueOp.giveBack, this.#has(QueueLevel.runs) ? UNSTARTED : NO_FIELDS);
+    return this.settle(
+      QueueOp.giveBack,
+      this.#has(QueueLevel.attempts) ? [null, reasonOf(reason) || null] : NO_FIELDS,
+    );
+  }
+
+  /** @internal Gives the job back after an error that passes. The cluster chooses its pause; `delayMs` is for earlier levels. */
+  postpone(error: unknown, delayMs: number = POSTPONE_MS): Promise<unknown> {
+    return this.settle(QueueOp.giveBack, this.#postponement(error, delayMs));
+  }
+
   /** @internal A transaction, or a command for several jobs, has acknowledged the job. */
   markSettled(): void {
     this.#end('settled');
@@ -363,49 +363,23 @@ export class Job<Value = unknown> implements AsyncDisposable {
   }
 
   /** @internal Tells the cluster that the handler of a suspect begins. Only from then on does a crash count for it. */
-  async begin(): Promise<void> {
-    const sentMs = performance.now();
-    const extendedMs = (await this.#send(undefined, QueueOp.extend, [null, true]))!;
-    this.#endMs = sentMs + extendedMs * (1 - SAFETY);
+  begin(): Promise<void> {
+    return this.#extend(undefined, [true]);
   }
 
-  /** @internal Lets the time limit of a suspect from `consume` count from now. Its renewals end with it. */
-  startTimeLimit(): void {
-    if (this.timeLimitMs === 0) return;
-    this.#limitMs = performance.now() + this.timeLimitMs;
-    clearTimeout(this.#leaseTimer);
-    this.#leaseTimer = undefined;
-    this.#watch();
-  }
-
-  /** @internal How long until a third of the lease is over; negative if the answer to the take came later than that. */
-  renewalInMs(nowMs: number): number {
-    const leftMs = Math.min(this.#endMs, this.#limitMs) - nowMs;
-    return Math.min(this.#leaseMs / RENEWALS, leftMs - this.#leaseMs * (1 - SAFETY - 1 / RENEWALS));
-  }
-
-  /** @internal The keeper must call `renew` after `renewalInMs`: most jobs are over before that, and need no timer. */
-  keep(keeper: JobKeeper): void {
-    this.#keeper = keeper;
-    this.#workerStopped = keeper.stopped;
-  }
-
-  /** @internal Renews the lease now, and from then on until the job is over. */
-  renew(): void {
-    if (this.#state !== null) return;
-    clearTimeout(this.#renewal);
-    const renewals = this.#keeper?.renewals;
-    renewals?.sent(this);
-    const goOn = (isAnswered: boolean): void => {
-      if (isAnswered) renewals?.answered(this);
-      this.#renewIn(Math.min(this.#leaseMs / RENEWALS, isAnswered ? Infinity : RENEW_AGAIN_MS));
-    };
-    this.extend().then(
-      () => goOn(true),
-      (error: unknown) => goOn(!isRetryable(error)),
+  /** @internal Keeps a job whose handler goes on past its time limit. After its last attempt, its key swallows no pushes. */
+  overrun(options: CommandOptions): Promise<void> {
+    return this.#extend(
+      undefined,
+      this.isLastTry && this.#has(QueueLevel.runs) ? [null, true] : NO_FIELDS,
+      options,
     );
-    // A program that has not looked at the lease goes on with its job during an outage, so the renewals go on, too.
-    if (this.#keeper?.alwaysSettles !== true && (this.isWatched || this.#limitMs < Infinity)) this.#watch();
+  }
+
+  /** @internal */
+  keep(keeper: LeaseKeeper): void {
+    this.lease.keeper = keeper;
+    this.#workerStopped = keeper.stopped;
   }
 
   /** @internal Aborts the signal, but keeps the job, so that it can still be finished or given back. */
@@ -417,7 +391,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   lose(state: JobEnd = 'lost', reason?: CordwoodError): void {
     if (this.#state !== null) return;
     this.#end(state);
-    this.#tell(reason ?? this.#leaseError());
+    this.#tell(reason ?? this.lease.error());
   }
 
   #tell(reason: CordwoodError): void {
@@ -455,8 +429,23 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return null;
   }
 
-  #leaseError(): CordwoodError {
-    return new CordwoodError('CONFLICT', `the lease of job ${this.id} has ended`);
+  #extend(leaseMs: number | undefined, flags: readonly unknown[], options?: CommandOptions): Promise<void> {
+    const askedMs = leaseMs ?? this.lease.chosenMs;
+    const fields = flags.length === 0 ? fieldsOf(askedMs) : [askedMs ?? null, ...flags];
+    return this.lease.extend(askedMs, () =>
+      this.#send({ ...options, isRenewal: true }, QueueOp.extend, fields),
+    );
+  }
+
+  #postponement(error: unknown, delayMs: number): readonly unknown[] {
+    const reason = reasonOf(error) || null;
+    if (this.#has(QueueLevel.runs)) return [null, reason, null, true];
+    // Earlier levels would let later jobs overtake a delayed one also in a queue that must keep its order.
+    return this.#has(QueueLevel.attempts) ? [delayMs, reason] : NO_FIELDS;
+  }
+
+  #has(level: number): boolean {
+    return this.#origin.calls.level('queue') >= level;
   }
 
   /** Only a program that looks whether it should stop gains from hearing of a cancellation at once. */
@@ -482,61 +471,15 @@ export class Job<Value = unknown> implements AsyncDisposable {
       });
     } catch (error) {
       if (CordwoodError.is(error) && error.code === 'NOT_FOUND') this.lose('cancelled', error);
-      if (CordwoodError.is(error) && error.code === 'CONFLICT') this.#expire();
+      if (CordwoodError.is(error) && error.code === 'CONFLICT') this.lease.expire();
       throw error;
     }
   }
 
-  #renewIn(delayMs: number): void {
-    if (this.#state !== null) return;
-    clearTimeout(this.#renewal);
-    this.#renewal = setTimeout(() => this.renew(), delayMs).unref();
-  }
-
-  /** Waits for the cluster's time limit, and for the end of the lease, which may be extended in the meantime. */
-  #watch(): void {
-    if (this.#leaseTimer !== undefined || this.#state !== null) return;
-    const nowMs = performance.now();
-    if (Math.min(this.#endMs, this.#limitMs) <= nowMs) {
-      this.#lapse();
-      return;
-    }
-    if (this.#limitMs < Infinity)
-      this.#limitTimer ??= new MovableTimer(this.#origin.calls.clusterId?.(), this.#limitMs - nowMs, () =>
-        this.lose('timedOut', timeLimitError()),
-      );
-    const look = (): void => {
-      this.#leaseTimer = undefined;
-      this.#watch();
-    };
-    this.#leaseTimer = setTimeout(look, Math.min(this.#endMs - nowMs + 1, MAX_TIMER_MS)).unref();
-  }
-
-  /**
-   * The job's time is over by this process's clock. After an outage, the cluster still waits for a renewal, so the job is
-   * kept if that cannot hold it forever.
-   */
-  #lapse(): void {
-    if (this.#keeper?.alwaysSettles === true && this.#endMs < this.#limitMs)
-      this.interrupt(this.#leaseError());
-    else this.#expire();
-  }
-
-  /** Ends the job because its lease or its time limit is over. The cluster calls both a lease that has ended. */
-  #expire(): void {
-    if (this.#endMs < this.#limitMs) this.lose();
-    else this.lose('timedOut', timeLimitError());
-  }
-
   #end(state: JobEnd): void {
     this.#state = state;
-    clearTimeout(this.#leaseTimer);
-    clearTimeout(this.#renewal);
-    this.#limitTimer?.cancel();
     if (this.#hearsOfCancel) this.#origin.cancellations.delete(this);
-    this.#keeper?.onOver();
-    // A job that was lost may still be acknowledged.
-    this.#keeper = undefined;
+    this.lease.release();
   }
 }
 
@@ -545,10 +488,6 @@ export class Job<Value = unknown> implements AsyncDisposable {
  * wants the job, or has dropped its queue.
  */
 type JobEnd = 'settled' | 'lost' | 'cancelled' | 'timedOut';
-
-export function timeLimitError(): CordwoodError {
-  return jobTimeout('the job took longer than its time limit');
-}
 
 function fieldsOf(last: unknown): readonly unknown[] {
   return last === undefined ? NO_FIELDS : [last];

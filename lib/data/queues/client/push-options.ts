@@ -32,6 +32,7 @@ export function pushFields(name: string, value: unknown, values: unknown, option
     maxBackoffMs: options.maxBackoffMs,
     jitterPercent: options.jitterPercent,
     maxWaitMs: options.maxWaitMs,
+    maxRuns: options.maxRuns,
   };
 }
 
@@ -48,6 +49,7 @@ export function hasRules(options: PushOptions): boolean {
     options.maxBackoffMs !== undefined ||
     options.jitterPercent !== undefined ||
     options.maxWaitMs !== undefined ||
+    options.maxRuns !== undefined ||
     runAt !== undefined ||
     debounce !== undefined ||
     group !== undefined ||

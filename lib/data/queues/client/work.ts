@@ -1,6 +1,7 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
 import { withResults } from './worker/batch-results.ts';
 import { FailedJobs, type OnFailed } from './worker/failed-jobs.ts';
 import { describeFailure } from './failure.ts';
@@ -72,9 +73,15 @@ function checkArguments(handler: unknown, options: object): void {
   if (typeof handler !== 'function') throw badArgument(new TypeError('the handler must be a function'));
 }
 
-function warn(error: unknown, { id, tries, counts }: Job): void {
+function warn(error: unknown, { id, tries, counts, isLastRun, lease }: Job): void {
+  if (lease.forbidden !== undefined && error === lease.forbidden) {
+    warnOnce('CORDWOOD_JOB_RENEWAL', lease.forbidden.message);
+    return;
+  }
   const what =
-    counts === false ? `job ${id} will run again, at no cost` : `attempt ${tries} of job ${id} has failed`;
+    counts === false && !isLastRun
+      ? `job ${id} will run again, at no cost`
+      : `attempt ${tries} of job ${id} has failed`;
   process.emitWarning(`${what}: ${describeFailure(error)}`, {
     code: 'CORDWOOD_JOB_FAILED',
     detail: 'Give work() an onError to handle such errors yourself.',

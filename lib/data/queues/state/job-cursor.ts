@@ -55,6 +55,11 @@ export class JobCursor {
     return Math.max(0, this.timeMs - this.leaseMs);
   }
 
+  /** Whether a postponed job counts as taken during its pause, so that none overtakes it. No worker has it then. */
+  get holdsPlace(): boolean {
+    return this.state === State.taken && this.leaseMs === 0;
+  }
+
   /** Whether the job that was read has a record. For a plain job, that needs no lookup. */
   get hasRecord(): boolean {
     return (this.extras.isStored || this.state === null) && this.record.exists;

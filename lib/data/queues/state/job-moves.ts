@@ -1,11 +1,13 @@
 import type { RUN_OUTCOMES } from '../schedule-operations.ts';
 import { skippedAhead } from '../../../machine/sessions/restoration.ts';
 import { QueueLevel } from '../levels.ts';
-import { type Backoff, pauseMs } from './attempts/backoff.ts';
-import { isToBlame, nextAtOnce, smaller } from './attempts/blame.ts';
+import { type Backoff, pauseMs, postponedMs } from './attempts/backoff.ts';
+import { isToBlame, nextAtOnce, smaller, SUSPICIOUS_CRASHES } from './attempts/blame.ts';
 import { Note, NOTHING } from './attempts/job-record.ts';
+import { JobRuns, QueueRuns } from './attempts/run-counts.ts';
+import { Group, Rule } from './groups/group-cursor.ts';
 import type { JobCursor } from './job-cursor.ts';
-import { JOB_AT, KEY_END, type Text, textOf } from './job-key.ts';
+import { JOB_AT, KEY_END, type Text, textOf, UNGROUPED } from './job-key.ts';
 import type { JobStore } from './job-store.ts';
 import { PushTimes } from './push-times.ts';
 import { Head, type QueueHead, Stat, State } from './queue-head.ts';
@@ -20,8 +22,21 @@ const GRACE_MS = 5000;
 const RENEWALS = 3;
 const LEASE_ENDED = Buffer.from('the lease ended: the worker died, or was too slow');
 const TOO_LONG = Buffer.from('the job took longer than its time limit');
+const GIVEN_BACK = Buffer.from('its worker gave it back');
+const NO_RUNS_LEFT = Buffer.from('maxRuns allows no further run: ');
 /** The longest pause after a batch has failed. Most of its jobs have done nothing wrong. */
 const BATCH_PAUSE_MS = 1000;
+
+/** What a worker says when it gives a job back. */
+export interface GiveBack {
+  readonly delayMs: number;
+  /** Empty if it gives none. */
+  readonly reason: Uint8Array;
+  /** No handler has seen the job. Without this word, every take counts as a run. */
+  readonly isUnstarted: boolean;
+  /** An error that passes has stopped the handler, and the cluster chooses the pause. */
+  readonly isPostponed: boolean;
+}
 
 /** Decides where a job goes when it is pushed, taken or fails, and when its lease ends. */
 export class JobMoves {
@@ -40,6 +55,8 @@ export class JobMoves {
   readonly #jobs: JobStore;
   /** For the other job of a pair, see `Successors`. */
   readonly #partner: JobCursor;
+  /** Whether the job of `readNext` is not the first that waits. */
+  #overtakes = false;
 
   /** `queue` is that of the cursor which the methods will be given. */
   constructor(jobs: JobStore, queue: QueueHead) {
@@ -90,6 +107,16 @@ export class JobMoves {
     return job.state === null ? 0 : job.key.id;
   }
 
+  /** Called before `vacate` for a debounced push: the running job with its key cannot be retried, also if it is failing. */
+  supersedeRunning(job: JobCursor): void {
+    const jobs = this.#jobs;
+    const running = this.#partner;
+    running.key.queue = job.key.queue;
+    running.key.id = job.state === State.taken ? job.key.id : jobs.successors.partnerOf(job.key);
+    if (jobs.runCounts.isFailing(running.key) && jobs.read(running, State.taken))
+      jobs.runCounts.set(running, JobRuns.isFailing, 0);
+  }
+
   /** Adds the job of a debounced push, after `vacate` has returned `runningId`. */
   replace(
     job: JobCursor,
@@ -113,6 +140,7 @@ export class JobMoves {
   /** Lets a job wait whose delay has ended, unless its predecessor is still running. */
   endDelay(job: JobCursor): void {
     const jobs = this.#jobs;
+    if (jobs.runCounts.get(job, JobRuns.behindId) > 0) jobs.runCounts.set(job, JobRuns.behindId, this.lastId);
     if (jobs.successors.partnerOf(job.key) > 0) jobs.move(job, State.delayed, HELD_MS);
     else jobs.move(job, State.waiting, job.timeMs);
   }
@@ -135,7 +163,26 @@ export class JobMoves {
     if (queue.hasRules && group === null) return false;
     const rankedId = group === null ? 0 : jobs.groups.firstRanked(group, jobs.mapOf(State.waiting));
     key.id = rankedId || queue.get(Head.first);
-    return rankedId === 0 ? jobs.readNext(job, State.waiting) : jobs.read(job, State.waiting);
+    if (rankedId > 0) return jobs.read(job, State.waiting);
+    if (!jobs.readNext(job, State.waiting)) return false;
+    this.#overtakes = job.extras.isStored && this.#readPastPostponed(job);
+    return true;
+  }
+
+  /**
+   * Waiting jobs are ordered by id, so a few old ones that keep coming back could occupy every worker. A postponed job
+   * therefore lets those go first that were waiting when its pause ended. Returns whether it has read one of them instead.
+   */
+  #readPastPostponed(job: JobCursor): boolean {
+    const jobs = this.#jobs;
+    const { key } = job;
+    const { id } = key;
+    const behindId = jobs.runCounts.get(job, JobRuns.behindId);
+    if (behindId === 0) return false;
+    key.id = jobs.runCounts.ofQueue(key, QueueRuns.lastPostponedId) + 1;
+    if (key.seekIn(jobs.mapOf(State.waiting)) && key.id <= behindId) return jobs.readNext(job, State.waiting);
+    key.id = id;
+    return false;
   }
 
   /**
@@ -146,13 +193,14 @@ export class JobMoves {
     const jobs = this.#jobs;
     const { extras, key, queue } = job;
     if (queue.hasRules) jobs.groups.useTurn(job.group, nowMs, jobs.level);
-    if (!extras.isRanked) queue.set(Head.first, key.id + 1);
+    if (!extras.isRanked && !this.#overtakes) queue.set(Head.first, key.id + 1);
     if (job.hasRecord) job.record.set(Note.firstPushMs, null);
     const timeLimitMs = keepsTime ? 0 : jobs.timeLimitMsOf(job);
     if (timeLimitMs > 0 || extras.isStored) {
       extras.deadlineMs = timeLimitMs > 0 ? nowMs + timeLimitMs : 0;
       extras.lateToken = 0;
       extras.write();
+      jobs.runCounts.set(job, JobRuns.behindId, 0);
     }
     queue.add(Head.takes, 1);
     queue.setStat(Stat.lastTakenMs, nowMs);
@@ -200,26 +248,86 @@ export class JobMoves {
     this.totals.queue_ack_total++;
   }
 
-  /** Returns a taken job to its queue. This does not count as an attempt. A `reason` goes into its record. */
-  giveBack(job: JobCursor, nowMs: number, delayMs: number, reason: Uint8Array): void {
-    const { attempts } = this.#jobs;
-    const hasReason = reason.length > 0;
-    if (hasReason || attempts.lastOutcome(job) === 'running') attempts.end(job, 'givenBack', nowMs, reason);
-    job.tries--;
+  /** Returns a taken job to its queue. This costs no attempt. Returns its pause; null if it will not run again. */
+  giveBack(job: JobCursor, nowMs: number, how: GiveBack): number | null {
+    const { attempts, level, runCounts, takes } = this.#jobs;
+    const isRun = level >= QueueLevel.runs && !how.isUnstarted;
+    const isInterrupted = how.reason.length > 0 || how.isPostponed;
+    const reason = isRun && how.reason.length === 0 ? GIVEN_BACK : how.reason;
+    if (isRun && !job.extras.isCancelled && runCounts.areUsedUp(job)) {
+      this.#endTry(job, nowMs, Buffer.concat([NO_RUNS_LEFT, reason]), null);
+      return null;
+    }
+    const isOfHandler = isRun && (takes.find(job.token)?.worker.length ?? 0) > 0;
+    if (isInterrupted || isOfHandler || attempts.lastOutcome(job) === 'running')
+      attempts.end(job, 'givenBack', nowMs, reason);
+    if (how.isUnstarted) job.tries--;
+    else this.#refund(job);
+    if (isRun && isInterrupted) runCounts.noteInterruption(job);
+    if (how.isPostponed) return this.#postpone(job, nowMs, how);
     // A queue without a backoff keeps its order: a pause would let the next job overtake.
-    this.#requeue(job, nowMs, hasReason && this.#backoffOf(job).backoffMs === 0 ? 0 : delayMs);
+    const delayMs = isInterrupted && this.#backoffOf(job).backoffMs === 0 ? 0 : how.delayMs;
+    return this.#requeue(job, nowMs, delayMs) ? delayMs : null;
   }
 
   /** The same after its lease has ended. Its worker lives, so the job has not taken it down, and gets its attempt back. */
-  giveBackLate(job: JobCursor, nowMs: number, delayMs: number, reason: Uint8Array): void {
-    const jobs = this.#jobs;
-    if (jobs.attempts.lastOutcome(job) === 'lost' && job.tries > 0) job.tries--;
-    jobs.attempts.end(job, 'givenBack', nowMs, reason);
-    job.record.set(Note.atOnce, null);
+  giveBackLate(job: JobCursor, nowMs: number, how: GiveBack): number | null {
+    const { attempts, level, runCounts } = this.#jobs;
     job.extras.lateToken = 0;
     job.extras.write();
-    if (job.state === State.failed) this.#revive(job, nowMs);
-    else this.#requeue(job, nowMs, delayMs);
+    if (job.state === State.failed && !how.isUnstarted && runCounts.areUsedUp(job)) return null;
+    if (attempts.lastOutcome(job) === 'lost' && job.tries > 0) {
+      this.#refund(job);
+      if (level >= QueueLevel.runs) runCounts.noteInterruption(job);
+    }
+    if (how.isUnstarted) runCounts.add(job, JobRuns.free, -1);
+    attempts.end(job, 'givenBack', nowMs, how.reason);
+    job.record.set(Note.atOnce, null);
+    runCounts.set(job, JobRuns.crashes, 0);
+    if (job.state === State.failed) {
+      if (!this.#revive(job, nowMs)) return null;
+      if (!how.isPostponed || job.timeMs === HELD_MS) return 0;
+    }
+    if (how.isPostponed) return this.#postpone(job, nowMs, how);
+    return this.#requeue(job, nowMs, how.delayMs) ? how.delayMs : null;
+  }
+
+  /** Gives a job back the attempt of a run that was not its fault. */
+  #refund(job: JobCursor): void {
+    job.tries--;
+    if (this.#jobs.level >= QueueLevel.runs) this.#jobs.runCounts.add(job, JobRuns.free, 1);
+  }
+
+  /** Lets an interrupted job pause. Returns for how long; null if it is removed instead. */
+  #postpone(job: JobCursor, nowMs: number, how: GiveBack): number | null {
+    const jobs = this.#jobs;
+    const { runCounts } = jobs;
+    const { key } = job;
+    const backoff = this.#backoffOf(job);
+    const times = Math.max(1, runCounts.get(job, JobRuns.interruptions));
+    const delayMs = Math.max(how.delayMs, postponedMs(backoff, key.id, times));
+    const keepsOrder = backoff.backoffMs === 0 && this.#runsOneAtATime(job);
+    job.extras.note({ reason: how.reason });
+    if (!this.#requeue(job, nowMs, delayMs)) return null;
+    if (keepsOrder) {
+      // See `holdsPlace`.
+      job.token = job.leaseMs = 0;
+      jobs.move(job, State.taken, nowMs + delayMs);
+    } else if (!job.extras.isRanked) {
+      runCounts.set(job, JobRuns.behindId, key.id);
+      if (key.id > runCounts.ofQueue(key, QueueRuns.lastPostponedId))
+        runCounts.setOfQueue(key, QueueRuns.lastPostponedId, key.id);
+    }
+    return delayMs;
+  }
+
+  #runsOneAtATime(job: JobCursor): boolean {
+    const { group } = job.extras;
+    if (job.queue.get(Head.maxTaken) === 1) return true;
+    return (
+      group !== UNGROUPED &&
+      this.#jobs.groups.find(job, group).limit(Group.maxTaken, Rule.groupMaxTaken) === 1
+    );
   }
 
   /**
@@ -235,7 +343,8 @@ export class JobMoves {
     const delayMs = pauseMs(this.#backoffOf(job), job.key.id, job.tries);
     const maxBatch = together > 1 ? job.record.get(Note.maxBatch) : 1;
     // A job that was handed out by itself pays even if its worker has batched it again, or it would be tried forever.
-    if (maxBatch === 1) return this.#endTry(job, nowMs, reason, isFinal ? null : delayMs) ? delayMs : null;
+    if (maxBatch === 1 || this.#jobs.runCounts.areUsedUp(job))
+      return this.#endTry(job, nowMs, reason, isFinal ? null : delayMs) ? delayMs : null;
     job.editRecord().set(Note.maxBatch, smaller(together, maxBatch));
     const shortMs = Math.min(delayMs, BATCH_PAUSE_MS);
     return this.#excuse(job, nowMs, reason, shortMs) ? shortMs : null;
@@ -246,6 +355,10 @@ export class JobMoves {
     const jobs = this.#jobs;
     const { extras, token } = job;
     const { leaderMs } = this;
+    if (job.holdsPlace) {
+      this.#requeue(job, nowMs, 0);
+      return;
+    }
     const graceEndMs = leaderMs + Math.max(GRACE_MS, Math.ceil(job.leaseMs / RENEWALS));
     if (nowMs < graceEndMs) {
       jobs.extend(job, graceEndMs);
@@ -264,12 +377,22 @@ export class JobMoves {
     else {
       this.totals.queue_lease_ended_total++;
       if (jobs.level >= QueueLevel.groups) extras.lateToken = token;
-      if (lease === null || isToBlame(lease)) this.#endTry(job, nowMs, LEASE_ENDED, 0, 'lost');
+      if (lease === null || isToBlame(lease) || jobs.runCounts.areUsedUp(job))
+        this.#endTry(job, nowMs, LEASE_ENDED, 0, 'lost');
       else {
-        job.editRecord().set(Note.atOnce, nextAtOnce(lease));
+        if (this.#countCrash(job) || lease.atOnce !== null)
+          job.editRecord().set(Note.atOnce, nextAtOnce(lease));
         this.#excuse(job, nowMs, LEASE_ENDED, 0);
       }
     }
+  }
+
+  /** Notes that a job was with a worker that died. Returns whether it is now suspected of being the cause. */
+  #countCrash(job: JobCursor): boolean {
+    const { level, runCounts } = this.#jobs;
+    if (level < QueueLevel.runs) return true;
+    runCounts.noteInterruption(job);
+    return runCounts.add(job, JobRuns.crashes, 1) >= SUSPICIOUS_CRASHES;
   }
 
   /** Makes a job that was just pushed one that has failed permanently, as it was in a backup. */
@@ -289,6 +412,7 @@ export class JobMoves {
   /** Moves a failed job back to the waiting ones, with its count of attempts reset. Returns false if it is superseded. */
   retry(job: JobCursor, nowMs: number): boolean {
     job.tries = 0;
+    this.#jobs.runCounts.reset(job);
     // After an outage, a whole backlog would otherwise be taken one by one.
     job.record.set(Note.maxBatch, null);
     return this.#revive(job, nowMs);
@@ -304,6 +428,10 @@ export class JobMoves {
     const keepsKey = jobs.level >= QueueLevel.attempts;
     if (state !== State.failed && !extras.isCancelled) job.queue.increment(Stat.cancelled);
     this.#recordEnd(job, 'cancelled', nowMs);
+    if (job.holdsPlace) {
+      this.#remove(job, nowMs);
+      return;
+    }
     if (state === State.taken) {
       if (!keepsKey) jobs.setKey(job, null);
       extras.isCancelled = true;
@@ -336,6 +464,7 @@ export class JobMoves {
   /** Returns a job to its queue, and true. One that was cancelled, or that a successor replaces, is removed instead. */
   #requeue(job: JobCursor, nowMs: number, delayMs: number): boolean {
     const jobs = this.#jobs;
+    jobs.runCounts.set(job, JobRuns.isFailing, 0);
     const isOver = job.extras.isCancelled || jobs.successors.partnerOf(job.key) > 0;
     if (isOver) this.#remove(job, nowMs);
     else jobs.move(job, delayMs > 0 ? State.delayed : State.waiting, nowMs + delayMs);
@@ -352,7 +481,7 @@ export class JobMoves {
   ): boolean {
     const jobs = this.#jobs;
     const { extras, queue } = job;
-    const hasAnother = delayMs !== null && job.tries < maxTriesOf(job);
+    const hasAnother = delayMs !== null && job.tries < maxTriesOf(job) && !jobs.runCounts.areUsedUp(job);
     queue.increment(Stat.failedTries);
     this.#recordEnd(job, 'failed', nowMs);
     if (jobs.level >= QueueLevel.attempts) jobs.attempts.end(job, outcome, nowMs, reason);
@@ -371,7 +500,7 @@ export class JobMoves {
   #excuse(job: JobCursor, nowMs: number, reason: Uint8Array, delayMs: number): boolean {
     this.#jobs.attempts.end(job, 'excused', nowMs, reason);
     job.extras.note({ reason });
-    job.tries--;
+    this.#refund(job);
     return this.#requeue(job, nowMs, delayMs);
   }
 
@@ -381,10 +510,14 @@ export class JobMoves {
     const { isKeyed } = job;
     const key = jobs.keyOf(job);
     const dueMs = jobs.dueMsOf(job);
+    // A failing job may have passed its key to a plain push, which does not replace it.
+    const isRetryable = isKeyed ? !isSuperseded : key.length > 0 && jobs.runCounts.isFailing(job.key);
+    jobs.runCounts.set(job, JobRuns.isFailing, 0);
+    jobs.runCounts.unlist(job.key);
     jobs.move(job, State.failed, nowMs, reason);
     jobs.formerKeys.keep(job, { ...job.record.read(), key });
     job.editRecord().set(Note.dueMs, dueMs);
-    if (isKeyed && !isSuperseded) jobs.formerKeys.noteRetryable(job, key);
+    if (isRetryable) jobs.formerKeys.noteRetryable(job, key);
     jobs.addNotice(job);
     jobs.bounds.add(job);
     if (isKeyed) this.#passKey(job, key, nowMs);

@@ -9,6 +9,7 @@ import { topicOfNumber, type Topics } from '../../../machine/topics.ts';
 import { AttemptLog } from './attempts/attempt-log.ts';
 import { type Holders, JobHolders } from './attempts/job-holders.ts';
 import { Note, NOTHING } from './attempts/job-record.ts';
+import { RunCounts } from './attempts/run-counts.ts';
 import { Takes } from './attempts/takes.ts';
 import { FailedBounds } from './failed/failed-bounds.ts';
 import { FailureNotices } from './failed/failure-notices.ts';
@@ -57,6 +58,9 @@ const WITHOUT_TIMERS = [
   'unreported',
   'claimed',
   'failedOrder',
+  'jobRuns',
+  'queueRuns',
+  'returning',
 ] as const;
 /** That of all who wait for a notice. With the topic of its queue, a push would call them instead of a worker. */
 export const TOPIC_OF_NOTICES: number = topicOfNumber(0, QueueOp.failed);
@@ -105,6 +109,7 @@ export class JobStore {
   readonly runs: ScheduleRuns = new ScheduleRuns(this.tables.runs, this.scheduleIds);
   readonly takes: Takes = new Takes(this.tables.takes);
   readonly attempts: AttemptLog = new AttemptLog(this.takes);
+  readonly runCounts: RunCounts = new RunCounts(this.tables);
   readonly policies: QueuePolicies = new QueuePolicies(this.tables.policies);
   readonly formerKeys: FormerKeys = new FormerKeys(this.tables);
   readonly notices: FailureNotices = new FailureNotices(this.tables, this.timers);
@@ -291,9 +296,13 @@ export class JobStore {
     return extras.keepResultMs || (queue.hasRules ? queue.rules.get(Rule.keepResultMs) : 0);
   }
 
-  /** Whether a job was cancelled, and a worker still has it. */
-  isCancelled({ bytes }: JobKey): boolean {
-    return this.cancelled.count > 0 && this.cancelled.find(bytes, JOB_AT, KEY_END);
+  /**
+   * Whether a job is taken only until its handler has ended, because it was cancelled or has failed. It will not run again,
+   * so it cannot stand for a new push with its key.
+   */
+  isEnding(key: JobKey): boolean {
+    const { cancelled, runCounts } = this;
+    return (cancelled.count > 0 && cancelled.find(key.bytes, JOB_AT, KEY_END)) || runCounts.isFailing(key);
   }
 
   /** Returns the time for which a schedule has added a job whose body was read; null if none has. */
@@ -552,6 +561,7 @@ export class JobStore {
   #forget(job: JobCursor, group: GroupCursor | null): void {
     this.#freeKey(job);
     this.#removeRecord(job);
+    this.runCounts.remove(job);
     job.state = null;
     job.extras.remove();
     if (group === null) return;

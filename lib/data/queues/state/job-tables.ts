@@ -2,6 +2,7 @@ import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import type { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { QueueLevel } from '../levels.ts';
 import { Note } from './attempts/job-record.ts';
+import { JobRuns, QueueRuns } from './attempts/run-counts.ts';
 import { TAKE_HEAD_BYTES } from './attempts/takes.ts';
 import { CLAIM_BYTES, NOTICE_BYTES } from './failed/failure-notices.ts';
 import { Group, Rule } from './groups/group-cursor.ts';
@@ -52,7 +53,10 @@ type Section =
   | 'keyWaiters'
   | 'unreported'
   | 'claimed'
-  | 'failedOrder';
+  | 'failedOrder'
+  | 'jobRuns'
+  | 'queueRuns'
+  | 'returning';
 
 /**
  * The sections of a snapshot, in their order, each with the size of its heads and the level that added it. This list is the
@@ -101,6 +105,11 @@ const SECTIONS: readonly (readonly [name: Section, headBytes: number, since: num
   ['claimed', CLAIM_BYTES, QueueLevel.attempts],
   /** See `FailedBounds`. */
   ['failedOrder', 0, QueueLevel.attempts],
+
+  /** These three belong to `RunCounts`. The second is by the number of a queue. */
+  ['jobRuns', rowBytes(JobRuns), QueueLevel.runs],
+  ['queueRuns', rowBytes(QueueRuns), QueueLevel.runs],
+  ['returning', 0, QueueLevel.runs],
 ];
 
 export type JobTables = Readonly<Record<Section, KeyedMap>>;
@@ -113,7 +122,7 @@ export function createTables(store: KeyedStore): JobTables {
 /** Returns the maps in which a timer looks up its own `JobKey`. */
 export function timedMapsOf(tables: JobTables): KeyedMap[] {
   const { waiting, ranked, delayed, taken, failed, results, extras, records, schedules, runs } = tables;
-  return [waiting, ranked, delayed, taken, failed, results, extras, records, schedules, runs];
+  return [waiting, ranked, delayed, taken, failed, results, extras, records, schedules, runs, tables.jobRuns];
 }
 
 /** Returns how many sections the snapshots of a level have. The later ones are empty until then. */

@@ -4,6 +4,7 @@ import { QueueLevel } from '../levels.ts';
 import { QueueOp } from '../operations.ts';
 import { msgpackEnd, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { Note } from './attempts/job-record.ts';
+import { JobRuns } from './attempts/run-counts.ts';
 import type { JobCursor } from './job-cursor.ts';
 import type { JobMoves } from './job-moves.ts';
 import { JOB_BYTES, type JobStore } from './job-store.ts';
@@ -35,7 +36,7 @@ export class PushCommands {
   ): number {
     const jobs = this.#jobs;
     const moves = this.#moves;
-    const { runAtMs } = command;
+    const { maxRuns, runAtMs } = command;
     const isOne = op === QueueOp.push;
     const value = isOne ? command.value : command.values;
     const count = isOne ? 1 : value.number;
@@ -49,7 +50,7 @@ export class PushCommands {
     const sameId = isHeld ? 0 : holderId;
     if (sameId > 0) {
       job.key.id = sameId;
-      if (!isDebounced && !jobs.isCancelled(job.key)) return this.#join(job, command, out);
+      if (!isDebounced && !jobs.isEnding(job.key)) return this.#join(job, command, out);
       jobs.readAny(job);
     }
     if (!jobs.hasRoomFor(value.end - value.start + count * JOB_BYTES)) return refuse(out, Status.limit, FULL);
@@ -68,7 +69,9 @@ export class PushCommands {
     }
     const hasNotes = firstPushMs !== null || command.maxBackoffMs.isGiven || command.jitterPercent.isGiven;
     if (sameId > 0) {
+      if (isDebounced) moves.supersedeRunning(job);
       this.#debounce(job, command, bytes, nowMs, delayMs);
+      if (maxRuns.isGiven) jobs.runCounts.set(job, JobRuns.maxRuns, maxRuns.number);
       if (hasNotes) noteOptions(job, command, firstPushMs);
       return Status.ok;
     }
@@ -77,6 +80,7 @@ export class PushCommands {
       const next = count === 1 ? value.end : msgpackEnd(bytes, at, value.end, Limits.maxValueDepth);
       moves.push(job, nowMs, delayMs, isHeld ? null : key, bytes, at, next);
       if (hasNotes) noteOptions(job, command, firstPushMs);
+      if (maxRuns.isGiven) jobs.runCounts.set(job, JobRuns.maxRuns, maxRuns.number);
       at = next;
     }
     if (isOne && command.dueMs.isGiven) job.editRecord().set(Note.dueMs, command.dueMs.number);
@@ -104,7 +108,7 @@ export class PushCommands {
     return Status.ok;
   }
 
-  /** Replaces the job that was read, or adds its successor. Any push does that for a cancelled job that is still running. */
+  /** Replaces the job that was read, or adds its successor. Any push does that for a job that `isEnding`. */
   #debounce(job: JobCursor, command: QueueCommand, bytes: Uint8Array, nowMs: number, delayMs: number): void {
     const { extras } = job;
     const { keepResultMs } = extras;

@@ -4,6 +4,7 @@ import { QueueLevel } from '../levels.ts';
 import { QueueOp } from '../operations.ts';
 import { writeNil } from '../../../bytes/msgpack-in-place.ts';
 import type { ChangeMeta, TickMeta } from '../../../machine/state-machine.ts';
+import { QueueRuns } from './attempts/run-counts.ts';
 import type { JobCursor } from './job-cursor.ts';
 import { Group, Rule } from './groups/group-cursor.ts';
 import { JobMoves } from './job-moves.ts';
@@ -196,6 +197,8 @@ export class QueueChanges {
     if (!isThere) this.#jobs.createQueue(job, command.name);
     const jobs = this.#jobs;
     job.queue.change(settings);
+    if (settings.maxRuns !== undefined)
+      jobs.runCounts.setOfQueue(job.key, QueueRuns.maxRuns, settings.maxRuns);
     if (RULE_SETTINGS.some((name) => name in settings)) {
       const groups = jobs.withRules(job);
       const { rules } = job.queue;

@@ -57,6 +57,10 @@ export class QueueCommand extends CommandReader {
   readonly dueMs: Slot = this.slot('dueMs');
   readonly waitsForKey: Slot = this.slot('waitsForKey');
   readonly skipsIds: Slot = this.slot('skipsIds');
+  readonly maxRuns: Slot = this.slot('maxRuns');
+  readonly unstarted: Slot = this.slot('unstarted');
+  readonly postponed: Slot = this.slot('postponed');
+  readonly isFailing: Slot = this.slot('isFailing');
 
   /** Whether the command that is being applied begins with `DETAILED_TAKE`. */
   asksForDetails = false;

@@ -133,7 +133,7 @@ export class QueueDryRun implements DryRun {
       const isSuccessor =
         waitsForKey.number === 1 ||
         (debounce.number === 1 && this.#jobs.read(this.#job, State.taken)) ||
-        this.#jobs.isCancelled(place);
+        this.#jobs.isEnding(place);
       // Cancelling a successor hands its key back to the running job.
       const mayBeFree = pending.acknowledged.has(id) || pending.cancelled.size > 0;
       if (id > 0 && !mayBeFree && !isSuccessor) return Status.ok;

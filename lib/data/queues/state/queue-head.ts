@@ -1,5 +1,5 @@
 import { getU64, setU64 } from '../../../../protocol/byte-writer.ts';
-import { EARLIER_SETTINGS, FIRST_SETTINGS, QUEUE_SETTINGS } from '../job-fields.ts';
+import { EARLIER_SETTINGS, FIRST_SETTINGS, QUEUE_SETTINGS, SETTINGS_BEFORE_RUNS } from '../job-fields.ts';
 import { QueueLevel } from '../levels.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { KeyedEntry } from '../../../bytes/keyed/keyed-entry.ts';
@@ -164,7 +164,7 @@ export const RULE_SETTINGS = [
   'timeLimitMs',
   'keepResultMs',
 ] as const;
-type Setting = keyof typeof DEFAULTS | (typeof RULE_SETTINGS | typeof POLICY_SETTINGS)[number];
+type Setting = keyof typeof DEFAULTS | (typeof RULE_SETTINGS | typeof POLICY_SETTINGS)[number] | 'maxRuns';
 type Settings = Partial<Record<Setting, number>>;
 
 /**
@@ -180,6 +180,7 @@ export function needsMaxTaken(count: number): boolean {
 
 /** Returns the level that an array of this many settings needs. */
 export function levelOfSettings(count: number): number {
+  if (count > SETTINGS_BEFORE_RUNS) return QueueLevel.runs;
   if (count > EARLIER_SETTINGS) return QueueLevel.attempts;
   return count > FIRST_SETTINGS + 1 ? QueueLevel.groups : QueueLevel.first;
 }
@@ -196,7 +197,8 @@ export function readSettings(
   knowsMaxTaken: boolean,
 ): Settings | string {
   const earlier = knowsMaxTaken || level >= QueueLevel.groups ? EARLIER_SETTINGS : FIRST_SETTINGS;
-  const known = level >= QueueLevel.attempts ? QUEUE_SETTINGS : QUEUE_SETTINGS.slice(0, earlier);
+  const beforeRuns = level >= QueueLevel.attempts ? SETTINGS_BEFORE_RUNS : earlier;
+  const known = level >= QueueLevel.runs ? QUEUE_SETTINGS : QUEUE_SETTINGS.slice(0, beforeRuns);
   let values: unknown;
   try {
     values = decodeValue(bytes, start, end);

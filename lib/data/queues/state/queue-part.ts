@@ -97,7 +97,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   #context: MachineContext | null = null;
 
   constructor() {
-    super(new Level(QueueLevel.attempts, SINCE_RELEASE_2), [MAX_TAKEN]);
+    super(new Level(QueueLevel.runs, SINCE_RELEASE_2), [MAX_TAKEN]);
     if (new.target === QueuePart) withFactory(this, () => new QueuePart());
   }
 

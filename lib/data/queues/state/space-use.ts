@@ -30,7 +30,7 @@ export function spaceUseOf(op: number, command: QueueCommand, jobs: JobStore, jo
 function addsNoData({ name, key, debounce, value }: QueueCommand, jobs: JobStore, job: JobCursor): boolean {
   if (!key.isGiven || !jobs.findQueue(job, name)) return false;
   job.key.id = jobs.keys.idOf(job.key.queue, key);
-  if (!jobs.readAny(job) || job.extras.isCancelled) return false;
+  if (!jobs.readAny(job) || job.extras.isCancelled || jobs.runCounts.isFailing(job.key)) return false;
   if (debounce.number === 0) return true;
   jobs.readBody(job);
   // A job that a worker has is not replaced, but gets a successor.

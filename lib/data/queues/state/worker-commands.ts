@@ -8,6 +8,7 @@ import {
   patchWideArrayHeader,
   readUint,
   writeArrayHeader,
+  writeBool,
   writeNil,
   writeStrBytes,
   writeUint,
@@ -18,6 +19,7 @@ import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta } from '../../../machine/state-machine.ts';
 import { ALONE } from './attempts/blame.ts';
 import { Note, NOTHING } from './attempts/job-record.ts';
+import { JobRuns } from './attempts/run-counts.ts';
 import { Sign } from './attempts/takes.ts';
 import type { JobCursor } from './job-cursor.ts';
 import { JOB_IDS_END, UNGROUPED } from './job-key.ts';
@@ -28,7 +30,6 @@ import type { QueueCommand } from './queue-command.ts';
 import { DEFAULTS, Head, State } from './queue-head.ts';
 
 const NIL = Uint8Array.of(0xc0);
-const TRUE = 0xc3;
 
 /** Carries out the commands of workers. Each method takes a cursor that points to the queue. */
 export class WorkerCommands {
@@ -61,7 +62,18 @@ export class WorkerCommands {
     const tellsOfKey = keepsTime && timeLimitMs > 0 && job.isKeyed;
     const isPlain = !hasMaxTries && extras.group === UNGROUPED && timeLimitMs === 0 && keepResultMs === 0;
     const trace = extras.isStored ? extras.notes().trace : NOTHING;
-    const details = tellsOfKey ? 4 : atOnce !== null ? 3 : trace.length > 0 ? 2 : dueMs !== null ? 1 : 0;
+    const isLastRun = jobs.runCounts.areUsedUp(job);
+    const details = isLastRun
+      ? 5
+      : tellsOfKey
+        ? 4
+        : atOnce !== null
+          ? 3
+          : trace.length > 0
+            ? 2
+            : dueMs !== null
+              ? 1
+              : 0;
     writeArrayHeader(out, isPlain ? 5 : hasMaxTries ? 9 + details : 8);
     writeUint(out, job.key.id);
     writeUint(out, revision);
@@ -82,7 +94,8 @@ export class WorkerCommands {
     if (details >= 1) writeUintOrNil(out, dueMs);
     if (details >= 2) writeTextOrNil(out, trace);
     if (details >= 3) writeUintOrNil(out, atOnce);
-    if (tellsOfKey) out.u8(TRUE);
+    if (details >= 4) writeBool(out, tellsOfKey);
+    if (details >= 5) writeBool(out, isLastRun);
   }
 
   /** Takes up to `count` jobs, and fewer if one of them is suspected. Returns false if none can be taken. */
@@ -171,11 +184,19 @@ export class WorkerCommands {
     if (op === QueueOp.fail)
       nextMs = moves.fail(job, nowMs, reason.text, command.final.number === 1, command.together.number);
     else if (op === QueueOp.giveBack) {
-      if (job.state === State.taken) moves.giveBack(job, nowMs, delayMs.number, reason.text);
-      else moves.giveBackLate(job, nowMs, delayMs.number, reason.text);
+      const how = {
+        delayMs: delayMs.number,
+        reason: reason.text,
+        isUnstarted: command.unstarted.number === 1,
+        isPostponed: command.postponed.number === 1,
+      };
+      const pauseMs =
+        job.state === State.taken ? moves.giveBack(job, nowMs, how) : moves.giveBackLate(job, nowMs, how);
+      if (how.isPostponed) nextMs = pauseMs;
     } else if (extras.isCancelled) return refuseWith(out, Status.notFound, 'jobCancelled', job.key.id);
     else if (op === QueueOp.extend) {
       jobs.takes.note(job.token, Sign.renewed | (command.begins.number === 1 ? Sign.begun : 0));
+      if (command.isFailing.number === 1) jobs.runCounts.set(job, JobRuns.isFailing, 1);
       nextMs = moves.extend(job, nowMs, command.leaseMs.number || job.leaseMs);
     } else if (lines.isGiven) {
       jobs.takes.note(job.token, Sign.renewed);
@@ -302,5 +323,5 @@ function wasLastTakenWith(job: JobCursor, token: number): boolean {
 
 /** Reads the job `job.key`, and returns whether a worker has it with this token. */
 function isTakenWith(jobs: JobStore, job: JobCursor, token: number): boolean {
-  return jobs.read(job, State.taken) && job.token === token;
+  return jobs.read(job, State.taken) && job.token === token && !job.holdsPlace;
 }

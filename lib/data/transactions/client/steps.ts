@@ -1,6 +1,7 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { withFaultOf } from '../../../client/whose-fault.ts';
 import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
 import {
   arrayLength,
@@ -84,7 +85,11 @@ export function readRefusal(
   const { code, message } = machineError(status, bytes, bodyAt, end);
   const error = new CordwoodError(code, `the transaction has changed nothing: ${describe(step)}: ${message}`);
   const body = decodePlain(bytes, bodyAt, end);
-  return { index, error, isReserved: Array.isArray(body) && body[0] === 'reserved' };
+  return {
+    index,
+    error: withFaultOf(step.operation, error),
+    isReserved: Array.isArray(body) && body[0] === 'reserved',
+  };
 }
 
 /** Names a step and what it concerns: `maps.expect "stock" "apple"`. */

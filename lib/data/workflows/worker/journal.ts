@@ -10,6 +10,7 @@ import { movableClocks } from '../../../util/movable-timer.ts';
 import { pause } from '../../../util/runtime.ts';
 import { writeKeyOp } from '../../maps/client/map-codec.ts';
 import { MapOp, Maps } from '../../maps/operations.ts';
+import { withFault } from '../../../client/whose-fault.ts';
 import { isOutage } from '../../queues/client/failure.ts';
 import { hasCode, PAUSE_MS } from '../../queues/client/insist.ts';
 import type { Job } from '../../queues/client/job.ts';
@@ -42,6 +43,7 @@ const MARK_BYTES = 22;
 export class RunLost extends CordwoodError {
   constructor(cause?: unknown) {
     super('CLOSED', 'this worker has had to give up the run', { cause });
+    withFault('passing', this);
   }
 }
 

@@ -79,17 +79,20 @@ t.test('only errors that pass are no fault of the job', async (t) => {
     new AggregateError([noLeader, new Error('own')]),
     new CordwoodError('LIMIT', 'the counter would overflow'),
     new CordwoodError('UNAUTHORIZED', 'no'),
+    new CordwoodError('CLOSED', 'the client was closed'),
+    new CordwoodError('LIMIT', 'the queue has reached its limit, says another operation'),
     await caught(full.result(id, { timeoutMs: 1 })),
   ];
   t.strictSame(
-    passing.map(endingOf),
+    passing.map((error) => endingOf(error, false)),
     passing.map(() => 'outage'),
   );
   t.strictSame(
-    own.map(endingOf),
+    own.map((error) => endingOf(error, false)),
     own.map(() => 'threw'),
   );
-  t.equal(endingOf(new UnrecoverableError('gone', { cause: noLeader })), 'gaveUp');
+  t.equal(endingOf(new UnrecoverableError('gone', { cause: noLeader }), false), 'gaveUp');
+  t.equal(endingOf(new CordwoodError('CLOSED', 'by a shutdown'), true), 'outage');
 });
 
 t.test('an outage in a handler costs no attempt, and keeps a strict order', async (t) => {

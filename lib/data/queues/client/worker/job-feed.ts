@@ -3,37 +3,29 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../../protocol/errors.ts';
 import { assertOptions } from '../../../../client/calls/check-call.ts';
-import type { PartCalls } from '../../../../client/part-calls.ts';
+import { type ClosableWorker, CLOSE_GRACE_MS, Shutdown } from '../../../../client/shutdown.ts';
 import { MAX_TIMER_MS } from '../../../../util/check-options.ts';
-import { QueueOp } from '../../operations.ts';
+import { warnOnce } from '../../../../util/warn-once.ts';
 import { FreeSlots, type SlotListener } from './free-slots.ts';
 import type { JobSource } from '../job-source.ts';
 import type { JobsOptions } from '../job-types.ts';
-import type { Job, JobKeeper } from '../job.ts';
+import type { Job } from '../job.ts';
+import type { LeaseKeeper } from '../lease.ts';
 import { Renewals } from './renewals.ts';
 import { type Suspects, suspectsOf } from './suspects.ts';
 
-const CLOSE_GRACE_MS = 3000;
-/**
- * Signals abort when this share of the grace period is left. At its start, they would break off every handler that has
- * passed its signal on, however little it had left to do.
- */
-const SIGNAL_SHARE = 0.2;
-/** How long `close` waits for jobs to be given back. Without a majority, they stay taken until their leases end. */
-const GIVE_BACK_MS = 2000;
-/** A worker that is stopped by its signal has no deadline. Other nodes wait this long, and Kubernetes kills them after 30 s. */
-const AWAITED_MS = 20_000;
+/** The reason in the history of a job whose run a close has broken off. */
+export const WORKER_CLOSED = 'its worker was closed before the handler had finished';
 
-/**
- * Gets the jobs of one worker, and renews their leases until they are over. When the client closes, it waits for them,
- * tells those that are slow, and gives back the rest.
- */
+/** Gets the jobs of one worker, and renews their leases until they are over. */
 export class JobFeed<Value> {
   readonly concurrency: number;
   /** Aborts when no more jobs are taken. */
   readonly stopped: AbortSignal;
   /** Called whenever a job is over. */
   onOver: (() => void) | undefined;
+  /** See `LeaseKeeper`. */
+  onForbidden: LeaseKeeper['onForbidden'] = ({ message }) => warnOnce('CORDWOOD_JOB_RENEWAL', message);
   /** Number of jobs that are not over. */
   held = 0;
   /** Whether the client is closing. No more handlers should start then. */
@@ -44,13 +36,11 @@ export class JobFeed<Value> {
   readonly #renewals = new Renewals();
   readonly #slots: FreeSlots<Value>;
   readonly #listener: SlotListener<Value>;
-  readonly #calls: PartCalls;
-  readonly #graceMs: number;
+  readonly #shutdown: Shutdown;
   readonly #stop = new AbortController();
   /** The jobs of each answer, as long as one of them is not over. */
   readonly #answers = new Set<{ jobs: readonly Job[] }>();
   #isDone = false;
-  #onIdle: (() => void) | undefined;
   readonly #leaveClient: () => void;
 
   constructor(source: JobSource<Value>, options: JobsOptions, listener: SlotListener<Value>) {
@@ -74,15 +64,27 @@ export class JobFeed<Value> {
       onAnswer: () => this.#checkIdle(),
     });
     this.#listener = listener;
-    this.#calls = source.calls;
-    this.#graceMs = closeGraceMs;
-    const removeHook = source.calls.beforeClose?.(() => this.#close());
+    const worker: ClosableWorker = {
+      hasJobs: () => this.held > 0,
+      isIdle: () => this.#isIdle,
+      stopTaking: () => {
+        this.isClosing = true;
+        this.stop();
+      },
+      interrupt: () => this.#interrupt(),
+      hasTold: () => this.#runningJobs().some(({ isWatched }) => isWatched),
+      giveBack: (sparesTold) =>
+        void giveBack(this.#runningJobs().filter(({ isWatched }) => !(sparesTold && isWatched))),
+      onClosed: () => this.#leaveClient(),
+    };
+    this.#shutdown = new Shutdown(source.calls, worker, closeGraceMs);
     const leaveSuspects = this.suspects.join(this);
-    const leaveNode = noteWork(source.calls, this.stopped, closeGraceMs);
+    const onStop = (): void => this.#shutdown.noteFinishing();
+    this.stopped.addEventListener('abort', onStop);
     this.#leaveClient = () => {
-      removeHook?.();
+      this.stopped.removeEventListener('abort', onStop);
+      this.#shutdown.leave();
       leaveSuspects();
-      leaveNode();
     };
   }
 
@@ -151,22 +153,23 @@ export class JobFeed<Value> {
       this.onOver?.();
       this.#checkIdle();
     };
-    const keeper: JobKeeper = {
+    const keeper: LeaseKeeper = {
       alwaysSettles: this.#listener.taker?.byHand === false,
       stopped: this.stopped,
       renewals: this.#renewals,
+      onForbidden: this.onForbidden,
       onOver,
     };
     const nowMs = performance.now();
     let delayMs = Infinity;
     for (const job of answer.jobs) {
       job.keep(keeper);
-      delayMs = Math.min(delayMs, job.renewalInMs(nowMs));
+      delayMs = Math.min(delayMs, job.lease.renewalInMs(nowMs));
     }
     const renew = (): void => {
       // One long job must not keep the values of all others in memory.
       answer.jobs = answer.jobs.filter(isOpen);
-      for (const job of answer.jobs) job.renew();
+      for (const job of answer.jobs) job.lease.renew();
     };
     const timer = setTimeout(renew, Math.max(0, Math.floor(delayMs))).unref();
     this.held += left;
@@ -183,66 +186,29 @@ export class JobFeed<Value> {
 
   #checkIdle(): void {
     if (!this.#isIdle) return;
-    this.#onIdle?.();
+    this.#shutdown.noteChange();
     if (this.#isDone) this.#leaveClient();
   }
 
-  async #close(): Promise<void> {
-    this.isClosing = true;
-    this.stop();
+  /** A job whose handler has ended waits for the answer to its report, and must not run again. */
+  #runningJobs(): Job[] {
+    return this.#openJobs().filter(({ counts }) => counts === undefined);
+  }
+
+  #interrupt(): void {
     const reason = new CordwoodError(
       'CLOSED',
       'the worker is closing: finish the job soon, or throw to give it back',
     );
-    const graceMs = this.held > 0 ? this.#graceMs : 0;
-    const lastMs = Math.ceil(graceMs * SIGNAL_SHARE);
-    if (graceMs > lastMs) await this.#idleWithin(graceMs - lastMs);
     for (const job of this.#openJobs()) job.interrupt(reason);
-    await this.#idleWithin(lastMs);
-    // A job whose handler has ended waits for the answer to its report, and must not run again.
-    void giveBack(this.#openJobs().filter((job) => job.counts === undefined));
-    // A rate must not fail a report. Nor may that overtake the calls that wait, which its handler may have made.
-    for (let mayWait = true; mayWait && !this.#isIdle;) {
-      const wasHeldBack = this.#calls.isHeldBack?.() === true;
-      await this.#idleWithin(GIVE_BACK_MS);
-      mayWait = wasHeldBack || this.#calls.isHeldBack?.() === true;
-    }
-    this.#leaveClient();
   }
-
-  async #idleWithin(ms: number): Promise<void> {
-    if (this.#isIdle || ms === 0) return;
-    let timer: NodeJS.Timeout | undefined;
-    await new Promise<void>((resolve) => {
-      this.#onIdle = resolve;
-      timer = setTimeout(resolve, ms);
-    });
-    clearTimeout(timer);
-  }
-}
-
-/** Keeps a node in this process informed of a worker, until the returned function is called. */
-function noteWork({ noteWork: note }: PartCalls, stopped: AbortSignal, graceMs: number): () => void {
-  const work = {};
-  let timer: NodeJS.Timeout | undefined;
-  const onStop = (): void => {
-    note?.(work, 'finishing');
-    const awaitedMs = Math.min(Math.max(graceMs + GIVE_BACK_MS, AWAITED_MS), MAX_TIMER_MS);
-    timer = setTimeout(() => note?.(work, 'running'), awaitedMs).unref();
-  };
-  note?.(work, 'running');
-  stopped.addEventListener('abort', onStop);
-  return () => {
-    stopped.removeEventListener('abort', onStop);
-    clearTimeout(timer);
-    note?.(work, undefined);
-  };
 }
 
 /** Gives back jobs that are not settled. If that fails, they are no longer renewed, and return when their leases end. */
 export async function giveBack(jobs: readonly Job[]): Promise<void> {
   const open = jobs.filter((job) => job.end !== 'settled');
-  await Promise.all(open.map((job) => job.settle(QueueOp.giveBack, []).catch(() => job.lose())));
+  for (const job of open) job.counts = false;
+  await Promise.all(open.map((job) => job.release(WORKER_CLOSED).catch(() => job.lose())));
 }
 
 function isOpen(job: Job): boolean {

@@ -36,7 +36,7 @@ export type Report =
   | 'fail'
   /** For a cancelled job, this removes it and frees its place at once. */
   | 'giveBack'
-  /** `giveBack` with a reason and a delay. */
+  /** `giveBack` with a pause that grows. */
   | 'postpone'
   | 'nothing';
 
@@ -51,10 +51,10 @@ export const OUTCOMES: Readonly<Record<Standing, Readonly<Record<Ending, Report>
   settled:     { unstarted: 'nothing',  returned: 'nothing',  threw: 'nothing',  gaveUp: 'nothing',  outage: 'nothing' },
 };
 
-/** Returns how a handler has ended that threw this. */
-export function endingOf(thrown: unknown): Ending {
+/** Returns how a handler has ended that threw this. `isStopping`: its worker takes no more jobs. */
+export function endingOf(thrown: unknown, isStopping: boolean): Ending {
   if (isUnrecoverable(thrown)) return 'gaveUp';
-  return isOutage(thrown) ? 'outage' : 'threw';
+  return isOutage(thrown, isStopping) ? 'outage' : 'threw';
 }
 
 /** Whether `onError` hears of it. A job that is simply given back was stopped on purpose. */

@@ -1,9 +1,10 @@
 import { performance } from 'node:perf_hooks';
 
-interface Job {
+export interface RenewedJob {
   readonly end: string | null;
   readonly isReporting: boolean;
   readonly leaseMs: number;
+  hasLapsed(nowMs: number): boolean;
 }
 
 /** A renewal is overdue after this time, or this share of a short lease. The worker may then be cut off. */
@@ -15,12 +16,17 @@ const OVERDUE_SHARE = 1 / 3;
  * waiting again. If its take arrived before its acks, it would run the jobs that it has finished a second time.
  */
 export class Renewals {
-  readonly #sinceMs = new Map<Job, number>();
+  readonly #sinceMs = new Map<RenewedJob, number>();
+  readonly #forbidden = new Set<RenewedJob>();
 
   /** Whether the worker may have lost a job that it is yet to report on. It then takes none. */
   get areOverdue(): boolean {
-    if (this.#sinceMs.size === 0) return false;
+    if (this.#sinceMs.size + this.#forbidden.size === 0) return false;
     const nowMs = performance.now();
+    for (const job of this.#forbidden) {
+      if (!isUnreported(job)) this.#forbidden.delete(job);
+      else if (job.hasLapsed(nowMs)) return true;
+    }
     for (const [job, sinceMs] of this.#sinceMs) {
       if (!isUnreported(job)) this.#sinceMs.delete(job);
       else if (job.end === 'lost' || nowMs - sinceMs >= Math.min(OVERDUE_MS, job.leaseMs * OVERDUE_SHARE))
@@ -30,17 +36,22 @@ export class Renewals {
   }
 
   /** A renewal that is repeated counts from its first try. */
-  sent(job: Job): void {
+  sent(job: RenewedJob): void {
     if (!this.#sinceMs.has(job)) this.#sinceMs.set(job, performance.now());
   }
 
+  /** Notes a job that the client may not renew. When its lease ends, the worker's next take would bring it again. */
+  forbid(job: RenewedJob): void {
+    this.#forbidden.add(job);
+  }
+
   /** A refusal is an answer, too. If it has ended the job, the late report is still to come. */
-  answered(job: Job): void {
+  answered(job: RenewedJob): void {
     if (job.end === null || !isUnreported(job)) this.#sinceMs.delete(job);
   }
 }
 
 /** A lost job whose handler still runs does not count: it may hang, and must not stop the other slots. */
-function isUnreported(job: Job): boolean {
+function isUnreported(job: RenewedJob): boolean {
   return job.end === null || (job.end === 'lost' && job.isReporting);
 }

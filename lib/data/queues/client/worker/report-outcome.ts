@@ -3,7 +3,7 @@ import { isRetryable } from '../../../../client/retry.ts';
 import { QueueLevel } from '../../levels.ts';
 import { QueueOp } from '../../operations.ts';
 import { describeFailure, hasStoppedWaiting, isUnrecoverable, reasonOf } from '../failure.ts';
-import { hasCode, insist, type Refusal } from '../insist.ts';
+import { hasCode, insist } from '../insist.ts';
 import type { JobSource } from '../job-source.ts';
 import type { Job } from '../job.ts';
 
@@ -57,7 +57,7 @@ export class Reporter<Value> {
       const why = reasonOf(describeFailure(fault).slice(0, MAX_FAULT_LENGTH) || 'no reason');
       await job.settle(QueueOp.ack, this.#has(QueueLevel.debounce) ? [null, why] : NO_FIELDS);
     };
-    const refusal = await this.insist(job, send, mayBeSettled);
+    const refusal = await insist(job, this.#stopped, send, mayBeSettled);
     if (refusal !== null) {
       job.lose();
       // After an attempt with an unknown outcome, this shows that it was carried out.
@@ -80,7 +80,7 @@ export class Reporter<Value> {
         : [reason];
     const mayHaveWaited = job.end === 'timedOut' || (!isFinal && hasStoppedWaiting(error));
     if (mayHaveWaited && this.#has(QueueLevel.attempts)) return this.#failUnlessDown(job, error, fields);
-    return this.#end(job, QueueOp.fail, fields);
+    return this.#end(job, () => job.settle(QueueOp.fail, fields));
   }
 
   /** A handler that passes a time limit during an outage may only have waited for the cluster. */
@@ -89,7 +89,9 @@ export class Reporter<Value> {
       await job.settle(QueueOp.fail, fields, { timeoutMs: OUTAGE_MS });
     } catch (refusal) {
       // If the first report was only slow, it has counted, and this one is refused.
-      await (isRetryable(refusal) ? this.postpone(job, error, 0) : this.#end(job, QueueOp.fail, fields));
+      await (isRetryable(refusal)
+        ? this.postpone(job, error, 0)
+        : this.#end(job, () => job.settle(QueueOp.fail, fields)));
     }
   }
 
@@ -98,7 +100,7 @@ export class Reporter<Value> {
    * does not count, also if the job is reported only after the outage.
    */
   isDown(job: Job<Value>): Promise<boolean> {
-    return job.extend(undefined, { timeoutMs: OUTAGE_MS }).then(() => false, isRetryable);
+    return job.overrun({ timeoutMs: OUTAGE_MS }).then(() => false, isRetryable);
   }
 
   /** Whether jobs that have failed together are tried again in smaller batches, at no cost. */
@@ -106,18 +108,12 @@ export class Reporter<Value> {
     return together > 1 && this.#has(QueueLevel.attempts);
   }
 
-  giveBack(job: Job<Value>): Promise<void> {
-    return this.#end(job, QueueOp.giveBack, NO_FIELDS);
+  giveBack(job: Job<Value>, reason: unknown): Promise<void> {
+    return this.#end(job, () => job.release(reason));
   }
 
   postpone(job: Job<Value>, error: unknown, delayMs: number): Promise<void> {
-    // Earlier levels would let later jobs overtake a delayed one also in a queue that must keep its order.
-    const fields = this.#has(QueueLevel.attempts) ? [delayMs, reasonOf(error)] : NO_FIELDS;
-    return this.#end(job, QueueOp.giveBack, fields);
-  }
-
-  insist(job: Job<Value>, send: () => Promise<unknown>, mayBeSettled = false): Promise<Refusal | null> {
-    return insist(job, this.#stopped, send, mayBeSettled);
+    return this.#end(job, () => job.postpone(error, delayMs));
   }
 
   async #ackWith(job: Job<Value>, result: unknown): Promise<void> {
@@ -126,8 +122,8 @@ export class Reporter<Value> {
     if (job.end !== 'settled') await job.settle(QueueOp.ack, result === undefined ? NO_FIELDS : [result]);
   }
 
-  async #end(job: Job<Value>, op: QueueOp, fields: readonly unknown[]): Promise<void> {
-    const refusal = await this.insist(job, () => job.settle(op, fields));
+  async #end(job: Job<Value>, send: () => Promise<unknown>): Promise<void> {
+    const refusal = await insist(job, this.#stopped, send);
     if (refusal === null) return;
     job.lose();
     // These say that the attempt has ended already.

@@ -3,6 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PartCalls } from '../../../../client/part-calls.ts';
 import type { Runtime } from '../../../../util/runtime.ts';
+import { insist } from '../insist.ts';
 import type { Job } from '../job.ts';
 
 /** Suspects are rare, so whoever waits because of them looks again after this time. That costs other jobs nothing. */
@@ -30,7 +31,7 @@ interface Trial {
 }
 
 /**
- * Finds the job that crashes its worker, together with the cluster. That marks all jobs that a dead worker held, and says
+ * Finds the job that crashes its worker, together with the cluster. That marks jobs that were in two crashes, and says
  * how many of them may now run at once: fewer after each crash. At 0, a job runs with no other, and pays if it crashes.
  * All workers of a thread share this, whatever their clients are, because they die together.
  */
@@ -95,6 +96,14 @@ export class Suspects {
   #stillRunning(): readonly Trial[] {
     return (this.#running = this.#running.filter(({ jobs }) => jobs.some(isOpen)));
   }
+}
+
+/** Tells the cluster that a suspect begins with no other job. One that may not say so still runs, or it never would. */
+export async function beginAlone(job: Job, stopped: AbortSignal): Promise<void> {
+  const refusal = await insist(job, stopped, () => job.begin());
+  if (refusal === null) return;
+  job.lease.noteRefusal(refusal.error);
+  if (job.lease.forbidden === undefined) job.lose();
 }
 
 const ofThreads = new WeakMap<object, Suspects>();

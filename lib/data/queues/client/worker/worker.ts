@@ -4,17 +4,19 @@ import { isTracing, type Trace } from '../../../../util/open-telemetry.ts';
 import { pause } from '../../../../util/runtime.ts';
 import { MAX_LEASE_MS } from '../../limits.ts';
 import { isThenable } from './batch-results.ts';
-import { isUnclear } from '../failure.ts';
-import { JobFeed } from './job-feed.ts';
+import { describeFailure, isUnclear, timeLimitError } from '../failure.ts';
+import { hasCode } from '../insist.ts';
+import { Interruptions } from './interruptions.ts';
+import { JobFeed, WORKER_CLOSED } from './job-feed.ts';
 import type { JobSource } from '../job-source.ts';
 import type { JobsOptions } from '../job-types.ts';
-import { type Job, timeLimitError } from '../job.ts';
+import type { Job } from '../job.ts';
 import { holdKeys } from './key-hold.ts';
 import { type Ending, endingOf, isError, OUTCOMES, type Report, type Standing } from './outcomes.ts';
 import { type OnError, Reporter } from './report-outcome.ts';
 import type { AckListener } from '../shared-acks.ts';
 import { StartQueue } from './start-queue.ts';
-import { suspectsOf } from './suspects.ts';
+import { beginAlone, suspectsOf } from './suspects.ts';
 import { TimeLimit } from './time-limit.ts';
 import { traceAttempt } from '../tracing.ts';
 
@@ -29,17 +31,9 @@ export interface Routine<Value> {
 
 type Batch<Value> = readonly Job<Value>[];
 
-/** After an outage, a slot rests for this long, and for twice as long after each further one, until a job succeeds. */
-const FIRST_REST_MS = 50;
-const LONGEST_REST_MS = 5000;
 /** A shorter lease may never outlast its take, so its job is started although it has ended. */
 const SHORT_LEASE_MS = 1000;
-/**
- * A handler that is too slow for its lease, its lock or its transaction would be tried forever, so further lapses are its
- * fault.
- */
-const FREE_LAPSES = 3;
-const MAX_REMEMBERED = 10_000;
+const NO_PAUSE = { delayMs: 0, restMs: 0 };
 
 /**
  * Runs a handler for each job, and sends what the table of outcomes says. Slots are only counted: with an async function
@@ -58,9 +52,7 @@ export class Worker<Value> {
   #pending: number;
   /** What ends this worker, once the other handlers have finished their jobs. */
   #failure: { readonly error: unknown } | null = null;
-  #restMs = FIRST_REST_MS;
-  /** By id: how often the end of a lease or of a transaction's time has stopped a job's handler. */
-  readonly #lapses = new Map<number, number>();
+  readonly #interruptions = new Interruptions();
 
   constructor(source: JobSource<Value>, options: JobsOptions, routine: Routine<Value>) {
     this.#source = source;
@@ -75,6 +67,8 @@ export class Worker<Value> {
         this.#count(-slots);
       },
     });
+    this.#feed.onForbidden = (error, job) =>
+      void this.#track(Promise.resolve().then(() => routine.onError(error, job as Job<Value>)));
     this.#starts = new StartQueue(source.calls.runtime, (jobs, nowMs) => this.#start(jobs, nowMs));
     this.#reporter = new Reporter(source, routine.onError, this.#feed.stopped);
     this.#pending = this.#feed.concurrency;
@@ -124,9 +118,7 @@ export class Worker<Value> {
     const isMoot = (): boolean => this.#mustNotStart(jobs);
     await this.#feed.suspects.admit(jobs, isMoot);
     for (const job of jobs) {
-      const refusal =
-        job.atOnce === 0 && !isMoot() ? await this.#reporter.insist(job, () => job.begin()) : null;
-      if (refusal !== null) job.lose();
+      if (job.atOnce === 0 && !isMoot()) await beginAlone(job, this.#feed.stopped);
       job.atOnce = undefined;
     }
     this.#starts.add(jobs);
@@ -136,6 +128,7 @@ export class Worker<Value> {
   #run(jobs: Batch<Value>): void {
     const trace = isTracing() ? traceAttempt(jobs) : null;
     const limit = this.#timeLimit(jobs, trace);
+    for (const job of jobs) job.hasStarted = true;
     let running: unknown;
     try {
       // Otherwise a job would see what the job before it has set with `enterWith`. That changes the current resource.
@@ -145,12 +138,13 @@ export class Worker<Value> {
         limit?.excuseOthers();
         return void Promise.resolve(running).then(
           (returned) => this.#end(jobs, 'returned', returned, trace, limit),
-          (error: unknown) => this.#end(jobs, endingOf(error), error, trace, limit),
+          (error: unknown) =>
+            this.#end(jobs, endingOf(error, this.#feed.stopped.aborted), error, trace, limit),
         );
       }
     } catch (error) {
       limit?.check();
-      this.#end(jobs, endingOf(error), error, trace, limit);
+      this.#end(jobs, endingOf(error, this.#feed.stopped.aborted), error, trace, limit);
       return;
     }
     this.#end(jobs, 'returned', running, trace, limit);
@@ -223,18 +217,16 @@ export class Worker<Value> {
     if (others !== undefined)
       void this.#reportOthers(others, ending, error, hold).then(() => this.#feed.fill(1));
     else {
-      this.#restMs = FIRST_REST_MS;
+      this.#interruptions.noteSuccess();
       if (!acksLater) this.#feed.fill(1);
     }
   }
 
   /** Adds what only the worker knows to the standing of a job. */
-  #standingOf({ id }: Job<Value>, standing: Standing, mayBeTooSlow: boolean): Standing {
+  #standingOf({ id, lease }: Job<Value>, standing: Standing, mayBeTooSlow: boolean): Standing {
     if (standing === 'held' && this.#feed.isClosing) return 'closing';
     if (standing !== 'toldOfLease' && !(standing === 'held' && mayBeTooSlow)) return standing;
-    const lapses = (this.#lapses.get(id) ?? 0) + 1;
-    if (this.#lapses.set(id, lapses).size > MAX_REMEMBERED) this.#lapses.clear();
-    return lapses > FREE_LAPSES ? 'timedOut' : standing;
+    return lease.forbidden === undefined && this.#interruptions.excusesLapse(id) ? standing : 'timedOut';
   }
 
   #ack(job: Job<Value>, result: unknown, mayWait: boolean): void {
@@ -265,27 +257,30 @@ export class Worker<Value> {
     const reporter = this.#reporter;
     // The error may also be that of a job which was cancelled meanwhile, or which the handler has failed before it threw.
     const together = all.length;
-    const rests = all.some(([, report]) => report === 'postpone');
-    const restMs = this.#restMs;
-    if (rests) this.#restMs = Math.min(2 * restMs, LONGEST_REST_MS);
+    const [postponed] = all.find(([, report]) => report === 'postpone') ?? [];
+    const { delayMs, restMs } =
+      postponed === undefined
+        ? NO_PAUSE
+        : this.#interruptions.postpone(postponed.id, error, this.#source.level);
     const isHeld = (job: Job<Value>): boolean => hold !== undefined && job.hasKey;
     const send = async ([job, report]: readonly [Job<Value>, Report]): Promise<void> => {
       job.counts = report === 'nothing' || (report === 'fail' && !reporter.sharesBlame(together));
+      // Before `onError`, which may push the job's key again.
+      const isDown = isHeld(job) && report !== 'nothing' ? reporter.isDown(job) : null;
       try {
         if (isError(report, ending)) this.#routine.onError(error, job);
       } finally {
-        const [wasDown] =
-          isHeld(job) && report !== 'nothing' ? await Promise.all([reporter.isDown(job), hold]) : [false];
+        const [wasDown] = isDown === null ? [false] : await Promise.all([isDown, hold]);
         if (report === 'fail' && wasDown) await reporter.postpone(job, error, 0);
         else if (report === 'fail') await reporter.fail(job, error, together);
-        else if (report === 'postpone') await reporter.postpone(job, error, 2 * restMs);
-        else if (report === 'giveBack') await reporter.giveBack(job);
+        else if (report === 'postpone') await reporter.postpone(job, error, delayMs);
+        else if (report === 'giveBack')
+          await reporter.giveBack(job, this.#feed.isClosing ? closedBy(error) : error);
       }
     };
     const reports = all.map((one) => this.#track(send(one)));
     await Promise.all(reports.filter((_, i) => !isHeld(all[i]![0])));
-    // Without a rest, the worker would run the handlers of the whole queue in vain, as fast as it can.
-    if (rests) await pause(this.#source.calls.runtime, restMs, this.#feed.stopped);
+    if (restMs > 0) await pause(this.#source.calls.runtime, restMs, this.#feed.stopped);
   }
 
   #track(report: Promise<void>): Promise<void> {
@@ -316,6 +311,11 @@ function standingsOf(jobs: readonly Job[]): Standing[] {
   if (told === undefined || !jobs.some(mayBeBrokenOff)) return jobs.map(({ standing }) => standing);
   const unfinished = told.standing === 'toldOfLease' ? 'toldOfLease' : 'toldOfClose';
   return jobs.map(({ standing }) => (standing === 'held' ? unfinished : standing));
+}
+
+/** A handler may fail during a close for a reason of its own, which the job's history must not hide. */
+function closedBy(error: unknown): string {
+  return hasCode(error, 'CLOSED') ? WORKER_CLOSED : `${WORKER_CLOSED}: ${describeFailure(error)}`;
 }
 
 function stopReasonOf(jobs: readonly Job[]): unknown {

@@ -14,7 +14,8 @@ export class AttemptLog {
   /** Returns the history of a job that was read. If a worker has the job, the last attempt is the running one. */
   read(job: JobCursor): History {
     const history = job.record.read();
-    if (job.state !== State.taken || history.attempts.at(-1)?.outcome === 'running') return history;
+    if (job.state !== State.taken || job.holdsPlace || history.attempts.at(-1)?.outcome === 'running')
+      return history;
     const { takenMs: startedMs = job.leaseBeganMs, worker = NOTHING } = this.#takes.find(job.token) ?? {};
     history.attempts.push({
       outcome: 'running',

@@ -1,3 +1,9 @@
+import { leastPauseMs } from '../../limits.ts';
+import { DEFAULTS } from '../queue-head.ts';
+
+/** With the default backoff, a postponed job runs within this time after an outage of any length. */
+const DEFAULT_POSTPONED_MS = 60_000;
+
 /** What decides the pause between two attempts of a job. */
 export interface Backoff {
   readonly backoffMs: number;
@@ -14,6 +20,14 @@ export function pauseMs(
   // Jitter comes after the ceiling: otherwise all jobs that have reached it would come in one wave again.
   const fullMs = Math.min(backoffMs * 2 ** Math.min(tries - 1, 32), maxBackoffMs);
   return fullMs - Math.floor((fullMs * jitterPercent * scatter(id, tries)) / 100);
+}
+
+/** Returns the pause of a postponed job after so many interruptions. It must never change either. */
+export function postponedMs(backoff: Backoff, id: number, interruptions: number): number {
+  const isDefault =
+    backoff.backoffMs === DEFAULTS.backoffMs && backoff.maxBackoffMs === DEFAULTS.maxBackoffMs;
+  const own = isDefault ? { ...backoff, maxBackoffMs: DEFAULT_POSTPONED_MS } : backoff;
+  return Math.max(pauseMs(own, id, interruptions), leastPauseMs(interruptions));
 }
 
 /** Returns a number in [0, 1) that looks random, and is the same on all replicas. This is the finalizer of MurmurHash3. */

@@ -9,6 +9,9 @@ import { Sign, type Take } from './takes.ts';
 /** For `atOnce`: the job must be the only one of its worker. */
 export const ALONE = 0;
 
+/** Most crashes are no job's fault, such as a killed pod. From the level `runs` on, a job is suspected after this many. */
+export const SUSPICIOUS_CRASHES = 2;
+
 export interface EndedLease {
   readonly take: Take;
   /** How many jobs its worker had, this one included. */

@@ -41,6 +41,9 @@ const CONTENTS: Readonly<Record<keyof JobTables, string>> = {
   unreported: 'the list of failed jobs that wait for onFailed',
   claimed: 'the list of failed jobs that onFailed is working on',
   failedOrder: 'the order of the failed jobs',
+  jobRuns: 'the counts and limits of the runs of jobs',
+  queueRuns: 'the limits of queues on runs',
+  returning: 'the list of jobs that keep coming back',
 };
 
 /** See `NAME_KEYS`. The names of the queues may be lost, too. */

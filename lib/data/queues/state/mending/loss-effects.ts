@@ -17,6 +17,8 @@ export function effectOfLoss(jobs: JobStore, range: LostRange): string | null {
   const effect = new Map<KeyedMap, string>([
     [tables.rules, paused],
     [tables.groups, paused],
+    [tables.queueRuns, 'these queues may lose their maxRuns, and are paused'],
+    [tables.jobRuns, 'jobs of these queues may lose their maxRuns, so the queues are paused'],
     [
       tables.pausedGroups,
       'these queues are paused if they have groups, since it is not known which of those were',

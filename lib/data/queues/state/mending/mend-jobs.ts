@@ -41,7 +41,10 @@ export function mendJobs(jobs: JobStore, job: JobCursor, loss: Loss): Found {
   const extras = prune(tables.extras, queue, isJob);
   const records = prune(tables.records, queue, (id) => isJob(id) || results.has(id));
   const cancelled = prune(tables.cancelled, queue, (id) => taken.has(id));
-  for (const id of new Set([...records.without(extras).filter(isJob), ...cancelled.without(extras)])) {
+  const counted = prune(tables.jobRuns, queue, isJob);
+  prune(tables.returning, queue, (id) => counted.has(id));
+  const lackExtras = [records, cancelled, counted].flatMap((ids) => [...ids.without(extras).filter(isJob)]);
+  for (const id of new Set(lackExtras)) {
     read(id);
     job.extras.isCancelled = cancelled.has(id);
     job.extras.write();

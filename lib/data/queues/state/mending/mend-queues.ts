@@ -39,7 +39,8 @@ export function discardAndMend(
     const found = mendJobs(jobs, job, loss);
     const rates = mendTimers(jobs, job, schedules, found, timers.get(queue)!);
     const isWhole = mendGroups(jobs, job, found, rates);
-    if (!isWhole || (job.queue.hasRules && loss.touches(tables.pausedGroups, queue)))
+    const lacksMaxRuns = loss.touches(tables.queueRuns, queue) || loss.touches(tables.jobRuns, queue);
+    if (!isWhole || lacksMaxRuns || (job.queue.hasRules && loss.touches(tables.pausedGroups, queue)))
       job.queue.setStat(Stat.isPaused, 1);
     // These moves keep all else in step, so they come last.
     for (const id of found.stranded) {

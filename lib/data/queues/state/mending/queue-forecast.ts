@@ -4,6 +4,7 @@ import { msgpackEnd, readUint } from '../../../../bytes/msgpack-in-place.ts';
 import type { Place } from '../../../../bytes/paging/pool-content.ts';
 import type { RunTime } from '../../../../machine/shared/due-times.ts';
 import { QueueOp } from '../../operations.ts';
+import { JobRuns } from '../attempts/run-counts.ts';
 import type { JobCursor } from '../job-cursor.ts';
 import { ID_AT, JOB_AT, JOB_IDS_END, KEY_END, type Text, textOf, UNGROUPED } from '../job-key.ts';
 import { maxTriesOf } from '../job-moves.ts';
@@ -129,6 +130,8 @@ export class QueueForecast {
     const rankedId = group === null ? 0 : jobs.groups.firstRanked(group, jobs.tables.waiting);
     job.key.id = rankedId || job.queue.get(Head.first);
     if (!(rankedId === 0 ? jobs.readNext(job, State.waiting) : jobs.read(job, State.waiting))) return;
+    // A postponed job may let another go first.
+    if (jobs.runCounts.get(job, JobRuns.behindId) > 0) return;
     this.#find(jobs.tables.taken);
     if (jobs.timeLimitMsOf(job) === 0)
       jobs.timers.readNew(job.key, this.#runTime, leaseMs.number || job.queue.get(Head.leaseMs));
@@ -154,17 +157,26 @@ export class QueueForecast {
     const stays = op !== QueueOp.ack && !extras.isCancelled && jobs.successors.partnerOf(key) === 0;
     if (op === QueueOp.ack && command.value.isGiven && !extras.isCancelled) this.#find(jobs.results);
     if (stays && op === QueueOp.fail) this.#fail(command);
-    else if (stays && (command.delayMs.number === 0 || !command.reason.isGiven))
+    else if (
+      stays &&
+      !this.#mayGoElsewhere(command) &&
+      (command.delayMs.number === 0 || !command.reason.isGiven)
+    )
       this.#enter(command.delayMs.number, extras.isRanked);
     if (stays || job.isKeyed) jobs.readBody(job);
     if (!stays) this.#freeKey();
+  }
+
+  /** Whether the cluster, and not the `delayMs` of a `giveBack`, decides what becomes of the job. */
+  #mayGoElsewhere({ postponed }: QueueCommand): boolean {
+    return postponed.number === 1 || this.#jobs.runCounts.areUsedUp(this.#job);
   }
 
   #fail({ final, together }: QueueCommand): void {
     const [{ tables }, job] = [this.#jobs, this.#job];
     this.#find(tables.records);
     if (together.number > 1) return;
-    if (final.number === 1 || job.tries >= maxTriesOf(job)) {
+    if (final.number === 1 || job.tries >= maxTriesOf(job) || this.#jobs.runCounts.areUsedUp(job)) {
       for (const map of [tables.failed, tables.unreported]) this.#find(map);
       this.#jobs.bounds.readFirst(job);
     } else if (

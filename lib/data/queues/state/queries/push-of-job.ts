@@ -1,8 +1,11 @@
 import type { Fields } from '../../../../../protocol/operations/operation.ts';
 import { Note } from '../attempts/job-record.ts';
+import { JobRuns } from '../attempts/run-counts.ts';
 import type { JobStore } from '../job-store.ts';
 import { State } from '../queue-head.ts';
 import { ASIDE_MS } from '../successors.ts';
+
+const LAST_RUN = 'the backup was made during the last run that maxRuns allows';
 
 /** Returns the fields of a `push` that adds a job like this one; null if it is gone, or would be after its attempt. */
 export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | null {
@@ -33,7 +36,10 @@ export function pushOfJob(jobs: JobStore, name: string, id: number): Fields | nu
     traceparent: textOf(extras.notes().trace),
     maxBackoffMs: record.get(Note.maxBackoffMs) ?? undefined,
     jitterPercent: record.get(Note.jitterPercent) ?? undefined,
+    maxRuns: jobs.runCounts.get(job, JobRuns.maxRuns) || undefined,
     dueMs: jobs.dueMsOf(job) ?? undefined,
+    ...(state === State.taken &&
+      jobs.runCounts.areUsedUp(job) && { failedTries: job.tries, reason: LAST_RUN }),
     ...(waitsForKey && { waitsForKey }),
     ...(state === State.failed && { failedTries: job.tries, reason }),
     ...(state === State.failed && jobs.formerKeys.isSuperseded(job) && { debounce: true }),

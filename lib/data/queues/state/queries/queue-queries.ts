@@ -16,6 +16,7 @@ import {
 import { get48 } from '../../../../machine/shared/due-times.ts';
 import { refuseWith } from '../../../../machine/shared/refusals.ts';
 import type { Stock } from '../../../../machine/state-machine.ts';
+import { QueueRuns } from '../attempts/run-counts.ts';
 import { Group, Rule } from '../groups/group-cursor.ts';
 import { JobAnswers, versionOf } from './job-answers.ts';
 import type { JobCursor } from '../job-cursor.ts';
@@ -162,8 +163,11 @@ export class QueueQueries {
     const first = HEAD_SETTINGS.map((name) => queue.get(Head[name]));
     const policy = this.#jobs.policies.find(key);
     const rules = RULE_SETTINGS.map((name) => (queue.hasRules ? queue.rules.get(Rule[name]) : 0));
-    const later = policy === null ? [] : POLICY_SETTINGS.map((name) => policy.get(Policy[name]));
-    const settings = [...first, ...(queue.hasRules || policy !== null ? rules : []), ...later];
+    const later = POLICY_SETTINGS.map((name) => policy?.get(Policy[name]) ?? 0);
+    const maxRuns = this.#jobs.runCounts.ofQueue(key, QueueRuns.maxRuns);
+    // The answer ends with the last kind of settings that the queue uses.
+    const used = [true, queue.hasRules, policy !== null, maxRuns > 0].lastIndexOf(true);
+    const settings = [first, rules, later, [maxRuns]].slice(0, used + 1).flat();
     writeArrayHeader(out, settings.length);
     for (const setting of settings) writeUint(out, setting);
   }

@@ -9,6 +9,7 @@ import type { WorkContext } from '../../../../machine/work-context.ts';
 import type { QueueStats } from '../../client/job-types.ts';
 import { QueueOp, Queues } from '../../operations.ts';
 import type { Holders } from '../attempts/job-holders.ts';
+import { textOf } from '../job-key.ts';
 import type { JobStore } from '../job-store.ts';
 import type { QueueCommand } from '../queue-command.ts';
 
@@ -55,10 +56,20 @@ export function* reportQueues(
       workers: waiters === null ? undefined : busy + (idle.get(name) ?? 0),
       hasIdleWorker: (idle.get(name) ?? 0) > 0,
       lastTakenMs: stats.lastTakenMs,
+      ...returningIn(jobs(), name),
       totals,
       schedules: stats.schedules,
     };
   }
+}
+
+function returningIn(jobs: JobStore, name: string): Pick<QueueReport, 'returning'> {
+  if (jobs.tables.returning.count === 0) return {};
+  const job = jobs.cursor();
+  const returning = unlessLost(() =>
+    jobs.findQueue(job, textOf(Buffer.from(name))) ? jobs.runCounts.returningIn(job.key) : undefined,
+  );
+  return returning === undefined || returning instanceof UnreadablePage ? {} : { returning };
 }
 
 function* allQueues(part: Asked, jobs: () => JobStore, timeMs: number): Generator<QueueStats> {
