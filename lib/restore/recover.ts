@@ -130,7 +130,7 @@ async function carryOut(
   const best = plan.ranked[0]!;
   const { term, config } = plan;
   const restoration = cluster.restoration | (best.lost.length > 0 ? Restoration.lostEntries : 0);
-  const successor = { ...cluster, restoration };
+  const successor = { ...cluster, restoration, dropsUnreadable: best.lostPlaces > 0 };
   // Everything in the log is kept, even entries that may not have been committed. These define the members from now on.
   const added = firstEntries(successor, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
   const beginning = {

@@ -327,23 +327,22 @@ t.test(
   },
 );
 
-t.test('removing the member that is down lets the others refuse a command, and go on', async (t) => {
+t.test('removing the member that is down gives up no command that it may have run', async (t) => {
   const { cluster, away } = await withMemberDown();
   const { client, simulation } = cluster;
-  const popped = client.pop('s').catch((error: unknown) => error);
+  client.pop('s').catch(() => undefined);
   await simulation.run(300);
   // After a restart, nobody can vouch that the member has not run the command.
   for (const node of cluster.nodes.filter(({ id }) => id !== away)) {
     node.crash(false);
     node.start();
   }
-  await simulation.run(15_000);
+  await simulation.run(5000);
   const { findings } = cluster.nodes.find(({ id }) => id !== away)!.raft!.explain();
   t.match(findings.find(({ code }) => code === 'QUARANTINED')?.message, `cordwood member remove ${away}`);
   const operator = simulation.client({ timeoutMs: 60_000 });
   t.match(await cluster.one(operator.admin.remove(away)), { done: true });
-  t.match(await cluster.one(popped), { code: 'DATA_LOST' });
-  t.equal(await cluster.one(client.push('other', 1)), 1);
+  await cluster.halted();
 });
 
 t.test('a removal beside a lost page of keys does not need it', async (t) => {
@@ -385,6 +384,7 @@ t.test('members that stand before different commands of an entry refuse both', (
       transport: { send, flush: () => undefined },
       registry: { supports: () => true },
       connected: new Set(ids),
+      lostCommands: { unansweredThrough: () => 9, termEnd: () => 9, repeatsOf: () => [] },
       state: { amended: new Map(), refusals: { commands: [], forgottenIndex: 0 } },
     } as unknown as RepairNoticesDeps);
   });

@@ -9,7 +9,7 @@ import type { LogSlice } from '../../log/log-store.ts';
 import { encodeRecord } from '../../log/segments/log-record.ts';
 import { RESTORATION_LEVEL } from '../../machine/engine-levels.ts';
 import { engineFeature, MERGED, QUORUMS, withFeatures } from '../../machine/features.ts';
-import { encodeRestoration } from '../../machine/sessions/restoration.ts';
+import { encodeRestoration, Restoration } from '../../machine/sessions/restoration.ts';
 import { bootstrapOf } from '../options/options.ts';
 import type { JournalOwner } from '../services/node-service.ts';
 
@@ -18,6 +18,8 @@ export interface Successor {
   readonly members: readonly Member[];
   /** The flags of `Restoration`. */
   readonly restoration: number;
+  /** Whether its nodes may drop the old commands that need damaged pages: see `Restoration.isSettled`. */
+  readonly dropsUnreadable?: boolean;
 }
 
 /** Returns the first configuration of a successor. Of the old one, only the features remain: the data needs them. */
@@ -34,10 +36,9 @@ export function firstEntries(
   term: Term,
   { index, timeMs }: { readonly index: Index; readonly timeMs: number },
 ): LogSlice {
+  const flags = successor.restoration | (successor.dropsUnreadable === true ? 0 : Restoration.isSettled);
   const bodies = [
-    ...(successor.restoration === 0
-      ? []
-      : [[EntryKind.noop, encodeRestoration(successor.restoration)] as const]),
+    ...(successor.restoration === 0 ? [] : [[EntryKind.noop, encodeRestoration(flags)] as const]),
     [EntryKind.config, encodeConfig(firstConfig(successor, config))] as const,
   ];
   const records = bodies.map(([kind, body], i) => encodeRecord(kind, term, index + 1 + i, timeMs, body));

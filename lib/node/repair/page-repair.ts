@@ -17,7 +17,7 @@ import type { CommonDeps } from '../common-deps.ts';
 import { Successors } from '../members/successors.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
 import type { Amendments } from './amendments.ts';
-import { AwaitedFile } from './awaited-file.ts';
+import { InheritedLog } from './inherited-log.ts';
 import { KnownDamage, type KnownDamageDeps } from './known-damage.ts';
 import { hasLostMajority } from '../members/minority.ts';
 import { AbsentVolume, NO_PAGE_FILES } from './missing/absent-volume.ts';
@@ -97,7 +97,7 @@ export class PageRepair {
   readonly #supply: PageSupply;
   readonly #notices: RepairNotices;
   readonly #faults: ReadFaults;
-  readonly #awaited: AwaitedFile;
+  readonly #inherited: InheritedLog;
   readonly #bulk: BulkRepair;
   readonly #volume: AbsentVolume;
   readonly #known: KnownDamage;
@@ -125,7 +125,7 @@ export class PageRepair {
     this.#supply = new PageSupply(deps, this);
     this.#notices = new RepairNotices(deps);
     this.#faults = new ReadFaults(deps);
-    this.#awaited = new AwaitedFile(deps);
+    this.#inherited = new InheritedLog(deps);
     this.#known = new KnownDamage(deps);
     this.#bulk = new BulkRepair(deps);
     this.#volume = new AbsentVolume(deps, this.#fetch);
@@ -406,8 +406,8 @@ export class PageRepair {
   }
 
   get #wayOut(): string {
-    const advice = this.#awaited.advice(this.#culprit);
-    if (advice !== null) return `: ${advice}`;
+    if (this.#deniedObstacle() !== null && this.#lostAt() === null)
+      return `. It may have been acknowledged, so it is not dropped. Put ${PAGE_DIRECTORY}/${this.#culprit!.file.number}.pages back, restore a backup, or stop all nodes and run cordwood recover`;
     const down = this.#down;
     const late = this.#notices.peerBefore(this.blockedIndex);
     if (late !== undefined && down.length === 0)
@@ -475,7 +475,11 @@ export class PageRepair {
         ? { consent: this.#consent(), answeredBefore: this.#answeredBefore(obstacle) }
         : {};
     if (lostAt !== null)
-      notices.turn(now, obstacle!.index, lostAt, { canSkip: obstacle!.canSkip === true, ...standing });
+      notices.turn(now, obstacle!.index, lostAt, {
+        canSkip: obstacle!.canSkip === true,
+        isGivenUp: this.#isGivenUp,
+        ...standing,
+      });
     this.#isBlocked &&=
       obstacle !== null && (!fetch.isDone || (this.#culprit !== null && !this.#mayPass(obstacle)));
     if (lostAt === null || !this.#isBlocked)
@@ -516,7 +520,12 @@ export class PageRepair {
     const obstacle = this.#deniedObstacle();
     if (obstacle === null) return null;
     const mayBeAnswered = this.#deps.lostCommands?.unansweredThrough(obstacle) === 0;
-    return mayBeAnswered && this.#awaited.mayReturn(this.#culprit!) ? null : obstacle.offset;
+    const skips = obstacle.canSkip === true && this.#culprit!.isCorrupt;
+    return mayBeAnswered && !skips && !this.#isGivenUp ? null : obstacle.offset;
+  }
+
+  get #isGivenUp(): boolean {
+    return this.#inherited.isGivenUp(this.#obstacle!.index, this.#culprit!) === true;
   }
 
   #answeredBefore(obstacle: Obstacle): number | undefined {

@@ -31,7 +31,10 @@ export type RepairNoticesDeps = Pick<
 };
 
 /** What a node says of itself, as far as its own repair knows that. */
-export type Standing = Pick<RepairNotice, 'index' | 'lostAt' | 'canSkip' | 'answeredBefore' | 'consent'>;
+export type Standing = Pick<RepairNotice, 'index' | 'lostAt' | 'canSkip' | 'answeredBefore' | 'consent'> & {
+  /** See `InheritedLog.isGivenUp`. */
+  readonly isGivenUp?: boolean;
+};
 
 /** Returns how much of an entry's commands has run when it fails at this offset. A tick comes before all of them. */
 export function positionOf(offset: number): number {
@@ -233,6 +236,7 @@ export class RepairNotices {
       this.#refuse(marks.slice(0, 1), marks.slice(1));
       return;
     }
+    if (unanswered === 0 && this.#own.isGivenUp !== true) return;
     const offsets = refusable(named, notices);
     const repeats =
       unanswered > 0

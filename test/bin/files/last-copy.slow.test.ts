@@ -1,12 +1,12 @@
 // The advice of `LAST_COPY` brings back a value that was only in the log of a member.
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
 import { RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { all, DamagedCluster, keyOf, withoutRounds } from '../../sim/support/damaged-cluster.ts';
-import { adviceOf, caughtUp, holdUp, leaveBehind, loseValue, VALUE } from '../../sim/support/left-behind.ts';
+import { adviceOf, caughtUp, holdUp, leaveBehind, VALUE } from '../../sim/support/left-behind.ts';
 import { pageFilesOf } from '../../sim/support/paged-cluster.ts';
-import { rot } from '../../sim/support/rot.ts';
+import { unpackLosses } from '../../node/support/old-losses.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { CommandHost } from '../support/run-command.ts';
@@ -71,29 +71,9 @@ for (const base of ['no snapshot', 'a snapshot with a gap'])
   });
 
 await t.test('a command that an amendment has refused does not run', async (t) => {
-  withoutRounds(t);
   const dir = testDir(t);
-  const cluster = new DamagedCluster(3);
-  const { client, simulation } = cluster;
-  await cluster.one(client.pushMany('a', [JOB, JOB, JOB]));
-  await cluster.withValues(20);
-  const [away, ...others] = cluster.nodes;
-  away!.crash(true);
-  await simulation.run(2500);
-  for (const node of others) rot(node, (_, { content }) => content.layout === 'stacks');
-  await t.rejects(cluster.one(client.pop('a')), { code: 'DATA_LOST' });
-  const { index } = cluster.leader.core.config.amendment!;
-  away!.start();
-  await cluster.healed();
-  await cluster.one(client.map('v').put(keyOf(7), VALUE));
-  await cluster.churn(3);
-  away!.crash(true);
-  await loseValue(cluster, others);
-  away!.start();
-  await caughtUp(cluster, away!);
-  const file = `${dir}/last.backup`;
-  writeFileSync(file, away!.storage.disk.content(adviceOf(away!)!.split(' ')[0]!));
-
+  unpackLosses(dir);
+  const [file, index] = [`${dir}/replaced.backup`, Number(readFileSync(`${dir}/amended-index`, 'utf8'))];
   const peer = `127.0.0.1:${(await freePorts(1))[0]!}`;
   await host.run(['restore', file, '--cluster', peer, '--data', `${dir}/new`, '--id', '1']);
   const node = await RaftNode.start({ id: 1, cluster: [peer], dataDir: `${dir}/new` });

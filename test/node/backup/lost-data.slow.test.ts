@@ -88,44 +88,24 @@ for (const restarts of [false, true])
     if (!restarts) t.equal((await stateAt(point)).answersHash, cluster.leader.raft!.state.answersHash);
   });
 
-for (const bytes of [100, 3000])
-  await t.test(`a shipped take of a job of ${bytes} bytes, which is lost in a crash`, async (t) => {
-    const { client, cluster, shipped, store } = await rotten(1, 86_400_000);
-    const [queue, lost] = [client.queue('q'), Buffer.alloc(bytes, 'lost ')];
-    await cluster.done<unknown>([client.drop('bad'), queue.push(lost)]);
-    await cluster.save(cluster.leader);
-    const [job] = await cluster.done([queue.take()]);
-    await cluster.done([job!.ack()]);
-    await shipped();
-    crashAndRot(cluster.leader, lost);
-    await cluster.done([client.push('good', 9)]);
-    const point = await findRestorePoint(store.repository(), { index: await shipped() });
-    t.equal(point.history.generation, bytes > 512 ? 1 : 2, 'only an undone take ends the history');
-    if (bytes > 512) t.equal((await stateAt(point)).revision, cluster.leader.raft!.state.revision);
-
-    cluster.leader.crash(true);
-    await cluster.done([client.push('good', 10)]);
-    const later = await findRestorePoint(store.repository(), { index: await shipped() });
-    t.equal(later.history.name, point.history.name);
-  });
-
-await t.test('an undone command ends the history, also if its piece has an earlier refusal', async (t) => {
-  const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000);
-  const lost = Buffer.alloc(100, 'lost ');
-  store.before = () => Promise.reject(new Error('it answers 503'));
-  await t.rejects(cluster.done([client.pop('bad')]), { code: 'DATA_LOST' });
-  await cluster.done([client.drop('bad')]);
-  await simulation.run(500);
-  await cluster.done([client.queue('q').push(lost)]);
+await t.test('a shipped take of a job whose value is lost in a crash', async (t) => {
+  const { client, cluster, shipped, store } = await rotten(1, 86_400_000);
+  const [queue, lost] = [client.queue('q'), Buffer.alloc(3000, 'lost ')];
+  await cluster.done<unknown>([client.drop('bad'), queue.push(lost)]);
   await cluster.save(cluster.leader);
-  await cluster.done([client.queue('q').take()]);
-  store.before = () => undefined;
+  const [job] = await cluster.done([queue.take()]);
+  await cluster.done([job!.ack()]);
   await shipped();
   crashAndRot(cluster.leader, lost);
   await cluster.done([client.push('good', 9)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
-  t.equal(cluster.leader.raft!.state.refusals.commands.length, 2);
-  t.equal(point.history.generation, 2);
+  t.equal(point.history.generation, 1);
+  t.equal((await stateAt(point)).revision, cluster.leader.raft!.state.revision);
+
+  cluster.leader.crash(true);
+  await cluster.done([client.push('good', 10)]);
+  const later = await findRestorePoint(store.repository(), { index: await shipped() });
+  t.equal(later.history.name, point.history.name);
 });
 
 await t.test('a restore does not run the timers that the cluster could not', async (t) => {

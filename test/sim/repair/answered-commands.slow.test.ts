@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
-import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keepPageFiles, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { caughtUp } from '../support/left-behind.ts';
 import { pageFilesOf } from '../support/paged-cluster.ts';
 
@@ -41,14 +40,6 @@ async function answerThenRot(nodes: number, changes: boolean): Promise<DamagedCl
     if (files) Object.assign(files, { readAhead: new ReadAhead(files.device) });
   return cluster;
 }
-
-const undoneOn = ({ raft }: SimNode): string | undefined =>
-  /\S+undone-\S+\.txt/.exec(
-    raft!
-      .explain()
-      .findings.map(({ message }) => message)
-      .join(' '),
-  )?.[0];
 
 for (const changes of [true, false])
   t.test(`members that go back for a peer keep its effects, the page was changed: ${changes}`, async (t) => {
@@ -105,18 +96,24 @@ t.test('a node that goes back for a lost page of its own keeps them, too', async
 });
 
 for (const size of [1, 3])
-  t.test(`after a crash of all ${size} nodes, it is named until its file is deleted`, async (t) => {
-    const cluster = await answerThenRot(size, true);
-    const { client, nodes } = cluster;
-    for (let round = 0; round < 2; round++) {
-      for (const node of nodes) node.crash(true);
-      for (const node of nodes) node.start();
-      await cluster.one(client.push('s', 1));
-      for (const node of nodes) await caughtUp(cluster, node);
-    }
-    const node = nodes.at(-1)!;
-    const path = undoneOn(node)!;
-    t.match(Buffer.from(node.storage.disk.content(path)).toString(), /key 0099[^]*acknowledged/);
-    node.storage.disk.unlink(path);
-    t.equal(undoneOn(node), undefined);
+  t.test(`after a crash, ${size} nodes wait until the files are back`, async (t) => {
+    const cluster = new DamagedCluster(size);
+    const { client, nodes, simulation } = cluster;
+    await cluster.one(client.map('v').put('k', OLD.repeat(2)));
+    await cluster.saveAll();
+    await cluster.one(
+      client.transaction((tx) => {
+        tx.map('v').put('k', 'new');
+        tx.counter('orders').add(1);
+      }),
+    );
+    const putBack = keepPageFiles(nodes);
+    for (const node of nodes) crashAndRot(node, Buffer.from(OLD.repeat(2)));
+    for (const node of nodes) node.start();
+    await cluster.halted();
+    await simulation.run(3000);
+    await t.rejects(cluster.one(client.counter('orders').get({ timeoutMs: 500 })), { code: 'BUSY' });
+    putBack();
+    t.equal(await cluster.one(client.counter('orders').get()), 1);
+    t.equal(await cluster.one(client.map('v').get('k')), 'new');
   });

@@ -3,7 +3,7 @@ import t from 'tap';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import { AnswerRecorder } from '../../../lib/node/loop/answer-recorder.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { crashAndRot, DamagedCluster } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, keepPageFiles } from '../support/damaged-cluster.ts';
 
 const MARK = 'the account that rots';
 
@@ -64,16 +64,14 @@ t.test('other code is refused after the repair, and the old code starts again', 
   t.equal(errors.length, 1);
 });
 
-t.test('the same code starts after an undone command has changed later answers', async (t) => {
+t.test('a single node waits for the page, and then has all that it has answered', async (t) => {
   const { cluster, errors, restart, send } = await bank(1);
-  const { leader } = cluster;
-  await restart(leader);
-  t.equal(await send('total'), 1);
-  leader.crash(false);
-  leader.start();
-  await cluster.simulation.run(1000);
+  const putBack = keepPageFiles(cluster.nodes);
+  await restart(cluster.leader);
+  await cluster.halted();
+  putBack();
+  t.equal(await send('total'), 2);
   t.strictSame(errors, []);
-  t.equal(await send('total'), 1);
 });
 
 t.test('an operator cannot activate a version whose code is still being checked', async (t) => {

@@ -7,11 +7,11 @@ import { isValueOf, rot } from '../support/rot.ts';
 
 withoutRounds(t);
 
-const valueIn = (stack: string): Buffer => Buffer.alloc(3000, `<${stack}>`);
+const valueIn = (name: string): Buffer => Buffer.alloc(3000, `<${name}>`);
 
-async function withStacks(names: readonly string[], size = 3): Promise<DamagedCluster> {
+async function withJobs(names: readonly string[], size = 3): Promise<DamagedCluster> {
   const cluster = new DamagedCluster(size);
-  for (const name of names) await cluster.one(cluster.client.push(name, valueIn(name)));
+  for (const name of names) await cluster.one(cluster.client.queue(name).push(valueIn(name)));
   await cluster.saveAll();
   return cluster;
 }
@@ -22,11 +22,11 @@ function restartWithout({ nodes }: DamagedCluster, names: readonly string[]): vo
 }
 
 t.test("a leader that is held up before the others' snapshots makes way", async (t) => {
-  const cluster = await withStacks(['a', 'b']);
+  const cluster = await withJobs(['a', 'b']);
   const { client, leader: behind, nodes, simulation } = cluster;
-  await cluster.one(client.pop('a'));
+  await cluster.one(client.queue('a').take());
   for (const node of nodes) if (node !== behind) await cluster.save(node);
-  await cluster.one(client.pop('b'));
+  await cluster.one(client.queue('b').take());
   restartWithout(cluster, ['a', 'b']);
   const leadsAfterRewinds = (): boolean => {
     const { leader } = simulation;
@@ -36,18 +36,19 @@ t.test("a leader that is held up before the others' snapshots makes way", async 
   };
   await simulation.until('the wrong leader', leadsAfterRewinds, 5000);
   const sinceMs = simulation.nowMs;
-  await cluster.one(client.drop('b'));
+  await cluster.one(client.queue('b').drop());
   t.ok(simulation.nowMs - sinceMs < 3500, `${simulation.nowMs - sinceMs} simulated ms`);
+  await cluster.one(client.queue('a').drop());
   await cluster.verify();
 });
 
 t.test('nodes that all wait for their snapshots do not keep swapping the leadership', async (t) => {
-  const cluster = await withStacks(['a']);
+  const cluster = await withJobs(['a']);
   const { client, simulation } = cluster;
   await cluster.put(1);
   // Nodes report a sum of their answers for each second in the log.
   await simulation.run(2000);
-  await cluster.one(client.pop('a'));
+  await cluster.one(client.queue('a').take());
   const maybeTake = Reflect.get(Snapshots.prototype, 'maybeTake');
   Snapshots.prototype.maybeTake = (): void => undefined;
   restartWithout(cluster, ['a']);
@@ -55,26 +56,26 @@ t.test('nodes that all wait for their snapshots do not keep swapping the leaders
   Snapshots.prototype.maybeTake = maybeTake;
   const { term } = cluster.nodes[0]!.core;
   t.ok(term < 20, `term ${term}`);
-  await cluster.one(client.drop('a'));
+  await cluster.one(client.queue('a').drop());
   await cluster.verify();
 });
 
 t.test('a lost value below a lost page does not keep the snapshot from a node that needs it', async () => {
-  const cluster = await withStacks(['a']);
+  const cluster = await withJobs(['a']);
   const { client, leader, nodes } = cluster;
   const map = client.map('v');
   await cluster.done([map.put('long', valueIn('b')), map.put('short', valueIn('b').subarray(0, 100))]);
   await cluster.saveAll();
-  await cluster.one(client.pop('a'));
+  await cluster.one(client.queue('a').take());
   for (const node of nodes) if (node !== leader) await cluster.save(node);
-  await cluster.one(map.put('next', 1));
+  await cluster.one(client.push('next', 1));
   restartWithout(cluster, ['a', 'b']);
   await cluster.one(client.push('other', 1));
 });
 
 t.test('a refusal is saved although a damaged log asks for a later snapshot', async () => {
-  const cluster = await withStacks(['a']);
-  await cluster.one(cluster.client.pop('a'));
+  const cluster = await withJobs(['a']);
+  await cluster.one(cluster.client.queue('a').take());
   await cluster.put(1);
   const { lastIndex } = cluster.leader.core;
   const maybeTake = Reflect.get(Snapshots.prototype, 'maybeTake');
@@ -93,9 +94,9 @@ t.test('a refusal is saved although a damaged log asks for a later snapshot', as
 });
 
 t.test('nodes find more damage before they have saved a refusal, and a peer has gone on', async () => {
-  const cluster = await (await withStacks(['a'])).withValues(30);
+  const cluster = await (await withJobs(['a'])).withValues(30);
   const { client, nodes, simulation } = cluster;
-  await cluster.one(client.pop('a'));
+  await cluster.one(client.queue('a').take());
   await cluster.put(1);
   const { lastIndex } = cluster.leader.core;
   const maybeTake = Reflect.get(Snapshots.prototype, 'maybeTake');
@@ -119,7 +120,7 @@ t.test('nodes find more damage before they have saved a refusal, and a peer has 
   await simulation.run(200);
   Snapshots.prototype.maybeTake = maybeTake;
   await simulation.until('all', () => nodes.every(({ raft }) => raft!.state.appliedIndex >= lastIndex), 5000);
-  await cluster.done<unknown>([client.drop('a'), client.map('v').put(keyOf(20), 1)]);
+  await cluster.done<unknown>([client.queue('a').drop(), client.map('v').put(keyOf(20), 1)]);
   await cluster.verify();
 });
 
@@ -140,9 +141,9 @@ t.test('a discard waits for the word of a member that has just come back', async
 });
 
 t.test('a leader makes way for a peer that has denied a page, and returned to its kept state', async () => {
-  const cluster = await withStacks(['a', 'b'], 2);
+  const cluster = await withJobs(['a', 'b'], 2);
   const { client, leader: behind, nodes, simulation } = cluster;
-  await cluster.one(client.pop('a'));
+  await cluster.one(client.queue('a').take());
   await simulation.run(200);
   const { storage } = nodes[behind.id % 2]!;
   const running = { storage, crash: () => undefined } as unknown as typeof behind;
@@ -150,7 +151,10 @@ t.test('a leader makes way for a peer that has denied a page, and returned to it
   behind.start();
   const handOver = Reflect.get(HandOver.prototype, 'turn');
   HandOver.prototype.turn = (): void => undefined;
-  client.pop('b').catch(() => undefined);
+  client
+    .queue('b')
+    .take()
+    .catch(() => undefined);
   for (let i = 0; i < 100; i++) {
     const { leader } = simulation;
     if (leader !== behind && leader?.core.transferring === false) leader.core.transfer(behind.id);

@@ -2,18 +2,16 @@
 import t from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { wrapMachine } from '../../../lib/machine/combined/wrap-machine.ts';
+import { skipsLostValues } from '../../../lib/machine/sessions/refusals.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
-import { crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
+import { crashAndRot, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
 import { valueOf } from '../support/paged-cluster.ts';
 
 const LOST = Buffer.alloc(3000, 'lost ');
 
-const undoneOn = ({ storage: { disk } }: SimNode): string =>
-  disk
-    .files()
-    .filter((path) => /undone-.*\.txt$/.test(path))
-    .map((path) => Buffer.from(disk.content(path)).toString())
-    .join('');
+/** Returns the commands that a node has refused, rather than run without their values. */
+const refusedOn = ({ raft }: SimNode): unknown[] =>
+  raft!.state.refusals.commands.filter((command) => !skipsLostValues(command));
 
 /** Takes jobs, and acknowledges each in a transaction that records it. */
 async function work(cluster: DamagedCluster, count: number): Promise<void> {
@@ -55,7 +53,7 @@ for (const [size, options] of [
 
     t.ok(cluster.leader.raft!.state.refusals.commands.length > 0, 'the log has met the damage');
     t.equal(await cluster.one(client.map('done').count()), 5);
-    t.equal(nodes.map(undoneOn).join(''), '');
+    t.strictSame(nodes.flatMap(refusedOn), []);
     await cluster.one(queue.push('again', { key: 'k' }));
     t.match(await cluster.one(queue.status()), { waiting: 2, taken: 0, delayed: 0 });
     t.ok(valueOf(5).equals((await cluster.one(queue.take()))!.value as Buffer));
@@ -83,7 +81,7 @@ for (const end of ['taken', 'delayed', 'failed', 'debounced'] as const)
       t.equal(await cluster.one(client.map('done').count()), 2);
       await t.rejects(cluster.one(queue.job(id)), { code: 'DATA_LOST' });
     }
-    t.equal(nodes.map(undoneOn).join(''), '');
+    t.strictSame(nodes.flatMap(refusedOn), []);
     await cluster.one(client.admin.discardLost());
     t.equal((await cluster.one(queue.take()))!.value, 3);
     await cluster.verify();
@@ -120,7 +118,7 @@ t.test('a job may fail before the node knows that its value is lost', async (t) 
   await cluster.simulation.until('the snapshot of the take', isSaved, 10_000);
   await restart(cluster, Buffer.from('nowhere on the disk'));
   t.match(await cluster.one(cluster.client.queue('q').status()), { taken: 0, failed: 1 });
-  t.equal(undoneOn(node), '');
+  t.strictSame(refusedOn(node), []);
 });
 
 t.test('lost jobs stay promoted and discarded, and a wrapper sees no blank value', async (t) => {
@@ -145,92 +143,7 @@ t.test('lost jobs stay promoted and discarded, and a wrapper sees no blank value
   await cluster.one((await cluster.one(queue.take()))!.fail('why'));
   await cluster.one(queue.discard());
   await restart(cluster);
-  t.equal(undoneOn(cluster.leader), '');
+  t.strictSame(refusedOn(cluster.leader), []);
   t.equal(blanks, 0);
   await cluster.verify();
-});
-
-for (const size of [1, 3])
-  t.test(
-    `after a lost page of jobs, all that is undone is listed, in few steps: ${size} nodes`,
-    async (t) => {
-      const cluster = new DamagedCluster(size);
-      const short = LOST.subarray(0, 100);
-      await cluster.one(cluster.client.queue('q').pushMany([short, ...upTo(19)]));
-      await cluster.saveAll();
-      await work(cluster, 20);
-      await restart(cluster, short);
-
-      for (const node of cluster.nodes) {
-        node.raft!.explain();
-        const undone = undoneOn(node);
-        t.strictSame(
-          upTo(20).filter((n) => !undone.includes(`'order ${n}'`)),
-          [],
-        );
-        t.ok(
-          node.raft!.metrics().integrity!.rewinds <= 10,
-          `${node.raft!.metrics().integrity!.rewinds} rewinds`,
-        );
-      }
-    },
-  );
-
-t.test('many puts on a lost page of keys are undone together, and no others', async (t) => {
-  const cluster = new DamagedCluster(3);
-  const map = cluster.client.map('v');
-  const short = LOST.subarray(0, 100);
-  await cluster.done(upTo(100).map((n) => map.put(keyOf(n), n === 0 ? short : 'x'.repeat(300))));
-  await cluster.saveAll();
-  for (const n of upTo(30)) await cluster.done([map.put(keyOf(1), n), map.put(keyOf(70 + n), n)]);
-  await restart(cluster, short);
-  t.strictSame(await cluster.done(upTo(30).map((n) => map.get(keyOf(70 + n)))), upTo(30));
-  t.ok(cluster.leader.raft!.metrics().integrity!.rewinds <= 10);
-});
-
-for (const reads of [false, true])
-  t.test(`an undone push leaves its id to no other job, its transaction reads: ${reads}`, async (t) => {
-    const cluster = new DamagedCluster(1);
-    const { client } = cluster;
-    const [queue, short] = [client.queue('q'), LOST.subarray(0, 100)];
-    await cluster.one(client.map('v').put('k', short));
-    await cluster.saveAll();
-    await cluster.one(
-      client.transaction(async (tx) => {
-        if (reads) await tx.map('v').get('k');
-        tx.map('v').put('k', 1);
-        tx.queue('mail').push(1);
-      }),
-    );
-    const id = await cluster.one(queue.push('cancel me'));
-    await cluster.one(queue.push('keep me'));
-    await cluster.one(queue.cancel(id));
-    await restart(cluster, short);
-
-    const jobs = await cluster.done([queue.take(), queue.take()]);
-    t.strictSame(
-      jobs.flatMap((job) => job?.value ?? []),
-      reads ? ['cancel me', 'keep me'] : ['keep me'],
-    );
-    t.equal(undoneOn(cluster.leader).includes("'q'"), reads, 'a cancel that has failed is listed');
-  });
-
-t.test('a transaction that had failed before the loss, too, gives no job the id of another', async (t) => {
-  const cluster = new DamagedCluster(1);
-  const { client } = cluster;
-  const queue = client.queue('q');
-  await cluster.done<unknown>([client.push('a', LOST), queue.push(0)]);
-  const gone = (await cluster.one(queue.take()))!;
-  await cluster.one(queue.cancel(gone.id));
-  await cluster.saveAll();
-  await cluster.one(client.pop('a'));
-  const late = client.transaction((tx) => {
-    tx.queue('mail').push(1);
-    tx.ack(gone);
-  });
-  await t.rejects(cluster.one(late), { code: 'NOT_FOUND' });
-  await cluster.one(queue.push('keep me'));
-  await cluster.one(queue.cancel(await cluster.one(queue.push('cancel me'))));
-  await restart(cluster);
-  t.equal((await cluster.one(queue.take()))?.value, 'keep me');
 });

@@ -1,4 +1,6 @@
 // A paged cluster with one client, for tests that damage its pages.
+import { basename, dirname } from 'node:path/posix';
+import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
 import type { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
@@ -52,6 +54,20 @@ export function crashAndRot(node: SimNode, bytes: Buffer): void {
   storage.damages++;
 }
 
+/** Returns a function that kills the nodes, puts back what their page files have now, and starts them. */
+export function keepPageFiles(nodes: readonly SimNode[]): () => void {
+  const files = nodes.flatMap((node) => {
+    const { disk } = node.storage;
+    return pageFilesOf(node).map((path) => ({ disk, path, content: Uint8Array.from(disk.content(path)) }));
+  });
+  return () => {
+    for (const node of nodes) node.crash(false);
+    for (const { content, disk, path } of files)
+      if (disk.exists(path)) replaceSmallFile(disk, dirname(path), basename(path), content);
+    for (const node of nodes) node.start();
+  };
+}
+
 export class DamagedCluster extends PagedCluster {
   readonly client: Client = this.simulation.client({ timeoutMs: 60_000 });
 
@@ -90,6 +106,16 @@ export class DamagedCluster extends PagedCluster {
         .catch(() => Buffer.of());
     const values = await this.done(upTo(count).map(get), false);
     return upTo(count).filter((n) => !valueOf(n).equals(values[n] as Buffer));
+  }
+
+  /** Resolves when all running nodes say that they wait for an operator. */
+  async halted(): Promise<void> {
+    const waits = ({ raft }: SimNode): boolean =>
+      raft?.explain().findings.some(({ message }) => message.includes('may have been acknowledged')) ?? true;
+    for (let i = 0; i === 0 || !this.nodes.every(waits); i++) {
+      if (i === 40) throw new Error('the nodes do not wait for an operator');
+      await this.simulation.run(500);
+    }
   }
 
   async lostInBackup(): Promise<readonly string[] | undefined> {

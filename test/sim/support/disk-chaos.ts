@@ -1,6 +1,7 @@
 // Rot, crashes and passing errors at random moments, on ample disks and on disks that the data has filled.
 import assert from 'node:assert/strict';
 import { basename, dirname } from 'node:path/posix';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import type { Random } from '../../../lib/core/random.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
@@ -10,7 +11,7 @@ import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { below, pick, rngFor, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
-import { codeOf, DamagedCluster, keyOf, upTo } from './damaged-cluster.ts';
+import { codeOf, DamagedCluster, keepPageFiles, keyOf, upTo } from './damaged-cluster.ts';
 import { pageFilesOf } from './paged-cluster.ts';
 import { beginFault } from './passing-fault.ts';
 import { rot } from './rot.ts';
@@ -39,12 +40,12 @@ class DiskChaos extends DamagedCluster {
   readonly #sizes: readonly number[];
   #version = 0;
 
-  constructor(seed: number, nodeCounts: readonly number[], { trace }: ScenarioOptions) {
+  constructor(seed: number, nodeCounts: readonly number[], { trace }: ScenarioOptions, machine = onlyMaps) {
     const rng = rngFor(seed, 1);
     const options = { snapshotLogBytes: pick(rng, [64 << 10, 1 << 30]) };
     super(pick(rng, nodeCounts), {
       seed: FIRST_PAGED_SEED + (seed % 1e8),
-      machine: onlyMaps,
+      machine,
       options,
       trace,
     });
@@ -257,38 +258,70 @@ export async function fullDiskChaos(seed: number, options: ScenarioOptions = {})
   return chaos.finish(count);
 }
 
+/** Kills a node, and overwrites the ends of this `share` of its page files. */
+function wipeFiles(node: SimNode, rng: Random, share: number): void {
+  const { disk } = node.storage;
+  node.crash(false);
+  node.storage.tainted = true;
+  node.storage.damages++;
+  for (const path of pageFilesOf(node).filter(() => rng.next() < share)) {
+    const content = Uint8Array.from(disk.content(path));
+    replaceSmallFile(disk, dirname(path), basename(path), content.fill(0x55, below(rng, content.length)));
+  }
+}
+
 /**
- * All nodes lose many pages in a crash, so data is lost and commands are undone. The rest must be served, and a discard must
- * make the cluster whole. Resolves to the simulated time.
+ * All nodes lose many pages in a crash, after transactions and jobs. Each read must return the acknowledged value or an error,
+ * and everything must be there once the files are back. Resolves to the simulated time.
  */
 export async function lossChaos(seed: number, options: ScenarioOptions = {}): Promise<number> {
-  const chaos = new DiskChaos(seed, [1, 3, 3, 3], options);
+  const chaos = new DiskChaos(seed, [1, 3, 3, 3], options, () => builtInMachine());
   const { client, model, nodes, rng } = chaos;
-  const count = 300;
+  const [count, jobs, orders] = [160, 12, pick(rng, [0, 1, 10])];
+  const inbox = client.queue('inbox');
   await chaos.putAll(count);
+  await chaos.run(inbox.pushMany(upTo(jobs)));
   await chaos.run(client.admin.vacuum());
-  const saved = new Map(model);
-  for (let n = below(rng, count); n < count; n += 15) await chaos.run(chaos.change('put', [n], 1));
-  for (const node of nodes) cutFiles(node, rng, pick(rng, [0.2, 0.5, 0.9]));
-  const { disk } = pick(rng, nodes).storage;
-  if (rng.next() < 0.5) for (const path of disk.files()) if (path.endsWith('.inner')) disk.unlink(path);
+  for (const order of upTo(orders)) {
+    const [job, n] = [(await chaos.run(inbox.take()))!, below(rng, count)];
+    model.set(n, Buffer.alloc(400, `order ${order} `));
+    await chaos.run(
+      client.transaction((tx) => {
+        tx.ack(job);
+        tx.map('v').put(keyOf(n), model.get(n));
+        tx.counter('orders').add(1);
+        tx.queue('outbox').push(order);
+      }),
+    );
+  }
+  const limits = { timeoutMs: 4000 };
+  const waiting = async (name: string): Promise<number> =>
+    (await client.queue(name).status(limits))?.waiting ?? 0;
+  const reads: (readonly [what: string, read: () => Promise<unknown>, acknowledged: unknown])[] = [
+    ['the count of orders', () => client.counter('orders').get(limits), orders],
+    ['the inbox', () => waiting('inbox'), jobs - orders],
+    ['the outbox', () => waiting('outbox'), orders],
+    ...upTo(count).map((n) => [keyOf(n), () => client.map('v').get(keyOf(n), limits), model.get(n)] as const),
+  ];
+  const checkAll = async (errors: readonly string[]): Promise<void> => {
+    const checks = reads.map(async ([what, read, acknowledged]) => {
+      const value = read();
+      if (!errors.includes(await codeOf(value)))
+        assert.deepEqual(await value, acknowledged, `${what} is wrong`);
+    });
+    await chaos.run(Promise.all(checks));
+  };
+
+  const putBack = keepPageFiles(nodes);
+  // A single node does not start with a short file.
+  const damage = nodes.length === 1 ? wipeFiles : pick(rng, [cutFiles, wipeFiles]);
+  for (const node of nodes) damage(node, rng, pick(rng, [0.2, 0.5, 0.9]));
   for (const node of nodes) node.start();
   await chaos.run(chaos.inject([crash, frozenNode], below(rng, 3)));
-  const check = async (n: number): Promise<void> => {
-    const read = client.map('v').get(keyOf(n));
-    if ((await codeOf(read)) === 'DATA_LOST') return;
-    const value = (await read) as Buffer;
-    const isTold = nodes.some(({ storage }) => storage.disk.files().some((path) => path.includes('undone-')));
-    assert.ok(model.get(n)!.equals(value) || (isTold && saved.get(n)!.equals(value)), `key ${n} is wrong`);
-  };
-  // A short list has room for the pages of so many readers.
-  const readers = listsFew(seed) ? 4 : count;
-  for (let n = 0; n < count; n += readers)
-    await chaos.run(Promise.all(upTo(readers).map((i) => check(n + i))));
-  for (let round = 0; round < 3; round++) {
-    await chaos.simulation.run(5000);
-    await chaos.run(codeOf(client.admin.discardLost()));
-  }
-  await chaos.putAll(count);
+  await chaos.simulation.run(pick(rng, [0, 5000]));
+  await checkAll(['DATA_LOST', 'BUSY', 'TIMEOUT', 'NO_LEADER']);
+  putBack();
+  limits.timeoutMs = 60_000;
+  await checkAll([]);
   return chaos.finish(count);
 }

@@ -1,0 +1,45 @@
+// What version 0.3.0 has stored after a loss still opens.
+import t from 'tap';
+import { Client, RaftNode } from '../../../lib/index.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { itemOf } from '../support/damaged-directory.ts';
+import { unpackLosses } from '../support/old-losses.ts';
+
+const dir = testDir(t);
+unpackLosses(dir);
+
+function opens(
+  name: string,
+  check: (client: Client, test: Pick<typeof t, 'match' | 'rejects' | 'strictSame'>) => Promise<unknown>,
+): void {
+  t.test(name, async (t) => {
+    const cluster = [name.startsWith('recovered') ? '127.0.0.1:1' : '127.0.0.1:0'];
+    const node = await RaftNode.start({
+      id: 1,
+      cluster,
+      peerListen: '127.0.0.1:0',
+      dataDir: `${dir}/${name}`,
+    });
+    const client = Client.local(node, { timeoutMs: 60_000 });
+    try {
+      t.equal(await client.counter('kept').get(), 1);
+      await check(client, t);
+    } finally {
+      await client.close();
+      await node.close();
+    }
+  });
+}
+
+const jobsOf = async (client: Client): Promise<unknown[]> =>
+  (await client.queue('q').takeMany(9)).map(({ value }) => value);
+
+opens('undone', async (client, t) => t.match(JSON.stringify(await client.admin.explain()), /undone-7-/));
+opens('without-values', async (client, t) => t.strictSame(await jobsOf(client), ['next']));
+opens('recovered-entries', async (client, t) =>
+  t.strictSame(await jobsOf(client), ['early', 'cancelled', 'next']),
+);
+opens('recovered-pages', async (client, t) => {
+  await t.rejects(client.map('stock').get(itemOf(150)), { code: 'DATA_LOST' });
+  t.match(await client.map('stock').get(itemOf(0)), itemOf(0));
+});
