@@ -228,6 +228,17 @@ groups:
         annotations:
           summary: 'Most attempts in the queue {{ $labels.queue }} in {{ or $labels.exported_namespace $labels.namespace }} fail'
           description: Look at the errors of its handler. Pause the queue to keep its jobs from using up their attempts.
+      # During a rollout, an old worker may hold a run for some seconds.
+      - alert: CordwoodRunsHeld
+        expr: >-
+          max by (job, namespace, exported_namespace, workflow) (cordwood_workflow_held_runs
+          and on (job, instance) (cordwood_role{role="leader"} == 1
+            or cordwood_leader_id > 0 unless on (job, namespace) cordwood_role{role="leader"} == 1)) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} runs of the workflow {{ $labels.workflow }} in {{ or $labels.exported_namespace $labels.namespace }} are held'
+          description: Their code has a bug, or disagrees with their journals. Fix it or roll it back. "cordwood workflow held" has the reasons.
       - alert: CordwoodScheduleFailing
         expr: >-
           max by (job, namespace, exported_namespace, type, queue, schedule) (cordwood_schedule_failures

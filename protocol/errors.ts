@@ -35,6 +35,7 @@ export const ErrorCodes = [
   'JOB_FAILED',
   'RUN_FAILED',
   'RUN_CANCELLED',
+  'RUN_HELD',
   'NOT_FOUND',
   'DATA_LOST',
   // changing members

@@ -54,7 +54,7 @@ export type { CronJob, CronOptions, CronWork } from '../data/queues/client/cron-
 export { Workflow } from '../data/workflows/client/workflow.ts';
 export type { WorkflowInTransaction } from '../data/workflows/client/workflow-in-transaction.ts';
 export type * from '../data/workflows/types.ts';
-export { StepError } from '../data/workflows/errors.ts';
+export { RetryAfterError, StepError } from '../data/workflows/errors.ts';
 export type { WorkflowCode, WorkflowRun } from '../built-in/workflow-run.ts';
 export type { Transaction } from '../built-in/transaction.ts';
 export type { TransactionOptions } from '../data/transactions/client/transaction-runner.ts';

@@ -99,6 +99,7 @@ const EXIT_CODES: ReadonlyMap<ErrorCode, ExitCode> = new Map<ErrorCode, ExitCode
   ['JOB_FAILED', ExitCode.negative],
   ['RUN_FAILED', ExitCode.negative],
   ['RUN_CANCELLED', ExitCode.negative],
+  ['RUN_HELD', ExitCode.negative],
   // Retrying these never helps.
   ['BAD_OPTION', ExitCode.usage],
   ['BAD_COMMAND', ExitCode.usage],

@@ -7,10 +7,11 @@ import { MAX_TTL_MS } from '../client/dispatch/session-keeper.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import { RaftNode } from '../built-in/node.ts';
 import { openSystemEnvironment } from '../node/start/system-environment.ts';
-import { callback, checkOptions, logger, object, type Rules } from '../util/check-options.ts';
+import { callback, checkOptions, flag, logger, object, type Rules } from '../util/check-options.ts';
 import type { Logger } from '../util/logger.ts';
 import { MovableClock, type TestClock } from './test-clock.ts';
 import { openUnsyncedLog } from './unsynced-log.ts';
+import { replayCheck } from './replay-check.ts';
 
 export interface TestNodeOptions {
   /** Default: `builtInMachine()`, with stacks, maps, queues, locks and counters. */
@@ -22,6 +23,11 @@ export interface TestNodeOptions {
   readonly after?: ((close: () => Promise<void>) => unknown) | undefined;
   /** The time at which the node's clock begins, from 2020 on. Default: now. */
   readonly now?: Date | number | undefined;
+  /**
+   * Replays each run of a workflow after every step. A run fails if its code reads a clock or a random number outside a
+   * step, or if it would be held, so that a test does not wait for it. Default false.
+   */
+  readonly replayWorkflows?: boolean | undefined;
   /** Default: no logging. */
   readonly logger?: Logger | undefined;
 }
@@ -39,7 +45,7 @@ const now = {
   fits: (value: unknown) =>
     typeof value !== 'string' && Number(value) >= Date.UTC(2020, 0, 1) && Number(value) < 2 ** 43,
 };
-const RULES: Rules<TestNodeOptions> = { machine: object, after: callback, now, logger };
+const RULES: Rules<TestNodeOptions> = { machine: object, after: callback, now, logger, replayWorkflows: flag };
 
 /**
  * Starts a cluster of one node for a test: in a temporary directory, on a free port of the loopback. It runs in real
@@ -63,7 +69,7 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
     rmSync(dataDir, { recursive: true, force: true, maxRetries: 5 });
   };
   try {
-    const withClock = { runtime: clock.runtime, services: [clock.service] };
+    const withClock = { runtime: clock.runtime, services: [clock.service, ...(options.replayWorkflows === true ? [replayCheck] : [])] };
     // Clients find the clock by the cluster's id, which would otherwise be the same for all test nodes.
     const identity = { id: 1, cluster: ['127.0.0.1:0'], clusterName: path.basename(dataDir) };
     node = await RaftNode.start({ ...identity, dataDir, machine, logger, ...withClock }, (...given) =>

@@ -64,6 +64,7 @@ const gauge = (series: string, bad: Course, good: Course): Cases => ({
 const SCHEDULE = 'schedule_failures{namespace="shop",type="queues",queue="cron:report",schedule="cron"}';
 const SNAPSHOTS = 'snapshots_total{outcome="failed"}';
 const OMITTED = 'work_omitted_backlogs{namespace="shop"}';
+const HELD_RUNS = 'workflow_held_runs{workflow="order",namespace="shop"}';
 const appearing = (metrics: Metrics, minute: number): Metrics =>
   Object.fromEntries(
     Object.entries(metrics).map(([series, value]) => [series, from(minute, value as number, null)]),
@@ -242,6 +243,11 @@ const CASES: Readonly<Record<string, Cases>> = {
         shop({ failed_attempts_total: from(25, 900) }),
       ),
     },
+  },
+  CordwoodRunsHeld: {
+    isOfShop: true,
+    fires: { some: cluster({ [HELD_RUNS]: 3 }) },
+    quiet: { 'cut off': stale({ [HELD_RUNS]: 3 }, { [HELD_RUNS]: 0 }) },
   },
   CordwoodScheduleFailing: {
     isOfShop: true,

@@ -1,5 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { reasonOf } from '../queues/client/failure.ts';
+import { MAX_DELAY_MS } from '../queues/limits.ts';
 import type { RunFailure } from './types.ts';
 
 /**
@@ -20,6 +21,26 @@ export class StepError extends Error {
     this.step = step;
     this.code = failure.code;
     this.failure = failure;
+  }
+}
+
+/**
+ * Throw this in a step to name the pause before its next attempt. The attempt counts like any other.
+ *
+ * @example
+ * if (response.status === 429) throw new RetryAfterError('too many requests', response.headers.get('retry-after'));
+ */
+export class RetryAfterError extends Error {
+  override readonly name: string = 'RetryAfterError';
+  /** Undefined if the header was missing or malformed. The step's backoff then applies. */
+  readonly retryAfterMs: number | undefined;
+
+  /** @param after milliseconds, a date, or the text of a `Retry-After` header, which has seconds or a date */
+  constructor(message: string, after: number | Date | string | null | undefined, options?: { readonly cause?: unknown }) {
+    super(message, options);
+    const isSeconds = typeof after === 'string' && /^\s*[\d.]+\s*$/.test(after);
+    const ms = typeof after === 'number' ? after : isSeconds ? 1000 * Number(after) : new Date(after ?? NaN).getTime() - Date.now();
+    this.retryAfterMs = Number.isNaN(ms) ? undefined : Math.min(Math.max(ms, 0), MAX_DELAY_MS);
   }
 }
 

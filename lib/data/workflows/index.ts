@@ -1,5 +1,6 @@
 import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
+import { describeWorkflows } from './metrics.ts';
 import { Workflows } from './operations.ts';
 import { RUNS } from './runs.ts';
 
@@ -8,5 +9,6 @@ export const workflows: DataType = defineDataType({
   name: 'workflows',
   table: tableOf(Workflows),
   runs: RUNS,
+  metrics: describeWorkflows,
   panel: 'lib/data/workflows/panel.js',
 });

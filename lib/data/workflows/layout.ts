@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { RunFailure, RunInfo, RunState, StepInfo } from './types.ts';
+import type { RunFailure, RunHold, RunInfo, RunState, StepInfo } from './types.ts';
 
 /*
  * What a workflow stores. Programs of several versions read and write it at the same time, so within a format, fields can
@@ -8,6 +8,8 @@ import type { RunFailure, RunInfo, RunState, StepInfo } from './types.ts';
 
 /** That of new runs. Those of format 1 have no marks, and stay so. */
 export const FORMAT = 2;
+/** Like format 2, while a run undoes its steps. A worker that does not know of undoing would go on with the run instead. */
+export const UNDOING_FORMAT = 3;
 
 /** No id has this character, so the range of the run `a` does not include that of `a/b`. */
 const END = '\x1f';
@@ -83,6 +85,23 @@ export function takenId(key: string): string {
   return key.slice(TAKEN.length, -END.length);
 }
 
+/** The index of the runs that are held. Their heads decide: an earlier release leaves an entry behind when it ends a run. */
+export const HELD = 'held/';
+
+export function heldKey(id: string): string {
+  return HELD + id + END;
+}
+
+export function heldId(key: string): string {
+  return key.slice(HELD.length, -END.length);
+}
+
+/** The number of attempts of steps that have failed, for the metrics. */
+export const FAILURES_KEY = 'failures';
+
+/** The place of the message that tells a worker that its run is to be undone. */
+export const CANCEL_PLACE = 'cancel';
+
 export const LISTS = 'list/';
 
 export function listPrefix(state: RunState): string {
@@ -139,6 +158,17 @@ export interface Parent {
   readonly place: string;
 }
 
+export interface Held extends RunHold {
+  /** If the failure of a step has led to the hold: what `retryFrom` becomes when an operator ends it. */
+  readonly retryFrom?: number | undefined;
+  /** Set if only another attempt can show whether the cause is gone: the hash of the code that has made the last one. */
+  readonly triedBy?: string | undefined;
+  /** With `triedBy`: workers that start after this time try again, since a function that the code calls may have changed. */
+  readonly triedMs?: number | undefined;
+  /** The run was not woken for the hold, so its job is still due when its waits end. */
+  readonly isAsleep?: true | undefined;
+}
+
 /** Steps and events leave it alone, so it can be a condition of both without making them conflict. */
 export interface Head extends Routing {
   readonly format: number;
@@ -170,6 +200,15 @@ export interface Head extends Routing {
   readonly earlyContinuation?: 'refused' | 'allowed' | undefined;
   /** Set if a retry would repeat no step: the hash of the code that has failed, and failed steps that it has got over. */
   readonly deadEnd?: { readonly code: string; readonly steps: readonly string[] } | undefined;
+  readonly held?: Held | undefined;
+  /** An operator has let it go on, so the next worker waives the records that its code does not come to. */
+  readonly isResumed?: true | undefined;
+  /** Code with `undoOnCancel` has worked on it. */
+  readonly canUndo?: true | undefined;
+  /** It has been cancelled, and is `running` until it has undone its steps. */
+  readonly isCancelling?: true | undefined;
+  /** The results from this order on belong to the undoing. */
+  readonly undoFrom?: number | undefined;
   /** Tells a lost input from `undefined`. */
   readonly hasInput?: true | undefined;
   /** Parts of it are gone, as `error` says. It never goes on, and its parent hears only of a cancellation. */
@@ -190,6 +229,7 @@ export interface Listed extends Routing {
   readonly endedMs?: number | undefined;
   /** The beginning of the error's message. */
   readonly reason?: string | undefined;
+  readonly held?: RunHold | undefined;
 }
 
 export interface StepRecord {
@@ -215,8 +255,12 @@ export interface StepRecord {
   readonly events?: readonly string[] | undefined;
   readonly event?: string | undefined;
   readonly child?: StepInfo['child'] | undefined;
-  /** Of a wait that has taken over from another: the name of that. */
+  /** The earlier name of a wait that has taken over from another, or of a step whose key has that name. */
   readonly formerly?: string | undefined;
+  /** An operator has accepted that the code does not come to this step. */
+  readonly isWaived?: true | undefined;
+  /** `onError` has been told that the code does not come to this step. */
+  readonly isSkipped?: true | undefined;
   /** Of a race: `onError` has been told that its losers no longer come as far as they had. */
   readonly isReported?: true | undefined;
   /** Of a race: the branch that has won, and the places that the others have used. */
@@ -226,6 +270,11 @@ export interface StepRecord {
 
 export function lowestVersionOf({ lowestVersion, version = 0 }: Head): number {
   return lowestVersion ?? version;
+}
+
+/** Returns the lowest version once code of this `version` works on a run whose journal has so many `steps`. */
+export function lowestVersionWith(head: Head, steps: number, version: number): number {
+  return Math.min(steps === 0 ? Infinity : lowestVersionOf(head), version);
 }
 
 export function hasFailed({ state }: StepRecord): boolean {
@@ -268,6 +317,11 @@ export interface RunJob {
   readonly isParked?: true;
 }
 
+/** The progress of a run's job: its attempts that have been running for a while. */
+export interface RunProgress {
+  readonly running: readonly { readonly name: string; readonly startedMs: number; readonly tries: number }[];
+}
+
 /** The value of a job in the other queue. */
 export type UpkeepJob =
   /** Tells the parent of a run that has ended, and cancels its children. */
@@ -287,7 +341,7 @@ export type UpkeepJob =
   | { readonly task: 'mend'; readonly after?: string | undefined }
   /** Looks for what one run has lost. */
   | { readonly task: 'check'; readonly run: string }
-  /** Wakes all runs, because new code may not wait for what they do. */
+  /** Wakes the runs for which new code does not wait as the old code did. */
   | { readonly task: 'wake'; readonly after?: string | undefined };
 
 /** The key of a run's `close` or `expire`. */
@@ -306,7 +360,7 @@ export const MEND_KEY = 'mend';
 export const SCHEDULES = 'schedule/';
 
 export function isKnownFormat(format: number): boolean {
-  return format >= 1 && format <= FORMAT;
+  return format >= 1 && format <= UNDOING_FORMAT;
 }
 
 /** @throws CordwoodError `UNSUPPORTED` */
@@ -314,6 +368,6 @@ export function checkFormat(id: string, { format }: Head): void {
   if (isKnownFormat(format)) return;
   throw new CordwoodError(
     'UNSUPPORTED',
-    `the run ${JSON.stringify(id)} is stored in format ${format}, and this version of Cordwood knows ${FORMAT}: upgrade it`,
+    `the run ${JSON.stringify(id)} is stored in format ${format}, and this version of Cordwood knows ${UNDOING_FORMAT}: upgrade it`,
   );
 }

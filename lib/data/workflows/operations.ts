@@ -1,24 +1,6 @@
 import { MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
-import {
-  data,
-  type Field,
-  flag,
-  integer,
-  list,
-  optional,
-  pageFields,
-  record,
-  text,
-  time,
-  value,
-} from '../../../protocol/operations/fields.ts';
-import {
-  type Operations,
-  operations,
-  read,
-  type Result,
-  write,
-} from '../../../protocol/operations/operation.ts';
+import { data, type Field, flag, integer, list, optional, pageFields, record, text, time, value } from '../../../protocol/operations/fields.ts';
+import { type Operations, operations, read, type Result, write } from '../../../protocol/operations/operation.ts';
 import { MAX_PRIORITY } from '../queues/limits.ts';
 import { RUN_STATES } from './layout.ts';
 import { MAX_EVENT_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES } from './limits.ts';
@@ -39,6 +21,8 @@ const error = optional(
     ...['code', 'stack', 'step'].map((field) => optional(text(field))),
   ]),
 );
+const held = optional(record('held', [text('reason'), integer('sinceMs'), optional(text('step')), optional(text('stack'))]));
+const running = optional(list('running', [text('name'), integer('tries'), integer('startedMs'), integer('ageMs'), optional(text('worker'))]));
 const runOf = (field: string): Field => optional(record(field, [text('workflow'), id]));
 const retried = data('steps', {
   names: 'none',
@@ -60,6 +44,11 @@ export const Workflows: Operations<
   | 'events'
   | 'cancel'
   | 'retry'
+  | 'held'
+  | 'resume'
+  | 'fail'
+  | 'resumeAll'
+  | 'failAll'
   | 'delete'
 > = operations(
   {
@@ -95,6 +84,7 @@ export const Workflows: Operations<
             help: 'higher ones get a worker first',
           }),
         ),
+        optional(flag('reuseId', { help: 'replace the run with this id if it has ended' })),
       ],
       {
         summary: 'start a run',
@@ -108,7 +98,7 @@ export const Workflows: Operations<
     ),
     runs: read([name, optional(state), after, limit], {
       summary: 'list the runs, the newest first',
-      answers: list('runs', [id, state, ...times, optional(text('group')), optional(text('reason'))]),
+      answers: list('runs', [id, state, ...times, optional(text('group')), optional(text('reason')), held]),
       text: '{state}\t{id}\t{reason}',
       http: 'GET /v1/workflows/:name/runs',
       command: 'workflow runs <name> [state]',
@@ -123,6 +113,9 @@ export const Workflows: Operations<
         optional(text('group')),
         optional(integer('version')),
         runOf('parent'),
+        held,
+        running,
+        optional(flag('cancelling')),
         error,
         stored('input'),
         stored('result'),
@@ -201,7 +194,7 @@ export const Workflows: Operations<
       http: 'GET /v1/workflows/:name/runs/:id/events',
       command: 'workflow events <name> <id>',
     }),
-    cancel: write([name, id], {
+    cancel: write([name, id, optional(flag('force', { help: 'end it at once, without undoing its steps' }))], {
       summary: 'cancel a run, with its running steps and its children',
       answers: flag('cancelled'),
       notFound,
@@ -219,6 +212,49 @@ export const Workflows: Operations<
       text: ({ retried }) => (retried === true ? 'retried' : 'it is running already'),
       http: 'POST /v1/workflows/:name/runs/:id/retry',
       command: 'workflow retry <name> <id>',
+      at: AS_JSON,
+    }),
+    held: read([name, after, limit], {
+      summary: 'list the runs that are held, with the reasons',
+      answers: list('runs', [id, state, ...times, optional(text('group')), held]),
+      text: (run, cell) => [run['id'], (run['held'] as Result)['reason']].map(cell).join('\t'),
+      http: 'GET /v1/workflows/:name/held',
+      command: 'workflow held <name>',
+    }),
+    resume: write([name, id], {
+      summary: 'resume a held run',
+      help: 'Lets a held run go on with the present code, past the stored steps that it lacks. A renamed step runs again.',
+      answers: flag('resumed'),
+      notFound,
+      text: ({ resumed }) => (resumed === true ? 'resumed' : 'it is not held'),
+      http: 'POST /v1/workflows/:name/runs/:id/resume',
+      command: 'workflow resume <name> <id>',
+      at: AS_JSON,
+    }),
+    resumeAll: write([name], {
+      summary: 'resume all held runs',
+      help: 'Lets all held runs go on with the present code, past the stored steps that it lacks. A renamed step runs again. Prints their number.',
+      answers: integer('count'),
+      http: 'POST /v1/workflows/:name/held/resume',
+      command: 'workflow resume-all <name>',
+      at: AS_JSON,
+    }),
+    fail: write([name, id], {
+      summary: 'fail a held run',
+      help: 'Fails a held run. A parent gets the error, and may undo its work.',
+      answers: flag('failed'),
+      notFound,
+      text: ({ failed }) => (failed === true ? 'failed' : 'it is not held'),
+      http: 'POST /v1/workflows/:name/runs/:id/fail',
+      command: 'workflow fail <name> <id>',
+      at: AS_JSON,
+    }),
+    failAll: write([name], {
+      summary: 'fail all held runs',
+      help: 'Fails all held runs. A parent gets the error, and may undo its work. Prints their number.',
+      answers: integer('count'),
+      http: 'POST /v1/workflows/:name/held/fail',
+      command: 'workflow fail-all <name>',
       at: AS_JSON,
     }),
     delete: write([name, id], {

@@ -11,13 +11,14 @@ import { MAX_PAGE_LENGTH, type RunOptions } from '../../operations/run-operation
 import { Maps } from '../maps/operations.ts';
 import type { TransactionOptions } from '../transactions/client/transaction-runner.ts';
 import { checkStart } from './client/definition.ts';
+import { endAllHolds, endHold } from './client/end-hold.ts';
 import { cancelRun, removeRun, retryRun, sendEvent, startRun } from './client/run-changes.ts';
-import { awaitEnd, getRun, listRuns, resultOf, stepOf } from './client/run-reads.ts';
+import { awaitEnd, getRun, listHeld, listRuns, resultOf, runningSteps, stepOf } from './client/run-reads.ts';
 import { type Entry, RunStore } from './client/run-store.ts';
 import { noRun } from './errors.ts';
 import { type Head, type Message, RunKeys, type StepRecord, storeName } from './layout.ts';
 import { checkName, checkSize, checkWorkflowName, MAX_EVENT_BYTES, MAX_VALUE_BYTES } from './limits.ts';
-import type { RunFailure, RunState } from './types.ts';
+import type { RunFailure, RunState, RunSummary } from './types.ts';
 
 /* Carries out the operations of the table, for HTTP, RESP and the commands. */
 
@@ -86,6 +87,10 @@ function shownError(error: RunFailure | undefined): Result | undefined {
   return error && { ...error, code: error.code?.toString() };
 }
 
+function shownRun(summary: RunSummary): Result {
+  return { ...summary, held: summary.held && { ...summary.held } };
+}
+
 function limitIn({ limit = Infinity }: Fields): number {
   return Math.max(1, Math.min(limit as number, MAX_PAGE_LENGTH));
 }
@@ -134,11 +139,11 @@ export const RUNS: Readonly<Record<string, Run>> = {
   },
 
   start: run(({ store, id, fields, command }) => {
-    const { group, priority } = fields as { group?: string; priority?: number };
+    const { group, priority, reuseId } = fields as { group?: string; priority?: number; reuseId?: boolean };
     return startRun(
       store,
       valueIn(fields, 'the input of a run', MAX_VALUE_BYTES),
-      { id, group, priority },
+      { id, group, priority, reuseId },
       command,
     );
   }, 'start'),
@@ -146,14 +151,16 @@ export const RUNS: Readonly<Record<string, Run>> = {
   runs: run(async ({ store, fields, query }) => {
     const { state, after } = fields as { state?: RunState; after?: string };
     const { runs, next } = await listRuns(store, { state, after, limit: limitIn(fields) }, query);
-    return { runs: runs.map((one) => ({ ...one })), next };
+    return { runs: runs.map(shownRun), next };
   }),
 
   get: run(async ({ store, id, query }) => {
     const found = await getRun(store, id, query);
     if (found === undefined) throw noRun(store.workflow, id);
     const { input, result, error, ...others } = found;
-    return { ...others, error: shownError(error), input: encoded(input), result: encoded(result) };
+    const steps = found.state === 'running' ? await runningSteps(store, id, query) : [];
+    const running = steps.length === 0 ? undefined : steps.map((step) => ({ ...step }));
+    return { ...shownRun(others), running, error: shownError(error), input: encoded(input), result: encoded(result) };
   }),
 
   steps: run(async (request) => {
@@ -197,8 +204,8 @@ export const RUNS: Readonly<Record<string, Run>> = {
   }),
 
   cancel: run(
-    async ({ store, id, command }) => ({
-      cancelled: await cancelRun(store, id, command),
+    async ({ store, id, fields, command }) => ({
+      cancelled: await cancelRun(store, id, { ...command, force: fields['force'] === true }),
     }),
     'cancel',
   ),
@@ -208,6 +215,19 @@ export const RUNS: Readonly<Record<string, Run>> = {
       throw malformed('"steps" must be a list of names');
     return { retried: await retryRun(store, id, steps as string[] | undefined, command) };
   }, 'retry'),
+
+  held: run(async ({ store, fields, query }) => {
+    const { runs, next } = await listHeld(store, { after: fields['after'] as string | undefined, limit: limitIn(fields) }, query);
+    return { runs: runs.map(shownRun), next };
+  }),
+
+  resume: run(async ({ store, id, command }) => ({ resumed: await endHold(store, id, 'resume', command) }), 'resume'),
+
+  resumeAll: run(async ({ store, command }) => ({ count: await endAllHolds(store, 'resume', command) }), 'resumeAll'),
+
+  fail: run(async ({ store, id, command }) => ({ failed: await endHold(store, id, 'fail', command) }), 'fail'),
+
+  failAll: run(async ({ store, command }) => ({ count: await endAllHolds(store, 'fail', command) }), 'failAll'),
 
   delete: run(async ({ store, id, command }) => {
     if (!(await removeRun(store, id, command))) throw noRun(store.workflow, id);

@@ -24,3 +24,9 @@ export function stepKey(workflow: string, id: string, nonce: string, place: stri
   const key = `${[workflow, id, name, ...numbers].map(encodeURIComponent).join('/')}@${nonce}`;
   return key.length <= MAX_KEY_LENGTH ? key : createHash('sha256').update(key).digest('hex');
 }
+
+/** Returns a UUID in the form of version 4. It derives from the key of a step, so it is the same after a restore. */
+export function uuidOf(key: string): string {
+  const hex = createHash('sha256').update(key).digest('hex');
+  return hex.replace(/^(.{8})(.{4})(.{3})(.{3})(.{12}).*/, '$1-$2-4$3-8$4-$5');
+}

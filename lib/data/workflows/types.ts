@@ -6,6 +6,13 @@ export type AnyEvents = Record<string, unknown>;
 
 /** Options of `client.workflow`. */
 export interface WorkflowOptions<Input = unknown, Value = Input, Events = AnyEvents> {
+  /**
+   * Holds a run whose code disagrees with its journal, or has a bug, until code comes that fits. Only a `StepError` or an
+   * `UnrecoverableError` then fails a run. Recommended. Default false.
+   */
+  readonly strict?: boolean | undefined;
+  /** Lets a cancelled run finish its running steps, and then call the functions that it has given to `run.onCancel`. Default false. */
+  readonly undoOnCancel?: boolean | undefined;
   /** Checks the input of each run: when this handle starts it, or else when its worker first takes it. */
   readonly schema?: StandardSchema<Input, Value> | undefined;
   /** A schema for the value of each event. This handle then sends no other events, and its workers check those that others send. */
@@ -57,6 +64,18 @@ export interface RunStartOptions {
   readonly priority?: number | undefined;
 }
 
+/** Further options of `workflow.start`, outside of transactions. */
+export interface RunReuseOptions {
+  /** If the run with this `id` is done, failed or cancelled, it is deleted, and a new one starts. */
+  readonly reuseId?: boolean | undefined;
+}
+
+/** Options of `workflow.cancel`. */
+export interface RunCancelOptions extends RunCallOptions {
+  /** Ends the run at once, although its workflow has `undoOnCancel`. */
+  readonly force?: boolean | undefined;
+}
+
 /** Options of `workflow.retry`. */
 export interface RunRetryOptions extends RunCallOptions {
   /** The failed steps with these names get new attempts, too, although other steps have followed them. With none, the code is only replayed. */
@@ -79,8 +98,22 @@ export interface StepContext {
   readonly tries: number;
 }
 
+/** Declares how a deployment has changed a step, a sleep, a wait or a child. */
+export interface StepChange {
+  /** The name that it had before. It keeps the results and the idempotency key of that name. */
+  readonly formerly?: string | undefined;
+  /** It replaces no other step. Strict code needs this only if it comes to its later steps with a particular result of this one. */
+  readonly added?: boolean | undefined;
+}
+
+/** Options of `run.map`. */
+export interface RunMapOptions {
+  /** How many items are worked on at a time. Default: all. */
+  readonly concurrency?: number | undefined;
+}
+
 /** Options of `run.step`. */
-export interface StepOptions<Result = unknown> {
+export interface StepOptions<Result = unknown> extends StepChange {
   /** How often it is tried. Default 5. */
   readonly maxTries?: number | undefined;
   /** The pause after the first failure. It doubles with each further one. Default 1 s. */
@@ -94,7 +127,7 @@ export interface StepOptions<Result = unknown> {
 }
 
 /** Options of `run.waitFor` and `run.waitForAny`. */
-export interface EventOptions {
+export interface EventOptions extends StepChange {
   /** The wait resolves to undefined after this time. Default: it lasts until the event comes. */
   readonly timeoutMs?: number | undefined;
   /** The name that this wait had before a deployment. It takes over the event or the timeout that a run has got there. */
@@ -102,7 +135,7 @@ export interface EventOptions {
 }
 
 /** Options of `run.child`. If a run with its `id` exists, the step fails. The default id names the parent and the step. */
-export type ChildOptions = RunStartOptions;
+export type ChildOptions = RunStartOptions & StepChange;
 
 /** A workflow as the child of another. A `Workflow` is one. */
 export interface ChildWorkflow<Input = unknown, Result = unknown> {
@@ -135,10 +168,10 @@ export interface RunSteps<Events = AnyEvents> {
   ): Promise<Result>;
 
   /** Waits for `ms` by the cluster's clock, counted from the first time that the run got here. */
-  sleep(name: string, ms: number): Promise<void>;
+  sleep(name: string, ms: number, options?: StepChange): Promise<void>;
 
   /** Waits until a date, or a time in milliseconds since 1970. It may be in the past. */
-  sleepUntil(name: string, time: Date | number): Promise<void>;
+  sleepUntil(name: string, time: Date | number, options?: StepChange): Promise<void>;
 
   /** Resolves to the value of the oldest event with this name that the run has not received yet. */
   waitFor<Name extends keyof Events & string>(event: Name): Promise<Events[Name]>;
@@ -180,7 +213,25 @@ export interface RunSteps<Events = AnyEvents> {
   race<Branches extends Record<string, () => unknown>>(
     name: string,
     branches: Branches,
+    options?: Pick<StepChange, 'formerly'>,
   ): Promise<RaceWinner<Branches>>;
+
+  /**
+   * Calls `work`, which may have any steps, for each item, and resolves to the results in the order of the items. After a
+   * `StepError`, it begins no further item, waits for those that have begun, and throws that error.
+   */
+  map<Item, Result>(items: Iterable<Item>, options: RunMapOptions, work: (item: Item, index: number) => Result | Promise<Result>): Promise<Result[]>;
+  /** The same, with the options last. */
+  map<Item, Result>(items: Iterable<Item>, work: (item: Item, index: number) => Result | Promise<Result>, options?: RunMapOptions): Promise<Result[]>;
+
+  /** A step that resolves to the cluster's time, in milliseconds since 1970. Calls without a `name` are numbered. */
+  now(name?: string): Promise<number>;
+
+  /** A step that resolves to a UUID, which is unique but no secret. Calls without a `name` are numbered. */
+  uuid(name?: string): Promise<string>;
+
+  /** Notes a function that undoes work, with steps, if the run is cancelled later. The last is called first. Needs `undoOnCancel`. */
+  onCancel(undo: () => unknown): void;
 
   /**
    * Begins the run afresh with a new input and an empty journal. It keeps its id, and the events that it has not received.
@@ -214,6 +265,32 @@ export interface RunFailure {
   readonly step?: string | undefined;
 }
 
+/** Why a run is held: its code disagrees with its journal, or has a bug. */
+export interface RunHold {
+  readonly reason: string;
+  /** The step at which code and journal part. */
+  readonly step?: string | undefined;
+  /** The first five frames of what the code has thrown. */
+  readonly stack?: string | undefined;
+  readonly sinceMs: number;
+}
+
+/** A run that would be held, as `workflow.check` lists it. */
+export interface RunMismatch extends Omit<RunHold, 'sinceMs'> {
+  readonly id: string;
+}
+
+/** An attempt of a step that is under way. */
+export interface RunningStep {
+  readonly name: string;
+  /** The number of the attempt, from 1. */
+  readonly tries: number;
+  readonly startedMs: number;
+  readonly ageMs: number;
+  /** The process that has the run. */
+  readonly worker?: string | undefined;
+}
+
 /** A run in a list. Times are in milliseconds since 1970. */
 export interface RunSummary {
   readonly id: string;
@@ -223,11 +300,15 @@ export interface RunSummary {
   readonly group?: string | undefined;
   /** Why it has failed, in up to 200 characters. */
   readonly reason?: string | undefined;
+  /** Set while it is held. Its `state` is then `running`. */
+  readonly held?: RunHold | undefined;
 }
 
 /** What is known about a run. */
 export interface RunInfo<Input = unknown, Result = unknown> extends Omit<RunSummary, 'reason'> {
   readonly input: Input;
+  /** It has been cancelled, and has not undone its steps yet. */
+  readonly cancelling?: boolean | undefined;
   readonly result?: Result | undefined;
   readonly error?: RunFailure | undefined;
   readonly parent?: { readonly workflow: string; readonly id: string } | undefined;
@@ -239,6 +320,8 @@ export interface RunInfo<Input = unknown, Result = unknown> extends Omit<RunSumm
 export interface RunDetails<Input = unknown, Result = unknown> extends RunInfo<Input, Result> {
   /** In the order in which they began. A step appears once its first attempt has ended, or once it waits. */
   readonly steps: readonly StepInfo[];
+  /** The attempts that have been running for half a second or longer, if there are any: the oldest twelve. */
+  readonly running?: readonly RunningStep[] | undefined;
   /** The events that it has not received yet, the oldest first. */
   readonly events: readonly { readonly name: string; readonly sentMs: number; readonly value: unknown }[];
 }

@@ -119,6 +119,7 @@ const STATUS_OF_CODE: Partial<Record<ErrorCode, number>> = {
   JOB_FAILED: 424,
   RUN_FAILED: 424,
   RUN_CANCELLED: 424,
+  RUN_HELD: 424,
   BUSY: 429,
   SESSION_FULL: 429,
   DATA_LOST: 500,

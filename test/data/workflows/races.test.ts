@@ -3,7 +3,7 @@ import t, { type Test } from 'tap';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
-import { aborted, DAY_MS, gate, parked, working } from './support/rig.ts';
+import { aborted, DAY_MS, gate, isOfStrict, parked, working } from './support/rig.ts';
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 
@@ -60,7 +60,7 @@ t.test('no deployment changes the winner of run.race', async (t) => {
     'no winner': { b: ['b'] },
   };
   for (const [what, branches] of Object.entries(changes))
-    t.strictSame(await redeployed(t, before, race(branches)), { name: 'a', value: 'a' }, what);
+    t.strictSame(await redeployed(t, before, race(branches), Number(what === 'no winner')), { name: 'a', value: 'a' }, what);
   t.match(
     await redeployed(t, before, race({ a: ['a', 'a 1'] }), 1),
     { name: 'a' },
@@ -98,7 +98,7 @@ t.test('added steps do not change the winner of a Promise.race or Promise.any', 
     'instead of the end of the loser': race(a, ['b', 'added']),
   };
   for (const [what, after] of Object.entries(changes))
-    t.equal(await redeployed(t, race(a, b), after), 'a', what);
+    t.equal(await redeployed(t, race(a, b), after, Number(what.startsWith('instead'))), 'a', what);
 });
 
 t.test('the losers are stopped', async (t) => {
@@ -234,7 +234,7 @@ t.test('a renamed wait takes over what the old one has got, and no other wait do
         { version },
         async (run) => [await code(run), await run.waitFor('end')][0],
       );
-      const { stop } = working(t, flow, { onError: (error) => errors.push(error) });
+      const { stop } = working(t, flow, { onError: (error) => isOfStrict(error) || errors.push(error) });
       await flow.retry(id);
       await clock.advance(DAY_MS);
       if (version === codes.length - 1) {

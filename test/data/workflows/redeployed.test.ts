@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
-import { DAY_MS, parked, type Working, working } from './support/rig.ts';
+import { DAY_MS, isOfStrict, parked, type Working, working } from './support/rig.ts';
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 
@@ -20,7 +20,7 @@ async function started(t: Test) {
       outcome = await code(run);
       await run.waitFor('end');
     });
-    const { stop } = working(t, next, { onError: (error) => errors.push(String(error)) });
+    const { stop } = working(t, next, { onError: (error) => isOfStrict(error) || errors.push(String(error)) });
     await parked(flow);
     if (days > 0) await clock.advance(days * DAY_MS);
     await stop();
@@ -229,6 +229,6 @@ t.test('a retry after a broken deployment does not ship beside a refund that was
   t.ok(await retry());
   await deploy(code);
   await deploy(broken);
-  t.ok(await retry());
+  t.notOk(await retry(), 'the run is held, and has not failed');
   t.strictSame([await deploy(code), attempts], ['waits', 1]);
 });

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../lib/built-in/client.ts';
+import { hasCode } from '../../../lib/data/queues/client/insist.ts';
 import { QueueLevel } from '../../../lib/data/queues/levels.ts';
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import type { Program } from '../../sim/pairs/program.ts';
@@ -52,7 +53,7 @@ export const workloads: readonly Workload[] = [
         const shipping = client.workflow('shipping', { keepMs: 2000 }, (run, order: string) =>
           run.transaction('ship', (tx) => tx.counter(`shipped/${order}`).add(1), ONCE),
         );
-        const order = client.workflow('order', async (run) => {
+        const order = client.workflow('order', { strict: true, undoOnCancel: true }, async (run) => {
           const step = async (name: string): Promise<string> =>
             same(`${run.id} ${name}`, await run.step(name, slow(`${run.id} ${name}`), LIMITED));
           const offers = [step('left'), step('right')];
@@ -69,6 +70,7 @@ export const workloads: readonly Workload[] = [
             async (tx) => tx.map('sold').put(run.id, ((await tx.map<number>('sold').get(run.id)) ?? 0) + 1),
             ONCE,
           );
+          run.onCancel(() => run.transaction('restock', async (tx) => tx.map('sold').put(run.id, (await tx.map<number>('sold').get(run.id))! - 1), ONCE));
           const items = [];
           for (const _ of ITEMS) items.push(await run.waitFor('item', { timeoutMs: HOUR_MS }));
           await Promise.all([run.sleep('cool-off', 300), run.child('ship', shipping, run.id)]);
@@ -81,7 +83,7 @@ export const workloads: readonly Workload[] = [
             [order, shipping].map((workflow) =>
               workflow.work({
                 signal,
-                onError: (error, { id }) => program.trace(`run ${id}: ${String(error)}`),
+                onError: (error, { id }) => hasCode(error, 'RUN_HELD') ? program.fail(error as Error) : program.trace(`run ${id}: ${String(error)}`),
               }),
             ),
           );
@@ -109,7 +111,7 @@ export const workloads: readonly Workload[] = [
               const id = started.value;
               // Some events come before their wait, and some find the run parked.
               await sleep(program.rng.next() < 0.3 ? 0 : program.rng.between(0, 2000));
-              if (program.rng.next() < 0.9) return sendItems(id);
+              if (program.rng.next() < 0.8) return sendItems(id);
               doomed.add(id);
               await program.insist(() => order.cancel(id));
             }),
@@ -128,6 +130,7 @@ export const workloads: readonly Workload[] = [
               if (doomed.has(id)) {
                 await order.cancel(id);
                 await assert.rejects(order.result(id), { code: 'RUN_CANCELLED' });
+                assert.equal((await client.map('sold').get(id)) ?? 0, 0, `${id} is undone exactly once`);
                 ledger.receive(program, id, true);
                 return;
               }

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { badArgument } from '../../../../protocol/errors.ts';
-import { checkOptions, filledText, object, type Rules, wholeNumber } from '../../../util/check-options.ts';
+import { checkOptions, filledText, flag, object, type Rules, wholeNumber } from '../../../util/check-options.ts';
 import { asSchema, type StandardSchema } from '../../../util/standard-schema.ts';
 import { MAX_DELAY_MS, MAX_PRIORITY } from '../../queues/limits.ts';
 import { checkName, checkWorkflowName, DEFAULT_KEEP_MS } from '../limits.ts';
@@ -11,6 +11,8 @@ const RULES: Rules<WorkflowOptions> = {
   events: object,
   keepMs: wholeNumber(0, MAX_DELAY_MS),
   version: wholeNumber(0),
+  strict: flag,
+  undoOnCancel: flag,
 };
 
 export const START_RULES: Rules<RunStartOptions> = {
@@ -33,6 +35,8 @@ export class Definition {
   readonly schema: StandardSchema | undefined;
   readonly keepMs: number;
   readonly version: number;
+  readonly isStrict: boolean;
+  readonly undoesOnCancel: boolean;
   /** Names the workflow in the errors of its schemas. */
   readonly label: string;
   readonly #events: ReadonlyMap<string, StandardSchema> | undefined;
@@ -47,12 +51,14 @@ export class Definition {
         new TypeError('workflow takes a name, options if there are any, and then a function'),
       );
     checkOptions(options as WorkflowOptions, RULES);
-    const { schema, events, keepMs = DEFAULT_KEEP_MS, version = 0 } = options as WorkflowOptions;
+    const { schema, events, keepMs = DEFAULT_KEEP_MS, version = 0, strict = false, undoOnCancel = false } = options as WorkflowOptions;
     this.name = name;
     this.code = code as Definition['code'];
     this.schema = schema === undefined ? undefined : asSchema(schema, 'schema');
     this.keepMs = keepMs;
     this.version = version;
+    this.isStrict = strict;
+    this.undoesOnCancel = undoOnCancel;
     this.label = `the workflow ${JSON.stringify(name)}`;
     this.#events =
       events &&

@@ -6,20 +6,9 @@ import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
 import { describeRun } from '../errors.ts';
-import {
-  awaitsChild,
-  hasFailed,
-  type Head,
-  type Message,
-  type Parent,
-  parsePlace,
-  RunKeys,
-  type StepRecord,
-  REMOVING,
-  upkeepKey,
-} from '../layout.ts';
+import { awaitsChild, hasFailed, type Head, type Message, type Parent, parsePlace, REMOVING, RunKeys, type StepRecord, upkeepKey } from '../layout.ts';
 import { MAX_NAME_BYTES } from '../limits.ts';
-import type { RunStartOptions } from '../types.ts';
+import type { RunReuseOptions, RunStartOptions } from '../types.ts';
 import { gatherRemains } from './remains.ts';
 import type { NewRun, RunEdit } from './run-edit.ts';
 import { RunStore } from './run-store.ts';
@@ -34,7 +23,7 @@ const TAKE_OVER_MS = 60_000;
 export async function startRun(
   store: RunStore,
   input: unknown,
-  options: RunStartOptions & NewRun,
+  options: RunStartOptions & RunReuseOptions & NewRun,
   call: TransactionOptions,
 ): Promise<{ id: string; started: boolean }> {
   const { id = randomUUID() } = options;
@@ -52,12 +41,35 @@ export async function startRun(
   } catch (error) {
     // A repeat needs no room.
     if (!hasCode(error, 'CONFLICT', 'MEMORY_FULL', 'DISK_FULL', 'LIMIT')) throw error;
+    if (options.reuseId === true && hasCode(error, 'CONFLICT')) await removeEnded(store, id, call);
     return store.edit(
       id,
       async (edit) => ({ id, started: await edit.start(input, store.wallNow(), options) }),
       call,
     );
   }
+}
+
+/** Frees the id of a run that has ended. One that has lost data is left to an operator. */
+async function removeEnded(store: RunStore, id: string, { signal, timeoutMs }: TransactionOptions): Promise<void> {
+  const [found] = (await store.page<Head>(new RunKeys(id).head, undefined, 1, { signal, timeoutMs })).entries;
+  if (found === undefined || found.value.state === 'running' || found.value.isLost === true) return;
+  await removeRun(store, id, { signal, timeoutMs }, (edit) => edit.requireHead(found.revision)).catch((error: unknown) => {
+    // Another caller has been faster.
+    if (!hasCode(error, 'CONFLICT')) throw error;
+  });
+}
+
+/**
+ * Tells the parent of a run that has just ended, since no worker may be left for its `close` job. It does not reject: that
+ * job and the parent's workers do the same later.
+ */
+export async function tellParentNow(store: RunStore, id: string, { signal, timeoutMs }: TransactionOptions = {}): Promise<void> {
+  const tell = async (edit: RunEdit): Promise<void> => {
+    const head = await edit.readHead();
+    if (head !== undefined && head.state !== 'running') await edit.tellParent(head);
+  };
+  await store.edit(id, tell, { signal, timeoutMs }).catch(() => undefined);
 }
 
 /**
@@ -135,15 +147,15 @@ function isFull(error: unknown): boolean {
 export async function cancelRun(
   store: RunStore,
   id: string,
-  call?: TransactionOptions,
+  { force, ...call }: TransactionOptions & { readonly force?: boolean | undefined } = {},
   parent?: Parent,
 ): Promise<boolean> {
   const cancel = (hasRoom: boolean): Promise<boolean> =>
-    store.edit(id, (edit) => edit.cancel(store.wallNow(), hasRoom, parent), call);
+    store.edit(id, (edit) => edit.cancel(store.wallNow(), hasRoom, parent, force), call);
   try {
     const isCancelled = await cancel(true);
     // What the caller cannot reach, as for lack of a role, is left to the workers.
-    if (isCancelled && parent === undefined) await cancelNearest(store, id, call).catch(() => undefined);
+    if (isCancelled && parent === undefined) await Promise.all([cancelNearest(store, id, call).catch(() => undefined), tellParentNow(store, id, call)]);
     return isCancelled;
   } catch (error) {
     if (!isFull(error)) throw error;

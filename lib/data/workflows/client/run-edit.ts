@@ -8,44 +8,20 @@ import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import { Queues } from '../../queues/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
-import {
-  adviceAtDeadEnd,
-  cut,
-  describeFailure,
-  describeRun,
-  failureOf,
-  lostRun,
-  noResult,
-  noRun,
-} from '../errors.ts';
-import {
-  checkFormat,
-  CODE_KEY,
-  type Deployed,
-  FORMAT,
-  hasMarks,
-  type Head,
-  type Listed,
-  listKey,
-  type Message,
-  type Parent,
-  rejoinKey,
-  type Routing,
-  type RunJob,
-  RunKeys,
-  type StepRecord,
-  storeName,
-  type UpkeepJob,
-  upkeepKey,
-  upkeepName,
-} from '../layout.ts';
+import { adviceAtDeadEnd, cut, describeFailure, describeRun, failureOf, lostRun, noResult, noRun } from '../errors.ts';
+import { CANCEL_PLACE, checkFormat, CODE_KEY, type Deployed, FORMAT, hasMarks, type Head, heldKey, type Listed, listKey, type Message, type Parent, rejoinKey, type Routing, type RunJob, RunKeys, type StepRecord, storeName, UNDOING_FORMAT, type UpkeepJob, upkeepKey, upkeepName } from '../layout.ts';
 import { checkSize, EVENT_KEY_MS, MAX_EVENT_BYTES, MAX_PENDING_EVENTS, MAX_VALUE_BYTES } from '../limits.ts';
 import { randomNonce } from '../step-key.ts';
+import type { RunInfo } from '../types.ts';
 import { hasRoomFor, type InboxReads } from './inbox-room.ts';
 
 const MAX_REASON_LENGTH = 200;
+/** Calls of `onFailed` that hang must not keep the slots in which parents are told of their children. */
+const REPORT_LIMIT_MS = 300_000;
 /** A run that waits without a timeout has a job too. Otherwise it could not be told from one that has lost its job. */
 const LONGEST_PARKING_MS = 365 * 86_400_000;
+
+const REOPENED = { state: 'running', endedMs: undefined, error: undefined, failedJob: undefined, deadEnd: undefined, held: undefined } as const;
 
 /** `version`: that of the code which starts the run, since older code may not understand its input. */
 export type NewRun = Pick<Head, 'group' | 'priority' | 'version' | 'isChecked'> & {
@@ -101,6 +77,11 @@ export class RunEdit {
     this.#attempt.require(Maps.expect, { name: this.map.name, key: this.keys.head, revision });
   }
 
+  /** The inbox must have so many messages, and none from after the revision. */
+  requireInbox(count: number, revision: number): void {
+    this.#attempt.require(Maps.expectRange, { name: this.map.name, prefix: this.keys.inbox, count, revision });
+  }
+
   requireFreeId(): void {
     this.requireHead(0);
     this.#attempt.require(Maps.expect, { name: this.map.name, key: this.keys.taken, revision: 0 });
@@ -118,6 +99,7 @@ export class RunEdit {
   unlist(head: Head): void {
     this.map.delete(listKey(this.#id, head));
     this.map.delete(this.keys.taken);
+    if (head.held !== undefined) this.map.delete(heldKey(this.#id));
   }
 
   /** Puts a value that is encoded already. The transaction's own reads do not see it. */
@@ -186,9 +168,14 @@ export class RunEdit {
   }
 
   /** Replaces the head, and moves the run to the list of its new state. */
-  replaceHead(old: Head, head: Head): void {
+  replaceHead(old: Head, wanted: Head): void {
+    let head = wanted;
+    if (head.state !== 'running' && head.held !== undefined) head = { ...head, held: undefined };
+    if (head.state === 'cancelled' && head.format === UNDOING_FORMAT) head = { ...head, format: FORMAT };
     this.map.put(this.keys.head, head);
-    if (head.state === old.state && head.traceparent === old.traceparent) return;
+    if (head.state === old.state && head.traceparent === old.traceparent && head.held === old.held) return;
+    if (head.held !== undefined) this.map.put(heldKey(this.#id), true);
+    else if (old.held !== undefined) this.map.delete(heldKey(this.#id));
     if (head.state !== old.state) this.map.delete(listKey(this.#id, old));
     this.map.put(listKey(this.#id, head), listedOf(head));
   }
@@ -214,6 +201,11 @@ export class RunEdit {
   /** Plans what follows the end of a run. */
   plan(task: 'close' | 'expire', delayMs = 0): void {
     this.upkeep.push({ task, run: this.#id }, { key: upkeepKey(this.#id), debounce: true, delayMs });
+  }
+
+  /** Lets a worker call `onFailed`. */
+  planReport(info: RunInfo): void {
+    this.upkeep.push({ task: 'report', run: this.#id, info }, { timeLimitMs: REPORT_LIMIT_MS });
   }
 
   /** Lets a worker look at the children that the run waits for. */
@@ -253,11 +245,12 @@ export class RunEdit {
   }
 
   /** Resolves to false if the run is done or cancelled already. With `parent`, only a child of that one is cancelled. */
-  async cancel(nowMs: number, hasRoom: boolean, parent?: Parent): Promise<boolean> {
+  async cancel(nowMs: number, hasRoom: boolean, parent?: Parent, isForced = false): Promise<boolean> {
     const head = await this.readHead();
     if (parent !== undefined && !isChildOf(head, parent)) return false;
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     if (head.state === 'done' || head.state === 'cancelled') return false;
+    if (head.canUndo === true && head.isLost !== true && !isForced) return this.#askToUndo(head);
     this.cancelJobs(head);
     const endedMs = Math.max(nowMs, head.startedMs);
     this.replaceHead(head, { ...head, state: 'cancelled', endedMs, failedJob: undefined });
@@ -272,15 +265,28 @@ export class RunEdit {
     return true;
   }
 
+  /** The run keeps its job, so that the results of its running steps are stored, and can be undone. */
+  #askToUndo(head: Head): boolean {
+    if (head.isCancelling === true) return false;
+    if (head.state === 'failed') {
+      this.cancelJobs(head);
+      this.upkeep.cancel(upkeepKey(this.#id));
+    }
+    const format = hasMarks(head) ? UNDOING_FORMAT : head.format;
+    const undoing: Head = { ...head, ...REOPENED, format, isCancelling: true, retryFrom: undefined };
+    this.replaceHead(head, undoing);
+    this.#deliver(undoing, CANCEL_PLACE, { place: CANCEL_PLACE, sentMs: 0 });
+    return true;
+  }
+
   /** Lets a failed run go on. It needs a job: the caller has one, or calls `wake`. */
   reopen(head: Head, retrySteps?: readonly string[], isForced = false): void {
     const checksCourse = (!isForced && head.error?.step === undefined) || undefined;
     const earlyContinuation = isForced && head.earlyContinuation === 'refused' ? 'allowed' : undefined;
-    const cleared = { endedMs: undefined, error: undefined, failedJob: undefined, deadEnd: undefined };
     this.replaceHead(head, {
       ...head,
-      ...cleared,
-      state: 'running',
+      ...REOPENED,
+      isResumed: isForced || undefined,
       retrySteps,
       checksCourse,
       earlyContinuation,
@@ -336,7 +342,7 @@ export class RunEdit {
     if (parent === undefined) return;
     const edit = new RunEdit(this.#attempt, parent.workflow, parent.id);
     const { place } = parent;
-    const [head, record] = await Promise.all([edit.readHead(), edit.map.get(edit.keys.steps + place)]);
+    const [head, record, told] = await Promise.all([edit.readHead(), edit.map.get(edit.keys.steps + place), edit.map.get(`${edit.keys.inbox}child/${place}`) as Promise<Message | undefined>]);
     if (head?.nonce !== parent.nonce || head.state === 'done' || head.state === 'cancelled') return;
     const step = record as StepRecord | undefined;
     if (step?.order !== undefined || step?.child?.id !== this.#id) return;
@@ -345,6 +351,7 @@ export class RunEdit {
       edit.planRejoin();
       return;
     }
+    if (state === 'done' && told !== undefined && told.error === undefined) return;
     const failure = noResult(this.#workflow, this.#id, state === 'failed' ? error : undefined);
     const outcome =
       state === 'done' ? { value: result } : { error: { ...failureOf(failure), stack: error?.stack } };
@@ -375,7 +382,7 @@ export function isChildOf(head: Head | undefined, { workflow, id, nonce, place }
   return own?.workflow === workflow && own.id === id && own.nonce === nonce && own.place === place;
 }
 
-export function listedOf({ startedMs, endedMs, group, priority, traceparent, error }: Head): Listed {
+export function listedOf({ startedMs, endedMs, group, priority, traceparent, error, held }: Head): Listed {
   return {
     startedMs,
     endedMs,
@@ -383,5 +390,6 @@ export function listedOf({ startedMs, endedMs, group, priority, traceparent, err
     priority,
     traceparent,
     reason: error && cut(describeFailure(error), MAX_REASON_LENGTH),
+    held: held && { sinceMs: held.sinceMs, step: held.step, reason: cut(held.reason, MAX_REASON_LENGTH) },
   };
 }

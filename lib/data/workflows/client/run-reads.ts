@@ -2,21 +2,11 @@ import type { QueryOptions } from '../../../client/options.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { givenOf } from '../../../util/check-options.ts';
 import { pause } from '../../../util/runtime.ts';
+import { hasCode } from '../../queues/client/insist.ts';
+import { JobQueue } from '../../queues/client/job-queue.ts';
 import { lostRun, noResult, noRun } from '../errors.ts';
-import {
-  byArrival,
-  checkFormat,
-  type Head,
-  idInList,
-  type Listed,
-  listPrefix,
-  type Message,
-  parsePlace,
-  RUN_STATES,
-  RunKeys,
-  type StepRecord,
-} from '../layout.ts';
-import type { RunDetails, RunInfo, RunState, RunSummary, StepInfo } from '../types.ts';
+import { byArrival, checkFormat, type Head, HELD, heldId, heldKey, idInList, type Listed, listPrefix, type Message, parsePlace, placeOf, RUN_STATES, RunKeys, type RunProgress, type StepRecord } from '../layout.ts';
+import type { RunDetails, RunInfo, RunningStep, RunState, RunSummary, StepInfo } from '../types.ts';
 import type { Entry, RunStore } from './run-store.ts';
 
 /* What the handle, HTTP and the commands show of runs. */
@@ -24,6 +14,8 @@ import type { Entry, RunStore } from './run-store.ts';
 /** A node keeps a query that was aborted until its wait is over. */
 const WAIT_MS = 20_000;
 const PAUSE_MS = 100;
+/** A worker's idea of the cluster's time may lag by so much. An earlier worker has shown only steps that are older. */
+const CLOCK_SLACK_MS = 400;
 
 export async function getRun(
   store: RunStore,
@@ -51,8 +43,13 @@ export async function inspectRun(
   const under = <Value>(prefix: string): Entry<Value>[] =>
     entries.filter(({ key }) => key.startsWith(prefix)) as Entry<Value>[];
   const orderOf = ({ value }: Entry<StepRecord>): number => value.order ?? Number.MAX_SAFE_INTEGER;
+  const ended = new Set(under<StepRecord>(keys.steps).flatMap(({ key, value }) => (value.order === undefined ? [] : key)));
+  const running = (head.state === 'running' ? await runningSteps(store, id, options) : []).filter(
+    ({ name }) => !ended.has(keys.steps + placeOf(head.round ?? 0, 'step', 0, name)),
+  );
   return {
     ...infoOf(id, head, under(keys.input)[0]?.value),
+    ...(running.length > 0 && { running }),
     steps: under<StepRecord>(`${keys.steps}${head.round ?? 0}/`)
       .sort((a, b) => a.value.startedMs - b.value.startedMs || orderOf(a) - orderOf(b))
       .map(({ key, value }) => stepOf(head, key.slice(keys.steps.length), value)),
@@ -64,10 +61,31 @@ export async function inspectRun(
   };
 }
 
+/** Resolves to the attempts that the worker of a run has shown. A caller who cannot read the queue sees none. */
+export async function runningSteps(store: RunStore, id: string, options?: QueryOptions): Promise<RunningStep[]> {
+  try {
+    for await (const { state, progress, attempts } of new JobQueue(store.calls, store.name).find({ key: id }, options)) {
+      if (state !== 'taken') continue;
+      const { worker, startedMs: takenMs = 0, durationMs } = attempts.at(-1) ?? {};
+      const nowMs = durationMs === undefined ? store.wallNow() : takenMs + durationMs;
+      // The progress may be that of a worker that has died.
+      return ((progress as RunProgress | undefined)?.running ?? [])
+        .filter(({ startedMs }) => startedMs >= takenMs - CLOCK_SLACK_MS)
+        .map((step) => ({ ...step, ageMs: Math.max(0, nowMs - step.startedMs), ...givenOf({ worker }) }));
+    }
+  } catch (error) {
+    if (!hasCode(error, 'UNAUTHORIZED', 'NOT_FOUND', 'DATA_LOST')) throw error;
+  }
+  return [];
+}
+
 export function infoOf(id: string, head: Head, input: unknown): RunInfo {
   const { state, startedMs, endedMs, group, result, error, version } = head;
   const parent = head.parent && { workflow: head.parent.workflow, id: head.parent.id };
-  return { id, state, startedMs, input, ...givenOf({ endedMs, group, result, error, parent, version }) };
+  const hold = state === 'running' ? head.held : undefined;
+  const held = hold && { reason: hold.reason, sinceMs: hold.sinceMs, ...givenOf({ step: hold.step, stack: hold.stack }) };
+  const cancelling = state === 'cancelled' ? undefined : head.isCancelling;
+  return { id, state, startedMs, input, ...givenOf({ endedMs, group, result, error, parent, version, held, cancelling }) };
 }
 
 export function stepOf(head: Head, place: string, record: StepRecord): StepInfo {
@@ -100,11 +118,11 @@ export async function listRuns(
         limit,
         options,
       );
-      return page.entries.map(({ key, value: { startedMs, endedMs, group, reason } }, i) => ({
+      return page.entries.map(({ key, value: { startedMs, endedMs, group, reason, held } }, i) => ({
         cursor: Buffer.from(key.slice(prefix.length)),
         // What follows it in its own list is not known, so nothing of the other lists may follow it.
         isLast: page.more && i === page.entries.length - 1,
-        run: { id: idInList(key), state: one, startedMs, ...givenOf({ endedMs, group, reason }) },
+        run: { id: idInList(key), state: one, startedMs, ...givenOf({ endedMs, group, reason, held }) },
       }));
     }),
   );
@@ -116,6 +134,25 @@ export async function listRuns(
     runs: shown.filter(({ cursor }, i) => shown[i + 1]?.cursor.equals(cursor) !== true).map(({ run }) => run),
     next: last < 0 ? null : all[last]!.cursor.toString(),
   };
+}
+
+/** Like `listRuns`, for those that are held, by their ids. */
+export async function listHeld(
+  store: RunStore,
+  { after, limit }: { after?: string | undefined; limit: number },
+  options?: QueryOptions,
+): Promise<{ runs: RunSummary[]; next: string | null }> {
+  const { entries, more } = await store.page(HELD, after && heldKey(after), limit, options);
+  const ids = entries.map(({ key }) => heldId(key));
+  const runs = await Promise.all(
+    ids.map(async (id) => {
+      const { head } = await store.head(id, new RunKeys(id), options);
+      if (head === undefined) return [];
+      const { state, startedMs, group, held } = infoOf(id, head, undefined);
+      return held === undefined ? [] : [{ id, state, startedMs, held, ...givenOf({ group }) }];
+    }),
+  );
+  return { runs: runs.flat(), next: more ? ids.at(-1)! : null };
 }
 
 /**

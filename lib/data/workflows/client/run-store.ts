@@ -99,6 +99,15 @@ export class RunStore {
     return all;
   }
 
+  /** Yields the entries with a prefix, `limit` at a time. */
+  async *pages<Value>(prefix: string, limit: number, options?: QueryOptions): AsyncGenerator<readonly Entry<Value>[]> {
+    for (let after: string | undefined, more = true; more; ) {
+      const page = await this.page<Value>(prefix, after, limit, options);
+      yield page.entries;
+      [after, more] = [page.entries.at(-1)?.key, page.more];
+    }
+  }
+
   /** Resolves to the head of a run, and to the revision of the state in which it has that. */
   async head(id: string, keys: RunKeys, options?: QueryOptions): Promise<{ head?: Head; revision: number }> {
     const { entries, revision } = await this.page<Head>(keys.head, undefined, 1, options);

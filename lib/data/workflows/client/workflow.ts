@@ -3,46 +3,29 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import type { PinningCalls } from '../../../client/part-calls.ts';
-import {
-  checkOptions,
-  filledText,
-  filledTexts,
-  MAX_TIMER_MS,
-  type Rules,
-  signal as abortSignal,
-  timeMs,
-} from '../../../util/check-options.ts';
+import { checkOptions, filledText, filledTexts, flag, MAX_TIMER_MS, type Rules, signal as abortSignal, timeMs } from '../../../util/check-options.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
 import { jobTimeout } from '../../queues/client/failure.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Recurrence } from '../../queues/recurrence/recurrence.ts';
 import { describeRun } from '../errors.ts';
-import { RUN_STATES, SCHEDULES, type UpkeepJob, upkeepName } from '../layout.ts';
+import { idInList, listPrefix, RUN_STATES, SCHEDULES, type UpkeepJob, upkeepName } from '../layout.ts';
 import { checkName, checkScheduleName, checkSize, MAX_VALUE_BYTES } from '../limits.ts';
-import type {
-  AnyEvents,
-  RunCallOptions,
-  RunCommandOptions,
-  RunDetails,
-  RunInfo,
-  RunListOptions,
-  RunRetryOptions,
-  RunStartOptions,
-  RunState,
-  RunSummary,
-  WorkflowWorkOptions,
-} from '../types.ts';
+import type { AnyEvents, RunCallOptions, RunCancelOptions, RunCommandOptions, RunDetails, RunInfo, RunListOptions, RunMismatch, RunRetryOptions, RunReuseOptions, RunStartOptions, RunState, RunSummary, WorkflowWorkOptions } from '../types.ts';
 import type { Transact } from '../worker/context.ts';
+import { describeHold } from '../worker/holding.ts';
+import { verdictOn } from '../worker/verdict.ts';
 import { workOnRuns } from '../worker/work.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
+import { endAllHolds, endHold } from './end-hold.ts';
 import { cancelRun, removeRun, retryRun, sendEvent, startRun } from './run-changes.ts';
-import { awaitEnd, getRun, inspectRun, listRuns, resultOf } from './run-reads.ts';
+import { awaitEnd, getRun, inspectRun, listHeld, listRuns, resultOf } from './run-reads.ts';
 import { RunStore } from './run-store.ts';
 
 const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };
 const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText };
-const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES };
+const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES, reuseId: flag };
 const RETRY_RULES: Rules<RunRetryOptions> = {
   ...CALL_RULES,
   steps: filledTexts('a list of the names of steps'),
@@ -56,6 +39,7 @@ const LIST_RULES: Rules<RunListOptions> = {
   state: { form: `one of ${RUN_STATES.join(', ')}`, fits: (value) => RUN_STATES.includes(value as RunState) },
 };
 const PAGE_LENGTH = 200;
+const CHECKED_AT_ONCE = 20;
 
 /**
  * A handle for one workflow, made by `client.workflow`. That sends no request.
@@ -94,17 +78,23 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    *
    * @throws CordwoodError `TOO_LARGE`
    */
-  async start(input: Input, options: RunStartOptions & RunCommandOptions = {}): Promise<string> {
+  async start(input: Input, options: RunStartOptions & RunReuseOptions & RunCommandOptions = {}): Promise<string> {
+    return (await this.tryStart(input, options)).id;
+  }
+
+  /** Like `start`, but resolves to `{ id, started }`. */
+  async tryStart(input: Input, options: RunStartOptions & RunReuseOptions & RunCommandOptions = {}): Promise<{ readonly id: string; readonly started: boolean }> {
     checkOptions(options, START_CALL_RULES);
     checkStart(options);
     const { signal, timeoutMs, idempotencyKey } = options;
-    const { id } = await this.#checked(this.definition.schema, input, (checked) => {
+    return this.#checked(this.definition.schema, input, (checked) => {
       const fingerprint = idempotencyKey === undefined ? undefined : [this.name, options.id, checked];
       return startRun(
         this.#store,
         checked,
         {
           id: options.id,
+          reuseId: options.reuseId,
           group: options.group,
           priority: options.priority,
           version: this.definition.version,
@@ -113,7 +103,6 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
         { signal, timeoutMs, idempotencyKey, fingerprint },
       );
     });
-    return id;
   }
 
   /**
@@ -163,8 +152,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    *
    * @throws CordwoodError `NOT_FOUND`
    */
-  async cancel(id: string, options: RunCallOptions = {}): Promise<boolean> {
-    checkId(id, options, CALL_RULES);
+  async cancel(id: string, options: RunCancelOptions = {}): Promise<boolean> {
+    checkId(id, options, { ...CALL_RULES, force: flag });
     return cancelRun(this.#store, id, options);
   }
 
@@ -178,6 +167,63 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     checkId(id, options, RETRY_RULES);
     const { steps, ...call } = options;
     return retryRun(this.#store, id, steps, call);
+  }
+
+  /**
+   * Lets a held run go on with the present code. Steps of its journal that the code does not come to are passed over, so a
+   * renamed step runs again. Code that throws holds the run again. Resolves to false if it is not held.
+   *
+   * @throws CordwoodError `NOT_FOUND`
+   */
+  async resume(id: string, options: RunCallOptions = {}): Promise<boolean> {
+    checkId(id, options, CALL_RULES);
+    return endHold(this.#store, id, 'resume', options);
+  }
+
+  /**
+   * Fails a held run. Its parent then gets a `StepError`. Resolves to false if it is not held.
+   *
+   * @throws CordwoodError `NOT_FOUND`
+   */
+  async fail(id: string, options: RunCallOptions = {}): Promise<boolean> {
+    checkId(id, options, CALL_RULES);
+    return endHold(this.#store, id, 'fail', options);
+  }
+
+  /** Resumes all held runs. Resolves to their number. */
+  async resumeAll(options: RunCallOptions = {}): Promise<number> {
+    checkOptions(options, CALL_RULES);
+    return endAllHolds(this.#store, 'resume', options);
+  }
+
+  /** Fails all held runs. Resolves to their number. */
+  async failAll(options: RunCallOptions = {}): Promise<number> {
+    checkOptions(options, CALL_RULES);
+    return endAllHolds(this.#store, 'fail', options);
+  }
+
+  /** Lists the runs that are held. */
+  async *held(options: RunCallOptions = {}): AsyncGenerator<RunSummary, void, undefined> {
+    checkOptions(options, CALL_RULES);
+    for (let after: string | null | undefined; after !== null; ) {
+      const page = await listHeld(this.#store, { after, limit: PAGE_LENGTH }, options);
+      yield* page.runs;
+      after = page.next;
+    }
+  }
+
+  /** Resolves to the live runs that this code would hold. It replays their journals, calls no step, and only reads. */
+  async check(options: RunCallOptions = {}): Promise<RunMismatch[]> {
+    checkOptions(options, CALL_RULES);
+    this.#requireCode('check its runs');
+    const judge = async (id: string): Promise<RunMismatch[]> => {
+      const verdict = await verdictOn({ store: this.#store, definition: this.definition }, id, options);
+      return verdict?.hold === undefined ? [] : [{ id, ...describeHold(verdict.hold) }];
+    };
+    const found: RunMismatch[] = [];
+    for await (const entries of this.#store.pages(listPrefix('running'), CHECKED_AT_ONCE, options))
+      found.push(...(await Promise.all(entries.map(({ key }) => judge(idInList(key))))).flat());
+    return found;
   }
 
   /** Removes a run now, which frees its id. One that has not ended is cancelled. Resolves to false if there is none. */
@@ -243,11 +289,13 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    * finish, and other workers continue their runs.
    */
   async work(options: WorkflowWorkOptions = {}): Promise<void> {
-    if (this.definition.code === undefined)
-      throw badArgument(
-        new TypeError('only a handle with the code of the workflow can work: give it a function'),
-      );
+    this.#requireCode('work');
     await workOnRuns(this.#store, this.definition, this.#transact, options);
+  }
+
+  #requireCode(action: string): void {
+    if (this.definition.code === undefined)
+      throw badArgument(new TypeError(`only a handle with the code of the workflow can ${action}: give it a function`));
   }
 
   get #upkeep(): JobQueue<UpkeepJob> {

@@ -4,24 +4,19 @@ import { withFault } from '../../../client/whose-fault.ts';
 import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
 import { isTracing, Trace } from '../../../util/open-telemetry.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
-import {
-  hasStoppedWaiting,
-  isOutage,
-  isUnclear,
-  isUnrecoverable,
-  jobTimeout,
-} from '../../queues/client/failure.ts';
+import { hasStoppedWaiting, isOutage, isUnclear, isUnrecoverable, jobTimeout } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { stepKeys } from '../client/workflow-in-transaction.ts';
-import { failureOf } from '../errors.ts';
-import type { StepRecord } from '../layout.ts';
+import { failureOf, RetryAfterError } from '../errors.ts';
+import { parsePlace, placeOf, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
 import { stepKey } from '../step-key.ts';
 import type { StepContext, StepOptions } from '../types.ts';
 import type { WorkerContext } from './context.ts';
 import type { Execution } from './execution.ts';
-import { hasLost, type Step, type Turn } from './steps/step.ts';
+import { faultyStep, isBug } from './replay/hold.ts';
 import { stallOf, StepLimit } from './step-limit.ts';
+import { hasLost, type Step, type Turn } from './steps/step.ts';
 
 const DEFAULTS = { maxTries: 5, backoffMs: 1000, maxBackoffMs: 3_600_000 };
 /** The pause after an error of Cordwood that passes. */
@@ -53,14 +48,13 @@ export class Attempts {
   #startedMs = 0;
 
   constructor(
-    context: WorkerContext,
     execution: Execution,
     step: Step,
     work: (given: never) => unknown,
     options: StepOptions,
     isTransaction: boolean,
   ) {
-    this.#context = context;
+    this.#context = execution.context;
     this.#execution = execution;
     this.#step = step;
     this.#work = work;
@@ -87,7 +81,15 @@ export class Attempts {
 
   get #key(): string {
     const { id, head, store } = this.#execution.journal;
-    return stepKey(store.workflow, id, head!.nonce, this.#step.place);
+    const { place } = this.#step;
+    const formerly = this.#formerly;
+    const keyed = formerly === undefined ? place : placeOf(parsePlace(place).round, 'step', 0, formerly);
+    return stepKey(store.workflow, id, head!.nonce, keyed);
+  }
+
+  /** A renamed step keeps its key, because an attempt under the old name may have died without a record. */
+  get #formerly(): string | undefined {
+    return (this.#step.record ?? this.#options).formerly;
   }
 
   /** The number of the attempt that runs. */
@@ -101,11 +103,12 @@ export class Attempts {
     if (!execution.mayAttempt()) return;
     this.#startedMs = this.#step.record?.startedMs ?? execution.journal.nowMs;
     const trace = isTracing() ? this.#trace() : undefined;
-    if (this.#isTransaction) execution.request(this.#transact(trace), () => undefined);
-    else this.#call(trace);
+    const hide = execution.shown.add(this.#step.name, this.#tries);
+    if (this.#isTransaction) execution.request(this.#transact(trace), hide);
+    else this.#call(trace, hide);
   }
 
-  #call(trace: Trace | undefined): void {
+  #call(trace: Trace | undefined, hide: () => void): void {
     const execution = this.#execution;
     const { timeLimitMs } = this.#options;
     const stop = new Stop();
@@ -114,6 +117,7 @@ export class Attempts {
     const end = (hasFailed: boolean, outcome: unknown): void => {
       if (isOver) return;
       isOver = true;
+      hide();
       limit?.cancel();
       trace?.end(hasFailed ? { error: outcome instanceof Unfit ? outcome.error : outcome } : undefined);
       // A step that knows of the stop may have returned before its work was done. One that throws while its worker stops
@@ -219,6 +223,7 @@ export class Attempts {
       // The record could not be read, or the commit was refused. That is no failure of the step.
       if (hasCode(thrown, 'DATA_LOST') ? phase !== 'function' : phase === 'before' && isUnclear(thrown))
         throw thrown;
+      if (this.#holds(thrown)) return;
       const failed = this.#failed(thrown, () => (turn ??= execution.reserve(step)));
       record = await journal.commit(async (edit) => {
         const stored = (await edit.map.get(key)) as StepRecord | undefined;
@@ -227,7 +232,7 @@ export class Attempts {
         return failed;
       });
       if (record.state !== 'done' && this.#counts(error))
-        this.#context.onError(error, { id: journal.id, step: step.name });
+        this.#report(error);
     }
     step.record = record;
     if (record.state !== 'waiting') {
@@ -250,6 +255,7 @@ export class Attempts {
   }
 
   #fail(thrown: unknown): void {
+    if (this.#holds(thrown)) return;
     const execution = this.#execution;
     const step = this.#step;
     let turn: Turn | undefined;
@@ -257,7 +263,25 @@ export class Attempts {
     if (turn !== undefined) execution.save(step, record, turn);
     else this.#pause(record);
     const error = thrown instanceof Unfit ? thrown.error : thrown;
-    this.#context.onError(error, { id: execution.journal.id, step: step.name });
+    this.#report(error);
+  }
+
+  #report(error: unknown): void {
+    if (this.#counts(error)) this.#context.failures.add();
+    this.#context.onError(error, { id: this.#execution.journal.id, step: this.#step.name });
+  }
+
+  /** Holds a strict run instead of storing a failure that a bug has caused, which the code would answer by undoing its work. */
+  #holds(thrown: unknown): boolean {
+    if (!this.#context.definition.isStrict || hasLost(this.#step)) return false;
+    const { place } = this.#step;
+    const isLast = thrown instanceof NestedStep || this.#tries >= (this.#options.maxTries ?? DEFAULTS.maxTries);
+    if (thrown instanceof Unfit)
+      this.#execution.holdAt(faultyStep(place, 'has run, but its result cannot be stored', thrown.error, 'other code'));
+    else if (isLast && isBug(thrown)) this.#execution.holdAt(faultyStep(place, 'has a bug', thrown, 'a new worker'));
+    else return false;
+    this.#context.failures.add();
+    return true;
   }
 
   get #lapses(): number {
@@ -287,7 +311,7 @@ export class Attempts {
     const pauseMs = counts
       ? Math.min(backoffMs * 2 ** Math.min(tries - 1, 40), maxBackoffMs)
       : OUTAGE_PAUSE_MS;
-    const untilMs = Math.ceil(this.#execution.journal.nowMs + pauseMs);
+    const untilMs = Math.ceil(this.#execution.journal.nowMs + ((thrown instanceof RetryAfterError ? thrown.retryAfterMs : undefined) ?? pauseMs));
     const lapses = this.#lapses + Number(isUnclear(thrown)) || undefined;
     return { ...this.#record('waiting', tries), endedMs: undefined, untilMs, error, lapses };
   }
@@ -298,6 +322,7 @@ export class Attempts {
       order,
       after: this.#step.after,
       since: this.#step.since,
+      formerly: this.#formerly,
       startedMs: this.#startedMs,
       endedMs: this.#execution.journal.nowMs,
       tries: tries === 1 ? undefined : tries,

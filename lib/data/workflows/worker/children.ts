@@ -14,6 +14,7 @@ import { derivedNonce } from '../step-key.ts';
 import type { ChildOptions, RunFailure } from '../types.ts';
 import type { Execution } from './execution.ts';
 import type { Journal } from './journal.ts';
+import { faultyStep } from './replay/hold.ts';
 import type { Step } from './steps/step.ts';
 
 /** Starts the child of a step, unless it has one, and lets the step wait for it. */
@@ -42,6 +43,10 @@ export function awaitChild(
   const { journal } = execution;
   const startedMs = journal.nowMs;
   execution.request(startChild(journal, step, child, input, options), (started) => {
+    if (!('state' in started) && started.code !== 'CONFLICT' && execution.definition.isStrict) {
+      execution.holdAt(faultyStep(step.place, 'cannot be started with its input', started, 'a new worker'));
+      return;
+    }
     step.record = 'state' in started ? started : { ...step.record, state: 'waiting', startedMs };
     if (!('state' in started)) {
       execution.finish(step, { state: 'failed', error: started });

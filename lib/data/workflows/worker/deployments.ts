@@ -1,34 +1,22 @@
-import { clearInterval, setInterval } from 'node:timers';
 import { call } from '../../../client/part-calls.ts';
 import { MapInTransaction } from '../../maps/client/map-in-transaction.ts';
 import { Maps } from '../../maps/operations.ts';
-import { isOutage } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
-import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
-import { RunEdit } from '../client/run-edit.ts';
 import type { RunStore } from '../client/run-store.ts';
-import {
-  CODE_KEY,
-  type Deployed,
-  idInList,
-  type Listed,
-  listPrefix,
-  type UpkeepJob,
-  upkeepName,
-  VERSIONS,
-  WAKE_KEY,
-} from '../layout.ts';
+import { CODE_KEY, type Deployed, type UpkeepJob, upkeepName, VERSIONS, WAKE_KEY } from '../layout.ts';
 import { randomNonce } from '../step-key.ts';
 import type { WorkerContext } from './context.ts';
 import type { Journal } from './journal.ts';
+import { repeatedly } from './repeatedly.ts';
 
 /* Lets each run reach the code that stays after a deployment. One that is parked for a wait which that code lacks would stay so. */
 
-/** After a deployment, so many runs are woken in a second. */
-const WOKEN_AT_ONCE = 500;
-const ANNOUNCE_MS = 5000;
-const VERSION_TTL_MS = 20_000;
+/** The entry of a version lasts long, so that idle workers need not renew it. Whoever doubts it shortens it, and waits. */
+const VERSION_TTL_MS = 900_000;
+const DOUBTED_TTL_MS = 20_000;
+const RENEW_BEFORE_MS = 120_000;
+const FAREWELL_MS = 1000;
 /** Workers that take no part in a roll call for so long are gone. */
 const SILENCE_MS = 20_000;
 /** Old code parks runs for half the age of the new one. After a rollout as long as this, they are woken when it has gone. */
@@ -87,36 +75,33 @@ export class RollCall {
   }
 }
 
-/** Says which code this worker has, until the returned function is called. If that is new, all runs are woken. */
-export function announceCode({ store, definition: { version, hash }, onError }: WorkerContext): () => void {
+/** Says which code this worker has, until the returned function is called. If that is new, all runs are tried with it. */
+export function announceCode(context: WorkerContext): () => Promise<void> {
+  const { store, definition: { version, hash } } = context;
   const rollCall = new RollCall(store, hash);
-  const announce = async (): Promise<void> => {
-    const entry = { name: store.name, key: VERSIONS + version, value: true, ttlMs: VERSION_TTL_MS };
-    if (version > 0) await call(store.calls, Maps.put, entry, undefined);
+  const own = VERSIONS + version;
+  /** The value is the end of the entry, or `true` for one that ends soon. */
+  const put = (key: string, value: number | true, timeoutMs?: number): Promise<unknown> =>
+    call(store.calls, Maps.put, { name: store.name, key, value, ttlMs: value === true ? DOUBTED_TTL_MS : VERSION_TTL_MS }, { timeoutMs });
+  let isKnown = false;
+  const stop = repeatedly(context, async (isOver) => {
+    const renew = (): Promise<unknown> => put(own, store.wallNow() + VERSION_TTL_MS);
+    if (version > 0 && !isKnown) await renew();
+    isKnown = true;
     await rollCall.look();
+    const { entries } = await store.range<number | true>(VERSIONS, { level: 'local' });
+    const endMs = entries.find(({ key }) => key === own)?.value ?? true;
+    if (version > 0 && !isOver() && (endMs === true || endMs - store.wallNow() < RENEW_BEFORE_MS)) await renew();
+    for (const { key, value } of entries) if (value !== true && versionIn(key) > version) await put(key, true);
+  });
+  return async () => {
+    stop();
+    if (version > 0) await put(own, true, FAREWELL_MS).catch(() => undefined);
   };
-  let hasReported = false;
-  const tryTo = (): void =>
-    void announce().catch((error: unknown) => {
-      // It goes on, because somebody may grant what is missing.
-      if (isOutage(error) || hasReported) return;
-      hasReported = true;
-      onError(error, {});
-    });
-  const timer = setInterval(tryTo, ANNOUNCE_MS).unref();
-  tryTo();
-  return () => clearInterval(timer);
 }
 
-export async function wakeRuns({ store }: WorkerContext, job: Job, after: string | undefined): Promise<void> {
-  const { entries, more } = await store.page<Listed>(listPrefix('running'), after, WOKEN_AT_ONCE);
-  if (entries.length === 0) return;
-  await store.commit((attempt) => {
-    for (const { key, value } of entries) new RunEdit(attempt, store.workflow, idInList(key)).wake(value);
-    const upkeep = new QueueInTransaction<UpkeepJob>(attempt, job.queueName);
-    upkeep.ack(job, undefined);
-    if (more) upkeep.push({ task: 'wake', after: entries.at(-1)!.key }, { key: WAKE_KEY, delayMs: 1000 });
-  });
+function versionIn(key: string): number {
+  return Number(key.slice(VERSIONS.length));
 }
 
 /**
@@ -147,11 +132,7 @@ export async function wakeTime(
 }
 
 /** After a rollback, no worker with the higher version is left, and the run must not wait for one. */
-export async function isForNewerCode(
-  { definition, store }: WorkerContext,
-  journal: Journal,
-): Promise<boolean> {
-  if ((journal.head!.version ?? 0) <= definition.version) return false;
-  const { entries } = await journal.insist(() => store.range(VERSIONS));
-  return entries.some(({ key }) => Number(key.slice(VERSIONS.length)) > definition.version);
+export async function hasNewerWorkers({ definition, store }: WorkerContext): Promise<boolean> {
+  const { entries } = await store.range(VERSIONS);
+  return entries.some(({ key }) => versionIn(key) > definition.version);
 }

@@ -19,25 +19,15 @@ import type { Attempt } from '../../transactions/client/attempt.ts';
 import { readRefusal, Step } from '../../transactions/client/steps.ts';
 import { TransactionOp } from '../../transactions/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
-import type { Entry, Page, RunStore } from '../client/run-store.ts';
-import {
-  hasMarks,
-  type Head,
-  type Message,
-  type Parent,
-  type RunJob,
-  RunKeys,
-  type StepRecord,
-} from '../layout.ts';
+import type { Page } from '../client/run-store.ts';
+import { hasMarks, type Parent, type RunJob, type StepRecord } from '../layout.ts';
 import type { WorkerContext } from './context.ts';
-import { missingPart } from './missing-part.ts';
+import { StoredRun } from './replay/stored-run.ts';
 
 const LOCAL = { level: 'local' } as const;
 const FIRST_PAGE = 400;
 /** So many `BUSY` or `TIMEOUT` of one call are more than an election. */
 const MAX_STALLS = 3;
-/** About what a mark takes in a list, besides its key. */
-const MARK_BYTES = 22;
 
 /** The worker no longer has the job of a run. For the queue this is an outage, so it costs no attempt. */
 export class RunLost extends CordwoodError {
@@ -48,29 +38,10 @@ export class RunLost extends CordwoodError {
 }
 
 /** What is stored of one run, as the worker that has its job sees it. Every change is conditional on that job. */
-export class Journal {
-  readonly id: string;
+export class Journal extends StoredRun {
   readonly job: Job<RunJob>;
-  readonly keys: RunKeys;
-  readonly store: RunStore;
-  /** Undefined if the run is gone. */
-  head: Head | undefined;
-  headRevision = 0;
-  input: unknown;
-  /** Names a part that the run has lost. */
-  missing: string | undefined;
-  /** By their places: the records that were loaded, and that the code has not asked for yet. */
-  readonly records: Map<string, StepRecord> = new Map();
-  /** The inbox when it was loaded, and the revision up to which that is complete. */
-  messages: Entry<Message>[] = [];
-  revision = 0;
-  /** The number and size of all records. */
-  steps = 0;
-  bytes = 0;
   /** A time that the cluster's clock has certainly reached. */
   reachedMs = 0;
-  /** The children that it has not heard from. */
-  openChildren = 0;
   /** See `Head`, where it is cleared before the code runs. */
   checksCourse = false;
   readonly #onError: WorkerContext['onError'];
@@ -78,15 +49,13 @@ export class Journal {
   #condition: Uint8Array | undefined;
 
   constructor({ store, onError }: WorkerContext, job: Job<RunJob>) {
-    this.id = job.value.run;
+    super(store, job.value.run);
     this.job = job;
-    this.keys = new RunKeys(this.id);
-    this.store = store;
     this.#onError = onError;
   }
 
   /** The cluster's time. It may be a round trip ahead, so no wait that begins now is too short. */
-  get nowMs(): number {
+  override get nowMs(): number {
     const { clusterId, runtime } = this.store.calls;
     const ofTest = movableClocks.size === 0 ? undefined : movableClocks.get(clusterId?.() ?? '');
     return Math.ceil(ofTest?.() ?? runtime.now() + this.#offsetMs);
@@ -98,29 +67,9 @@ export class Journal {
   }
 
   async load(): Promise<void> {
-    const { keys, records } = this;
     const [reachedMs, range] = await this.insist(() => this.#read());
-    const { entries, revision } = range;
-    let { bytes } = range;
     this.reachedMs = reachedMs;
-    records.clear();
-    this.head = this.input = undefined;
-    this.messages = [];
-    this.openChildren = 0;
-    for (const entry of entries) {
-      const { key, value } = entry;
-      if (key.startsWith(keys.steps)) records.set(key.slice(keys.steps.length), value as StepRecord);
-      else if (key.startsWith(keys.inbox)) this.messages.push(entry as Entry<Message>);
-      else if (key.startsWith(keys.marks)) bytes -= key.length + MARK_BYTES;
-      else if (key === keys.input) this.input = value;
-      else if (key === keys.head) [this.head, this.headRevision] = [value as Head, entry.revision];
-    }
-    for (const { child, order } of records.values())
-      if (child !== undefined && order === undefined) this.openChildren++;
-    this.missing = this.head && missingPart(keys, this.head, range);
-    this.revision = revision;
-    this.steps = records.size;
-    this.bytes = this.messages.reduce((rest, { value }) => rest - encodeValue(value).length, bytes);
+    this.fill(range);
   }
 
   /** The time comes first, so that no event is missing which was sent before it. */
@@ -158,6 +107,14 @@ export class Journal {
   /** Commits changes, for which a repeat after an unknown outcome must be harmless. */
   commit<Result>(work: (edit: RunEdit, attempt: Attempt) => Result | Promise<Result>): Promise<Result> {
     return this.insist(() => this.store.commit((attempt) => work(this.editIn(attempt), attempt)));
+  }
+
+  /** Like `commit`, for changes that rest on the head as it was loaded. */
+  changeHead(change: (edit: RunEdit) => void): Promise<void> {
+    return this.commit((edit) => {
+      edit.requireHead(this.headRevision);
+      change(edit);
+    });
   }
 
   /** Stores that a step which was waiting has lost its race, and cancels its child. */

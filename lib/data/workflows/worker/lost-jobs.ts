@@ -1,7 +1,5 @@
-import { clearTimeout, setTimeout } from 'node:timers';
 import { call } from '../../../client/part-calls.ts';
 import { MapInTransaction } from '../../maps/client/map-in-transaction.ts';
-import { isOutage } from '../../queues/client/failure.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { QueueStatus } from '../../queues/client/job-types.ts';
 import type { Job } from '../../queues/client/job.ts';
@@ -9,31 +7,16 @@ import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts'
 import { Queues } from '../../queues/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
 import type { Entry, RunStore } from '../client/run-store.ts';
-import {
-  CODE_KEY,
-  type Deployed,
-  idInList,
-  type Listed,
-  listPrefix,
-  LISTS,
-  MEND_KEY,
-  RUN_STATES,
-  REMOVING,
-  TAKEN,
-  takenId,
-  type UpkeepJob,
-  upkeepKey,
-  upkeepName,
-} from '../layout.ts';
+import { CODE_KEY, type Deployed, idInList, type Listed, listPrefix, LISTS, MEND_KEY, REMOVING, RUN_STATES, TAKEN, takenId, type UpkeepJob, upkeepKey, upkeepName } from '../layout.ts';
 import type { WorkerContext } from './context.ts';
 import { checkRun, patrol, relist, retake } from './lost-runs.ts';
+import { repeatedly } from './repeatedly.ts';
 
 /*
  * Each run that is running has a job in the queue of the runs, and each that has ended has one in the other queue. Anybody
  * can drop a queue or discard a job, so the workers compare these numbers, and add the jobs that are missing.
  */
 
-const LOOK_MS = 5000;
 /** Counting goes through the keys, so it is rarer with many runs: for a million, every four minutes. */
 const MS_PER_RUN = 0.25;
 const AT_ONCE = 500;
@@ -43,39 +26,21 @@ const LOCAL = { level: 'local' } as const;
 
 /** Looks for runs that have lost their job or data, until the returned function is called. */
 export function watchJobs(context: WorkerContext): () => void {
-  const { store, onError } = context;
+  const { store } = context;
   const { runtime } = store.calls;
-  let timer: NodeJS.Timeout | undefined;
-  let isOver = false;
-  let hasReported = false;
   let countAtMs = 0;
-  const checkNext = patrol(context, () => isOver);
+  const checkNext = patrol(context);
   const mend = { name: upkeepName(store.workflow), value: { task: 'mend' }, key: MEND_KEY };
-  const look = async (): Promise<void> => {
+  return repeatedly(context, async (isOver) => {
     await mendIfAsked(store);
-    while (await planRemovals(store)) if (isOver) return;
+    while (await planRemovals(store)) if (isOver()) return;
     // A lost page seldom has only one run.
-    if (await checkNext()) await call(store.calls, Queues.push, mend, undefined);
-    if (isOver || runtime.now() < countAtMs) return;
+    if (await checkNext(isOver)) await call(store.calls, Queues.push, mend, undefined);
+    if (isOver() || runtime.now() < countAtMs) return;
     const { runs, lacksJobs } = await compare(store);
     if (lacksJobs) await call(store.calls, Queues.push, mend, undefined);
     countAtMs = runtime.now() + runs * MS_PER_RUN;
-  };
-  const repeat = (): void =>
-    void look()
-      .catch((error: unknown) => {
-        if (isOver || isOutage(error) || hasReported) return;
-        hasReported = true;
-        onError(error, {});
-      })
-      .then(() => {
-        if (!isOver) timer = setTimeout(repeat, LOOK_MS).unref();
-      });
-  repeat();
-  return () => {
-    isOver = true;
-    clearTimeout(timer);
-  };
+  });
 }
 
 /** While many runs start and end, the numbers may not show that one job is missing. */

@@ -5,21 +5,10 @@ import { openChildren } from '../client/run-changes.ts';
 import { isChildOf, listedOf } from '../client/run-edit.ts';
 import type { Entry, RunStore } from '../client/run-store.ts';
 import { lossOf, lostRun } from '../errors.ts';
-import {
-  FORMAT,
-  type Head,
-  idInList,
-  type Listed,
-  listKey,
-  LISTS,
-  LOST_NONCE,
-  RUN_STATES,
-  RunKeys,
-  stateInList,
-} from '../layout.ts';
+import { FORMAT, type Head, idInList, type Listed, listKey, LISTS, LOST_NONCE, RUN_STATES, RunKeys, stateInList } from '../layout.ts';
+import { failRun } from './conclude.ts';
 import type { WorkerContext } from './context.ts';
 import { missingPart } from './missing-part.ts';
-import { failRun } from './run-job.ts';
 
 /* A run is checked whenever it is loaded. But nothing wakes one whose event, child or head is lost, so the workers look for those. */
 
@@ -33,12 +22,12 @@ const MAX_REST_MS = 600_000;
 const LOCAL = { level: 'local' } as const;
 
 /** Returns a function that checks the next runs, unless it is too early. That resolves to whether one had lost its head. */
-export function patrol(context: WorkerContext, isOver: () => boolean): () => Promise<boolean> {
+export function patrol(context: WorkerContext): (isOver: () => boolean) => Promise<boolean> {
   const { store } = context;
   const { runtime } = store.calls;
   let after: string | undefined;
   let nextMs = 0;
-  return async () => {
+  return async (isOver) => {
     const startedMs = runtime.now();
     if (startedMs < nextMs) return false;
     const { entries, more } = await store.page<Listed>(LISTS, after, AT_ONCE, LOCAL);
@@ -74,7 +63,7 @@ export async function checkRun(
 }
 
 /** One run that cannot be read must not keep the others from being checked. */
-function passOver(error: unknown): undefined {
+export function passOver(error: unknown): undefined {
   if (!hasCode(error, 'DATA_LOST', 'UNAUTHORIZED', 'UNSUPPORTED')) throw error;
   return undefined;
 }
@@ -111,7 +100,8 @@ async function lacksChild(store: RunStore, id: string, head: Head, query?: Query
   for await (const children of openChildren(store, id, head, query))
     for (const child of children) {
       const { head: own } = await child.store.head(child.id, new RunKeys(child.id), query);
-      if (isChildOf(own, child.parent) && own!.isLost !== true) continue;
+      // A child that has ended may have no worker left to say so.
+      if (isChildOf(own, child.parent) && own!.state === 'running') continue;
       // A run may never receive the end of a child, which then expires. Each patrol would write to an idle cluster.
       const end = `${new RunKeys(id).inbox}child/${child.parent.place}`;
       if ((await store.page(end, undefined, 1, query, false)).entries[0]?.key !== end) return true;

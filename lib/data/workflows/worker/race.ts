@@ -3,9 +3,10 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { failureOf, StepError } from '../errors.ts';
 import { parsePlace, type StepRecord } from '../layout.ts';
 import { checkName, checkSize, MAX_VALUE_BYTES } from '../limits.ts';
-import { Branch, Past } from './steps/branch.ts';
 import type { WorkerContext } from './context.ts';
-import type { Execution } from './execution.ts';
+import { divergence } from './replay/hold.ts';
+import type { Replay } from './replay/replay.ts';
+import { Branch, Past } from './steps/branch.ts';
 import type { Step } from './steps/step.ts';
 
 const MAX_BRANCHES = 100;
@@ -17,7 +18,7 @@ type Outcome = { readonly value: unknown } | { readonly error: unknown };
  * can make another one win. A replay takes the losers as far as they had come: they may have noted what is to be undone.
  */
 export class Race {
-  readonly #execution: Execution;
+  readonly #replay: Replay;
   readonly #name: string;
   readonly #branches: ReadonlyMap<string, () => unknown>;
   readonly #onError: WorkerContext['onError'];
@@ -26,15 +27,15 @@ export class Race {
   /** Undefined if the code no longer has the winning branch. */
   #outcome: Outcome | undefined;
 
-  constructor(execution: Execution, name: string, branches: unknown, onError: WorkerContext['onError']) {
-    this.#execution = execution;
+  constructor(replay: Replay, name: string, branches: unknown, onError: WorkerContext['onError']) {
+    this.#replay = replay;
     this.#name = name;
     this.#branches = checkBranches(branches);
     this.#onError = onError;
   }
 
   resume(step: Step): void {
-    if (step.record !== undefined) this.#replay(step, step.record);
+    if (step.record !== undefined) this.#repeat(step, step.record);
     else if (step.branch?.past === undefined) this.#begin(step);
     // It was undecided when the branch around it lost.
     else for (const code of this.#branches.values()) void settled(code);
@@ -48,60 +49,74 @@ export class Race {
   }
 
   #begin(step: Step): void {
-    const execution = this.#execution;
-    const { branches, journal } = execution;
+    const replay = this.#replay;
+    const { branches, journal } = replay;
     const startedMs = journal.nowMs;
     const all = [...this.#branches].map(
       ([name, code]) => [name, code, new Branch(branches, branches.current)] as const,
     );
-    for (const [winner, code, branch] of all)
-      void branches
-        .enter(branch, () => settled(code))
-        .then((outcome) => {
-          if (branch.defeat !== undefined || !execution.isUndisturbed) return;
+    const decide = (winner: string, branch: Branch, outcome: Outcome): void => {
+          if (branch.defeat !== undefined || !replay.isUndisturbed) return;
           this.#outcome = outcome;
           const losers = all.map((one) => one[2]).filter((other) => other !== branch);
           const lost = losers.flatMap(({ places }) => places);
           try {
             checkSize('the list of the steps that have lost a race', encodeValue(lost), MAX_VALUE_BYTES);
           } catch (error) {
-            execution.fail(error);
+            replay.fail(error);
             return;
           }
           step.record = { state: 'waiting', startedMs, after: step.after };
           const fields = { state: 'done', winner, lost, ...storable(outcome) } as const;
-          execution.finish(step, fields, undefined, execution.reserveFirst(step));
-          for (const loser of losers) execution.stopBranch(loser, step.saving!);
+          replay.finish(step, fields, undefined, replay.reserveFirst(step));
+          for (const loser of losers) replay.stopBranch(loser, step.saving!);
+    };
+    // A cancelled run stays where it was.
+    const isStopped = replay.undoing?.hasBegun === false;
+    for (const [winner, code, branch] of all)
+      void branches
+        .enter(branch, () => settled(code))
+        .then((outcome) => {
+          if (branch.defeat !== undefined || isStopped) return;
+          // A bug must not win, since no fix would change the winner.
+          const hold = 'error' in outcome && !(outcome.error instanceof StepError) ? replay.holdFor(outcome.error) : undefined;
+          if (hold !== undefined) replay.end(hold);
+          else replay.admit(step, { kind: 'race', resume: () => decide(winner, branch, outcome) });
         });
   }
 
-  #replay(step: Step, record: StepRecord): void {
-    const execution = this.#execution;
-    const { branches } = execution;
+  #repeat(step: Step, record: StepRecord): void {
+    const replay = this.#replay;
+    const { branches } = replay;
     const outer = branches.current;
     const past = new Past(record, outer?.past);
     const losers = new Branch(branches, outer, past);
     this.#onHandOver = () => this.#stopLosers(step, losers);
-    execution.reserveForLosers(step, record.lost ?? []);
+    replay.reserveForLosers(step, record.lost ?? []);
     for (const [name, code] of this.#branches)
       if (name !== record.winner) void branches.enter(losers, () => settled(code));
       else
         void settled(code).then((outcome) => {
           this.#outcome = outcome;
-          execution.handOverStored(step);
+          replay.handOverStored(step);
         });
-    if (!this.#branches.has(record.winner!)) execution.handOverStored(step);
+    if (!this.#branches.has(record.winner!)) replay.handOverStored(step);
   }
 
   /** After a deployment, a loser may throw, return earlier, or stop at a new step, since nothing of it may run any more. */
   #stopLosers(step: Step, losers: Branch): void {
-    const execution = this.#execution;
+    const replay = this.#replay;
     const past = losers.past!;
-    const { id, records } = execution.journal;
+    const { id, records } = replay.journal;
     losers.lose(Promise.resolve());
     if (step.record!.isReported === true) return;
-    const missed = past.unasked.find((place) => past.hasGot(records.get(place)));
+    const all = past.unasked.filter((place) => past.hasGot(records.get(place)) && records.get(place)!.isWaived !== true);
+    const [missed] = all;
     if (missed === undefined) return;
+    if (replay.definition.isStrict) {
+      replay.end(divergence(`leaves the race ${JSON.stringify(this.#name)}`, all));
+      return;
+    }
     const shown = JSON.stringify;
     const stops =
       past.unknownStep === undefined ? '' : `stops at the new step ${shown(past.unknownStep)}, and `;
@@ -109,7 +124,7 @@ export class Race {
       `a branch that has lost the race ${shown(this.#name)} ${stops}no longer gets the result of ` +
       `${shown(parsePlace(missed).name)}. If code after the race depends on how far it has come, as to undo its work, check this run`;
     this.#onError(badArgument(new TypeError(message)), { id, step: this.#name });
-    execution.save(step, { ...step.record!, isReported: true });
+    replay.save(step, { ...step.record!, isReported: true });
   }
 }
 

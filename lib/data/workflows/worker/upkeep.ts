@@ -8,28 +8,19 @@ import type { OnFailed } from '../../queues/client/worker/failed-jobs.ts';
 import { cancelChildren, removeRun } from '../client/run-changes.ts';
 import { RunStore } from '../client/run-store.ts';
 import { cut } from '../errors.ts';
-import {
-  CODE_KEY,
-  type Deployed,
-  type Head,
-  isKnownFormat,
-  type RunJob,
-  RunKeys,
-  type StepRecord,
-  type UpkeepJob,
-  upkeepKey,
-  upkeepName,
-} from '../layout.ts';
+import { CODE_KEY, type Deployed, type Head, isKnownFormat, type RunJob, RunKeys, type StepRecord, type UpkeepJob, upkeepKey, upkeepName } from '../layout.ts';
 import { derivedNonce } from '../step-key.ts';
 import type { RunInfo } from '../types.ts';
+import { failRun } from './conclude.ts';
 import type { WorkerContext } from './context.ts';
-import { wakeRuns } from './deployments.ts';
+import { heldOf, reportHold } from './holding.ts';
 import { RunLost } from './journal.ts';
 import { mendRuns } from './lost-jobs.ts';
 import { relist } from './lost-runs.ts';
 import { postpone } from './postpone.ts';
+import type { Hold } from './replay/hold.ts';
 import { rejoinChildren } from './restored-parents.ts';
-import { failRun } from './run-job.ts';
+import { wakeRuns } from './wake-runs.ts';
 
 /* What the workers of a workflow do besides carrying out its code. */
 
@@ -183,7 +174,11 @@ export function onFailedJob(context: WorkerContext): OnFailed<RunJob> {
   return async ({ id: jobId, value, reason }) => {
     const id = (value as Partial<RunJob> | null)?.run;
     if (typeof id !== 'string') return;
+    const message = cut(`no worker could carry out the run: ${reason}`, 1300);
+    const hold: Hold = { kind: 'held', reason: `${message}. It is tried again by other code, or after resume`, awaits: 'other code' };
+    let held: Head | undefined;
     await store.edit(id, async (edit) => {
+      held = undefined;
       const head = await edit.readHead();
       if (head?.state === 'failed' && head.failedJob === jobId) return;
       if ((await new JobQueue(store.calls, store.name).job(jobId))?.state !== 'failed') return;
@@ -191,10 +186,18 @@ export function onFailedJob(context: WorkerContext): OnFailed<RunJob> {
         edit.runs.cancel(jobId);
         return;
       }
+      if (context.definition.isStrict) {
+        held = head;
+        edit.runs.cancel(jobId);
+        edit.replaceHead(head, { ...head, held: heldOf(context, head, hold) });
+        edit.wake(head);
+        return;
+      }
       const input = await edit.map.get(edit.keys.input);
-      const error = { name: 'Error', message: cut(`no worker could carry out the run: ${reason}`, 1300) };
+      const error = { name: 'Error', message };
       edit.runs.cancel(id);
       failRun(context, edit, id, head, input, { endedMs: store.wallNow(), error, failedJob: jobId });
     });
+    if (held !== undefined) reportHold(context, id, held, hold);
   };
 }

@@ -35,6 +35,10 @@ export class Waits {
     return this.#all.size === 0;
   }
 
+  get steps(): Step[] {
+    return [...this.#all.keys()];
+  }
+
   add(step: Step, waiter: Waiter): void {
     this.#all.set(step, waiter);
     this.#hasNews = true;

@@ -1,11 +1,5 @@
-import {
-  callback,
-  checkOptions,
-  MAX_TIMER_MS,
-  type Rules,
-  signal as abortSignal,
-  wholeNumber,
-} from '../../../util/check-options.ts';
+import { callback, checkOptions, MAX_TIMER_MS, type Rules, signal as abortSignal, wholeNumber } from '../../../util/check-options.ts';
+import { replayChecks } from '../../../util/replay-checks.ts';
 import { pause } from '../../../util/runtime.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import { describeFailure } from '../../queues/client/failure.ts';
@@ -20,6 +14,8 @@ import { type RunJob, type UpkeepJob, upkeepName } from '../layout.ts';
 import type { WorkflowWorkOptions } from '../types.ts';
 import type { Transact, WorkerContext } from './context.ts';
 import { announceCode } from './deployments.ts';
+import { FailureCount } from './failure-count.ts';
+import { watchHeldRuns } from './held-runs.ts';
 import { RunLost } from './journal.ts';
 import { watchJobs } from './lost-jobs.ts';
 import { handleRunJob } from './run-job.ts';
@@ -59,11 +55,19 @@ export async function workOnRuns(
     failure ??= { error };
     stop.abort();
   };
+  let hasStalled = false;
   const context: WorkerContext = {
     store,
     definition,
     transact,
     onFailed,
+    startedMs: store.wallNow(),
+    failures: new FailureCount(store),
+    replayCheck: () => (replayChecks.size === 0 ? undefined : replayChecks.get(store.calls.clusterId?.() ?? '')),
+    onStall: (error, id) => {
+      if (!hasStalled) context.onError(error, { id });
+      hasStalled = true;
+    },
     // If that ended the worker, a run whose error cannot be logged would end each worker in turn.
     onError: (error, where) => {
       const tell: (...given: Parameters<typeof onError>) => unknown = onError;
@@ -80,6 +84,7 @@ export async function workOnRuns(
   const common = { leaseMs, closeGraceMs, signal, onError: onJobError };
   const endAnnouncing = announceCode(context);
   const endWatching = watchJobs(context);
+  const endReviewing = watchHeldRuns(context);
   // The worker of a queue ends if it cannot take jobs for a minute, but their page may still come back.
   const keepUp = async (work: () => Promise<void>): Promise<void> => {
     do {
@@ -112,8 +117,9 @@ export async function workOnRuns(
       ),
     ).catch(fail),
   ]);
-  endAnnouncing();
   endWatching();
+  endReviewing();
+  await Promise.all([endAnnouncing(), context.failures.flush()]);
   if (failure !== undefined) throw failure.error;
 }
 

@@ -42,6 +42,11 @@ export function parked({
   });
 }
 
+/** Whether a worker without `strict` reports with this error what that option would have held. */
+export function isOfStrict(error: unknown): boolean {
+  return String(error).includes('strict: true would have held');
+}
+
 export function gate<Value = void>(): { opened: Promise<Value>; open: (value: Value) => void } {
   let open!: (value: Value) => void;
   return { opened: new Promise<Value>((resolve) => (open = resolve)), open };

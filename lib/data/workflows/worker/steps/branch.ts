@@ -3,7 +3,7 @@ import { parsePlace, type StepKind, type StepRecord } from '../../layout.ts';
 import type { Step } from './step.ts';
 
 /** A branch calls the `run` of the code around it, so only its context tells whose step that is. */
-const current = new AsyncLocalStorage<Branch>();
+const current = new AsyncLocalStorage<Branch | undefined>();
 /** Before Node.js 24, `AsyncLocalStorage` slows down every promise of the process. So it is on only while these use it. */
 let users = 0;
 
@@ -30,8 +30,8 @@ export class Past {
     return [...this.#places.values()].flatMap((places) => [...places]);
   }
 
-  take(kind: StepKind, name: string): string | undefined {
-    const places = this.#places.get(`${kind}/${name}`);
+  take(kind: StepKind, name: string, formerly: string = name): string | undefined {
+    const places = this.#places.get(`${kind}/${name}`) ?? this.#places.get(`${kind}/${formerly}`);
     const [place] = places ?? [];
     if (place === undefined) this.unknownStep ??= name;
     else places!.delete(place);
@@ -93,6 +93,11 @@ export class Branches {
     if (!this.#isUsed) users++;
     this.#isUsed = true;
     return current.run(branch, code);
+  }
+
+  /** Calls code that belongs to no branch, from a turn that a branch may have caused. */
+  outside<Result>(code: () => Result): Result {
+    return this.#isUsed ? current.run(undefined, code) : code();
   }
 
   close(): void {

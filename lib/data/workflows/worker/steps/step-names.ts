@@ -39,6 +39,17 @@ export class StepNames {
     return [place, last !== undefined && (last.open !== undefined || last.events !== wait.events)];
   }
 
+  /** Returns the place that the next step with this name would get. */
+  peek(kind: StepKind, name: string): string {
+    return placeOf(this.#round, kind, this.#counts.get(`${kind}/${name}`) ?? 0, name);
+  }
+
+  /** Lets the undoing of a run use the names of its steps again. Waits go on counting, since each has had its own event. */
+  reopen(): void {
+    this.#waits.clear();
+    for (const key of this.#counts.keys()) if (!key.startsWith('event/')) this.#counts.delete(key);
+  }
+
   /** Moves on to the first place that this wait can use. A loser stops at its `own`, as it did the first time. */
   passEmptyWaits(name: string, { expectsTimeout }: AwaitedEvents, own?: string): void {
     const counted = `event/${name}`;

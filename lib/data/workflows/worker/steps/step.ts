@@ -64,9 +64,11 @@ export class ResultOrder {
   readonly survived: number = 0;
   /** The lowest order is the last. */
   readonly #turns: Turn[] = [];
-  #highest = 0;
+  #highest: number;
 
-  constructor(stored: Iterable<StepRecord>) {
+  /** New results get orders above `floor`. */
+  constructor(stored: Iterable<StepRecord>, floor = 0) {
+    this.#highest = floor;
     for (const { order = 0, after = 0 } of stored) {
       this.#highest = Math.max(this.#highest, order);
       this.survived = Math.max(this.survived, after);

@@ -1,0 +1,63 @@
+import { parsePlace, type StepRecord } from '../../layout.ts';
+import type { Step } from '../steps/step.ts';
+
+const NOUNS = { step: 'step', sleep: 'sleep', event: 'wait', child: 'child', race: 'race' } as const;
+
+export function describePlace(place: string): string {
+  const { kind, name } = parsePlace(place);
+  return `the ${NOUNS[kind]} ${JSON.stringify(name)}`;
+}
+
+/** Compares how far the code has come in a replay with how far the run had come before. */
+export class Course {
+  readonly #unasked: ReadonlyMap<string, StepRecord>;
+  readonly #isExcused: (place: string, record: StepRecord) => boolean;
+  /** Where the run was: at the steps that wait, or else at those that began last. */
+  readonly #front: string[] = [];
+
+  /** `unasked`: the records of the run, from which the replay removes those that the code comes to. */
+  constructor(unasked: ReadonlyMap<string, StepRecord>, isExcused: (place: string, record: StepRecord) => boolean) {
+    this.#unasked = unasked;
+    this.#isExcused = isExcused;
+    let latest = 0;
+    for (const [place, { state, after = 0, since, isSkipped }] of unasked) {
+      // A step that a deployment has added lies before the waits that the run had reached.
+      const rank = state === 'waiting' ? Number.MAX_SAFE_INTEGER - Number(since !== undefined) : after;
+      if (state === 'abandoned' || isSkipped === true || rank < latest) continue;
+      if (rank > latest) this.#front.length = 0;
+      latest = rank;
+      this.#front.push(place);
+    }
+  }
+
+  /** Whether the code has come to every step of the journal. */
+  get isComplete(): boolean {
+    for (const place of this.#unasked.keys()) if (this.#isMissed(place)) return false;
+    return true;
+  }
+
+  /** Whether the code has come to where the run was, although it may have skipped steps on its way. */
+  get isAtFront(): boolean {
+    return !this.#front.some((place) => this.#isMissed(place));
+  }
+
+  /** The places that the code has not come to, the earliest first. */
+  get missed(): string[] {
+    return [...this.#unasked]
+      .filter(([place]) => this.#isMissed(place))
+      .sort(([, a], [, b]) => (a.after ?? 0) - (b.after ?? 0) || a.startedMs - b.startedMs)
+      .map(([place]) => place);
+  }
+
+  /** Whether one of these steps is new, and begins at a point from which the run had gone on with others. */
+  isLeftBy(steps: readonly Step[]): boolean {
+    const last = this.missed.at(-1);
+    const lastAfter = last === undefined ? -1 : (this.#unasked.get(last)!.after ?? 0);
+    return steps.some(({ record, after }) => record === undefined && after <= lastAfter);
+  }
+
+  #isMissed(place: string): boolean {
+    const record = this.#unasked.get(place);
+    return record !== undefined && record.state !== 'abandoned' && record.isWaived !== true && !this.#isExcused(place, record);
+  }
+}

@@ -1,0 +1,95 @@
+import { MovableTimer } from '../../../../util/movable-timer.ts';
+import type { Definition } from '../../client/definition.ts';
+import type { StepRecord } from '../../layout.ts';
+import { type Ending, MAX_STALL_MS, stalled } from '../ending.ts';
+import { hasLost, type Step, type Turn } from '../steps/step.ts';
+import { type Deferred, Replay } from './replay.ts';
+import type { StoredRun } from './stored-run.ts';
+
+/** Placeholders can keep a loop going forever, so they are given this often, and twice more for each stored step. */
+const MIN_ROUNDS = 100;
+const BLOCKED: Ending = { kind: 'parked', runAt: Infinity, unsaved: [] };
+
+/** A replay that calls no step and stores nothing. If the code fits the journal and does not end, it ends as `parked`. */
+export class DryRun extends Replay {
+  /** The steps at which the code stands. */
+  deferred: Deferred[] = [];
+  /** The places at which it has stood before it had come to all stored steps. */
+  readonly early: Set<string> = new Set();
+  readonly #placeholder: (() => unknown) | undefined;
+  #roundsLeft: number;
+  #wouldWrite = false;
+  #stall: MovableTimer | undefined;
+
+  /** With a `placeholder`, the code gets past the steps that keep it from the stored ones. */
+  constructor(definition: Definition, stored: StoredRun, placeholder?: () => unknown) {
+    super(definition, stored);
+    this.#placeholder = placeholder;
+    this.#roundsLeft = placeholder === undefined ? 0 : MIN_ROUNDS + 2 * stored.steps;
+  }
+
+  /** Whether the code waits for just what the journal says, so that a worker would only park the run again. */
+  get isAtRest(): boolean {
+    const isAsStored = ({ step: { record }, call: { events } }: Deferred): boolean =>
+      record?.state === 'waiting' &&
+      (events === undefined ||
+        (events.names.join('\n') === record.events!.join('\n') && events.hasTimeout === (record.untilMs !== undefined)));
+    return this.ending === BLOCKED && !this.#wouldWrite && this.course.isAtFront && this.deferred.every(isAsStored);
+  }
+
+  admit(step: Step, call: Deferred['call']): void {
+    if (call.kind === 'race' && this.fits(this.deferred)) call.resume(step);
+    else this.deferred.push({ step, call });
+  }
+
+  save(step: Step, record: StepRecord, turn?: Turn): void {
+    this.#wouldWrite = true;
+    step.record = record;
+    step.saving = Promise.resolve();
+    if (turn !== undefined) turn.record = record;
+    this.planTurn();
+  }
+
+  protected move(turn: Turn): void {
+    this.save(turn.step, turn.step.record!, turn);
+  }
+
+  protected abandonChild(): void {
+    this.#wouldWrite = true;
+  }
+
+  protected whenBlocked(): void {
+    const deferred = (this.deferred = this.deferred.filter(({ step }) => !hasLost(step)));
+    if (deferred.length === 0) this.#stall ??= new MovableTimer(this.journal.store.calls.clusterId?.(), MAX_STALL_MS, () => this.fail(stalled()));
+    else if (this.fits(deferred)) this.end(BLOCKED);
+    else {
+      for (const { step } of deferred) this.early.add(step.place);
+      if (!this.isRollback && deferred.some(({ call }) => call.added === true)) this.end(BLOCKED);
+      else if (this.#roundsLeft-- <= 0 || !this.#pass()) this.end(this.divergenceAt(deferred));
+    }
+  }
+
+  /** Gives placeholders to the steps that most likely stand before stored ones. Returns false if there are none. */
+  #pass(): boolean {
+    const rankOf = ({ step }: Deferred): number => 2 * Number(step.since !== undefined) + Number(step.record === undefined);
+    const candidates = this.deferred.filter(({ call }) => call.added !== false);
+    const best = candidates.reduce((rank, one) => Math.max(rank, rankOf(one)), 0);
+    const passed = new Set(candidates.filter((one) => rankOf(one) === best));
+    this.deferred = this.deferred.filter((one) => !passed.has(one));
+    this.planTurn();
+    for (const { step, call } of passed)
+      if (call.kind === 'race') call.resume(step);
+      else this.finish(step, { state: 'done', event: call.events?.names[0], value: this.#placeholder!() });
+    return passed.size > 0;
+  }
+
+  protected noteActivity(): void {
+    this.#stall?.cancel();
+    this.#stall = undefined;
+  }
+
+  protected windDown(ending: Ending): void {
+    this.#stall?.cancel();
+    this.close(ending);
+  }
+}

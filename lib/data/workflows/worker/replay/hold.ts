@@ -1,0 +1,60 @@
+import { describeFailure, isUnrecoverable } from '../../../queues/client/failure.ts';
+import { failureOf, StepError } from '../../errors.ts';
+import { parsePlace } from '../../layout.ts';
+import { describePlace } from './course.ts';
+
+/** Why a run must not go on with the code that a worker has. */
+export interface Hold {
+  readonly kind: 'held';
+  readonly reason: string;
+  readonly step?: string | undefined;
+  readonly error?: unknown;
+  /** The places that `resume` waives. */
+  readonly missed?: readonly string[];
+  readonly retryFrom?: number | undefined;
+  /** Set if a replay does not show the cause, but only another attempt: what that attempt waits for. */
+  readonly awaits?: 'other code' | 'a new worker';
+}
+
+/** Whether strict code declares with this error that its run has failed. */
+export function isIntended(error: unknown): boolean {
+  return error instanceof StepError || isUnrecoverable(error);
+}
+
+/** Whether the function of a step has thrown what JavaScript throws at a bug. The `TypeError` of `fetch` has a cause. */
+export function isBug(error: unknown): boolean {
+  const isOfLanguage = [TypeError, ReferenceError, RangeError, SyntaxError].some((type) => error instanceof type);
+  return isOfLanguage && (error as Error).cause === undefined;
+}
+
+/** `action`: what the code does instead of coming to the first of the `missed` places. */
+export function divergence(action: string, missed: readonly string[]): Hold {
+  const reason =
+    `the journal has ${describePlace(missed[0]!)}, but the code ${action} without having come to it. Roll the code back, or ` +
+    'declare the change with formerly, added or version. If it has not changed, move clocks and random numbers into steps';
+  return { kind: 'held', reason, step: parsePlace(missed[0]!).name, missed };
+}
+
+/** `next`: a place that the run had come to, and the code has not. `last`: the place of the last result that the code has got. */
+export function thrownBy(error: unknown, next: string | undefined, last: string | undefined): Hold {
+  const place = next ?? last;
+  const where = place === undefined ? 'at its start' : `${next === undefined ? 'after' : 'before it came to'} ${describePlace(place)}`;
+  const advice = next === undefined ? '. To fail a run on purpose, throw an UnrecoverableError' : '';
+  const reason = `the code has thrown ${where}: ${describeError(error)}${advice}`;
+  return { kind: 'held', reason, step: place && parsePlace(place).name, error };
+}
+
+export function unawaited(place: string): Hold {
+  const reason = `the code has ended without awaiting ${describePlace(place)}: await it, and use run.map instead of forEach`;
+  return { kind: 'held', reason, step: parsePlace(place).name };
+}
+
+/** `what` continues a sentence whose subject is the step. */
+export function faultyStep(place: string, what: string, error: unknown, awaits: NonNullable<Hold['awaits']>): Hold {
+  const reason = `${describePlace(place)} ${what}: ${describeError(error)}. It is tried again by ${awaits}, or after resume`;
+  return { kind: 'held', reason, step: parsePlace(place).name, error, awaits };
+}
+
+function describeError(error: unknown): string {
+  return `${failureOf(error).name}: ${describeFailure(error)}`;
+}

@@ -1,0 +1,80 @@
+import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
+import type { QueryOptions } from '../../../../client/options.ts';
+import type { Entry, Page, RunStore } from '../../client/run-store.ts';
+import { type Head, isKnownFormat, type Message, RunKeys, type StepRecord } from '../../layout.ts';
+import { missingPart } from '../missing-part.ts';
+
+/** About what a mark takes in a list, besides its key. */
+const MARK_BYTES = 22;
+
+/** What was read of one run. It serves one replay, which takes its records out, and whose code may change their values. */
+export class StoredRun {
+  readonly id: string;
+  readonly keys: RunKeys;
+  readonly store: RunStore;
+  /** Undefined if the run is gone. */
+  head: Head | undefined;
+  headRevision = 0;
+  input: unknown;
+  /** Names a part that the run has lost. */
+  missing: string | undefined;
+  /** By their places: the records that were loaded, and that the code has not asked for yet. */
+  readonly records: Map<string, StepRecord> = new Map();
+  /** The inbox when it was loaded, and the revision up to which that is complete. */
+  messages: Entry<Message>[] = [];
+  revision = 0;
+  /** The number and size of all records. */
+  steps = 0;
+  bytes = 0;
+  /** The children that it has not heard from. */
+  openChildren = 0;
+  /** Whether an operator has just let it go on. */
+  isResumed = false;
+
+  constructor(store: RunStore, id: string) {
+    this.id = id;
+    this.keys = new RunKeys(id);
+    this.store = store;
+  }
+
+  /** Reads a run without having its job. Resolves to undefined unless it is running, whole, and in a known format. */
+  static async read(store: RunStore, id: string, query?: QueryOptions): Promise<StoredRun | undefined> {
+    const run = new StoredRun(store, id);
+    run.fill(await store.range(run.keys.range, query));
+    const { head, missing, records } = run;
+    if (head?.state !== 'running' || !isKnownFormat(head.format) || missing !== undefined) return undefined;
+    // A long journal is removed only after `continueAsNew`.
+    for (const place of records.keys()) if (!place.startsWith(`${head.round ?? 0}/`)) records.delete(place);
+    if (records.size < run.steps) [run.steps, run.bytes] = [records.size, 0];
+    return run;
+  }
+
+  get nowMs(): number {
+    return this.head!.startedMs;
+  }
+
+  protected fill(range: Page): void {
+    const { keys, records } = this;
+    const { entries, revision } = range;
+    let { bytes } = range;
+    records.clear();
+    this.head = this.input = undefined;
+    this.messages = [];
+    this.openChildren = 0;
+    for (const entry of entries) {
+      const { key, value } = entry;
+      if (key.startsWith(keys.steps)) records.set(key.slice(keys.steps.length), value as StepRecord);
+      else if (key.startsWith(keys.inbox)) this.messages.push(entry as Entry<Message>);
+      else if (key.startsWith(keys.marks)) bytes -= key.length + MARK_BYTES;
+      else if (key === keys.input) this.input = value;
+      else if (key === keys.head) [this.head, this.headRevision] = [value as Head, entry.revision];
+    }
+    for (const { child, order } of records.values())
+      if (child !== undefined && order === undefined) this.openChildren++;
+    this.missing = this.head && missingPart(keys, this.head, range);
+    this.revision = revision;
+    this.steps = records.size;
+    this.bytes = this.messages.reduce((rest, { value }) => rest - encodeValue(value).length, bytes);
+  }
+
+}

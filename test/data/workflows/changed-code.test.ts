@@ -1,0 +1,114 @@
+// A strict workflow is changed at random, deployed among its old workers, and rolled back. `CHANGE_SEEDS=500` tries more.
+import t, { type Test } from 'tap';
+import { StepError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { startTestNode } from '../../../lib/testing/test-node.ts';
+import { Rng } from '../../../';
+import { until } from '../../support/until.ts';
+import { DAY_MS, parked, working } from './support/rig.ts';
+
+const { client } = await startTestNode({ after: (close) => t.teardown(close) });
+
+/** `effect` is what a step does to the world, whatever its name is. */
+interface Line {
+  readonly kind: 'step' | 'transaction' | 'pair' | 'race' | 'wait' | 'throw' | 'caught';
+  readonly name: string;
+  readonly effect: string;
+  readonly formerly?: string;
+}
+
+const line = (kind: Line['kind'], name: string): Line => ({ kind, name, effect: name });
+const WAITS = ['go 0', 'go 1', 'go 2'];
+
+/** `at` and `other` are lines with steps. */
+const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]> = {
+  add: (old, at) => old.toSpliced(at, 0, line('step', 'new'), line('pair', 'newer')),
+  formerly: (old, at) => old.with(at, { ...old[at]!, name: 'new', formerly: old[at]!.name }),
+  rename: (old, at) => old.with(at, { ...old[at]!, name: 'new' }),
+  remove: (old, at) => old.toSpliced(at, 1),
+  reorder: (old, at, other) => old.with(at, old[other]!).with(other, old[at]!),
+  'rename and move': (old, at, other) => old.toSpliced(at, 1).toSpliced(other, 0, { ...old[at]!, name: 'new' }),
+  branch: (old, at) => [...old.slice(0, at), { ...old[at]!, name: 'new' }],
+  throw: (old, at) => old.toSpliced(at, 0, line('throw', 'bug')),
+  'throw in a race': (old, at) => old.toSpliced(at, 0, line('caught', 'bug')),
+};
+
+async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[]): Promise<void> {
+  for (const { kind, name, effect, formerly } of lines) {
+    const step = async (part: string): Promise<number> => {
+      const work = () => ({ receipt: { number: effects.push(`${run.id} ${effect}${part}`) } });
+      const options = { formerly: formerly && formerly + part };
+      return (await run[kind === 'transaction' ? kind : 'step'](name + part, work, options)).receipt.number;
+    };
+    const both = (): Promise<number> => step(' a').then(() => step(' b'));
+    const late = (): Promise<void> => run.sleep(name, DAY_MS, { formerly });
+    if (kind === 'throw') throw new TypeError('a bug');
+    if (kind === 'caught') await run.race(name, { bug: () => Promise.reject(new TypeError('a bug')) }).catch(() => step(' refund'));
+    else if (kind === 'wait') await run.waitFor(name);
+    else if (kind === 'pair') await Promise.all([both(), step(' c')]);
+    else if (kind === 'race') await run.race(name, { both, late }, { formerly });
+    else await step('');
+  }
+}
+
+async function deployAndRollBack(t: Test, seed: number, change: string): Promise<void> {
+  const rng = new Rng(seed);
+  const pick = <Item>(items: readonly Item[]): Item => items[Math.floor(rng.next() * items.length)]!;
+  const kinds = ['step', 'transaction', 'pair', 'race'] as const;
+  const lines = WAITS.flatMap((wait, i) => [line(pick(kinds), `s${i}`), line(pick(kinds), `t${i}`), line('wait', wait)]);
+  const steps = lines.flatMap(({ kind }, i) => (kind === 'wait' ? [] : i));
+  const changed = CHANGES[change]!(lines, pick(steps), pick(steps));
+  const effects: string[] = [];
+  const old = client.workflow(`child ${seed}`, { strict: true }, (run) => follow(run, lines, effects));
+  const next = client.workflow(old.name, { strict: true }, (run) => follow(run, changed, effects));
+  const parent = client.workflow(`parent ${seed}`, { strict: true }, (run) =>
+    run.child('child', old, null, { id: run.id }).catch((error: unknown) => {
+      if (!(error instanceof StepError)) throw error;
+      return run.step('refund', () => effects.push('refund'));
+    }),
+  );
+  const unsent = new Map(['a', 'b', 'c', 'd'].map((id) => [id, [...WAITS]]));
+  const ids = [...unsent.keys()];
+  const advance = async (counts: readonly number[]): Promise<void> => {
+    for (const [id, events] of unsent)
+      for (const event of events.splice(0, pick(counts)))
+        await old.send(id, event).catch((error: unknown) => t.match(error, { message: /it is done/ }));
+    await parked(old);
+  };
+
+  working(t, parent);
+  const first = working(t, old, { concurrency: 1 });
+  for (const id of ids) await parent.start(null, { id });
+  await parked(parent);
+  await advance([0, 1, 2]);
+  const before = effects.length;
+  const mismatches = await next.check();
+  t.strictSame([await old.check(), effects.length], [[], before], 'a check has no effect, and the old code fits');
+  if (change === 'add' || change === 'formerly') t.strictSame(mismatches, [], 'the change is safe');
+
+  const canary = working(t, next, { concurrency: 1 });
+  await advance([0, 1]);
+  await first.stop();
+  await advance([0, 1]);
+  await canary.stop();
+
+  const last = working(t, old);
+  await advance([WAITS.length]);
+  for (const id of ids) {
+    const { state, steps: journal } = (await old.inspect(id))!;
+    // Only a run that has taken a step of the new code may stay held.
+    const isForeign = state === 'running' && journal.some(({ name }) => name.startsWith('new'));
+    if (!isForeign) await parent.result(id, { timeoutMs: 60_000 });
+    else {
+      const held = await until('it is held', async () => (await old.get(id))!.held);
+      t.ok(journal.some(({ name }) => name === held.step) && held.reason.includes(`"${held.step}"`), held.reason);
+    }
+  }
+  await last.stop();
+  t.strictSame(effects.filter((effect, i) => effects.indexOf(effect) < i || effect.includes('refund')), [], 'nothing is repeated or undone');
+}
+
+const names = Object.keys(CHANGES);
+for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 2 * names.length); seed++) {
+  const change = names[seed % names.length]!;
+  t.test(`seed ${seed}: ${change}`, (t) => deployAndRollBack(t, seed, change));
+}

@@ -1,0 +1,83 @@
+// What happens around the end of a run: undoing, last events, parents and the reuse of its id.
+import t from 'tap';
+import { UnrecoverableError } from '../../../lib/client/index.ts';
+import { startTestNode } from '../../../lib/testing/test-node.ts';
+import { until } from '../../support/until.ts';
+import { DAY_MS, gate, parked, working } from './support/rig.ts';
+
+const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
+const CANCELLED = { code: 'RUN_CANCELLED' };
+
+for (const strict of [true, false])
+  t.test(`a cancelled run undoes its steps, the last one first (strict: ${strict})`, async (t) => {
+    const effects: string[] = [];
+    const booked = gate();
+    const trip = client.workflow(t.name, { strict, undoOnCancel: true }, async (run) => {
+      const step = (name: string): Promise<unknown> => run.step(name, () => effects.push(name));
+      await step('charge');
+      run.onCancel(() => run.sleep('bank', DAY_MS).then(() => step('refund')));
+      await run.step('book', () => (effects.push('book'), booked.opened));
+      run.onCancel(() => step('unbook'));
+      if (run.id === 'failed') throw new UnrecoverableError('no');
+      if (run.id === 'refunding') await step('refund');
+      await run.race('race', { go: () => run.waitFor('go'), late: () => run.sleep('late', DAY_MS / 2) });
+      await step('travel');
+    });
+    const { errors } = working(t, trip);
+    for (const id of ['busy', 'waiting', 'failed', 'refunding']) {
+      await trip.start(null, { id });
+      await (id === 'busy' ? until('it books', () => effects.includes('book')) : parked(trip));
+      t.strictSame([await trip.cancel(id), await trip.cancel(id)], [true, false]);
+      booked.open();
+      await parked(trip);
+      t.match(await trip.get(id), { state: 'running', cancelling: true });
+      await clock.advance(2 * DAY_MS);
+      await t.rejects(trip.result(id, { timeoutMs: 20_000 }), CANCELLED);
+      t.equal(effects.splice(0).join(' '), id === 'refunding' ? 'charge book refund unbook' : 'charge book unbook refund', id);
+    }
+    const id = await trip.start(null);
+    await parked(trip);
+    await trip.cancel(id, { force: true });
+    await t.rejects(trip.result(id), CANCELLED);
+    t.strictSame([effects, errors.map(String)], [['charge', 'book'], ['UnrecoverableError: no']]);
+  });
+
+t.test('an event that comes while the run ends is received, or else reported', async (t) => {
+  const sender = client.workflow('batch');
+  const batch = client.workflow('batch', { strict: true }, async (run, event: string) => {
+    let count = 0;
+    while ((await run.waitFor('item', { timeoutMs: 0 })) !== undefined) count++;
+    // This stands for a sender that comes between the last wait and the commit.
+    if (count === 0) await sender.send(run.id, event);
+    return count;
+  });
+  const { errors } = working(t, batch);
+  t.equal(await batch.result(await batch.start('item')), 1);
+  t.equal(await batch.result(await batch.start('other')), 0);
+  await until('it is reported', () => /without receiving 1 of its events, such as "other"/.test(errors.map(String).join()));
+});
+
+t.test('a parent hears of the end of a child that has no worker', async (t) => {
+  const parent = client.workflow('parent', { strict: true }, (run) => run.child('c', 'unserved', null, { id: 'c' }));
+  working(t, parent);
+  const id = await parent.start(null);
+  await parked(parent);
+  await client.workflow('unserved').cancel('c');
+  await t.rejects(parent.result(id), { code: 'RUN_FAILED', message: /was cancelled/ });
+});
+
+t.test('the id of a run can be used again after its end', async (t) => {
+  const flow = client.workflow('reused', (run) => run.waitFor('go').then(() => run.step('key', ({ key }) => key)));
+  working(t, flow);
+  const start = async (options = {}): Promise<boolean> => (await flow.tryStart(null, { id: 'a', reuseId: true, ...options })).started;
+  const end = (): Promise<string> => flow.send('a', 'go').then(() => flow.result('a'));
+  t.strictSame([await start(), await start()], [true, false]);
+  const first = await end();
+  t.equal(await start({ reuseId: false }), false);
+  t.equal((await Promise.all([start(), start(), start()])).filter(Boolean).length, 1);
+  t.not(await end(), first);
+  await start({ idempotencyKey: 'once' });
+  const last = await end();
+  await start({ idempotencyKey: 'once' });
+  t.match(await flow.get('a'), { result: last }, 'a repeat of a start replaces nothing');
+});

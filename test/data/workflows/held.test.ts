@@ -1,0 +1,230 @@
+// Runs whose code has a bug or disagrees with their journal, and the tools that find those before a deployment.
+import { randomUUID } from 'node:crypto';
+import t, { type Test } from 'tap';
+import { UnrecoverableError, type WorkflowOptions, type WorkflowRun } from '../../../lib/client/index.ts';
+import { describeWorkflows } from '../../../lib/data/workflows/metrics.ts';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { startTestNode } from '../../../lib/testing/test-node.ts';
+import { until } from '../../support/until.ts';
+import { all, DAY_MS, parked, type Working, working } from './support/rig.ts';
+
+const machine = builtInMachine();
+const { client, clock, node } = await startTestNode({ machine, after: (close) => t.teardown(close) });
+
+type Code = (run: WorkflowRun, step: (name: string) => Promise<string>) => unknown;
+
+/** Starts the run `r`. `deploy` replaces its worker, and resolves when the run has ended, waits or is held. */
+async function started(t: Test) {
+  const flow = client.workflow(t.name);
+  const effects: string[] = [];
+  let worker: Working | undefined;
+  await flow.start(null, { id: 'r' });
+  const deploy = async (code: Code, options: WorkflowOptions = { strict: true }) => {
+    await worker?.stop();
+    if (options.version !== undefined) await clock.advance(25_000);
+    await flow.retry('r');
+    const next = client.workflow(t.name, options, (run) => code(run, (name) => run.step(name, () => (effects.push(name), name))));
+    worker = working(t, next);
+    await parked(flow);
+    return { ...(await flow.get('r'))!, errors: worker.errors };
+  };
+  return { flow, effects, deploy };
+}
+
+const steps = (...names: string[]): Code => async (run, step) => {
+  for (const name of names) await step(name);
+  return run.waitFor('end');
+};
+const bug = (): never => {
+  throw new TypeError('a bug');
+};
+const WAITING = { state: 'running', held: undefined };
+
+function metric(wanted: string, workflow: string): number | undefined {
+  let found: number | undefined;
+  const note: Parameters<typeof describeWorkflows>[0]['gauge'] = (name, _help, values) => {
+    if (name === wanted && typeof values !== 'number') found = values.find(([labels]) => labels['workflow'] === workflow)?.[1];
+  };
+  describeWorkflows({ gauge: note, counter: note, histogram: () => undefined }, node.metrics(), machine);
+  return found;
+}
+
+t.test('a broken deployment holds sleeping runs without waking them, until its rollback', async (t) => {
+  const good = client.workflow('parcel', (run) => run.sleep('trip', DAY_MS));
+  const first = working(t, good);
+  const id = await good.start(null);
+  await parked(good);
+  await first.stop();
+  await good.queue.pause();
+  const broken = working(t, client.workflow('parcel', bug));
+  await until('it is held', () => broken.errors.length > 0);
+  t.match(broken.errors, [{ code: 'RUN_HELD', message: /before it came to the sleep "trip": TypeError: a bug/ }]);
+  for (const runs of [good.held(), good.list()]) t.match(await all(runs), [{ id, state: 'running', held: { step: 'trip' } }]);
+  t.equal(metric('cordwood_workflow_held_runs', 'parcel'), 1);
+  await broken.stop();
+  working(t, good);
+  await until('it is free', () => metric('cordwood_workflow_held_runs', 'parcel') === 0);
+  await parked({ queue: client.queue('workflow:parcel/upkeep') });
+  t.match(await good.queue.status(), { waiting: 0, delayed: 1 }, 'no deployment has needed a job');
+  await good.queue.resume();
+  await clock.advance(DAY_MS);
+  await good.result(id);
+});
+
+t.test('so does an added step that fails before the place where the run was', async (t) => {
+  const { deploy, flow } = await started(t);
+  await deploy(steps('charge'), {});
+  await deploy((run, step) => run.step('audit', bug).then(() => steps('charge')(run, step)), {});
+  await clock.advance(DAY_MS);
+  t.match(await flow.get('r'), { state: 'running', held: { reason: /a bug/ } });
+  t.has(await deploy(steps('charge'), {}), WAITING);
+});
+
+t.test('a strict run that crashes its workers is held', async (t) => {
+  const { flow } = await started(t);
+  await (await flow.queue.take())!.fail('its lease has ended', { final: true });
+  working(t, client.workflow(t.name, { strict: true }, () => 1));
+  t.match(await until('it is held', async () => (await flow.get('r'))!.held), { reason: /no worker could/ });
+  await flow.resume('r');
+  t.equal(await flow.result('r'), 1);
+});
+
+t.test('an older version does not leave the course of a newer one', async (t) => {
+  const { deploy, effects } = await started(t);
+  const two: Code = (run, step) => steps(run.lowestVersion >= 2 ? 'charge with tax' : 'charge')(run, step);
+  await deploy(two, { version: 2 });
+  t.match(await deploy(steps('charge'), { version: 1 }), { held: { step: 'charge with tax' } });
+  t.has(await deploy(two, { version: 2 }), WAITING);
+  t.strictSame(effects, ['charge with tax']);
+});
+
+t.test('without strict, it may pass over a step, which is reported once', async (t) => {
+  const { deploy } = await started(t);
+  await deploy(steps('charge', 'audit'), { version: 2 });
+  const { held, errors } = await deploy(steps('charge'), { version: 1 });
+  t.equal(held, undefined);
+  t.match(errors, [{ message: /strict: true would have held.*"audit"/ }]);
+  t.strictSame((await deploy(steps('charge'), { version: 1 })).errors, []);
+});
+
+t.test('added steps and waits run, and one that decides the course is declared', async (t) => {
+  const { deploy, effects, flow } = await started(t);
+  await deploy(steps('charge'));
+  const code = (added?: true): Code => async (run, step) => {
+    await step('audit');
+    await run.waitFor('approved');
+    if ((await run.step('risk', () => 'low', { added })) !== 'low') return step('void');
+    return steps('charge')(run, step);
+  };
+  t.match(await deploy(code()), { held: { step: 'charge' } });
+  t.has(await deploy(code(true)), WAITING);
+  await flow.send('r', 'approved');
+  await flow.send('r', 'end', 1);
+  t.strictSame([await flow.result('r'), effects], [1, ['charge', 'audit']]);
+});
+
+t.test('the real result of an added step cannot lead past finished steps', async (t) => {
+  const { deploy, effects } = await started(t);
+  await deploy(steps('ship'));
+  const held = await deploy(async (run, step) => steps((await run.step('is paid', () => false)) ? 'ship' : 'void')(run, step));
+  t.match(held, { held: { step: 'ship', reason: /goes on with the step "void"/ } });
+  t.strictSame(effects, ['ship']);
+});
+
+t.test('an operator resumes or fails held runs, which do not expire', async (t) => {
+  const { deploy, effects, flow } = await started(t);
+  await deploy(steps('chrage', 'mail'));
+  t.equal(await flow.resume('r'), false);
+  await deploy(steps('charge', 'mail'));
+  await clock.advance(400 * DAY_MS);
+  t.equal(await flow.resumeAll(), 1);
+  await parked(flow);
+  t.has(await deploy(steps('charge', 'mail')), WAITING);
+  t.strictSame(effects, ['chrage', 'mail', 'charge']);
+  t.match(await deploy(steps('charge')), { held: { step: 'mail' } }, 'other steps stay protected');
+  t.equal(await flow.failAll(), 1);
+  await t.rejects(flow.result('r'), { code: 'RUN_FAILED', message: /"mail"/ });
+  t.strictSame(await all(flow.held()), []);
+  t.has(await deploy(steps('charge', 'mail')), WAITING, 'it can be retried');
+});
+
+const SLIPS: Record<string, [Code, RegExp]> = {
+  'an error': [(_, step) => step('a').then(bug), /after the step "a": TypeError/],
+  'a bug in a step': [(run, step) => run.step('a', bug, { maxTries: 1 }).catch(() => step('refund')), /"a" has a bug/],
+  'a result that cannot be stored': [(_, step) => step('a').then(() => Symbol('a')), /cannot be stored/],
+  'the input of a child': [(run) => run.child('c', 'c', Symbol('a')), /"c" cannot be started/],
+  'a missing await': [(_, step) => void step('a'), /without awaiting the step "a"/],
+  'a name that is used twice': [(_, step) => step('a').then(() => step('a')), /used twice/],
+};
+for (const [name, [code, reason]] of Object.entries(SLIPS))
+  t.test(`${name} holds a strict run until the fix`, async (t) => {
+    const { deploy, effects } = await started(t);
+    t.match(await deploy(code), { state: 'running', held: { reason } });
+    await clock.advance(10);
+    t.match(await deploy((_, step) => step('a')), { state: 'done' });
+    t.strictSame(effects, ['a']);
+  });
+
+for (const kind of ['step', 'transaction'] as const)
+  t.test(`a ${kind} whose result cannot be stored runs again only on an order`, async (t) => {
+    const { deploy, flow } = await started(t);
+    let calls = 0;
+    const code: Code = (run) => run[kind]('charge', () => (++calls === 1 ? Symbol('a') : 5));
+    for (const _ of [1, 2]) t.match(await deploy(code), { held: { step: 'charge' } });
+    await flow.resume('r');
+    t.strictSame([await flow.result('r'), calls], [5, 2]);
+    await until('the attempt is counted', () => metric('cordwood_workflow_failed_attempts_total', t.name) === 1);
+  });
+
+t.test('strict code fails a run on purpose', async (t) => {
+  const { deploy } = await started(t);
+  const refuse = (): Promise<never> => Promise.reject(new UnrecoverableError('no'));
+  t.match(await deploy(refuse), { state: 'failed' });
+  t.match(await deploy((run) => run.step('a', refuse)), { state: 'failed', error: { step: 'a' } });
+  t.match(await deploy((_, step) => step('a')), { state: 'done' });
+});
+
+t.test('a strict wait is renamed only with formerly', async (t) => {
+  const { deploy, flow } = await started(t);
+  await flow.send('r', 'paid', 5);
+  await deploy((run) => run.waitFor('paid').then(() => run.waitFor('end')));
+  const code = (formerly?: string): Code => (run) => Promise.all([run.waitForAny('payment', ['paid'], { formerly }), run.waitFor('end')]);
+  t.match(await deploy(code()), { held: { step: 'paid' } });
+  await flow.send('r', 'end', 1);
+  t.match(await deploy(code('paid')), { result: [{ value: 5 }, 1] });
+});
+
+t.test('a uuid keeps its value, also if another is added before it', async (t) => {
+  const { deploy } = await started(t);
+  const seen = new Set<string>();
+  const code: Code = async (run) => (seen.add(await run.uuid()), run.waitFor('end'));
+  await deploy(code);
+  t.ok((await deploy((run, step) => run.uuid().then(() => code(run, step)))).held);
+  t.has(await deploy((run, step) => run.uuid('other').then(() => code(run, step))), WAITING);
+  t.match([...seen].join(), /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/);
+});
+
+t.test('a test node that replays after every step finds clocks and random ids', async (t) => {
+  const { client: own } = await startTestNode({ replayWorkflows: true, after: (close) => t.teardown(close) });
+  let calls = 0;
+  const sources: ((run: WorkflowRun) => unknown)[] = [
+    (run) => Promise.all([run.now(), run.uuid(), new Date(0)]),
+    () => Date.now(),
+    () => new Date(),
+    () => Math.random(),
+    () => randomUUID(),
+    () => crypto.randomUUID(),
+    (run) => run.step(`call ${++calls}`, () => 0),
+  ];
+  for (const strict of [true, false]) {
+    const flow = own.workflow(`tested ${strict}`, { strict }, async (run, i: number) => {
+      await sources[i]!(run);
+      await run.step('charge', () => Date.now() + Math.random());
+      return 'fine';
+    });
+    working(t, flow);
+    t.equal(await flow.result(await flow.start(0)), 'fine');
+    for (let i = 1; i < sources.length; i++)
+      await t.rejects(flow.result(await flow.start(i)), { code: 'RUN_FAILED', message: /outside a step|"call \d+"/ });
+  }
+});
