@@ -14,7 +14,9 @@ async function charge(card, key, tries) {
   charges.add(key);
 }
 
-const subscription = client.workflow('subscription', { keepMs: 90 * DAY_MS }, async (run, { card }) => {
+// With `strict`, a bug or a careless deployment holds a run until the code is right.
+const options = { strict: true, keepMs: 90 * DAY_MS };
+const subscription = client.workflow('subscription', options, async (run, { card }) => {
   const mail = (text) => run.transaction(text, (tx) => tx.queue('mail').push({ to: run.id, text }));
   await mail('welcome');
   // A cancellation is kept if it comes before its wait, such as during a charge.

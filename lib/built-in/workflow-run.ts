@@ -15,7 +15,7 @@ export interface WorkflowRun<Events = AnyEvents> extends RunSteps<Events> {
   ): Promise<Result>;
 }
 
-/** The code of a workflow. What it returns is the result of the run; if it throws, the run has failed. */
+/** The code of a workflow. What it returns is the result of the run; if it throws, the run fails or is held. */
 export type WorkflowCode<Input = unknown, Result = unknown, Events = AnyEvents> = (
   run: WorkflowRun<Events>,
   input: Input,

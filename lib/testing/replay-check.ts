@@ -31,7 +31,9 @@ function spyOn(owner: object, key: string, label: string, isClock = false): () =
     },
   });
   Reflect.set(owner, key, spy);
-  return () => void (Reflect.get(owner, key) === spy && Reflect.set(owner, key, original));
+  return () => {
+ if (Reflect.get(owner, key) === spy) Reflect.set(owner, key, original);
+};
 }
 
 /** A replay a moment later mostly takes the same course, and an id that only a step reads leaves no trace. So calls are watched. */

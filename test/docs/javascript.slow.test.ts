@@ -27,6 +27,39 @@ const FRAGMENTS = new Map([
     },
   ],
   [
+    "docs/workflows.md: const receipt = await run.step('charge', charge);",
+    {
+      before: `
+        import { Client } from 'cordwood/client';
+        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });
+        const charge = () => trip.cancel('1').then(() => 'receipt');
+        const refund = (receipt) => console.log('refunded', receipt);
+        const trip = client.workflow('trip', { strict: true, undoOnCancel: true }, async (run) => {`,
+      after: `
+          await run.waitFor('end');
+        });
+        const working = trip.work();
+        await trip.result(await trip.start(null, { id: '1' })).catch(({ code }) => console.log(code));
+        await client.close();
+        await working;`,
+      prints: ['refunded receipt', 'RUN_CANCELLED'],
+    },
+  ],
+  [
+    'docs/workflows.md: const mismatches = await order.check();',
+    {
+      before: `
+        import { Client } from 'cordwood/client';
+        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });
+        const order = client.workflow('checked', { strict: true }, (run) => run.waitFor('end'));
+        await order.start();`,
+      after: `
+        console.log(mismatches.length);
+        await client.close();`,
+      prints: ['0'],
+    },
+  ],
+  [
     'docs/workflows.md: const reminders = run.lowestVersion >= 2 ? 3 : 5;',
     {
       before: `

@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap';
 import { StepError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
-import { Rng } from '../../../';
+import { Random } from '../../../lib/core/random.ts';
 import { until } from '../../support/until.ts';
 import { DAY_MS, parked, working } from './support/rig.ts';
 
@@ -51,7 +51,7 @@ async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[
 }
 
 async function deployAndRollBack(t: Test, seed: number, change: string): Promise<void> {
-  const rng = new Rng(seed);
+  const rng = new Random(seed);
   const pick = <Item>(items: readonly Item[]): Item => items[Math.floor(rng.next() * items.length)]!;
   const kinds = ['step', 'transaction', 'pair', 'race'] as const;
   const lines = WAITS.flatMap((wait, i) => [line(pick(kinds), `s${i}`), line(pick(kinds), `t${i}`), line('wait', wait)]);

@@ -208,7 +208,7 @@ t.test('a test node that replays after every step finds clocks and random ids', 
   const { client: own } = await startTestNode({ replayWorkflows: true, after: (close) => t.teardown(close) });
   let calls = 0;
   const sources: ((run: WorkflowRun) => unknown)[] = [
-    (run) => Promise.all([run.now(), run.uuid(), new Date(0)]),
+    async (run) => [new Date(await run.now()), await run.uuid()],
     () => Date.now(),
     () => new Date(),
     () => Math.random(),

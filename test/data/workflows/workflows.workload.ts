@@ -83,7 +83,7 @@ export const workloads: readonly Workload[] = [
             [order, shipping].map((workflow) =>
               workflow.work({
                 signal,
-                onError: (error, { id }) => hasCode(error, 'RUN_HELD') ? program.fail(error as Error) : program.trace(`run ${id}: ${String(error)}`),
+                onError: (error, { id }) => hasCode(error, 'RUN_HELD') ? program.fail(error) : program.trace(`run ${id}: ${String(error)}`),
               }),
             ),
           );
