@@ -32,8 +32,8 @@ function spyOn(owner: object, key: string, label: string, isClock = false): () =
   });
   Reflect.set(owner, key, spy);
   return () => {
- if (Reflect.get(owner, key) === spy) Reflect.set(owner, key, original);
-};
+    if (Reflect.get(owner, key) === spy) Reflect.set(owner, key, original);
+  };
 }
 
 /** A replay a moment later mostly takes the same course, and an id that only a step reads leaves no trace. So calls are watched. */
@@ -43,7 +43,9 @@ const watchReplay: ReplayCheck = async (replay) => {
       spyOn(Date, 'now', 'Date.now()', true),
       spyOn(globalThis, 'Date', 'new Date()', true),
       spyOn(Math, 'random', 'Math.random()'),
-      ...['randomUUID', 'randomBytes', 'randomInt', 'randomFillSync'].map((key) => spyOn(crypto, key, `${key}()`)),
+      ...['randomUUID', 'randomBytes', 'randomInt', 'randomFillSync'].map((key) =>
+        spyOn(crypto, key, `${key}()`),
+      ),
       ...['randomUUID', 'getRandomValues'].map((key) => spyOn(crypto.webcrypto, key, `crypto.${key}()`)),
     ];
     syncBuiltinESMExports();

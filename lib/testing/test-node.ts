@@ -45,7 +45,13 @@ const now = {
   fits: (value: unknown) =>
     typeof value !== 'string' && Number(value) >= Date.UTC(2020, 0, 1) && Number(value) < 2 ** 43,
 };
-const RULES: Rules<TestNodeOptions> = { machine: object, after: callback, now, logger, replayWorkflows: flag };
+const RULES: Rules<TestNodeOptions> = {
+  machine: object,
+  after: callback,
+  now,
+  logger,
+  replayWorkflows: flag,
+};
 
 /**
  * Starts a cluster of one node for a test: in a temporary directory, on a free port of the loopback. It runs in real
@@ -69,7 +75,10 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
     rmSync(dataDir, { recursive: true, force: true, maxRetries: 5 });
   };
   try {
-    const withClock = { runtime: clock.runtime, services: [clock.service, ...(options.replayWorkflows === true ? [replayCheck] : [])] };
+    const withClock = {
+      runtime: clock.runtime,
+      services: [clock.service, ...(options.replayWorkflows === true ? [replayCheck] : [])],
+    };
     // Clients find the clock by the cluster's id, which would otherwise be the same for all test nodes.
     const identity = { id: 1, cluster: ['127.0.0.1:0'], clusterName: path.basename(dataDir) };
     node = await RaftNode.start({ ...identity, dataDir, machine, logger, ...withClock }, (...given) =>

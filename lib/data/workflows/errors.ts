@@ -36,10 +36,19 @@ export class RetryAfterError extends Error {
   readonly retryAfterMs: number | undefined;
 
   /** @param after milliseconds, a date, or the text of a `Retry-After` header, which has seconds or a date */
-  constructor(message: string, after: number | Date | string | null | undefined, options?: { readonly cause?: unknown }) {
+  constructor(
+    message: string,
+    after: number | Date | string | null | undefined,
+    options?: { readonly cause?: unknown },
+  ) {
     super(message, options);
     const isSeconds = typeof after === 'string' && /^\s*[\d.]+\s*$/.test(after);
-    const ms = typeof after === 'number' ? after : isSeconds ? 1000 * Number(after) : new Date(after ?? NaN).getTime() - Date.now();
+    const ms =
+      typeof after === 'number'
+        ? after
+        : isSeconds
+          ? 1000 * Number(after)
+          : new Date(after ?? NaN).getTime() - Date.now();
     this.retryAfterMs = Number.isNaN(ms) ? undefined : Math.min(Math.max(ms, 0), MAX_DELAY_MS);
   }
 }

@@ -21,7 +21,9 @@ export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: State
   const held: [Labels, number][] = [];
   const failures: [Labels, number][] = [];
   const prefix = storeName('');
-  for (const { machine: part, namespace = DEFAULT_NAMESPACE } of machine ? holdersOf(machine, OPEN_VIEW) : []) {
+  for (const { machine: part, namespace = DEFAULT_NAMESPACE } of machine
+    ? holdersOf(machine, OPEN_VIEW)
+    : []) {
     if (!(part instanceof MapPart)) continue;
     const maps = ask(part, Maps.maps, { prefix, limit: MAX_PER_NAMESPACE }) as { name: string }[] | undefined;
     for (const { name } of maps ?? []) {
@@ -34,7 +36,11 @@ export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: State
     }
   }
   if (failures.length === 0) return;
-  to.gauge('cordwood_workflow_held_runs', 'Runs whose code disagrees with their journal, or has a bug.', held);
+  to.gauge(
+    'cordwood_workflow_held_runs',
+    'Runs whose code disagrees with their journal, or has a bug.',
+    held,
+  );
   to.counter('cordwood_workflow_failed_attempts_total', 'Attempts of steps that failed.', failures);
 }
 
@@ -44,7 +50,8 @@ function ask(part: MapPart, operation: Operation, fields: Fields): unknown {
   writeRequest(request, operation, fields, AS_OBJECTS);
   const query = request.take();
   try {
-    if (part.query(query, 0, query.length, out, { index: 0, timeMs: 0, revision: 0 }) !== Status.ok) return undefined;
+    if (part.query(query, 0, query.length, out, { index: 0, timeMs: 0, revision: 0 }) !== Status.ok)
+      return undefined;
   } catch (error) {
     if (error instanceof UnreadablePage) return undefined;
     throw error;

@@ -1,6 +1,24 @@
 import { MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
-import { data, type Field, flag, integer, list, optional, pageFields, record, text, time, value } from '../../../protocol/operations/fields.ts';
-import { type Operations, operations, read, type Result, write } from '../../../protocol/operations/operation.ts';
+import {
+  data,
+  type Field,
+  flag,
+  integer,
+  list,
+  optional,
+  pageFields,
+  record,
+  text,
+  time,
+  value,
+} from '../../../protocol/operations/fields.ts';
+import {
+  type Operations,
+  operations,
+  read,
+  type Result,
+  write,
+} from '../../../protocol/operations/operation.ts';
 import { MAX_PRIORITY } from '../queues/limits.ts';
 import { RUN_STATES } from './layout.ts';
 import { MAX_EVENT_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES } from './limits.ts';
@@ -21,8 +39,18 @@ const error = optional(
     ...['code', 'stack', 'step'].map((field) => optional(text(field))),
   ]),
 );
-const held = optional(record('held', [text('reason'), integer('sinceMs'), optional(text('step')), optional(text('stack'))]));
-const running = optional(list('running', [text('name'), integer('tries'), integer('startedMs'), integer('ageMs'), optional(text('worker'))]));
+const held = optional(
+  record('held', [text('reason'), integer('sinceMs'), optional(text('step')), optional(text('stack'))]),
+);
+const running = optional(
+  list('running', [
+    text('name'),
+    integer('tries'),
+    integer('startedMs'),
+    integer('ageMs'),
+    optional(text('worker')),
+  ]),
+);
 const runOf = (field: string): Field => optional(record(field, [text('workflow'), id]));
 const retried = data('steps', {
   names: 'none',
@@ -194,15 +222,18 @@ export const Workflows: Operations<
       http: 'GET /v1/workflows/:name/runs/:id/events',
       command: 'workflow events <name> <id>',
     }),
-    cancel: write([name, id, optional(flag('force', { help: 'end it at once, without undoing its steps' }))], {
-      summary: 'cancel a run, with its running steps and its children',
-      answers: flag('cancelled'),
-      notFound,
-      text: ({ cancelled }) => (cancelled === true ? 'cancelled' : 'it has ended already'),
-      http: 'POST /v1/workflows/:name/runs/:id/cancel',
-      command: 'workflow cancel <name> <id>',
-      at: AS_JSON,
-    }),
+    cancel: write(
+      [name, id, optional(flag('force', { help: 'end it at once, without undoing its steps' }))],
+      {
+        summary: 'cancel a run, with its running steps and its children',
+        answers: flag('cancelled'),
+        notFound,
+        text: ({ cancelled }) => (cancelled === true ? 'cancelled' : 'it has ended already'),
+        http: 'POST /v1/workflows/:name/runs/:id/cancel',
+        command: 'workflow cancel <name> <id>',
+        at: AS_JSON,
+      },
+    ),
     retry: write([name, id, optional(retried)], {
       summary: 'continue a failed run from the step that failed',
       help: 'Continues a failed run from the step that failed. A step that waits for its next attempt makes that now.',

@@ -160,7 +160,13 @@ export const RUNS: Readonly<Record<string, Run>> = {
     const { input, result, error, ...others } = found;
     const steps = found.state === 'running' ? await runningSteps(store, id, query) : [];
     const running = steps.length === 0 ? undefined : steps.map((step) => ({ ...step }));
-    return { ...shownRun(others), running, error: shownError(error), input: encoded(input), result: encoded(result) };
+    return {
+      ...shownRun(others),
+      running,
+      error: shownError(error),
+      input: encoded(input),
+      result: encoded(result),
+    };
   }),
 
   steps: run(async (request) => {
@@ -217,17 +223,33 @@ export const RUNS: Readonly<Record<string, Run>> = {
   }, 'retry'),
 
   held: run(async ({ store, fields, query }) => {
-    const { runs, next } = await listHeld(store, { after: fields['after'] as string | undefined, limit: limitIn(fields) }, query);
+    const { runs, next } = await listHeld(
+      store,
+      { after: fields['after'] as string | undefined, limit: limitIn(fields) },
+      query,
+    );
     return { runs: runs.map(shownRun), next };
   }),
 
-  resume: run(async ({ store, id, command }) => ({ resumed: await endHold(store, id, 'resume', command) }), 'resume'),
+  resume: run(
+    async ({ store, id, command }) => ({ resumed: await endHold(store, id, 'resume', command) }),
+    'resume',
+  ),
 
-  resumeAll: run(async ({ store, command }) => ({ count: await endAllHolds(store, 'resume', command) }), 'resumeAll'),
+  resumeAll: run(
+    async ({ store, command }) => ({ count: await endAllHolds(store, 'resume', command) }),
+    'resumeAll',
+  ),
 
-  fail: run(async ({ store, id, command }) => ({ failed: await endHold(store, id, 'fail', command) }), 'fail'),
+  fail: run(
+    async ({ store, id, command }) => ({ failed: await endHold(store, id, 'fail', command) }),
+    'fail',
+  ),
 
-  failAll: run(async ({ store, command }) => ({ count: await endAllHolds(store, 'fail', command) }), 'failAll'),
+  failAll: run(
+    async ({ store, command }) => ({ count: await endAllHolds(store, 'fail', command) }),
+    'failAll',
+  ),
 
   delete: run(async ({ store, id, command }) => {
     if (!(await removeRun(store, id, command))) throw noRun(store.workflow, id);

@@ -220,9 +220,17 @@ export interface RunSteps<Events = AnyEvents> {
    * Calls `work`, which may have any steps, for each item, and resolves to the results in the order of the items. After a
    * `StepError`, it begins no further item, waits for those that have begun, and throws that error.
    */
-  map<Item, Result>(items: Iterable<Item>, options: RunMapOptions, work: (item: Item, index: number) => Result | Promise<Result>): Promise<Result[]>;
+  map<Item, Result>(
+    items: Iterable<Item>,
+    options: RunMapOptions,
+    work: (item: Item, index: number) => Result | Promise<Result>,
+  ): Promise<Result[]>;
   /** The same, with the options last. */
-  map<Item, Result>(items: Iterable<Item>, work: (item: Item, index: number) => Result | Promise<Result>, options?: RunMapOptions): Promise<Result[]>;
+  map<Item, Result>(
+    items: Iterable<Item>,
+    work: (item: Item, index: number) => Result | Promise<Result>,
+    options?: RunMapOptions,
+  ): Promise<Result[]>;
 
   /** A step that resolves to the cluster's time, in milliseconds since 1970. Calls without a `name` are numbered. */
   now(name?: string): Promise<number>;

@@ -26,7 +26,8 @@ const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]
   rename: (old, at) => old.with(at, { ...old[at]!, name: 'new' }),
   remove: (old, at) => old.toSpliced(at, 1),
   reorder: (old, at, other) => old.with(at, old[other]!).with(other, old[at]!),
-  'rename and move': (old, at, other) => old.toSpliced(at, 1).toSpliced(other, 0, { ...old[at]!, name: 'new' }),
+  'rename and move': (old, at, other) =>
+    old.toSpliced(at, 1).toSpliced(other, 0, { ...old[at]!, name: 'new' }),
   branch: (old, at) => [...old.slice(0, at), { ...old[at]!, name: 'new' }],
   throw: (old, at) => old.toSpliced(at, 0, line('throw', 'bug')),
   'throw in a race': (old, at) => old.toSpliced(at, 0, line('caught', 'bug')),
@@ -42,7 +43,10 @@ async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[
     const both = (): Promise<number> => step(' a').then(() => step(' b'));
     const late = (): Promise<void> => run.sleep(name, DAY_MS, { formerly });
     if (kind === 'throw') throw new TypeError('a bug');
-    if (kind === 'caught') await run.race(name, { bug: () => Promise.reject(new TypeError('a bug')) }).catch(() => step(' refund'));
+    if (kind === 'caught')
+      await run
+        .race(name, { bug: () => Promise.reject(new TypeError('a bug')) })
+        .catch(() => step(' refund'));
     else if (kind === 'wait') await run.waitFor(name);
     else if (kind === 'pair') await Promise.all([both(), step(' c')]);
     else if (kind === 'race') await run.race(name, { both, late }, { formerly });
@@ -54,7 +58,11 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
   const rng = new Random(seed);
   const pick = <Item>(items: readonly Item[]): Item => items[Math.floor(rng.next() * items.length)]!;
   const kinds = ['step', 'transaction', 'pair', 'race'] as const;
-  const lines = WAITS.flatMap((wait, i) => [line(pick(kinds), `s${i}`), line(pick(kinds), `t${i}`), line('wait', wait)]);
+  const lines = WAITS.flatMap((wait, i) => [
+    line(pick(kinds), `s${i}`),
+    line(pick(kinds), `t${i}`),
+    line('wait', wait),
+  ]);
   const steps = lines.flatMap(({ kind }, i) => (kind === 'wait' ? [] : i));
   const changed = CHANGES[change]!(lines, pick(steps), pick(steps));
   const effects: string[] = [];
@@ -82,7 +90,11 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
   await advance([0, 1, 2]);
   const before = effects.length;
   const mismatches = await next.check();
-  t.strictSame([await old.check(), effects.length], [[], before], 'a check has no effect, and the old code fits');
+  t.strictSame(
+    [await old.check(), effects.length],
+    [[], before],
+    'a check has no effect, and the old code fits',
+  );
   if (change === 'add' || change === 'formerly') t.strictSame(mismatches, [], 'the change is safe');
 
   const canary = working(t, next, { concurrency: 1 });
@@ -100,11 +112,18 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
     if (!isForeign) await parent.result(id, { timeoutMs: 60_000 });
     else {
       const held = await until('it is held', async () => (await old.get(id))!.held);
-      t.ok(journal.some(({ name }) => name === held.step) && held.reason.includes(`"${held.step}"`), held.reason);
+      t.ok(
+        journal.some(({ name }) => name === held.step) && held.reason.includes(`"${held.step}"`),
+        held.reason,
+      );
     }
   }
   await last.stop();
-  t.strictSame(effects.filter((effect, i) => effects.indexOf(effect) < i || effect.includes('refund')), [], 'nothing is repeated or undone');
+  t.strictSame(
+    effects.filter((effect, i) => effects.indexOf(effect) < i || effect.includes('refund')),
+    [],
+    'nothing is repeated or undone',
+  );
 }
 
 const names = Object.keys(CHANGES);

@@ -33,7 +33,11 @@ for (const strict of [true, false])
       t.match(await trip.get(id), { state: 'running', cancelling: true });
       await clock.advance(2 * DAY_MS);
       await t.rejects(trip.result(id, { timeoutMs: 20_000 }), CANCELLED);
-      t.equal(effects.splice(0).join(' '), id === 'refunding' ? 'charge book refund unbook' : 'charge book unbook refund', id);
+      t.equal(
+        effects.splice(0).join(' '),
+        id === 'refunding' ? 'charge book refund unbook' : 'charge book unbook refund',
+        id,
+      );
     }
     const id = await trip.start(null);
     await parked(trip);
@@ -54,11 +58,15 @@ t.test('an event that comes while the run ends is received, or else reported', a
   const { errors } = working(t, batch);
   t.equal(await batch.result(await batch.start('item')), 1);
   t.equal(await batch.result(await batch.start('other')), 0);
-  await until('it is reported', () => /without receiving 1 of its events, such as "other"/.test(errors.map(String).join()));
+  await until('it is reported', () =>
+    /without receiving 1 of its events, such as "other"/.test(errors.map(String).join()),
+  );
 });
 
 t.test('a parent hears of the end of a child that has no worker', async (t) => {
-  const parent = client.workflow('parent', { strict: true }, (run) => run.child('c', 'unserved', null, { id: 'c' }));
+  const parent = client.workflow('parent', { strict: true }, (run) =>
+    run.child('c', 'unserved', null, { id: 'c' }),
+  );
   working(t, parent);
   const id = await parent.start(null);
   await parked(parent);
@@ -67,9 +75,12 @@ t.test('a parent hears of the end of a child that has no worker', async (t) => {
 });
 
 t.test('the id of a run can be used again after its end', async (t) => {
-  const flow = client.workflow('reused', (run) => run.waitFor('go').then(() => run.step('key', ({ key }) => key)));
+  const flow = client.workflow('reused', (run) =>
+    run.waitFor('go').then(() => run.step('key', ({ key }) => key)),
+  );
   working(t, flow);
-  const start = async (options = {}): Promise<boolean> => (await flow.tryStart(null, { id: 'a', reuseId: true, ...options })).started;
+  const start = async (options = {}): Promise<boolean> =>
+    (await flow.tryStart(null, { id: 'a', reuseId: true, ...options })).started;
   const end = (): Promise<string> => flow.send('a', 'go').then(() => flow.result('a'));
   t.strictSame([await start(), await start()], [true, false]);
   const first = await end();

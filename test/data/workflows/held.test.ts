@@ -23,7 +23,9 @@ async function started(t: Test) {
     await worker?.stop();
     if (options.version !== undefined) await clock.advance(25_000);
     await flow.retry('r');
-    const next = client.workflow(t.name, options, (run) => code(run, (name) => run.step(name, () => (effects.push(name), name))));
+    const next = client.workflow(t.name, options, (run) =>
+      code(run, (name) => run.step(name, () => (effects.push(name), name))),
+    );
     worker = working(t, next);
     await parked(flow);
     return { ...(await flow.get('r'))!, errors: worker.errors };
@@ -31,10 +33,12 @@ async function started(t: Test) {
   return { flow, effects, deploy };
 }
 
-const steps = (...names: string[]): Code => async (run, step) => {
-  for (const name of names) await step(name);
-  return run.waitFor('end');
-};
+const steps =
+  (...names: string[]): Code =>
+  async (run, step) => {
+    for (const name of names) await step(name);
+    return run.waitFor('end');
+  };
 const bug = (): never => {
   throw new TypeError('a bug');
 };
@@ -43,7 +47,8 @@ const WAITING = { state: 'running', held: undefined };
 function metric(wanted: string, workflow: string): number | undefined {
   let found: number | undefined;
   const note: Parameters<typeof describeWorkflows>[0]['gauge'] = (name, _help, values) => {
-    if (name === wanted && typeof values !== 'number') found = values.find(([labels]) => labels['workflow'] === workflow)?.[1];
+    if (name === wanted && typeof values !== 'number')
+      found = values.find(([labels]) => labels['workflow'] === workflow)?.[1];
   };
   describeWorkflows({ gauge: note, counter: note, histogram: () => undefined }, node.metrics(), machine);
   return found;
@@ -58,8 +63,11 @@ t.test('a broken deployment holds sleeping runs without waking them, until its r
   await good.queue.pause();
   const broken = working(t, client.workflow('parcel', bug));
   await until('it is held', () => broken.errors.length > 0);
-  t.match(broken.errors, [{ code: 'RUN_HELD', message: /before it came to the sleep "trip": TypeError: a bug/ }]);
-  for (const runs of [good.held(), good.list()]) t.match(await all(runs), [{ id, state: 'running', held: { step: 'trip' } }]);
+  t.match(broken.errors, [
+    { code: 'RUN_HELD', message: /before it came to the sleep "trip": TypeError: a bug/ },
+  ]);
+  for (const runs of [good.held(), good.list()])
+    t.match(await all(runs), [{ id, state: 'running', held: { step: 'trip' } }]);
   t.equal(metric('cordwood_workflow_held_runs', 'parcel'), 1);
   await broken.stop();
   working(t, good);
@@ -83,7 +91,10 @@ t.test('so does an added step that fails before the place where the run was', as
 t.test('a strict run that crashes its workers is held', async (t) => {
   const { flow } = await started(t);
   await (await flow.queue.take())!.fail('its lease has ended', { final: true });
-  working(t, client.workflow(t.name, { strict: true }, () => 1));
+  working(
+    t,
+    client.workflow(t.name, { strict: true }, () => 1),
+  );
   t.match(await until('it is held', async () => (await flow.get('r'))!.held), { reason: /no worker could/ });
   await flow.resume('r');
   t.equal(await flow.result('r'), 1);
@@ -110,12 +121,14 @@ t.test('without strict, it may pass over a step, which is reported once', async 
 t.test('added steps and waits run, and one that decides the course is declared', async (t) => {
   const { deploy, effects, flow } = await started(t);
   await deploy(steps('charge'));
-  const code = (added?: true): Code => async (run, step) => {
-    await step('audit');
-    await run.waitFor('approved');
-    if ((await run.step('risk', () => 'low', { added })) !== 'low') return step('void');
-    return steps('charge')(run, step);
-  };
+  const code =
+    (added?: true): Code =>
+    async (run, step) => {
+      await step('audit');
+      await run.waitFor('approved');
+      if ((await run.step('risk', () => 'low', { added })) !== 'low') return step('void');
+      return steps('charge')(run, step);
+    };
   t.match(await deploy(code()), { held: { step: 'charge' } });
   t.has(await deploy(code(true)), WAITING);
   await flow.send('r', 'approved');
@@ -126,7 +139,9 @@ t.test('added steps and waits run, and one that decides the course is declared',
 t.test('the real result of an added step cannot lead past finished steps', async (t) => {
   const { deploy, effects } = await started(t);
   await deploy(steps('ship'));
-  const held = await deploy(async (run, step) => steps((await run.step('is paid', () => false)) ? 'ship' : 'void')(run, step));
+  const held = await deploy(async (run, step) =>
+    steps((await run.step('is paid', () => false)) ? 'ship' : 'void')(run, step),
+  );
   t.match(held, { held: { step: 'ship', reason: /goes on with the step "void"/ } });
   t.strictSame(effects, ['ship']);
 });
@@ -150,7 +165,10 @@ t.test('an operator resumes or fails held runs, which do not expire', async (t) 
 
 const SLIPS: Record<string, [Code, RegExp]> = {
   'an error': [(_, step) => step('a').then(bug), /after the step "a": TypeError/],
-  'a bug in a step': [(run, step) => run.step('a', bug, { maxTries: 1 }).catch(() => step('refund')), /"a" has a bug/],
+  'a bug in a step': [
+    (run, step) => run.step('a', bug, { maxTries: 1 }).catch(() => step('refund')),
+    /"a" has a bug/,
+  ],
   'a result that cannot be stored': [(_, step) => step('a').then(() => Symbol('a')), /cannot be stored/],
   'the input of a child': [(run) => run.child('c', 'c', Symbol('a')), /"c" cannot be started/],
   'a missing await': [(_, step) => void step('a'), /without awaiting the step "a"/],
@@ -173,7 +191,10 @@ for (const kind of ['step', 'transaction'] as const)
     for (const _ of [1, 2]) t.match(await deploy(code), { held: { step: 'charge' } });
     await flow.resume('r');
     t.strictSame([await flow.result('r'), calls], [5, 2]);
-    await until('the attempt is counted', () => metric('cordwood_workflow_failed_attempts_total', t.name) === 1);
+    await until(
+      'the attempt is counted',
+      () => metric('cordwood_workflow_failed_attempts_total', t.name) === 1,
+    );
   });
 
 t.test('strict code fails a run on purpose', async (t) => {
@@ -188,7 +209,10 @@ t.test('a strict wait is renamed only with formerly', async (t) => {
   const { deploy, flow } = await started(t);
   await flow.send('r', 'paid', 5);
   await deploy((run) => run.waitFor('paid').then(() => run.waitFor('end')));
-  const code = (formerly?: string): Code => (run) => Promise.all([run.waitForAny('payment', ['paid'], { formerly }), run.waitFor('end')]);
+  const code =
+    (formerly?: string): Code =>
+    (run) =>
+      Promise.all([run.waitForAny('payment', ['paid'], { formerly }), run.waitFor('end')]);
   t.match(await deploy(code()), { held: { step: 'paid' } });
   await flow.send('r', 'end', 1);
   t.match(await deploy(code('paid')), { result: [{ value: 5 }, 1] });
@@ -225,6 +249,9 @@ t.test('a test node that replays after every step finds clocks and random ids', 
     working(t, flow);
     t.equal(await flow.result(await flow.start(0)), 'fine');
     for (let i = 1; i < sources.length; i++)
-      await t.rejects(flow.result(await flow.start(i)), { code: 'RUN_FAILED', message: /outside a step|"call \d+"/ });
+      await t.rejects(flow.result(await flow.start(i)), {
+        code: 'RUN_FAILED',
+        message: /outside a step|"call \d+"/,
+      });
   }
 });

@@ -124,12 +124,12 @@ t.test('a child that is started again after a restore gets the nonce that it had
 
 t.test('a run of a later format is left to workers that know it', async (t) => {
   const flow = client.workflow('later', () => t.fail('it has run'));
-  await client.map('workflow:later').put('run/1\x1fhead', { format: 3, state: 'running' });
+  await client.map('workflow:later').put('run/1\x1fhead', { format: 4, state: 'running' });
   await flow.queue.push({ run: '1' });
   working(t, flow);
   await until('it is given back', async () => (await flow.queue.status())!.delayed === 1);
   t.match(await all(flow.queue.list('delayed')), [{ tries: 0 }]);
-  const refused = { code: 'UNSUPPORTED', message: /format 3/ };
+  const refused = { code: 'UNSUPPORTED', message: /format 4/ };
   await t.rejects(flow.get('1'), refused);
   await t.rejects(flow.cancel('1'), refused);
   await t.rejects(flow.send('1', 'event'), refused);

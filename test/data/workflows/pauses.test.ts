@@ -7,24 +7,30 @@ import { DAY_MS, gate, parked, working } from './support/rig.ts';
 
 const { client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 
-t.test('run.map keeps its limit through replays, and a failure waits for the items that have begun', async (t) => {
-  const log: string[] = [];
-  const flow = client.workflow('map', { strict: true }, (run, bad: number) =>
-    run.map([3, 1, 4], { concurrency: 2 }, async (days, i) => {
-      await run.step(`begin ${i}`, () => log.push(`+${i}`));
-      await run.sleep(`nap ${i}`, days * DAY_MS);
-      if (i === bad) throw new UnrecoverableError('no');
-      return run.step(`end ${i}`, () => (log.push(`-${i}`), days));
-    }),
-  );
-  working(t, flow);
-  for (const [bad, order, outcome] of [[-1, '+0 +1 -1 +2 -0 -2', { result: [3, 1, 4] }], [1, '+0 +1 -0', { state: 'failed' }]] as const) {
-    const id = await flow.start(bad);
-    await clock.advance(6 * DAY_MS);
-    t.match(await flow.get(id), outcome);
-    t.equal(log.splice(0).join(' '), order);
-  }
-});
+t.test(
+  'run.map keeps its limit through replays, and a failure waits for the items that have begun',
+  async (t) => {
+    const log: string[] = [];
+    const flow = client.workflow('map', { strict: true }, (run, bad: number) =>
+      run.map([3, 1, 4], { concurrency: 2 }, async (days, i) => {
+        await run.step(`begin ${i}`, () => log.push(`+${i}`));
+        await run.sleep(`nap ${i}`, days * DAY_MS);
+        if (i === bad) throw new UnrecoverableError('no');
+        return run.step(`end ${i}`, () => (log.push(`-${i}`), days));
+      }),
+    );
+    working(t, flow);
+    for (const [bad, order, outcome] of [
+      [-1, '+0 +1 -1 +2 -0 -2', { result: [3, 1, 4] }],
+      [1, '+0 +1 -0', { state: 'failed' }],
+    ] as const) {
+      const id = await flow.start(bad);
+      await clock.advance(6 * DAY_MS);
+      t.match(await flow.get(id), outcome);
+      t.equal(log.splice(0).join(' '), order);
+    }
+  },
+);
 
 t.test('a limiter that is stuck is named before the run is held', async (t) => {
   const flow = client.workflow('stuck', { strict: true }, () => gate().opened);
@@ -38,7 +44,9 @@ t.test('a limiter that is stuck is named before the run is held', async (t) => {
 
 t.test('an error names the pause of its step', async (t) => {
   const flow = client.workflow('patient', (run) =>
-    run.step('call', ({ tries }) => (tries === 1 ? Promise.reject(new RetryAfterError('429', '86400')) : tries)),
+    run.step('call', ({ tries }) =>
+      tries === 1 ? Promise.reject(new RetryAfterError('429', '86400')) : tries,
+    ),
   );
   working(t, flow);
   const id = await flow.start(null);
@@ -46,13 +54,17 @@ t.test('an error names the pause of its step', async (t) => {
   t.match(await flow.get(id), { state: 'running' });
   await clock.advance(0.2 * DAY_MS);
   t.equal(await flow.result(id), 2);
-  const pauses = [5, 'Wed, 21 Oct 2015 07:28:00 GMT', null, 'soon'].map((after) => new RetryAfterError('', after).retryAfterMs);
+  const pauses = [5, 'Wed, 21 Oct 2015 07:28:00 GMT', null, 'soon'].map(
+    (after) => new RetryAfterError('', after).retryAfterMs,
+  );
   t.strictSame(pauses, [5, 0, undefined, undefined]);
 });
 
 t.test('a slow step shows with its worker and its age', async (t) => {
   const { opened, open } = gate();
-  const flow = client.workflow('slow', (run) => run.step('upload', () => opened).then(() => run.waitFor('end')));
+  const flow = client.workflow('slow', (run) =>
+    run.step('upload', () => opened).then(() => run.waitFor('end')),
+  );
   working(t, flow);
   const id = await flow.start(null);
   const running = await until('it shows', async () => (await flow.inspect(id))!.running);

@@ -60,7 +60,11 @@ t.test('no deployment changes the winner of run.race', async (t) => {
     'no winner': { b: ['b'] },
   };
   for (const [what, branches] of Object.entries(changes))
-    t.strictSame(await redeployed(t, before, race(branches), Number(what === 'no winner')), { name: 'a', value: 'a' }, what);
+    t.strictSame(
+      await redeployed(t, before, race(branches), Number(what === 'no winner')),
+      { name: 'a', value: 'a' },
+      what,
+    );
   t.match(
     await redeployed(t, before, race({ a: ['a', 'a 1'] }), 1),
     { name: 'a' },
@@ -221,7 +225,11 @@ t.test('a renamed wait takes over what the old one has got, and no other wait do
       [],
     ],
     'after a removed one': [[named, async (run) => [await any(run, 'director')]], [2], [further]],
-    'with formerly': [[named, async (run) => [await any(run, 'boss', 'manager')]], [1], [/without receiving 1 of its events/]],
+    'with formerly': [
+      [named, async (run) => [await any(run, 'boss', 'manager')]],
+      [1],
+      [/without receiving 1 of its events/],
+    ],
   };
   for (const [what, [codes, result, reports]] of Object.entries(changes)) {
     const handle = client.workflow(what);

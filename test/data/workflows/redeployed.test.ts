@@ -20,7 +20,9 @@ async function started(t: Test) {
       outcome = await code(run);
       await run.waitFor('end');
     });
-    const { stop } = working(t, next, { onError: (error) => isOfStrict(error) || errors.push(String(error)) });
+    const { stop } = working(t, next, {
+      onError: (error) => isOfStrict(error) || errors.push(String(error)),
+    });
     await parked(flow);
     if (days > 0) await clock.advance(days * DAY_MS);
     await stop();

@@ -70,7 +70,13 @@ export const workloads: readonly Workload[] = [
             async (tx) => tx.map('sold').put(run.id, ((await tx.map<number>('sold').get(run.id)) ?? 0) + 1),
             ONCE,
           );
-          run.onCancel(() => run.transaction('restock', async (tx) => tx.map('sold').put(run.id, (await tx.map<number>('sold').get(run.id))! - 1), ONCE));
+          run.onCancel(() =>
+            run.transaction(
+              'restock',
+              async (tx) => tx.map('sold').put(run.id, (await tx.map<number>('sold').get(run.id))! - 1),
+              ONCE,
+            ),
+          );
           const items = [];
           for (const _ of ITEMS) items.push(await run.waitFor('item', { timeoutMs: HOUR_MS }));
           await Promise.all([run.sleep('cool-off', 300), run.child('ship', shipping, run.id)]);
@@ -83,7 +89,10 @@ export const workloads: readonly Workload[] = [
             [order, shipping].map((workflow) =>
               workflow.work({
                 signal,
-                onError: (error, { id }) => hasCode(error, 'RUN_HELD') ? program.fail(error) : program.trace(`run ${id}: ${String(error)}`),
+                onError: (error, { id }) =>
+                  hasCode(error, 'RUN_HELD')
+                    ? program.fail(error)
+                    : program.trace(`run ${id}: ${String(error)}`),
               }),
             ),
           );

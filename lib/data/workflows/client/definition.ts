@@ -1,6 +1,13 @@
 import { createHash } from 'node:crypto';
 import { badArgument } from '../../../../protocol/errors.ts';
-import { checkOptions, filledText, flag, object, type Rules, wholeNumber } from '../../../util/check-options.ts';
+import {
+  checkOptions,
+  filledText,
+  flag,
+  object,
+  type Rules,
+  wholeNumber,
+} from '../../../util/check-options.ts';
 import { asSchema, type StandardSchema } from '../../../util/standard-schema.ts';
 import { MAX_DELAY_MS, MAX_PRIORITY } from '../../queues/limits.ts';
 import { checkName, checkWorkflowName, DEFAULT_KEEP_MS } from '../limits.ts';
@@ -51,7 +58,14 @@ export class Definition {
         new TypeError('workflow takes a name, options if there are any, and then a function'),
       );
     checkOptions(options as WorkflowOptions, RULES);
-    const { schema, events, keepMs = DEFAULT_KEEP_MS, version = 0, strict = false, undoOnCancel = false } = options as WorkflowOptions;
+    const {
+      schema,
+      events,
+      keepMs = DEFAULT_KEEP_MS,
+      version = 0,
+      strict = false,
+      undoOnCancel = false,
+    } = options as WorkflowOptions;
     this.name = name;
     this.code = code as Definition['code'];
     this.schema = schema === undefined ? undefined : asSchema(schema, 'schema');

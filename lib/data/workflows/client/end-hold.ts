@@ -12,32 +12,46 @@ export type Decision = 'resume' | 'fail';
 const AT_ONCE = 100;
 
 /** Resolves to false if the run is not held. */
-export async function endHold(store: RunStore, id: string, decision: Decision, call: TransactionOptions): Promise<boolean> {
-  const wasHeld = await store.edit(id, async (edit) => {
-    const head = await edit.readHead();
-    if (head === undefined) throw noRun(store.workflow, id);
-    if (head.state !== 'running' || head.held === undefined) return false;
-    const { reason: message, stack, retryFrom } = head.held;
-    if (decision === 'resume') edit.replaceHead(head, { ...head, held: undefined, isResumed: true, retryFrom });
-    else {
-      const error = { name: 'CordwoodError', code: 'RUN_HELD', message, stack };
-      const endedMs = Math.max(store.wallNow(), head.startedMs);
-      const failed: Head = { ...head, state: 'failed', endedMs, error, retryFrom };
-      edit.planReport(infoOf(id, failed, await edit.map.get(edit.keys.input)));
-      edit.cancelJobs(head);
-      edit.replaceHead(head, failed);
-      edit.plan('close');
-    }
-    // For a failed run, this job becomes its failed one.
-    edit.wake(head);
-    return true;
-  }, call);
+export async function endHold(
+  store: RunStore,
+  id: string,
+  decision: Decision,
+  call: TransactionOptions,
+): Promise<boolean> {
+  const wasHeld = await store.edit(
+    id,
+    async (edit) => {
+      const head = await edit.readHead();
+      if (head === undefined) throw noRun(store.workflow, id);
+      if (head.state !== 'running' || head.held === undefined) return false;
+      const { reason: message, stack, retryFrom } = head.held;
+      if (decision === 'resume')
+        edit.replaceHead(head, { ...head, held: undefined, isResumed: true, retryFrom });
+      else {
+        const error = { name: 'CordwoodError', code: 'RUN_HELD', message, stack };
+        const endedMs = Math.max(store.wallNow(), head.startedMs);
+        const failed: Head = { ...head, state: 'failed', endedMs, error, retryFrom };
+        edit.planReport(infoOf(id, failed, await edit.map.get(edit.keys.input)));
+        edit.cancelJobs(head);
+        edit.replaceHead(head, failed);
+        edit.plan('close');
+      }
+      // For a failed run, this job becomes its failed one.
+      edit.wake(head);
+      return true;
+    },
+    call,
+  );
   if (wasHeld && decision === 'fail') await tellParentNow(store, id, call);
   return wasHeld;
 }
 
 /** Resolves to the number of runs that were held. */
-export async function endAllHolds(store: RunStore, decision: Decision, { signal, timeoutMs }: TransactionOptions): Promise<number> {
+export async function endAllHolds(
+  store: RunStore,
+  decision: Decision,
+  { signal, timeoutMs }: TransactionOptions,
+): Promise<number> {
   const end = (id: string): Promise<boolean> =>
     endHold(store, id, decision, { signal, timeoutMs }).catch((error: unknown) => {
       if (!hasCode(error, 'NOT_FOUND')) throw error;

@@ -6,7 +6,18 @@ import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
 import { describeRun } from '../errors.ts';
-import { awaitsChild, hasFailed, type Head, type Message, type Parent, parsePlace, REMOVING, RunKeys, type StepRecord, upkeepKey } from '../layout.ts';
+import {
+  awaitsChild,
+  hasFailed,
+  type Head,
+  type Message,
+  type Parent,
+  parsePlace,
+  REMOVING,
+  RunKeys,
+  type StepRecord,
+  upkeepKey,
+} from '../layout.ts';
 import { MAX_NAME_BYTES } from '../limits.ts';
 import type { RunReuseOptions, RunStartOptions } from '../types.ts';
 import { gatherRemains } from './remains.ts';
@@ -51,20 +62,30 @@ export async function startRun(
 }
 
 /** Frees the id of a run that has ended. One that has lost data is left to an operator. */
-async function removeEnded(store: RunStore, id: string, { signal, timeoutMs }: TransactionOptions): Promise<void> {
+async function removeEnded(
+  store: RunStore,
+  id: string,
+  { signal, timeoutMs }: TransactionOptions,
+): Promise<void> {
   const [found] = (await store.page<Head>(new RunKeys(id).head, undefined, 1, { signal, timeoutMs })).entries;
   if (found === undefined || found.value.state === 'running' || found.value.isLost === true) return;
-  await removeRun(store, id, { signal, timeoutMs }, (edit) => edit.requireHead(found.revision)).catch((error: unknown) => {
-    // Another caller has been faster.
-    if (!hasCode(error, 'CONFLICT')) throw error;
-  });
+  await removeRun(store, id, { signal, timeoutMs }, (edit) => edit.requireHead(found.revision)).catch(
+    (error: unknown) => {
+      // Another caller has been faster.
+      if (!hasCode(error, 'CONFLICT')) throw error;
+    },
+  );
 }
 
 /**
  * Tells the parent of a run that has just ended, since no worker may be left for its `close` job. It does not reject: that
  * job and the parent's workers do the same later.
  */
-export async function tellParentNow(store: RunStore, id: string, { signal, timeoutMs }: TransactionOptions = {}): Promise<void> {
+export async function tellParentNow(
+  store: RunStore,
+  id: string,
+  { signal, timeoutMs }: TransactionOptions = {},
+): Promise<void> {
   const tell = async (edit: RunEdit): Promise<void> => {
     const head = await edit.readHead();
     if (head !== undefined && head.state !== 'running') await edit.tellParent(head);
@@ -155,7 +176,11 @@ export async function cancelRun(
   try {
     const isCancelled = await cancel(true);
     // What the caller cannot reach, as for lack of a role, is left to the workers.
-    if (isCancelled && parent === undefined) await Promise.all([cancelNearest(store, id, call).catch(() => undefined), tellParentNow(store, id, call)]);
+    if (isCancelled && parent === undefined)
+      await Promise.all([
+        cancelNearest(store, id, call).catch(() => undefined),
+        tellParentNow(store, id, call),
+      ]);
     return isCancelled;
   } catch (error) {
     if (!isFull(error)) throw error;

@@ -8,8 +8,40 @@ import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import { Queues } from '../../queues/operations.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
-import { adviceAtDeadEnd, cut, describeFailure, describeRun, failureOf, lostRun, noResult, noRun } from '../errors.ts';
-import { CANCEL_PLACE, checkFormat, CODE_KEY, type Deployed, FORMAT, hasMarks, type Head, heldKey, type Listed, listKey, type Message, type Parent, rejoinKey, type Routing, type RunJob, RunKeys, type StepRecord, storeName, UNDOING_FORMAT, type UpkeepJob, upkeepKey, upkeepName } from '../layout.ts';
+import {
+  adviceAtDeadEnd,
+  cut,
+  describeFailure,
+  describeRun,
+  failureOf,
+  lostRun,
+  noResult,
+  noRun,
+} from '../errors.ts';
+import {
+  CANCEL_PLACE,
+  checkFormat,
+  CODE_KEY,
+  type Deployed,
+  FORMAT,
+  hasMarks,
+  type Head,
+  heldKey,
+  type Listed,
+  listKey,
+  type Message,
+  type Parent,
+  rejoinKey,
+  type Routing,
+  type RunJob,
+  RunKeys,
+  type StepRecord,
+  storeName,
+  UNDOING_FORMAT,
+  type UpkeepJob,
+  upkeepKey,
+  upkeepName,
+} from '../layout.ts';
 import { checkSize, EVENT_KEY_MS, MAX_EVENT_BYTES, MAX_PENDING_EVENTS, MAX_VALUE_BYTES } from '../limits.ts';
 import { randomNonce } from '../step-key.ts';
 import type { RunInfo } from '../types.ts';
@@ -21,7 +53,14 @@ const REPORT_LIMIT_MS = 300_000;
 /** A run that waits without a timeout has a job too. Otherwise it could not be told from one that has lost its job. */
 const LONGEST_PARKING_MS = 365 * 86_400_000;
 
-const REOPENED = { state: 'running', endedMs: undefined, error: undefined, failedJob: undefined, deadEnd: undefined, held: undefined } as const;
+const REOPENED = {
+  state: 'running',
+  endedMs: undefined,
+  error: undefined,
+  failedJob: undefined,
+  deadEnd: undefined,
+  held: undefined,
+} as const;
 
 /** `version`: that of the code which starts the run, since older code may not understand its input. */
 export type NewRun = Pick<Head, 'group' | 'priority' | 'version' | 'isChecked'> & {
@@ -79,7 +118,12 @@ export class RunEdit {
 
   /** The inbox must have so many messages, and none from after the revision. */
   requireInbox(count: number, revision: number): void {
-    this.#attempt.require(Maps.expectRange, { name: this.map.name, prefix: this.keys.inbox, count, revision });
+    this.#attempt.require(Maps.expectRange, {
+      name: this.map.name,
+      prefix: this.keys.inbox,
+      count,
+      revision,
+    });
   }
 
   requireFreeId(): void {
@@ -342,7 +386,11 @@ export class RunEdit {
     if (parent === undefined) return;
     const edit = new RunEdit(this.#attempt, parent.workflow, parent.id);
     const { place } = parent;
-    const [head, record, told] = await Promise.all([edit.readHead(), edit.map.get(edit.keys.steps + place), edit.map.get(`${edit.keys.inbox}child/${place}`) as Promise<Message | undefined>]);
+    const [head, record, told] = await Promise.all([
+      edit.readHead(),
+      edit.map.get(edit.keys.steps + place),
+      edit.map.get(`${edit.keys.inbox}child/${place}`) as Promise<Message | undefined>,
+    ]);
     if (head?.nonce !== parent.nonce || head.state === 'done' || head.state === 'cancelled') return;
     const step = record as StepRecord | undefined;
     if (step?.order !== undefined || step?.child?.id !== this.#id) return;

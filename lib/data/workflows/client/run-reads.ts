@@ -5,7 +5,24 @@ import { pause } from '../../../util/runtime.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import { lostRun, noResult, noRun } from '../errors.ts';
-import { byArrival, checkFormat, type Head, HELD, heldId, heldKey, idInList, type Listed, listPrefix, type Message, parsePlace, placeOf, RUN_STATES, RunKeys, type RunProgress, type StepRecord } from '../layout.ts';
+import {
+  byArrival,
+  checkFormat,
+  type Head,
+  HELD,
+  heldId,
+  heldKey,
+  idInList,
+  type Listed,
+  listPrefix,
+  type Message,
+  parsePlace,
+  placeOf,
+  RUN_STATES,
+  RunKeys,
+  type RunProgress,
+  type StepRecord,
+} from '../layout.ts';
 import type { RunDetails, RunInfo, RunningStep, RunState, RunSummary, StepInfo } from '../types.ts';
 import type { Entry, RunStore } from './run-store.ts';
 
@@ -43,7 +60,9 @@ export async function inspectRun(
   const under = <Value>(prefix: string): Entry<Value>[] =>
     entries.filter(({ key }) => key.startsWith(prefix)) as Entry<Value>[];
   const orderOf = ({ value }: Entry<StepRecord>): number => value.order ?? Number.MAX_SAFE_INTEGER;
-  const ended = new Set(under<StepRecord>(keys.steps).flatMap(({ key, value }) => (value.order === undefined ? [] : key)));
+  const ended = new Set(
+    under<StepRecord>(keys.steps).flatMap(({ key, value }) => (value.order === undefined ? [] : key)),
+  );
   const running = (head.state === 'running' ? await runningSteps(store, id, options) : []).filter(
     ({ name }) => !ended.has(keys.steps + placeOf(head.round ?? 0, 'step', 0, name)),
   );
@@ -62,9 +81,16 @@ export async function inspectRun(
 }
 
 /** Resolves to the attempts that the worker of a run has shown. A caller who cannot read the queue sees none. */
-export async function runningSteps(store: RunStore, id: string, options?: QueryOptions): Promise<RunningStep[]> {
+export async function runningSteps(
+  store: RunStore,
+  id: string,
+  options?: QueryOptions,
+): Promise<RunningStep[]> {
   try {
-    for await (const { state, progress, attempts } of new JobQueue(store.calls, store.name).find({ key: id }, options)) {
+    for await (const { state, progress, attempts } of new JobQueue(store.calls, store.name).find(
+      { key: id },
+      options,
+    )) {
       if (state !== 'taken') continue;
       const { worker, startedMs: takenMs = 0, durationMs } = attempts.at(-1) ?? {};
       const nowMs = durationMs === undefined ? store.wallNow() : takenMs + durationMs;
@@ -83,9 +109,19 @@ export function infoOf(id: string, head: Head, input: unknown): RunInfo {
   const { state, startedMs, endedMs, group, result, error, version } = head;
   const parent = head.parent && { workflow: head.parent.workflow, id: head.parent.id };
   const hold = state === 'running' ? head.held : undefined;
-  const held = hold && { reason: hold.reason, sinceMs: hold.sinceMs, ...givenOf({ step: hold.step, stack: hold.stack }) };
+  const held = hold && {
+    reason: hold.reason,
+    sinceMs: hold.sinceMs,
+    ...givenOf({ step: hold.step, stack: hold.stack }),
+  };
   const cancelling = state === 'cancelled' ? undefined : head.isCancelling;
-  return { id, state, startedMs, input, ...givenOf({ endedMs, group, result, error, parent, version, held, cancelling }) };
+  return {
+    id,
+    state,
+    startedMs,
+    input,
+    ...givenOf({ endedMs, group, result, error, parent, version, held, cancelling }),
+  };
 }
 
 export function stepOf(head: Head, place: string, record: StepRecord): StepInfo {

@@ -100,8 +100,12 @@ export class RunStore {
   }
 
   /** Yields the entries with a prefix, `limit` at a time. */
-  async *pages<Value>(prefix: string, limit: number, options?: QueryOptions): AsyncGenerator<readonly Entry<Value>[]> {
-    for (let after: string | undefined, more = true; more; ) {
+  async *pages<Value>(
+    prefix: string,
+    limit: number,
+    options?: QueryOptions,
+  ): AsyncGenerator<readonly Entry<Value>[]> {
+    for (let after: string | undefined, more = true; more;) {
       const page = await this.page<Value>(prefix, after, limit, options);
       yield page.entries;
       [after, more] = [page.entries.at(-1)?.key, page.more];

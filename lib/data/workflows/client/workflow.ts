@@ -3,7 +3,16 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import type { PinningCalls } from '../../../client/part-calls.ts';
-import { checkOptions, filledText, filledTexts, flag, MAX_TIMER_MS, type Rules, signal as abortSignal, timeMs } from '../../../util/check-options.ts';
+import {
+  checkOptions,
+  filledText,
+  filledTexts,
+  flag,
+  MAX_TIMER_MS,
+  type Rules,
+  signal as abortSignal,
+  timeMs,
+} from '../../../util/check-options.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
 import { jobTimeout } from '../../queues/client/failure.ts';
@@ -12,7 +21,22 @@ import type { Recurrence } from '../../queues/recurrence/recurrence.ts';
 import { describeRun } from '../errors.ts';
 import { idInList, listPrefix, RUN_STATES, SCHEDULES, type UpkeepJob, upkeepName } from '../layout.ts';
 import { checkName, checkScheduleName, checkSize, MAX_VALUE_BYTES } from '../limits.ts';
-import type { AnyEvents, RunCallOptions, RunCancelOptions, RunCommandOptions, RunDetails, RunInfo, RunListOptions, RunMismatch, RunRetryOptions, RunReuseOptions, RunStartOptions, RunState, RunSummary, WorkflowWorkOptions } from '../types.ts';
+import type {
+  AnyEvents,
+  RunCallOptions,
+  RunCancelOptions,
+  RunCommandOptions,
+  RunDetails,
+  RunInfo,
+  RunListOptions,
+  RunMismatch,
+  RunRetryOptions,
+  RunReuseOptions,
+  RunStartOptions,
+  RunState,
+  RunSummary,
+  WorkflowWorkOptions,
+} from '../types.ts';
 import type { Transact } from '../worker/context.ts';
 import { describeHold } from '../worker/holding.ts';
 import { verdictOn } from '../worker/verdict.ts';
@@ -78,12 +102,18 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    *
    * @throws CordwoodError `TOO_LARGE`
    */
-  async start(input: Input, options: RunStartOptions & RunReuseOptions & RunCommandOptions = {}): Promise<string> {
+  async start(
+    input: Input,
+    options: RunStartOptions & RunReuseOptions & RunCommandOptions = {},
+  ): Promise<string> {
     return (await this.tryStart(input, options)).id;
   }
 
   /** Like `start`, but resolves to `{ id, started }`. */
-  async tryStart(input: Input, options: RunStartOptions & RunReuseOptions & RunCommandOptions = {}): Promise<{ readonly id: string; readonly started: boolean }> {
+  async tryStart(
+    input: Input,
+    options: RunStartOptions & RunReuseOptions & RunCommandOptions = {},
+  ): Promise<{ readonly id: string; readonly started: boolean }> {
     checkOptions(options, START_CALL_RULES);
     checkStart(options);
     const { signal, timeoutMs, idempotencyKey } = options;
@@ -205,7 +235,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   /** Lists the runs that are held. */
   async *held(options: RunCallOptions = {}): AsyncGenerator<RunSummary, void, undefined> {
     checkOptions(options, CALL_RULES);
-    for (let after: string | null | undefined; after !== null; ) {
+    for (let after: string | null | undefined; after !== null;) {
       const page = await listHeld(this.#store, { after, limit: PAGE_LENGTH }, options);
       yield* page.runs;
       after = page.next;
@@ -295,7 +325,9 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
 
   #requireCode(action: string): void {
     if (this.definition.code === undefined)
-      throw badArgument(new TypeError(`only a handle with the code of the workflow can ${action}: give it a function`));
+      throw badArgument(
+        new TypeError(`only a handle with the code of the workflow can ${action}: give it a function`),
+      );
   }
 
   get #upkeep(): JobQueue<UpkeepJob> {

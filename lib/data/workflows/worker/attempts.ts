@@ -4,7 +4,13 @@ import { withFault } from '../../../client/whose-fault.ts';
 import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
 import { isTracing, Trace } from '../../../util/open-telemetry.ts';
 import { sendChecked } from '../../../util/standard-schema.ts';
-import { hasStoppedWaiting, isOutage, isUnclear, isUnrecoverable, jobTimeout } from '../../queues/client/failure.ts';
+import {
+  hasStoppedWaiting,
+  isOutage,
+  isUnclear,
+  isUnrecoverable,
+  jobTimeout,
+} from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { stepKeys } from '../client/workflow-in-transaction.ts';
 import { failureOf, RetryAfterError } from '../errors.ts';
@@ -231,8 +237,7 @@ export class Attempts {
         edit.putPart(journal.head!, key, failed);
         return failed;
       });
-      if (record.state !== 'done' && this.#counts(error))
-        this.#report(error);
+      if (record.state !== 'done' && this.#counts(error)) this.#report(error);
     }
     step.record = record;
     if (record.state !== 'waiting') {
@@ -275,10 +280,14 @@ export class Attempts {
   #holds(thrown: unknown): boolean {
     if (!this.#context.definition.isStrict || hasLost(this.#step)) return false;
     const { place } = this.#step;
-    const isLast = thrown instanceof NestedStep || this.#tries >= (this.#options.maxTries ?? DEFAULTS.maxTries);
+    const isLast =
+      thrown instanceof NestedStep || this.#tries >= (this.#options.maxTries ?? DEFAULTS.maxTries);
     if (thrown instanceof Unfit)
-      this.#execution.holdAt(faultyStep(place, 'has run, but its result cannot be stored', thrown.error, 'other code'));
-    else if (isLast && isBug(thrown)) this.#execution.holdAt(faultyStep(place, 'has a bug', thrown, 'a new worker'));
+      this.#execution.holdAt(
+        faultyStep(place, 'has run, but its result cannot be stored', thrown.error, 'other code'),
+      );
+    else if (isLast && isBug(thrown))
+      this.#execution.holdAt(faultyStep(place, 'has a bug', thrown, 'a new worker'));
     else return false;
     this.#context.failures.add();
     return true;
@@ -290,7 +299,10 @@ export class Attempts {
 
   /** Whether the attempt that has thrown this counts. */
   #counts(thrown: unknown): boolean {
-    return !isOutage(thrown) || (isUnclear(thrown) && this.#lapses >= FREE_LAPSES);
+    return (
+      !isOutage(thrown, this.#execution.journal.job.workerStopped!.aborted) ||
+      (isUnclear(thrown) && this.#lapses >= FREE_LAPSES)
+    );
   }
 
   /** Returns the record after a failed attempt. */
@@ -311,7 +323,10 @@ export class Attempts {
     const pauseMs = counts
       ? Math.min(backoffMs * 2 ** Math.min(tries - 1, 40), maxBackoffMs)
       : OUTAGE_PAUSE_MS;
-    const untilMs = Math.ceil(this.#execution.journal.nowMs + ((thrown instanceof RetryAfterError ? thrown.retryAfterMs : undefined) ?? pauseMs));
+    const untilMs = Math.ceil(
+      this.#execution.journal.nowMs +
+        ((thrown instanceof RetryAfterError ? thrown.retryAfterMs : undefined) ?? pauseMs),
+    );
     const lapses = this.#lapses + Number(isUnclear(thrown)) || undefined;
     return { ...this.#record('waiting', tries), endedMs: undefined, untilMs, error, lapses };
   }

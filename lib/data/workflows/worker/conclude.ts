@@ -47,7 +47,9 @@ export async function conclude(
     case 'parked': {
       const runAt = await wakeTime(context, journal, ending.runAt);
       const abandoned = [...journal.records]
-        .filter(([, { state, isWaived }]) => state === 'waiting' && (isWaived === true || ending.isBehind !== true))
+        .filter(
+          ([, { state, isWaived }]) => state === 'waiting' && (isWaived === true || ending.isBehind !== true),
+        )
         .slice(0, MAX_ABANDONED);
       return journal.commit((edit) => {
         for (const { place, record } of ending.unsaved) edit.putPart(head, keys.steps + place, record!);
@@ -80,7 +82,13 @@ export async function conclude(
       const { result, timeouts = [] } = ending;
       await endUnlessEventCame(context, journal, timeouts, (edit) => {
         edit.runs.ack(job, undefined);
-        endRun(context, edit, head, { state: 'done', endedMs: journal.nowMs, result }, journal.openChildren > 0);
+        endRun(
+          context,
+          edit,
+          head,
+          { state: 'done', endedMs: journal.nowMs, result },
+          journal.openChildren > 0,
+        );
       });
       return tellParent();
     }
@@ -142,4 +150,3 @@ export async function bury(job: Job<RunJob>, { error }: Head): Promise<void> {
     throw new RunLost(cause);
   });
 }
-

@@ -77,12 +77,20 @@ export class RollCall {
 
 /** Says which code this worker has, until the returned function is called. If that is new, all runs are tried with it. */
 export function announceCode(context: WorkerContext): () => Promise<void> {
-  const { store, definition: { version, hash } } = context;
+  const {
+    store,
+    definition: { version, hash },
+  } = context;
   const rollCall = new RollCall(store, hash);
   const own = VERSIONS + version;
   /** The value is the end of the entry, or `true` for one that ends soon. */
   const put = (key: string, value: number | true, timeoutMs?: number): Promise<unknown> =>
-    call(store.calls, Maps.put, { name: store.name, key, value, ttlMs: value === true ? DOUBTED_TTL_MS : VERSION_TTL_MS }, { timeoutMs });
+    call(
+      store.calls,
+      Maps.put,
+      { name: store.name, key, value, ttlMs: value === true ? DOUBTED_TTL_MS : VERSION_TTL_MS },
+      { timeoutMs },
+    );
   let isKnown = false;
   const stop = repeatedly(context, async (isOver) => {
     const renew = (): Promise<unknown> => put(own, store.wallNow() + VERSION_TTL_MS);
@@ -91,8 +99,10 @@ export function announceCode(context: WorkerContext): () => Promise<void> {
     await rollCall.look();
     const { entries } = await store.range<number | true>(VERSIONS, { level: 'local' });
     const endMs = entries.find(({ key }) => key === own)?.value ?? true;
-    if (version > 0 && !isOver() && (endMs === true || endMs - store.wallNow() < RENEW_BEFORE_MS)) await renew();
-    for (const { key, value } of entries) if (value !== true && versionIn(key) > version) await put(key, true);
+    if (version > 0 && !isOver() && (endMs === true || endMs - store.wallNow() < RENEW_BEFORE_MS))
+      await renew();
+    for (const { key, value } of entries)
+      if (value !== true && versionIn(key) > version) await put(key, true);
   });
   return async () => {
     stop();

@@ -24,7 +24,12 @@ export type Ending =
     }
   | { readonly kind: 'continued'; readonly input: unknown; readonly unread?: readonly Message[] }
   /** All its branches wait. The records of `unsaved` must be stored with that. `isBehind`: the code may still come to stored waits. */
-  | { readonly kind: 'parked'; readonly runAt: number; readonly unsaved: readonly Step[]; readonly isBehind?: boolean }
+  | {
+      readonly kind: 'parked';
+      readonly runAt: number;
+      readonly unsaved: readonly Step[];
+      readonly isBehind?: boolean;
+    }
   /** The worker cannot go on, for a reason that is not the run's. */
   | { readonly kind: 'broken'; readonly error: unknown };
 
@@ -55,7 +60,11 @@ export async function storable({ schema, label, isStrict }: Definition, ending: 
     return { ...ending, input };
   } catch (error) {
     if (!isStrict) return { kind: 'failed', error, retryFrom: NO_STEP };
-    return { kind: 'held', reason: `the code has ended with a value that cannot be stored: ${messageOf(error)}`, error };
+    return {
+      kind: 'held',
+      reason: `the code has ended with a value that cannot be stored: ${messageOf(error)}`,
+      error,
+    };
   }
 }
 

@@ -84,7 +84,9 @@ export class Execution extends Replay<Journal> {
 
   /** Whether a step that succeeds now is still worth storing. */
   get takesResults(): boolean {
-    return !this.isOver && (this.ending === undefined || ['failed', 'broken', 'held'].includes(this.ending.kind));
+    return (
+      !this.isOver && (this.ending === undefined || ['failed', 'broken', 'held'].includes(this.ending.kind))
+    );
   }
 
   override run(code: () => unknown): void {
@@ -125,7 +127,8 @@ export class Execution extends Replay<Journal> {
       this.request(this.#findAdded(), (places) => {
         this.#isLookingAhead = false;
         this.#addedPlaces = places;
-        if (this.fits(asked) || asked.every(({ step }) => places.has(step.place) || hasLost(step))) release(asked);
+        if (this.fits(asked) || asked.every(({ step }) => places.has(step.place) || hasLost(step)))
+          release(asked);
         else this.end(hold);
       });
     }
@@ -245,7 +248,10 @@ export class Execution extends Replay<Journal> {
   mayAttempt(): boolean {
     const { job } = this.journal;
     this.#isLeaving ||=
-      job.workerStopped!.aborted || ((job.tries > 1 || this.context.replayCheck() !== undefined) && this.#hasProgressed && this.#running.size === 0);
+      job.workerStopped!.aborted ||
+      ((job.tries > 1 || this.context.replayCheck() !== undefined) &&
+        this.#hasProgressed &&
+        this.#running.size === 0);
     return !this.#isLeaving && this.ending === undefined;
   }
 
@@ -283,7 +289,8 @@ export class Execution extends Replay<Journal> {
 
   #abortSteps(): void {
     if (this.#running.size === 0) return;
-    const reason = this.journal.job.stopReason ?? new CordwoodError('ABORTED', 'the run no longer needs this step');
+    const reason =
+      this.journal.job.stopReason ?? new CordwoodError('ABORTED', 'the run no longer needs this step');
     for (const abort of this.#running.keys()) abort(reason);
   }
 

@@ -27,10 +27,13 @@ export class FailureCount {
     this.#count = 0;
     if (count === 0) return;
     await store
-      .commit(async (attempt) => {
-        const map = new MapInTransaction<number>(attempt, store.name);
-        map.put(FAILURES_KEY, ((await map.get(FAILURES_KEY)) ?? 0) + count);
-      }, { timeoutMs: GATHER_MS })
+      .commit(
+        async (attempt) => {
+          const map = new MapInTransaction<number>(attempt, store.name);
+          map.put(FAILURES_KEY, ((await map.get(FAILURES_KEY)) ?? 0) + count);
+        },
+        { timeoutMs: GATHER_MS },
+      )
       .catch(() => (this.#count += count));
   }
 }

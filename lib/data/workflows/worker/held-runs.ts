@@ -26,7 +26,11 @@ export function watchHeldRuns(context: WorkerContext): () => void {
     for await (const entries of store.pages(HELD, AT_ONCE, LOCAL)) {
       if (isOver()) return;
       await Promise.all(
-        entries.map(({ key }) => review(context, heldId(key)).catch((error: unknown) => hasCode(error, 'CONFLICT') || passOver(error))),
+        entries.map(({ key }) =>
+          review(context, heldId(key)).catch(
+            (error: unknown) => hasCode(error, 'CONFLICT') || passOver(error),
+          ),
+        ),
       );
     }
     nextMs = startedMs + Math.min((runtime.now() - startedMs) * REST_FACTOR, MAX_REST_MS);

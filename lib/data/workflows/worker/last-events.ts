@@ -20,7 +20,10 @@ export async function endUnlessEventCame(
   end: (edit: RunEdit) => void,
 ): Promise<void> {
   const { store, keys, job, id } = journal;
-  let inbox: { readonly entries: readonly Entry<Message>[]; readonly revision: number } = { entries: [], revision: 0 };
+  let inbox: { readonly entries: readonly Entry<Message>[]; readonly revision: number } = {
+    entries: [],
+    revision: 0,
+  };
   for (let tries = 1; ; tries++) {
     try {
       await journal.changeHead((edit) => {
@@ -34,7 +37,9 @@ export async function endUnlessEventCame(
       inbox = await journal.insist(() => store.range<Message>(keys.inbox));
       if (!inbox.entries.some(({ revision }) => revision > known)) throw error;
     }
-    const at = timeouts.findLastIndex((step) => inbox.entries.some((event) => isFor(step, event, journal.revision)));
+    const at = timeouts.findLastIndex((step) =>
+      inbox.entries.some((event) => isFor(step, event, journal.revision)),
+    );
     if (at < 0) continue;
     return journal.commit((edit) => {
       for (const { place } of timeouts.slice(at)) edit.deletePart(keys.steps + place);
@@ -50,7 +55,11 @@ export async function endUnlessEventCame(
 }
 
 /** An event that had missed a deadline before the worker loaded the run stays late. A timeout of 0 is no deadline. */
-function isFor({ record }: Step, { revision, value: { event } }: Entry<Message>, loadedRevision: number): boolean {
+function isFor(
+  { record }: Step,
+  { revision, value: { event } }: Entry<Message>,
+  loadedRevision: number,
+): boolean {
   const { events, startedMs, untilMs } = record!;
   return events!.includes(event!) && (revision > loadedRevision || untilMs === startedMs);
 }

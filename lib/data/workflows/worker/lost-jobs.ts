@@ -7,7 +7,22 @@ import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts'
 import { Queues } from '../../queues/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
 import type { Entry, RunStore } from '../client/run-store.ts';
-import { CODE_KEY, type Deployed, idInList, type Listed, listPrefix, LISTS, MEND_KEY, REMOVING, RUN_STATES, TAKEN, takenId, type UpkeepJob, upkeepKey, upkeepName } from '../layout.ts';
+import {
+  CODE_KEY,
+  type Deployed,
+  idInList,
+  type Listed,
+  listPrefix,
+  LISTS,
+  MEND_KEY,
+  REMOVING,
+  RUN_STATES,
+  TAKEN,
+  takenId,
+  type UpkeepJob,
+  upkeepKey,
+  upkeepName,
+} from '../layout.ts';
 import type { WorkerContext } from './context.ts';
 import { checkRun, patrol, relist, retake } from './lost-runs.ts';
 import { repeatedly } from './repeatedly.ts';

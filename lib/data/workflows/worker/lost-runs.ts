@@ -5,7 +5,18 @@ import { openChildren } from '../client/run-changes.ts';
 import { isChildOf, listedOf } from '../client/run-edit.ts';
 import type { Entry, RunStore } from '../client/run-store.ts';
 import { lossOf, lostRun } from '../errors.ts';
-import { FORMAT, type Head, idInList, type Listed, listKey, LISTS, LOST_NONCE, RUN_STATES, RunKeys, stateInList } from '../layout.ts';
+import {
+  FORMAT,
+  type Head,
+  idInList,
+  type Listed,
+  listKey,
+  LISTS,
+  LOST_NONCE,
+  RUN_STATES,
+  RunKeys,
+  stateInList,
+} from '../layout.ts';
 import { failRun } from './conclude.ts';
 import type { WorkerContext } from './context.ts';
 import { missingPart } from './missing-part.ts';

@@ -1,7 +1,15 @@
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { activeTraceparent } from '../../../util/open-telemetry.ts';
 import { cancelChildren, clearInPieces } from '../client/run-changes.ts';
-import { CANCEL_PLACE, hasFailed, type Head, lowestVersionOf, lowestVersionWith, parsePlace, type StepRecord } from '../layout.ts';
+import {
+  CANCEL_PLACE,
+  hasFailed,
+  type Head,
+  lowestVersionOf,
+  lowestVersionWith,
+  parsePlace,
+  type StepRecord,
+} from '../layout.ts';
 import { retryChild, unheardFailures } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import { Journal } from './journal.ts';
@@ -12,7 +20,11 @@ import { verdictOn } from './verdict.ts';
 const RESET_AT_ONCE = 500;
 
 /** Makes the next of the changes that must come before the code runs. After one, the journal must be loaded again. */
-export async function prepare(context: WorkerContext, journal: Journal, head: Head): Promise<'ready' | 'changed' | Hold> {
+export async function prepare(
+  context: WorkerContext,
+  journal: Journal,
+  head: Head,
+): Promise<'ready' | 'changed' | Hold> {
   const { definition, store } = context;
   const change = async (fields: Partial<Head>): Promise<'changed'> => {
     await journal.changeHead((edit) => edit.replaceHead(head, { ...head, ...fields }));
@@ -35,9 +47,12 @@ export async function prepare(context: WorkerContext, journal: Journal, head: He
   if (head.isCancelling === true && head.undoFrom === undefined) {
     await journal.insist(() => cancelChildren(store, id, head));
     await journal.commit((edit) => edit.deletePart(keys.inbox + CANCEL_PLACE));
-    return change({ undoFrom: 1 + [...records.values()].reduce((last, { order = 0 }) => Math.max(last, order), 0) });
+    return change({
+      undoFrom: 1 + [...records.values()].reduce((last, { order = 0 }) => Math.max(last, order), 0),
+    });
   }
-  const findHold = async (): Promise<Hold | undefined> => (await journal.insist(() => verdictOn(context, id)))?.hold;
+  const findHold = async (): Promise<Hold | undefined> =>
+    (await journal.insist(() => verdictOn(context, id)))?.hold;
   const isGuarded = definition.isStrict || (head.version ?? 0) > definition.version;
   if (head.isResumed === true) {
     if (isGuarded) await waive(journal, (await findHold())?.missed ?? []);
@@ -48,12 +63,16 @@ export async function prepare(context: WorkerContext, journal: Journal, head: He
   const lowest = lowestVersionWith(head, journal.steps, definition.version);
   const hasVersions = highest === (head.version ?? 0) && lowest === lowestVersionOf(head);
   // Code that does not fit must leave the versions alone: the right code would branch on them when it comes back.
-  const hold = head.held !== undefined || (isGuarded && !hasVersions && journal.steps > 0) ? await findHold() : undefined;
+  const hold =
+    head.held !== undefined || (isGuarded && !hasVersions && journal.steps > 0)
+      ? await findHold()
+      : undefined;
   if (hold !== undefined && (!journal.isResumed || hold.missed !== undefined || 'error' in hold)) return hold;
   // A run that was started without a span would otherwise join the trace of whoever wakes it.
   const traceparent = head.traceparent ?? activeTraceparent();
   const canUndo = definition.undoesOnCancel || head.canUndo;
-  if (hasVersions && traceparent === head.traceparent && canUndo === head.canUndo && head.held === undefined) return 'ready';
+  if (hasVersions && traceparent === head.traceparent && canUndo === head.canUndo && head.held === undefined)
+    return 'ready';
   const lowestVersion = lowest === highest ? undefined : lowest;
   return change({ traceparent, canUndo, held: undefined, version: highest || undefined, lowestVersion });
 }
@@ -61,8 +80,12 @@ export async function prepare(context: WorkerContext, journal: Journal, head: He
 /** Their results stay, for code that comes to these steps after all. */
 async function waive(journal: Journal, places: readonly string[]): Promise<void> {
   const put = (place: string): Promise<void> =>
-    journal.put(journal.keys.steps + place, encodeValue({ ...journal.records.get(place)!, isWaived: true } satisfies StepRecord));
-  for (let at = 0; at < places.length; at += RESET_AT_ONCE) await Promise.all(places.slice(at, at + RESET_AT_ONCE).map(put));
+    journal.put(
+      journal.keys.steps + place,
+      encodeValue({ ...journal.records.get(place)!, isWaived: true } satisfies StepRecord),
+    );
+  for (let at = 0; at < places.length; at += RESET_AT_ONCE)
+    await Promise.all(places.slice(at, at + RESET_AT_ONCE).map(put));
 }
 
 async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps = [] }: Head): Promise<void> {
@@ -93,4 +116,3 @@ async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps 
         ),
     );
 }
-

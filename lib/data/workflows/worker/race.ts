@@ -56,20 +56,20 @@ export class Race {
       ([name, code]) => [name, code, new Branch(branches, branches.current)] as const,
     );
     const decide = (winner: string, branch: Branch, outcome: Outcome): void => {
-          if (branch.defeat !== undefined || !replay.isUndisturbed) return;
-          this.#outcome = outcome;
-          const losers = all.map((one) => one[2]).filter((other) => other !== branch);
-          const lost = losers.flatMap(({ places }) => places);
-          try {
-            checkSize('the list of the steps that have lost a race', encodeValue(lost), MAX_VALUE_BYTES);
-          } catch (error) {
-            replay.fail(error);
-            return;
-          }
-          step.record = { state: 'waiting', startedMs, after: step.after };
-          const fields = { state: 'done', winner, lost, ...storable(outcome) } as const;
-          replay.finish(step, fields, undefined, replay.reserveFirst(step));
-          for (const loser of losers) replay.stopBranch(loser, step.saving!);
+      if (branch.defeat !== undefined || !replay.isUndisturbed) return;
+      this.#outcome = outcome;
+      const losers = all.map((one) => one[2]).filter((other) => other !== branch);
+      const lost = losers.flatMap(({ places }) => places);
+      try {
+        checkSize('the list of the steps that have lost a race', encodeValue(lost), MAX_VALUE_BYTES);
+      } catch (error) {
+        replay.fail(error);
+        return;
+      }
+      step.record = { state: 'waiting', startedMs, after: step.after };
+      const fields = { state: 'done', winner, lost, ...storable(outcome) } as const;
+      replay.finish(step, fields, undefined, replay.reserveFirst(step));
+      for (const loser of losers) replay.stopBranch(loser, step.saving!);
     };
     // A cancelled run stays where it was.
     const isStopped = replay.undoing?.hasBegun === false;
@@ -79,7 +79,10 @@ export class Race {
         .then((outcome) => {
           if (branch.defeat !== undefined || isStopped) return;
           // A bug must not win, since no fix would change the winner.
-          const hold = 'error' in outcome && !(outcome.error instanceof StepError) ? replay.holdFor(outcome.error) : undefined;
+          const hold =
+            'error' in outcome && !(outcome.error instanceof StepError)
+              ? replay.holdFor(outcome.error)
+              : undefined;
           if (hold !== undefined) replay.end(hold);
           else replay.admit(step, { kind: 'race', resume: () => decide(winner, branch, outcome) });
         });
@@ -110,7 +113,9 @@ export class Race {
     const { id, records } = replay.journal;
     losers.lose(Promise.resolve());
     if (step.record!.isReported === true) return;
-    const all = past.unasked.filter((place) => past.hasGot(records.get(place)) && records.get(place)!.isWaived !== true);
+    const all = past.unasked.filter(
+      (place) => past.hasGot(records.get(place)) && records.get(place)!.isWaived !== true,
+    );
     const [missed] = all;
     if (missed === undefined) return;
     if (replay.definition.isStrict) {

@@ -8,7 +8,10 @@ const PAUSE_MS = 5000;
  * Calls `look` now and then every few seconds, until the returned function is called. It reports the first error and goes
  * on, because somebody may grant a permission that is missing.
  */
-export function repeatedly({ onError }: WorkerContext, look: (isOver: () => boolean) => Promise<void>): () => void {
+export function repeatedly(
+  { onError }: WorkerContext,
+  look: (isOver: () => boolean) => Promise<void>,
+): () => void {
   let timer: NodeJS.Timeout | undefined;
   let isOver = false;
   let hasReported = false;

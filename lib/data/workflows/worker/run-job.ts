@@ -73,9 +73,13 @@ async function carryOut(context: WorkerContext, journal: Journal): Promise<void>
       return bury(job, head);
     } else if (head?.state !== 'running') return job.ack();
     else if (journal.missing !== undefined) return stopLost(context, journal);
-    else if ((head.version ?? 0) > context.definition.version && (await journal.insist(() => hasNewerWorkers(context))))
+    else if (
+      (head.version ?? 0) > context.definition.version &&
+      (await journal.insist(() => hasNewerWorkers(context)))
+    )
       return job.giveBack(NEWER_CODE_MS);
-    else if (head.held !== undefined && wouldRepeat(context, head.held)) return journal.commit((edit) => edit.park(job, head, Infinity));
+    else if (head.held !== undefined && wouldRepeat(context, head.held))
+      return journal.commit((edit) => edit.park(job, head, Infinity));
     else {
       const outcome = await prepare(context, journal, head);
       if (outcome === 'ready') break;
@@ -108,19 +112,33 @@ async function execute(context: WorkerContext, journal: Journal): Promise<Ending
 }
 
 /** Reports what `strict` would have held. A step that the code skips is reported once for each run. */
-async function warnOfCourse({ onError }: WorkerContext, execution: Execution, { kind }: Ending): Promise<void> {
+async function warnOfCourse(
+  { onError }: WorkerContext,
+  execution: Execution,
+  { kind }: Ending,
+): Promise<void> {
   const { journal, course, openPlace } = execution;
   const warn = ({ reason, step }: Hold): void =>
-    onError(new CordwoodError('CONFLICT', `strict: true would have held this run: ${reason}`), { id: journal.id, step: step! });
+    onError(new CordwoodError('CONFLICT', `strict: true would have held this run: ${reason}`), {
+      id: journal.id,
+      step: step!,
+    });
   if (openPlace !== undefined && (kind === 'done' || kind === 'continued')) warn(unawaited(openPlace));
-  if (course.isComplete || (kind === 'parked' && (execution.isAtAddedStep || (openPlace !== undefined && !course.isAtFront)))) return;
+  if (
+    course.isComplete ||
+    (kind === 'parked' && (execution.isAtAddedStep || (openPlace !== undefined && !course.isAtFront)))
+  )
+    return;
   const { missed } = course;
   const place = missed[0]!;
   const record = journal.records.get(place)!;
   if (record.isSkipped === true) return;
   warn(divergence('has gone on', missed));
   if (kind === 'parked' && record.state !== 'waiting')
-    await journal.put(journal.keys.steps + place, encodeValue({ ...record, isSkipped: true } satisfies StepRecord));
+    await journal.put(
+      journal.keys.steps + place,
+      encodeValue({ ...record, isSkipped: true } satisfies StepRecord),
+    );
 }
 
 /** Fails a run without calling its code, which would repeat the steps that are missing. */
@@ -180,4 +198,3 @@ async function wasRetried({ job, store }: Journal): Promise<boolean> {
   const last = attempts.findLast(({ outcome }) => outcome !== 'running');
   return job.tries === 1 && (last?.outcome === 'failed' || last?.outcome === 'lost');
 }
-

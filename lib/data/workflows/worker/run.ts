@@ -1,6 +1,15 @@
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { isDate } from '../../../../protocol/msgpack/encodable.ts';
-import { callback, checkOptions, filledText, flag, required, type Rule, type Rules, wholeNumber } from '../../../util/check-options.ts';
+import {
+  callback,
+  checkOptions,
+  filledText,
+  flag,
+  required,
+  type Rule,
+  type Rules,
+  wholeNumber,
+} from '../../../util/check-options.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { asSchema } from '../../../util/standard-schema.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
@@ -148,9 +157,15 @@ class Run {
     });
   }
 
-  race(name: string, branches: unknown, options: Pick<StepChange, 'formerly'> = NO_OPTIONS): Promise<unknown> {
+  race(
+    name: string,
+    branches: unknown,
+    options: Pick<StepChange, 'formerly'> = NO_OPTIONS,
+  ): Promise<unknown> {
     checkOptions(options, { formerly: filledText });
-    const race = new Race(this.#replay, name, branches, (error, where) => this.#execution?.context.onError(error, where));
+    const race = new Race(this.#replay, name, branches, (error, where) =>
+      this.#execution?.context.onError(error, where),
+    );
     return this.#begin({
       kind: 'race',
       name,
@@ -176,20 +191,28 @@ class Run {
     checkOptions({ undo }, { undo: required(callback) });
     const { definition, undoing } = this.#replay;
     if (!definition.undoesOnCancel)
-      throw badArgument(new TypeError(`run.onCancel needs the option undoOnCancel: true for ${definition.label}`));
+      throw badArgument(
+        new TypeError(`run.onCancel needs the option undoOnCancel: true for ${definition.label}`),
+      );
     undoing?.handlers.push(undo);
   }
 
   continueAsNew(input: unknown): Promise<never> {
     const replay = this.#replay;
-    if (replay.undoing?.hasBegun === true) throw badArgument(new TypeError('a cancelled run cannot continue as new'));
+    if (replay.undoing?.hasBegun === true)
+      throw badArgument(new TypeError('a cancelled run cannot continue as new'));
     const branch = replay.branches.current;
-    if ((branch?.defeat ?? branch?.past ?? replay.undoing) === undefined) replay.conclude({ kind: 'continued', input });
+    if ((branch?.defeat ?? branch?.past ?? replay.undoing) === undefined)
+      replay.conclude({ kind: 'continued', input });
     return new Promise(() => undefined);
   }
 
   /** Without a name, a call that is added before others would get the stored value of the next one. */
-  #stored(what: 'now' | 'uuid', name: string | undefined, make: (context: StepContext) => unknown): Promise<unknown> {
+  #stored(
+    what: 'now' | 'uuid',
+    name: string | undefined,
+    make: (context: StepContext) => unknown,
+  ): Promise<unknown> {
     if (name !== undefined) return this.#attempted(name, make, NO_OPTIONS, false);
     return this.#attempted(`${what} #${++this.#unnamed[what]}`, make, { added: false }, false);
   }
@@ -303,7 +326,9 @@ class Run {
       );
     if (execution?.isInTurn === false) this.#complain(execution, name);
     const isChecked = execution?.journal.checksCourse === true && (kind === 'step' || kind === 'child');
-    return replay.begin(isChecked ? { ...call, resume: (step) => this.#checkCourse(step, call.resume) } : call);
+    return replay.begin(
+      isChecked ? { ...call, resume: (step) => this.#checkCourse(step, call.resume) } : call,
+    );
   }
 
   /**

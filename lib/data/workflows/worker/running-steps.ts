@@ -41,7 +41,9 @@ export class RunningSteps {
   async #show(): Promise<void> {
     const { job, nowMs } = this.#journal;
     if (job.end !== null) return;
-    const running = [...this.#all].slice(0, MAX_SHOWN).filter(({ startedMs }) => nowMs - startedMs >= SHOW_AFTER_MS);
+    const running = [...this.#all]
+      .slice(0, MAX_SHOWN)
+      .filter(({ startedMs }) => nowMs - startedMs >= SHOW_AFTER_MS);
     if (running.length !== this.#shown.length || running.some((one, i) => one !== this.#shown[i])) {
       this.#shown = running;
       // The run does not depend on being seen.

@@ -8,7 +8,11 @@ import { StoredRun } from './replay/stored-run.ts';
 import { callCode } from './run.ts';
 
 /** On a test node with `replayWorkflows`: replays what an execution has stored, and fails the run unless that goes the same way. */
-export async function testedEnding(check: ReplayCheck, { definition, journal, course }: Execution, ending: Ending): Promise<Ending> {
+export async function testedEnding(
+  check: ReplayCheck,
+  { definition, journal, course }: Execution,
+  ending: Ending,
+): Promise<Ending> {
   const stored = ending.kind === 'broken' ? undefined : await StoredRun.read(journal.store, journal.id);
   if (stored === undefined) return ending;
   const dry = new DryRun(definition, stored);

@@ -8,7 +8,18 @@ import type { OnFailed } from '../../queues/client/worker/failed-jobs.ts';
 import { cancelChildren, removeRun } from '../client/run-changes.ts';
 import { RunStore } from '../client/run-store.ts';
 import { cut } from '../errors.ts';
-import { CODE_KEY, type Deployed, type Head, isKnownFormat, type RunJob, RunKeys, type StepRecord, type UpkeepJob, upkeepKey, upkeepName } from '../layout.ts';
+import {
+  CODE_KEY,
+  type Deployed,
+  type Head,
+  isKnownFormat,
+  type RunJob,
+  RunKeys,
+  type StepRecord,
+  type UpkeepJob,
+  upkeepKey,
+  upkeepName,
+} from '../layout.ts';
 import { derivedNonce } from '../step-key.ts';
 import type { RunInfo } from '../types.ts';
 import { failRun } from './conclude.ts';
@@ -175,7 +186,11 @@ export function onFailedJob(context: WorkerContext): OnFailed<RunJob> {
     const id = (value as Partial<RunJob> | null)?.run;
     if (typeof id !== 'string') return;
     const message = cut(`no worker could carry out the run: ${reason}`, 1300);
-    const hold: Hold = { kind: 'held', reason: `${message}. It is tried again by other code, or after resume`, awaits: 'other code' };
+    const hold: Hold = {
+      kind: 'held',
+      reason: `${message}. It is tried again by other code, or after resume`,
+      awaits: 'other code',
+    };
     let held: Head | undefined;
     await store.edit(id, async (edit) => {
       held = undefined;

@@ -28,7 +28,8 @@ export async function verdictOn(
   const stored = await StoredRun.read(store, id, query);
   if (stored === undefined) return undefined;
   // The code must not get an input that its schema has not seen.
-  if (stored.steps === 0 && definition.schema !== undefined && stored.head!.isChecked !== true) return { stored };
+  if (stored.steps === 0 && definition.schema !== undefined && stored.head!.isChecked !== true)
+    return { stored };
   const plain = new DryRun(definition, stored);
   const ending = await storable(definition, await endOf(plain));
   if (ending.kind !== 'held') return { stored, isAtRest: plain.isAtRest, added: plain.early };

@@ -1,4 +1,11 @@
-import { callback, checkOptions, MAX_TIMER_MS, type Rules, signal as abortSignal, wholeNumber } from '../../../util/check-options.ts';
+import {
+  callback,
+  checkOptions,
+  MAX_TIMER_MS,
+  type Rules,
+  signal as abortSignal,
+  wholeNumber,
+} from '../../../util/check-options.ts';
 import { replayChecks } from '../../../util/replay-checks.ts';
 import { pause } from '../../../util/runtime.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
@@ -63,7 +70,8 @@ export async function workOnRuns(
     onFailed,
     startedMs: store.wallNow(),
     failures: new FailureCount(store),
-    replayCheck: () => (replayChecks.size === 0 ? undefined : replayChecks.get(store.calls.clusterId?.() ?? '')),
+    replayCheck: () =>
+      replayChecks.size === 0 ? undefined : replayChecks.get(store.calls.clusterId?.() ?? ''),
     onStall: (error, id) => {
       if (!hasStalled) context.onError(error, { id });
       hasStalled = true;

@@ -16,7 +16,10 @@ export class Course {
   readonly #front: string[] = [];
 
   /** `unasked`: the records of the run, from which the replay removes those that the code comes to. */
-  constructor(unasked: ReadonlyMap<string, StepRecord>, isExcused: (place: string, record: StepRecord) => boolean) {
+  constructor(
+    unasked: ReadonlyMap<string, StepRecord>,
+    isExcused: (place: string, record: StepRecord) => boolean,
+  ) {
     this.#unasked = unasked;
     this.#isExcused = isExcused;
     let latest = 0;
@@ -58,6 +61,11 @@ export class Course {
 
   #isMissed(place: string): boolean {
     const record = this.#unasked.get(place);
-    return record !== undefined && record.state !== 'abandoned' && record.isWaived !== true && !this.#isExcused(place, record);
+    return (
+      record !== undefined &&
+      record.state !== 'abandoned' &&
+      record.isWaived !== true &&
+      !this.#isExcused(place, record)
+    );
   }
 }

@@ -33,8 +33,11 @@ export class DryRun extends Replay {
     const isAsStored = ({ step: { record }, call: { events } }: Deferred): boolean =>
       record?.state === 'waiting' &&
       (events === undefined ||
-        (events.names.join('\n') === record.events!.join('\n') && events.hasTimeout === (record.untilMs !== undefined)));
-    return this.ending === BLOCKED && !this.#wouldWrite && this.course.isAtFront && this.deferred.every(isAsStored);
+        (events.names.join('\n') === record.events!.join('\n') &&
+          events.hasTimeout === (record.untilMs !== undefined)));
+    return (
+      this.ending === BLOCKED && !this.#wouldWrite && this.course.isAtFront && this.deferred.every(isAsStored)
+    );
   }
 
   admit(step: Step, call: Deferred['call']): void {
@@ -60,7 +63,10 @@ export class DryRun extends Replay {
 
   protected whenBlocked(): void {
     const deferred = (this.deferred = this.deferred.filter(({ step }) => !hasLost(step)));
-    if (deferred.length === 0) this.#stall ??= new MovableTimer(this.journal.store.calls.clusterId?.(), MAX_STALL_MS, () => this.fail(stalled()));
+    if (deferred.length === 0)
+      this.#stall ??= new MovableTimer(this.journal.store.calls.clusterId?.(), MAX_STALL_MS, () =>
+        this.fail(stalled()),
+      );
     else if (this.fits(deferred)) this.end(BLOCKED);
     else {
       for (const { step } of deferred) this.early.add(step.place);
@@ -71,7 +77,8 @@ export class DryRun extends Replay {
 
   /** Gives placeholders to the steps that most likely stand before stored ones. Returns false if there are none. */
   #pass(): boolean {
-    const rankOf = ({ step }: Deferred): number => 2 * Number(step.since !== undefined) + Number(step.record === undefined);
+    const rankOf = ({ step }: Deferred): number =>
+      2 * Number(step.since !== undefined) + Number(step.record === undefined);
     const candidates = this.deferred.filter(({ call }) => call.added !== false);
     const best = candidates.reduce((rank, one) => Math.max(rank, rankOf(one)), 0);
     const passed = new Set(candidates.filter((one) => rankOf(one) === best));

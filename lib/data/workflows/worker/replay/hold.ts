@@ -23,7 +23,9 @@ export function isIntended(error: unknown): boolean {
 
 /** Whether the function of a step has thrown what JavaScript throws at a bug. The `TypeError` of `fetch` has a cause. */
 export function isBug(error: unknown): boolean {
-  const isOfLanguage = [TypeError, ReferenceError, RangeError, SyntaxError].some((type) => error instanceof type);
+  const isOfLanguage = [TypeError, ReferenceError, RangeError, SyntaxError].some(
+    (type) => error instanceof type,
+  );
   return isOfLanguage && (error as Error).cause === undefined;
 }
 
@@ -38,7 +40,10 @@ export function divergence(action: string, missed: readonly string[]): Hold {
 /** `next`: a place that the run had come to, and the code has not. `last`: the place of the last result that the code has got. */
 export function thrownBy(error: unknown, next: string | undefined, last: string | undefined): Hold {
   const place = next ?? last;
-  const where = place === undefined ? 'at its start' : `${next === undefined ? 'after' : 'before it came to'} ${describePlace(place)}`;
+  const where =
+    place === undefined
+      ? 'at its start'
+      : `${next === undefined ? 'after' : 'before it came to'} ${describePlace(place)}`;
   const advice = next === undefined ? '. To fail a run on purpose, throw an UnrecoverableError' : '';
   const reason = `the code has thrown ${where}: ${describeError(error)}${advice}`;
   return { kind: 'held', reason, step: place && parsePlace(place).name, error };
@@ -50,7 +55,12 @@ export function unawaited(place: string): Hold {
 }
 
 /** `what` continues a sentence whose subject is the step. */
-export function faultyStep(place: string, what: string, error: unknown, awaits: NonNullable<Hold['awaits']>): Hold {
+export function faultyStep(
+  place: string,
+  what: string,
+  error: unknown,
+  awaits: NonNullable<Hold['awaits']>,
+): Hold {
   const reason = `${describePlace(place)} ${what}: ${describeError(error)}. It is tried again by ${awaits}, or after resume`;
   return { kind: 'held', reason, step: parsePlace(place).name, error, awaits };
 }

@@ -97,7 +97,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.changing = new ChangingNames(records, (place) => this.names.isSpent(place));
     this.course = new Course(
       records,
-      (place, record) => this.names.isSpent(place) || this.#replaced.has(place) || this.undoing?.excuses(place, record) === true,
+      (place, record) =>
+        this.names.isSpent(place) ||
+        this.#replaced.has(place) ||
+        this.undoing?.excuses(place, record) === true,
     );
   }
 
@@ -155,8 +158,13 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     if (this.undoing?.stops(kind, place, record) === true) return this.#stay(call, record);
     const oldPlace = this.#replacedBy(call, record);
     if (oldPlace !== undefined)
-      record = { ...journal.records.get(oldPlace)!, events: events!.names, formerly: parsePlace(oldPlace).name };
-    if (record === undefined && (++journal.steps > MAX_RUN_STEPS || journal.bytes > MAX_JOURNAL_BYTES)) this.fail(tooLong());
+      record = {
+        ...journal.records.get(oldPlace)!,
+        events: events!.names,
+        formerly: parsePlace(oldPlace).name,
+      };
+    if (record === undefined && (++journal.steps > MAX_RUN_STEPS || journal.bytes > MAX_JOURNAL_BYTES))
+      this.fail(tooLong());
     const { promise, handOver: settle } = pendingResult(call.outcomeOf);
     if (this.ending !== undefined) return promise;
     this.#latest = name;
@@ -167,7 +175,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       this.#unread.noteResult(step);
       settle(ended);
     };
-    const after = this.undoing?.hasBegun === true ? Math.max(this.#lastOrder, this.undoing.from) : this.#lastOrder;
+    const after =
+      this.undoing?.hasBegun === true ? Math.max(this.#lastOrder, this.undoing.from) : this.#lastOrder;
     const since = this.#added.since(after, record);
     const step: Step = { place, name, branch, after, since, record, saving: undefined, handOver };
     branch?.add(place, step);
@@ -205,14 +214,18 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   #replacedBy({ name, events }: Call, record: StepRecord | undefined): string | undefined {
     const { records } = this.journal;
     if (this.definition.isStrict || records.size === 0) return undefined;
-    if (record !== undefined && (events?.formerly === undefined || record.order !== undefined)) return undefined;
+    if (record !== undefined && (events?.formerly === undefined || record.order !== undefined))
+      return undefined;
     const old = events?.formerly && this.names.peek('event', events.formerly);
     if (old !== undefined && records.get(old)?.state === 'waiting') this.#replaced.add(old);
     return this.changing.noteNew(name, this.#lastOrder, events);
   }
 
   /** Like `begin`, for a branch that has lost in an earlier execution. It gets the results that it got then, and begins nothing. */
-  #repeat<Result>(branch: Branch, { kind, name, formerly, outcomeOf, resume, events }: Call<Result>): Promise<Result> {
+  #repeat<Result>(
+    branch: Branch,
+    { kind, name, formerly, outcomeOf, resume, events }: Call<Result>,
+  ): Promise<Result> {
     const { promise, handOver } = pendingResult(outcomeOf);
     const place = branch.past!.take(kind, name, formerly);
     if (place === undefined || this.ending !== undefined) return promise;
@@ -375,16 +388,23 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   /** Code that has not come as far as the run would undo too little. */
   #undo(undoing: Undoing): void {
     if (!this.definition.undoesOnCancel)
-      this.end({ kind: 'held', reason: 'it is to be undone, but the code lacks undoOnCancel. To end it as it is, cancel it with force' });
-    else if (!this.course.isAtFront || !this.fits([])) this.end(divergence('would undo the run', this.course.missed));
+      this.end({
+        kind: 'held',
+        reason:
+          'it is to be undone, but the code lacks undoOnCancel. To end it as it is, cancel it with force',
+      });
+    else if (!this.course.isAtFront || !this.fits([]))
+      this.end(divergence('would undo the run', this.course.missed));
     else {
       this.names.reopen();
       for (const [place, record] of undoing.passed) this.journal.records.set(place, record);
       this.planTurn();
-      this.branches.outside(() => undoing.run()).then(
-        () => this.conclude({ kind: 'undone' }),
-        (error: unknown) => this.fail(error),
-      );
+      this.branches
+        .outside(() => undoing.run())
+        .then(
+          () => this.conclude({ kind: 'undone' }),
+          (error: unknown) => this.fail(error),
+        );
     }
   }
 
@@ -403,5 +423,4 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.#failedOrder = order;
     if (names.length < MAX_NAMED_FAILURES && !names.includes(name)) names.push(name);
   }
-
 }

@@ -76,5 +76,4 @@ export class StoredRun {
     this.steps = records.size;
     this.bytes = this.messages.reduce((rest, { value }) => rest - encodeValue(value).length, bytes);
   }
-
 }

@@ -30,6 +30,6 @@ export class Undoing {
 
   async run(): Promise<void> {
     this.hasBegun = true;
-    for (let undo; (undo = this.handlers.pop()) !== undefined; ) await undo();
+    for (let undo; (undo = this.handlers.pop()) !== undefined;) await undo();
   }
 }
