@@ -55,7 +55,7 @@ export interface ClientOptions {
   readonly stallMs?: number | undefined;
   /**
    * In a steady stream of commands that do not wait for each other's answers, one may wait about this long for the next
-   * ones, so that they share their syncs. 0 turns that off. Default 2, at most 10.
+   * ones, so that they share their syncs. That saves the nodes CPU, and costs latency. Default 0, at most 10.
    */
   readonly lingerMs?: number | undefined;
   /**
@@ -192,7 +192,7 @@ export function clientSettings(options: ClientOptions): ClientSettings {
     maxQueuedBytes: options.maxQueuedBytes ?? 256 << 20,
     maxResponseBytes: options.maxResponseBytes ?? 64 << 20,
     stallMs: options.stallMs ?? 500,
-    lingerMs: options.lingerMs ?? 2,
+    lingerMs: options.lingerMs ?? 0,
     tls: clientTls(options),
     token: tokenSource(options.token, options.tokenFile),
     tokenMayChange: options.tokenFile !== undefined || typeof options.token === 'function',

@@ -21,6 +21,8 @@ export class Progress {
   match: Index = 0;
   /** Next index to send. */
   next: Index;
+  /** The leader's commit index when it sent the last append. */
+  sentCommit: Index = 0;
   /** In `probe` only: an append is out and unanswered. */
   paused = false;
   /** In `snapshot` only: index of the snapshot being sent. */

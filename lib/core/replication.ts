@@ -50,7 +50,16 @@ export function isSettled(s: CoreState): boolean {
 /** Sends every follower what it lacks, as far as its window allows. */
 export function sendAllAppends(s: CoreState): void {
   reviewSpares(s);
-  for (const pr of s.progress.values()) if (pr.heldUntilMs === null) sendAppends(s, pr);
+  for (const pr of s.progress.values()) {
+    if (pr.heldUntilMs === null) sendAppends(s, pr);
+    if (awaitsCommit(s, pr)) sendAppend(s, pr, pr.next - 1);
+  }
+}
+
+/** Whether clients of the follower may be waiting for a commit that no append has told it. Others can wait for a heartbeat. */
+function awaitsCommit(s: CoreState, pr: Progress): boolean {
+  if (s.nowMs >= pr.servesUntilMs || pr.state !== 'replicate' || pr.next <= s.log.prevIndex) return false;
+  return pr.sentCommit < Math.min(s.commitIndex, pr.next - 1);
 }
 
 function sendAppends(s: CoreState, pr: Progress): void {
@@ -79,6 +88,7 @@ function sendAppends(s: CoreState, pr: Progress): void {
 
 function sendAppend(s: CoreState, pr: Progress, last: Index): void {
   const prevIndex = pr.next - 1;
+  pr.sentCommit = s.commitIndex;
   s.send(pr.id, {
     kind: 'append',
     term: s.term,

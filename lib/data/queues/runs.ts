@@ -19,12 +19,14 @@ export async function job(
     const found = (await sendOperation(client, Queues.job, fields, call))!;
     const leftMs = Math.min(Math.ceil(untilMs - systemRuntime.now()), MAX_QUERY_WAIT_MS);
     if (found['state'] === 'done' || found['state'] === 'failed' || leftMs <= 0) return found;
-    await sendOperation(
+    const news = await sendOperation(
       client,
       Queues.job,
       { ...fields, waitMs: leftMs },
       whileWaiting(leftMs, call.signal),
-    ).catch(askAgain);
+    ).catch((error: unknown) => void askAgain(error));
+    // That is final, even if the node is behind.
+    if (news?.['state'] === 'done') return news;
   }
 }
 

@@ -13,9 +13,14 @@ import { warnOnce } from '../../util/warn-once.ts';
 export interface CacheOptions {
   /** How long a value is kept. */
   readonly ttlMs: number;
+  /**
+   * Lets `get` and `fetch` miss changes of the last so many milliseconds, also the caller's own. The connected node then
+   * answers without asking the others. Default 0: they see every change.
+   */
+  readonly maxStalenessMs?: number | undefined;
 }
 
-const RULES: Rules<CacheOptions> = { ttlMs: required(wholeNumber(1, MAX_TTL_MS)) };
+const RULES: Rules<CacheOptions> = { ttlMs: required(wholeNumber(1, MAX_TTL_MS)), maxStalenessMs: wholeNumber(0, 0xffff) };
 /** How long `fetch` waits for the cluster. Without an answer it can still do its work, only slower. */
 const BRIEFLY = { timeoutMs: 1000 };
 /** The result of a load that takes longer is not stored. */
@@ -35,6 +40,7 @@ export class Cache<Value = unknown> {
   /** Has a mark for each key that some replica is loading. `delete` removes it, and then the result is not stored. */
   readonly #marks: ReplicatedMap<null>;
   readonly #ttlMs: number;
+  readonly #readLevel: QueryOptions | undefined;
   readonly #runtime: PartCalls['runtime'];
   readonly #loading = new Map<string, Promise<Value>>();
 
@@ -46,12 +52,15 @@ export class Cache<Value = unknown> {
     this.#map = new ReplicatedMap(calls, `cache:${name}`);
     this.#marks = new ReplicatedMap(calls, `cache:${name}/loading`);
     this.#ttlMs = options.ttlMs;
+    const { maxStalenessMs = 0 } = options;
+    this.#readLevel = maxStalenessMs === 0 ? undefined : { level: 'bounded', maxStalenessMs };
     this.#runtime = calls.runtime;
   }
 
   /** Resolves to the value of a key, or to undefined if there is none. */
   get(key: string, options?: QueryOptions): Promise<Value | undefined> {
-    return this.#map.get(storedKeyOf(key), options);
+    const isAsGiven = this.#readLevel === undefined || options?.level !== undefined;
+    return this.#map.get(storedKeyOf(key), isAsGiven ? options : { ...this.#readLevel, ...options });
   }
 
   /** Stores a value, for the cache's time or for `ttlMs`. */
@@ -88,7 +97,7 @@ export class Cache<Value = unknown> {
 
   async #fetch(key: string, load: () => Value | Promise<Value>): Promise<Value> {
     let isReachable = true as boolean;
-    const found = await this.#map.get(key, BRIEFLY).catch((error: unknown) => {
+    const found = await this.#map.get(key, { ...BRIEFLY, ...this.#readLevel }).catch((error: unknown) => {
       unlessRetryable(error);
       isReachable = false;
       return this.#getLocal(key);

@@ -70,6 +70,7 @@ import { StateRepair } from '../snapshots/state-repair.ts';
 import { NodeShortage } from '../shortage/shortages.ts';
 import { Admission } from '../requests/admission.ts';
 import { CatchUp } from '../requests/catch-up.ts';
+import { CommitInterest } from '../requests/commit-interest.ts';
 import { EarlyCalls } from '../requests/early-calls.ts';
 import { Forwarder } from '../requests/forwarder.ts';
 import { PendingReads } from '../requests/pending-reads.ts';
@@ -215,6 +216,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly reads: PendingReads = new PendingReads(this);
   readonly levels: ReadLevels = new ReadLevels(this);
   readonly waiting: WaitingQueries = new WaitingQueries(this);
+  readonly commitInterest: CommitInterest = new CommitInterest(this);
   readonly applyBatching: ApplyBatching = new ApplyBatching(this);
   readonly waiters: Waiters = new Waiters(this);
   readonly earlyCalls: EarlyCalls = new EarlyCalls(this);

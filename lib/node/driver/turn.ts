@@ -111,6 +111,7 @@ export class Turn implements TurnSteps {
       pipeline.propose(now);
     }
     machineTimer.turn();
+    this.#driver.commitInterest.turn(now);
     const token = reads.ask();
     if (token !== 0) core.readIndex(token);
   }

@@ -105,7 +105,11 @@ export class Pipeline {
     if (this.batcher.queuedBytes === 0 || this.#deps.core.transferring) return Infinity;
     if (this.#deps.reclaimer?.isHolding === true) return Infinity;
     if (this.#areAllDeferred(now)) return this.#deferredUntilMs;
-    return now < this.holdUntilMs ? this.holdUntilMs : this.#returning.untilMs;
+    if (now < this.holdUntilMs) return this.holdUntilMs;
+    // Where commits are slow, a write that has just missed a batch would otherwise wait for two of them.
+    const lateMs = this.proposals.oldestMs + LATE_MS;
+    const isWorthTimer = now < lateMs && this.lastCommitMs > 2 * LATE_MS;
+    return Math.min(this.#returning.untilMs, isWorthTimer ? lateMs : Infinity);
   }
 
   /** Proposes an entry without commands. Returns its index, or 0 if this node cannot propose now. */
@@ -156,8 +160,8 @@ export class Pipeline {
     if ((now < this.holdUntilMs || this.#areAllDeferred(now)) && !this.batcher.hasFull) return false;
     if (inFlight === 0) return !this.#returning.areAwaited(now);
     if (this.batcher.hasFull) return true;
-    const waitedMs = now - this.proposals.oldestMs;
-    return waitedMs >= LATE_MS && (waitedMs >= LATE_ON_FULL_MS || !this.#load.isFull(now));
+    const { oldestMs } = this.proposals;
+    return now >= oldestMs + LATE_MS && (now >= oldestMs + LATE_ON_FULL_MS || !this.#load.isFull(now));
   }
 
   #areAllDeferred(now: number): boolean {

@@ -85,6 +85,12 @@ export class PendingReads {
     this.#append(this.#open, bytes, start, end, sink);
   }
 
+  /** Asks for a read index that no query waits for, unless one is under way. */
+  refresh(clock: Clock): void {
+    if (this.#asked.size + this.#confirmed.length > 0) return;
+    this.#open ??= newGroup(this.#tokens.next(), clock.now, this.#waiting, MIN_GROUP_BYTES);
+  }
+
   /** Closes the group of this turn. Returns its token for the core, or 0 if there is no query. */
   ask(): number {
     this.#forgetLeavers();
@@ -123,7 +129,7 @@ export class PendingReads {
     this.#coldUntilMs = Infinity;
     for (const group of groups)
       if (group.index <= applied && room > 0) room -= this.#answer(group, state, room);
-    this.#confirmed = groups.filter(isOpen);
+    this.#confirmed = groups.filter((group) => isOpen(group) || group.index > applied);
     if (this.asideBytes > this.#maxAsideBytes) this.#cutOffSlowest();
     const more = this.#confirmed.some((group) => group.index <= applied);
     if (more || this.#anyPassesOn()) return 'more';

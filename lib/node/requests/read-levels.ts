@@ -7,7 +7,7 @@ import type { PendingReads } from './pending-reads.ts';
 
 export interface ReadLevelsDeps extends Pick<CommonDeps, 'core' | 'state' | 'options' | 'registry'> {
   readonly answers: { readonly holdsState: boolean };
-  readonly reads: Pick<PendingReads, 'freshAsOfMs' | 'cold'>;
+  readonly reads: Pick<PendingReads, 'freshAsOfMs' | 'cold' | 'refresh'>;
 }
 
 /**
@@ -41,8 +41,10 @@ export class ReadLevels {
         const now = options.runtime.now();
         this.#checkClocks(now);
         const { freshAsOfMs } = reads;
-        if (freshAsOfMs <= this.#doubtedMs || now - freshAsOfMs > queryStalenessMs(bytes, start))
-          return false;
+        const allowedMs = queryStalenessMs(bytes, start);
+        if (freshAsOfMs <= this.#doubtedMs || now - freshAsOfMs > allowedMs) return false;
+        // Renewed ahead of time, so that steady readers never wait for the leader.
+        if (now - freshAsOfMs > allowedMs / 2) reads.refresh({ now });
         reads.cold.answer(state, bytes, start, end, sink);
         return true;
       }

@@ -159,7 +159,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     checkOptions(ofResult, RESULT_RULES);
     const id = await this.push(value, { ...others, keepResultMs });
     try {
-      return await this.result(id, ofResult);
+      return await this.#result(id, ofResult, true);
     } catch (error) {
       if (
         others.debounce === true &&
@@ -184,23 +184,34 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    */
   async result(id: number, options: ResultOptions = {}): Promise<Result> {
     checkOptions(options, RESULT_RULES);
+    return this.#result(id, options, false);
+  }
+
+  /** `isNew`: the job was just pushed, so the wait can begin without a look at it. */
+  async #result(id: number, options: ResultOptions, isNew: boolean): Promise<Result> {
     const { onProgress, timeoutMs = Infinity } = options;
     const timeUp = new AbortController();
     const cancelTimer =
       timeoutMs > MAX_TIMER_MS ? null : runningTimer(this.#calls.runtime, timeoutMs, () => timeUp.abort());
     const signal = AbortSignal.any([options.signal ?? [], timeUp.signal].flat());
+    type Found = JobInfo<Value, Result>;
+    const read = (): Promise<Found> => this.#call(Queues.job, { id }, { signal });
+    // The node that answers may be behind, so only "done" is believed: a failed job may have been retried since.
+    const awaitDone = (seen?: number): Promise<Found | undefined> =>
+      this.#call<Found>(Queues.job, { id, waitMs: NEWS_MS, seen }, whileWaiting(NEWS_MS, signal)).then(
+        (job) => (job.state === 'done' ? job : undefined),
+        (error: unknown) => void askAgain(error),
+      );
     try {
+      let done = isNew && onProgress === undefined ? await awaitDone() : undefined;
       for (let progress: unknown = null; ;) {
-        const job = await retry(this.#calls.runtime, signal, () =>
-          this.#call<JobInfo<Value, Result>>(Queues.job, { id }, { signal }),
-        );
+        const job = done ?? (await retry(this.#calls.runtime, signal, read));
         if (job.state === 'done' && job.reason !== undefined) throw resultLost(job);
         if (job.state === 'done') return job.result as Result;
         if (!isDeepStrictEqual(job.progress, progress)) onProgress?.(job.progress);
         progress = job.progress;
         if (job.state === 'failed') throw jobFailed(job);
-        const news = { id, waitMs: NEWS_MS, seen: onProgress && job.version };
-        await this.#call(Queues.job, news, whileWaiting(NEWS_MS, signal)).catch(askAgain);
+        done = await awaitDone(onProgress && job.version);
       }
     } catch (error) {
       if (!timeUp.signal.aborted || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
