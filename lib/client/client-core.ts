@@ -156,7 +156,6 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
 
   /** Resolves when all calls made so far have ended, whatever their outcome. It does not wait for idle workers. */
   drain(): Promise<void> {
-    this.#dispatcher.maker.makePostponed();
     this.#dispatcher.maker.makeDeferred();
     return this.#dispatcher.calls.drained();
   }
@@ -279,8 +278,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       isHeldBack: () => this.#dispatcher.calls.clock.isPaused,
       pin: () => this.#dispatcher.pin(),
       readAtLeader: (decode, writeBody) => refusal() ?? this.#dispatcher.readAtLeader(decode, writeBody),
-      beforeNextCall: (makeCall, mayWait) =>
-        mayWait === true ? this.#dispatcher.maker.postpone(makeCall) : this.#dispatcher.maker.defer(makeCall),
+      beforeNextCall: (makeCall) => this.#dispatcher.maker.defer(makeCall),
       expectMany: () => this.#dispatcher.sender.expectMany(),
       waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),
       read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),
@@ -288,8 +286,10 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   }
 
   #mayDefer(): boolean {
-    const { calls, sender, sessionId, settings } = this.#dispatcher;
+    const { calls, link, sender, sessionId, settings } = this.#dispatcher;
     if (sessionId === undefined || sender.pace.isLimited) return false;
+    // In the leader's process, there is no round trip to save, and what is held back would end with the program.
+    if (link.active?.channel.isLocal === true && this.leader?.id === link.active.welcome?.nodeId) return false;
     return 2 * (calls.outstanding + SPARE_CALLS) <= settings.maxOutstanding;
   }
 

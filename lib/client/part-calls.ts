@@ -57,8 +57,8 @@ export interface PartCalls {
     sinceMs: number,
     writeBody: (out: ByteWriter) => void,
   ) => Promise<boolean>;
-  /** See `CallMaker.defer`, or with `mayWait` `CallMaker.postpone`. */
-  readonly beforeNextCall: (makeCall: () => void, mayWait?: boolean) => void;
+  /** See `CallMaker.defer`. */
+  readonly beforeNextCall: (makeCall: () => void) => void;
   /** Whether the client's token has a rate, so that a call may wait for long before it is sent. */
   readonly hasRate?: (() => boolean) | undefined;
   /** Whether commands may wait at the leader: the client has a session and no rate, and they would hold up no other call. */

@@ -56,6 +56,8 @@ export interface Stock {
   readonly ready: number;
   /** How much such commands have taken on this node so far. Only differences matter. */
   readonly taken: number;
+  /** @internal Whether only so many things may be taken at a time, so that finishing one can make another ready. */
+  readonly isLimited?: boolean;
 }
 
 /**

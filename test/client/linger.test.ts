@@ -10,7 +10,7 @@ async function start(settings: Partial<ClientOptions> = {}) {
   Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.7, maxDiskMs: 0.9 });
   await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
   const { core } = simulation.leader!;
-  const client = simulation.client(settings);
+  const client = simulation.client({ lingerMs: 2, ...settings } as object);
   const waitsMs: number[] = [];
   const push = async (): Promise<void> => {
     const sentMs = simulation.nowMs;
@@ -50,8 +50,8 @@ t.test('a stream shares entries, and its last commands leave by themselves', asy
   t.ok(Math.max(...waitsMs) < 6, `${Math.max(...waitsMs)} ms`);
 });
 
-t.test('it does not with lingerMs 0', async (t) => {
-  const { stream } = await start({ lingerMs: 0 });
+t.test('it does not by default', async (t) => {
+  const { stream } = await start({ lingerMs: undefined });
   await stream(160);
   t.ok((await stream(40)) > 0.6);
 });

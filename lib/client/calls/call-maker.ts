@@ -33,7 +33,6 @@ export class CallMaker {
   #chunk: Chunk | null = null;
   #start = 0;
   #deferred: (() => void) | null = null;
-  #postponed: (() => void)[] | null = null;
   /** Settles the promise that was made last. All promises share one executor, which saves a closure for each call. */
   #resolve: (value: unknown) => void = settleNothing;
   readonly #takeResolve = (resolve: (value: never) => void): void => {
@@ -61,8 +60,6 @@ export class CallMaker {
     decode: Decode<T>,
     options: CallOptions | undefined,
   ): Promise<T> {
-    // A worker's wait for its next job is an admin request.
-    if (this.#postponed !== null && route.kind !== Kind.admin) this.makePostponed();
     if (this.#deferred !== null) this.makeDeferred();
     const out = this.#begin(route, bodyBytes);
     try {
@@ -85,7 +82,6 @@ export class CallMaker {
     decode: Decode<T>,
     options: CallOptions | undefined,
   ): Promise<T[]> {
-    this.makePostponed();
     this.makeDeferred();
     const { frames } = route.queue;
     const runs: FrameRun[] = [];
@@ -137,18 +133,6 @@ export class CallMaker {
     if (makeCall === null || this.#making) return;
     this.#deferred = null;
     makeCall();
-  }
-
-  /** Calls `makeCall` before the next command or query is made, however long that takes. The caller sets its own limit. */
-  postpone(makeCall: () => void): void {
-    if (!(this.#postponed ??= []).includes(makeCall)) this.#postponed.push(makeCall);
-  }
-
-  makePostponed(): void {
-    const all = this.#postponed;
-    if (all === null || this.#making) return;
-    this.#postponed = null;
-    for (const makeCall of all) makeCall();
   }
 
   #begin({ queue, kind, flags }: CallRoute, bodyBytes: number): ByteWriter {

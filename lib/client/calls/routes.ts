@@ -43,6 +43,8 @@ export class Routes {
   readonly keyedCommand: CallRoute;
   readonly renewal: CallRoute;
   readonly deferrable: CallRoute;
+  /** A worker's take that waits at the leader. No caller has asked for it, so a drain does not wait for it. */
+  readonly takeInAdvance: CallRoute;
   /** Its answer holds only for the connection on which it was asked. It has a queue of its own, which nothing holds up. */
   readonly allowance: CallRoute = route(new CallQueue({ urgent: true }), Kind.admin, {
     retry: Retry.byCaller,
@@ -78,6 +80,7 @@ export class Routes {
     this.command = route(this.writes, Kind.command, { retry, numbered });
     this.renewal = route(this.renewals, Kind.command, { retry, numbered });
     this.deferrable = route(this.writes, Kind.command, { retry, numbered, flags: DEFERRABLE });
+    this.takeInAdvance = { ...this.deferrable, isBackground: true };
     this.keyedCommand = route(this.writes, Kind.keyedCommand, { numbered });
   }
 

@@ -33,8 +33,10 @@ export class RequestWriter {
     if (options?.waitMs !== undefined) return this.#writeWhenAvailable(options, decode, writeBody);
     const key = options?.idempotencyKey;
     if (key === undefined) {
-      if (options?.isDeferrable === true)
-        return maker.make(routes.deferrable, bodyBytes, writeBody, decode, options);
+      if (options?.isDeferrable === true) {
+        const route = options.awaitsAnswer === true ? routes.takeInAdvance : routes.deferrable;
+        return maker.make(route, bodyBytes, writeBody, decode, options);
+      }
       const overtakes = options?.isRenewal === true && this.#dispatcher.sender.pace.isLimited;
       return maker.make(overtakes ? routes.renewal : routes.command, bodyBytes, writeBody, decode, options);
     }

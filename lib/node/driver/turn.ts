@@ -169,6 +169,7 @@ export class Turn implements TurnSteps {
     if ((answers.holdsState as boolean) || pageRepair.isOutOfService) return 'nothing';
     waiting.turn(loop.now);
     waiters.turn(loop.now);
+    this.#driver.admission.deferred.review(loop.now);
     return reads.serve(state, applier.applied);
   }
 

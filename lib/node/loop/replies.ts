@@ -29,6 +29,8 @@ export interface Sink {
    * time: two nodes that take each other for the leader would pass them back and forth forever.
    */
   readonly forwarded?: boolean;
+  /** @internal The id of that node. */
+  readonly peer?: number;
   /** @internal Told when a query begins to wait for a change (1), and when that ends (−1), unless the sink is detached. */
   countWaiting?(more: number): void;
   /** Told of a run of which some requests are refused at once, while the others may be answered later. */

@@ -53,7 +53,7 @@ export interface AdmissionDeps extends Pick<
   readonly activation: Activation;
   readonly answers?: { readonly refusesCommands: boolean };
   readonly lostCommands?: LostCommands;
-  readonly waiters: Pick<Waiters, 'has'>;
+  readonly waiters: Pick<Waiters, 'waitsOf'>;
 }
 
 /**

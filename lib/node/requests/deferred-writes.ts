@@ -1,17 +1,19 @@
 import { copyOf, readU32 } from '../../../protocol/byte-writer.ts';
-import { frameFlags, frameSession } from '../../../protocol/client/client-codec.ts';
-import { sessionIdIn } from '../../../protocol/client/wait-ticket.ts';
-import { DEFERRABLE, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { frameFlags, frameSession, frameWindow } from '../../../protocol/client/client-codec.ts';
+import { DEFERRABLE, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
-import type { TakeRequest } from './waiter-line.ts';
-import type { Waiters } from './waiters.ts';
+import { type Waiters, workerOf } from './waiters.ts';
 
 /** How long a command waits for another write. */
 const COMMAND_MS = 10;
-/** How long a take waits for something to take. A worker that froze longer ago than this gets no job. */
-const TAKE_MS = 50;
+/** A take waits for half an election timeout, and no longer than this. A worker that froze before that gets no job. */
+const MAX_TAKE_MS = 2000;
+/** While a take has no answer, its session keeps the answers of all later commands. So only this many may overtake it. */
+const MAX_WINDOW = 128;
+/** A batch with more commands is not read for pushes (`EarlyCalls`), so a take had better join it. */
+const MAX_QUEUED = 32;
 /** Beyond these limits, nothing waits. */
 const MAX_FRAME_BYTES = 1024;
 const MAX_TAKES = 256;
@@ -21,20 +23,21 @@ const SEARCHED_FRAMES = 4;
 interface DeferredTake {
   readonly frame: Uint8Array;
   readonly recipient: Recipient;
-  readonly topic: number;
+  /** See `workerOf`. */
+  readonly worker: string;
   readonly session: number;
   readonly dueMs: number;
 }
 
-export interface DeferredWritesDeps extends Pick<CommonDeps, 'core' | 'loop' | 'state'> {
+export interface DeferredWritesDeps extends Pick<CommonDeps, 'core' | 'loop' | 'state' | 'options' | 'connected' | 'replies'> {
   readonly pipeline: Pick<Pipeline, 'batcher' | 'defer'>;
-  readonly waiters: Pick<Waiters, 'has'>;
+  readonly waiters: Pick<Waiters, 'waitsOf'>;
 }
 
 /**
  * Lets commands with the flag `DEFERRABLE` wait at the leader, so that they need no entry of their own. A take that would
- * find nothing waits for a push: it is its worker's answer to the next call, sent in advance, and saves a round trip. Any
- * other command keeps its place, and waits in the open batch for the next write.
+ * find nothing is held for as long as its worker waits: it is the answer to the next call, sent in advance, and saves a
+ * round trip. Any other command keeps its place, and waits in the open batch for the next write.
  */
 export class DeferredWrites {
   readonly #deps: DeferredWritesDeps;
@@ -53,46 +56,43 @@ export class DeferredWrites {
 
   /** Passes on a run of writes, of which the first may wait. */
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    let at = start;
-    for (let left = SEARCHED_FRAMES; left > 0 && at < end && frameFlags(bytes, at) === DEFERRABLE; left--) {
-      const next = at + 4 + readU32(bytes, at);
+    let from = start;
+    for (let at = start, next: number, left = SEARCHED_FRAMES; left > 0 && at < end; left--, at = next) {
+      next = at + 4 + readU32(bytes, at);
+      if (frameFlags(bytes, at) !== DEFERRABLE || next - at > MAX_FRAME_BYTES) continue;
       // The answers to a forwarded run return together, so one take would delay them all.
-      if (sink.forwarded === true || next - at > MAX_FRAME_BYTES || !this.#leads) break;
+      if (!this.#leads || (sink.forwarded === true && next - at < end - start)) break;
+      if (from < at) this.#passOn(bytes, from, at, sink);
       this.#defer(bytes, at, next, sink);
-      at = next;
+      from = next;
     }
-    if (at < end) this.#passOn(bytes, at, end, sink);
+    if (from < end) this.#passOn(bytes, from, end, sink);
+    if (this.#takes.length > 0) this.#makeWay(bytes, start, end);
   }
 
-  /** Whether some take waits for this topic. */
-  hasTakes(topic: number): boolean {
-    return this.#takes.some((take) => take.topic === topic);
-  }
-
-  /** Passes on a take of this session. Returns false if none waits. */
-  releaseTake(topic: number, session: number | undefined): boolean {
-    const place = this.#takes.findIndex(
-      (take) => take.topic === topic && take.session === session && take.recipient.sink !== null,
-    );
-    if (place >= 0) this.#release(this.#takes.splice(place, 1)[0]!);
-    return place >= 0;
-  }
-
-  /** Called when a wait is over. Either there is something for the takes of its worker, or that has stopped. */
-  waitEnded({ command, ticket }: Pick<TakeRequest, 'command' | 'ticket'>): void {
-    if (this.#takes.length === 0) return;
-    const [topic, session] = [this.#deps.state.topicOf(command, 0, command.length), sessionIdIn(ticket)];
-    const takes = this.#takes.filter((take) => take.session === session && take.topic === topic);
-    if (takes.length === 0) return;
-    this.#takes = this.#takes.filter((take) => !takes.includes(take));
-    for (const take of takes) this.#release(take);
-    this.#deps.loop.wake();
-  }
-
-  /** Passes on the takes that cannot wait any longer. Called in each turn, before the leader proposes. */
+  /** Passes on the takes whose time is over, or whose worker has been called or has stopped. */
   review(nowMs: number): void {
-    const takes = this.#takes;
-    while (takes.length > 0 && (takes[0]!.dueMs <= nowMs || !this.#leads)) this.#release(takes.shift()!);
+    if (this.#takes.length === 0) return;
+    const { waiters } = this.#deps;
+    const leads = this.#leads;
+    // If two workers of one client wait, nothing tells whose take this is.
+    this.#releaseIf((take) => !leads || take.dueMs <= nowMs || waiters.waitsOf(take.worker) !== 1);
+  }
+
+  /** Passes on the takes of a session whose commands have run far ahead of them. */
+  #makeWay(bytes: Uint8Array, start: number, end: number): void {
+    let last = start;
+    for (let at = start; at < end; at += 4 + readU32(bytes, at)) last = at;
+    if (frameWindow(bytes, last) < MAX_WINDOW) return;
+    const session = frameSession(bytes, last);
+    this.#releaseIf((take) => take.session === session);
+  }
+
+  #releaseIf(isDue: (take: DeferredTake) => boolean): void {
+    const due = this.#takes.filter(isDue);
+    if (due.length === 0) return;
+    this.#takes = this.#takes.filter((take) => !isDue(take));
+    for (const take of due) this.#release(take);
   }
 
   get #leads(): boolean {
@@ -101,29 +101,35 @@ export class DeferredWrites {
   }
 
   #defer(bytes: Uint8Array, at: number, next: number, sink: Sink): void {
-    const { loop, pipeline, state, waiters } = this.#deps;
+    const { loop, options, pipeline, state } = this.#deps;
     const body = at + WRITE_HEADER_BYTES;
     const stock = state.stock(bytes.subarray(body, next));
-    const topic = stock?.ready === 0 ? state.topicOf(bytes, body, next) : null;
+    const queued = pipeline.batcher.queuedCommands;
+    // Under a limit, the ack before the take may set a job free.
+    const findsNothing = stock?.ready === 0 && stock.isLimited !== true && queued <= MAX_QUEUED;
+    const topic = findsNothing ? state.topicOf(bytes, body, next) : null;
     // A take that is sent again may have got a job the first time.
-    if (
-      topic !== null &&
-      waiters.has(topic) &&
-      this.#takes.length < MAX_TAKES &&
-      !state.isRepeat(bytes, at)
-    ) {
-      const [frame, session] = [copyOf(bytes, at, next), frameSession(bytes, at)];
-      this.#takes.push({ frame, recipient: recipientOf(sink), topic, session, dueMs: loop.now + TAKE_MS });
+    if (topic !== null && this.#takes.length < MAX_TAKES && !state.isRepeat(bytes, at)) {
+      const session = frameSession(bytes, at);
+      this.#takes.push({
+        frame: copyOf(bytes, at, next),
+        recipient: recipientOf(sink),
+        worker: workerOf(topic, session),
+        session,
+        dueMs: loop.now + Math.min(options.electionTimeoutMs / 2, MAX_TAKE_MS),
+      });
       return;
     }
-    const queued = pipeline.batcher.queuedCommands;
     this.#passOn(bytes, at, next, sink);
     if (stock === null && pipeline.batcher.queuedCommands === queued + 1)
       pipeline.defer(loop.now + COMMAND_MS);
   }
 
   /** The take of a client that has gone is dropped: nobody would work on its job. */
-  #release({ frame, recipient }: DeferredTake): void {
-    if (recipient.sink !== null) this.#passOn(frame, 0, frame.length, recipient.sink);
+  #release({ frame, recipient: { sink } }: DeferredTake): void {
+    if (sink === null) return;
+    const { connected, replies } = this.#deps;
+    if (sink.peer === undefined || (connected.has(sink.peer) && this.#leads)) this.#passOn(frame, 0, frame.length, sink);
+    else replies.refuseRun(frame, 0, frame.length, sink, Status.noLeader, 'the take must be sent again');
   }
 }

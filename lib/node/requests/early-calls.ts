@@ -17,15 +17,15 @@ const MAX_SKIPPED = 255;
 
 export interface EarlyCallsDeps extends Pick<CommonDeps, 'state'> {
   readonly pipeline: Pick<Pipeline, 'batcher' | 'holdUntilMs' | 'lastCommitMs'>;
-  readonly waiters: Pick<Waiters, 'count' | 'callEarly' | 'has' | 'serveInAdvance'>;
-  readonly admission: { readonly deferred: Pick<DeferredWrites, 'hasTakes' | 'releaseTake'> };
+  readonly waiters: Pick<Waiters, 'count' | 'callEarly' | 'has'>;
+  readonly admission: { readonly deferred: Pick<DeferredWrites, 'review'> };
 }
 
 /**
  * Lets a waiting worker get its job from the entry that adds it. The leader calls the worker as soon as the push arrives,
  * and holds the batch back for a moment, so that the take joins it. That saves one of two commits.
  *
- * The worker sends the take itself, like any other. Only in a stream of jobs may it have done so a moment before, see
+ * The worker sends the take itself, like any other. Only shortly after its last job may it have done so in advance, see
  * `DeferredWrites`. If the leader held takes for good, as a broker holds the credit of its consumers, a frozen worker would
  * get a job, and keep it for a whole lease.
  */
@@ -54,7 +54,20 @@ export class EarlyCalls {
     if (open === null) return;
     if (pipeline.batcher.queuedCommands > MAX_COMMANDS) this.#awaited.length = 0;
     else this.#read(open, nowMs);
+    if (this.#awaited.length > 0) this.#addHeldTakes(nowMs);
     if (this.#awaited.length === 0) pipeline.holdUntilMs = 0;
+  }
+
+  /** A worker that was called may have sent its take in advance. Then the batch need not wait for it. */
+  #addHeldTakes(nowMs: number): void {
+    const { admission, pipeline } = this.#deps;
+    admission.deferred.review(nowMs);
+    const { open } = pipeline.batcher;
+    if (open?.runs !== this.#batch || open.bodyBytes === this.#readBytes) return;
+    // Such a take does not show that a worker can answer a call in time.
+    const hasCome = this.#hasCome;
+    this.#read(open, nowMs);
+    this.#hasCome = hasCome;
   }
 
   #begin(batch: Batch | null): void {
@@ -86,8 +99,6 @@ export class EarlyCalls {
       else if (!this.#arrives(topic)) supplied.delete(topic);
     }
     this.#readBytes = bodyBytes;
-    for (const [topic, count] of supplied)
-      supplied.set(topic, count - this.#releaseTakes(topic, count, nowMs));
     const wasWaiting = this.#awaited.length > 0 || this.#hasCome;
     for (const [topic, count] of supplied)
       for (let called = waiters.callEarly(topic, Math.min(count, MAX_COMMANDS), nowMs); called > 0; called--)
@@ -95,19 +106,6 @@ export class EarlyCalls {
     if (wasWaiting || this.#awaited.length === 0) return;
     if (this.#skipped > 0) this.#skipped--;
     else pipeline.holdUntilMs = nowMs + Math.min(Math.max(pipeline.lastCommitMs, MIN_WAIT_MS), MAX_WAIT_MS);
-  }
-
-  /** Puts takes that were sent in advance behind `count` new things. Returns how many. */
-  #releaseTakes(topic: number, count: number, nowMs: number): number {
-    const { admission, pipeline, waiters } = this.#deps;
-    if (!admission.deferred.hasTakes(topic)) return 0;
-    const released = waiters.serveInAdvance(topic, count, nowMs, (session) =>
-      admission.deferred.releaseTake(topic, session),
-    );
-    // They must not count as the takes of workers that were called.
-    const { open } = pipeline.batcher;
-    if (open?.runs === this.#batch) this.#readBytes = open.bodyBytes;
-    return released;
   }
 
   /** Returns whether a take was awaited. */

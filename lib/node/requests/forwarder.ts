@@ -12,6 +12,7 @@ import {
   FORWARD_HEADER_BYTES,
 } from '../../../protocol/peer/peer-transfer.ts';
 import type { NodeId } from '../../core/types.ts';
+import { DEFERRABLE_LEVEL } from '../../machine/engine-levels.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -26,6 +27,7 @@ const MAX_ANSWER_BYTES = MAX_PEER_BODY_BYTES;
 
 interface ForwarderDeps extends Pick<CommonDeps, 'transport' | 'replies' | 'runtime'> {
   readonly deadConnections: Pick<DeadConnectionDetector, 'sentData'>;
+  readonly state?: { readonly engineLevel: number };
 }
 
 interface ForwardedRun {
@@ -58,12 +60,28 @@ export class Forwarder {
   }
 
   forward(leader: NodeId, bytes: Uint8Array, start: number, end: number, sink: Sink, nowMs: number): void {
+    if ((this.#deps.state?.engineLevel ?? 0) < DEFERRABLE_LEVEL) {
+      const plain = withoutFlags(bytes, start, end) ?? bytes.subarray(start, end);
+      this.#send(leader, plain, 0, plain.length, sink, nowMs);
+      return;
+    }
+    let from = start;
+    for (let at = start, next: number; at < end; at = next) {
+      next = at + 4 + readU32(bytes, at);
+      if (frameFlags(bytes, at) !== DEFERRABLE) continue;
+      // The answers to a run return together, so a command that may wait at the leader travels alone.
+      if (from < at) this.#send(leader, bytes, from, at, sink, nowMs);
+      this.#send(leader, bytes, at, next, sink, nowMs);
+      from = next;
+    }
+    if (from < end) this.#send(leader, bytes, from, end, sink, nowMs);
+  }
+
+  #send(leader: NodeId, bytes: Uint8Array, start: number, end: number, sink: Sink, nowMs: number): void {
     const { deadConnections, replies, transport } = this.#deps;
     const token = this.#tokens.next();
     const out = new ByteWriter(FORWARD_HEADER_BYTES + end - start);
-    const plain = withoutFlags(bytes, start, end);
-    if (plain === null) encodeForward(out, token, bytes, start, end);
-    else encodeForward(out, token, plain, 0, plain.length);
+    encodeForward(out, token, bytes, start, end);
     const frame = out.buffer.subarray(0, out.position);
     if (!transport.send(leader, Lane.data, [frame])) {
       // The run was never sent, so it is certainly not applied.
@@ -130,14 +148,14 @@ export class RemoteSink implements Sink {
   readonly forwarded = true;
   readonly out: ByteWriter = new ByteWriter(256);
   readonly #transport: Transport;
-  readonly #peer: NodeId;
+  readonly peer: NodeId;
   readonly #token: number;
   /** The ids of the requests, if their answers are not written in one turn. */
   #awaited: number[] | null = null;
 
   constructor(transport: Transport, peer: NodeId, token: number) {
     this.#transport = transport;
-    this.#peer = peer;
+    this.peer = peer;
     this.#token = token;
   }
 
@@ -160,7 +178,7 @@ export class RemoteSink implements Sink {
       encodeForwardReply(frame, this.#token, answers, from, to, end < position);
       // If this frame is lost, the other side notices it by its timeout. Stop here, because later answers would be
       // taken for the lost ones.
-      if (!this.#transport.send(this.#peer, Lane.data, [frame.buffer.subarray(0, frame.position)])) break;
+      if (!this.#transport.send(this.peer, Lane.data, [frame.buffer.subarray(0, frame.position)])) break;
       start = end;
     }
     this.out.clear();
@@ -179,8 +197,8 @@ export class RemoteSink implements Sink {
 }
 
 /**
- * Returns a copy of a run without flags; null if it has none. A leader defers no forwarded command, and one of an earlier
- * release would take the flag for a broken connection.
+ * Returns a copy of a run without flags; null if it has none. A leader of an earlier release would
+ * take the flag for a broken connection.
  */
 function withoutFlags(bytes: Uint8Array, start: number, end: number): Uint8Array | null {
   let plain: Uint8Array | null = null;

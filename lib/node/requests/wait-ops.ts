@@ -5,7 +5,6 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { badValue } from '../members/membership-plan.ts';
-import type { Admission } from './admission.ts';
 import type { TakeRequest } from './waiter-line.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -19,7 +18,6 @@ const MAX_COMMAND_BYTES = 4096;
 
 export interface WaitOpsDeps extends Pick<CommonDeps, 'core' | 'loop' | 'replies'> {
   readonly waiters: Waiters;
-  readonly admission: Pick<Admission, 'deferred'>;
 }
 
 /** Resolves when there is something for the request's command to take, or its time is over. */
@@ -40,7 +38,7 @@ export function waitToTake(
  */
 export function beginWait(
   request: DecodedMap,
-  { admission, core, loop, replies, waiters }: WaitOpsDeps,
+  { core, loop, replies, waiters }: WaitOpsDeps,
   { isGone, settle, fail }: Pick<TakeRequest, 'isGone' | 'settle' | 'fail'>,
 ): void {
   const ticket = request.string('ticket', MAX_TICKET_LENGTH);
@@ -54,10 +52,7 @@ export function beginWait(
     ticket,
     key: request.has('key') ? request.string('key', Limits.maxIdempotencyKeyBytes) : '',
     isGone,
-    settle: (isReady: boolean): void => {
-      admission.deferred.waitEnded(wait);
-      settle(isReady);
-    },
+    settle,
     fail,
   };
   const why = core.leader === 0 ? replies.reason() : null;

@@ -115,23 +115,6 @@ export class WaiterLine {
     return this.#call(count, this.#calledEarly, nowMs + EARLY_CALL_MS);
   }
 
-  /**
-   * Gives up to `count` things to the clients whose turn it is, as long as they need not be called for them. Each goes on
-   * waiting, at the end of the line. Returns how many were served.
-   */
-  serveInAdvance(count: number, nowMs: number, serve: ServeSession): number {
-    const waiters = this.#waiters;
-    let served = 0;
-    for (; served < count; served++) {
-      while (waiters[0]?.isOver === true) waiters.shift();
-      const [first] = waiters;
-      if (first === undefined || !serve(sessionIdIn(first.ticket))) break;
-      first.sinceMs = nowMs;
-      waiters.push(waiters.shift()!);
-    }
-    return served;
-  }
-
   #call(count: number, called: number[], untilMs: number): number {
     const before = called.length;
     let passed = 0;
@@ -167,9 +150,6 @@ export class WaiterLine {
   }
 }
 
-/** Returns whether the client with this session has got something without being called. */
-export type ServeSession = (session: number | undefined) => boolean;
-
 /** A client's request to be called when there is something for it to take. */
 export interface TakeRequest {
   /** The command that the client will send then. */
@@ -196,7 +176,9 @@ export interface TakeRequest {
 
 /** A client in a line. */
 export interface Waiter extends Omit<TakeRequest, 'waitMs' | 'waitedMs'> {
-  sinceMs: number;
+  readonly sinceMs: number;
+  /** See `workerOf`. */
+  readonly worker: string;
   readonly dueMs: number;
   isOver: boolean;
 }

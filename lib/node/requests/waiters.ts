@@ -1,10 +1,11 @@
+import { sessionIdIn } from '../../../protocol/client/wait-ticket.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
 import { FairShares } from '../../util/fair-shares.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { covers, neededFor } from '../../machine/features.ts';
 import type { CommandWaiters } from '../../machine/work-context.ts';
-import { type ServeSession, type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
+import { type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
 import { type Watch, Watchlist } from './watchlist.ts';
 
 /** Most memory for clients that wait. Further clients are told to try again. */
@@ -28,6 +29,7 @@ export class Waiters {
   readonly #byTopic = new Map<number | null, Set<WaiterLine>>();
   readonly #watchlist: Watchlist<WaiterLine>;
   readonly #byTicket = new Map<string, { readonly waiter: Waiter; readonly line: WaiterLine }>();
+  readonly #byWorker = new Map<string, number>();
   /** By namespace. */
   readonly #bytes = new FairShares(MAX_BYTES, MAX_BYTES / 32);
 
@@ -86,8 +88,10 @@ export class Waiters {
     const watch = this.#lineOf(command, namespace);
     const line = watch.item;
     const [sinceMs, dueMs] = [nowMs - waitedMs, nowMs + waitMs];
+    const worker = workerOf(watch.topic, sessionIdIn(ticket) ?? 0);
     // A spread would be carried out by V8's runtime, and each job of a stream has a wait.
-    const waiter = { command, ticket, key, isGone, settle, fail, sinceMs, dueMs, isOver: false };
+    const waiter = { command, ticket, key, isGone, settle, fail, sinceMs, dueMs, worker, isOver: false };
+    this.#countWait(worker, 1);
     line.add(waiter);
     this.#byTicket.set(ticket, { waiter, line });
     this.#bytes.add(namespace, bytesOf(request));
@@ -121,12 +125,15 @@ export class Waiters {
     return called;
   }
 
-  /** See `WaiterLine.serveInAdvance`. */
-  serveInAdvance(topic: number, count: number, nowMs: number, serve: ServeSession): number {
-    let served = 0;
-    for (const line of this.#byTopic.get(topic) ?? [])
-      served += line.serveInAdvance(count - served, nowMs, serve);
-    return served;
+  /** Returns how many waits there are for a result of `workerOf`. */
+  waitsOf(worker: string): number {
+    return this.#byWorker.get(worker) ?? 0;
+  }
+
+  #countWait(worker: string, more: number): void {
+    const waits = this.waitsOf(worker) + more;
+    if (waits === 0) this.#byWorker.delete(worker);
+    else this.#byWorker.set(worker, waits);
   }
 
   /** Calls the clients that can take something now. Called in each turn, after entries were applied. */
@@ -173,6 +180,7 @@ export class Waiters {
     if (watch !== undefined) return watch;
     const line = new WaiterLine(name, command, state.stock(command)?.taken ?? 0, (waiter) => {
       this.#byTicket.delete(waiter.ticket);
+      this.#countWait(waiter.worker, -1);
       this.#bytes.add(namespace, -bytesOf(waiter));
     });
     const topic = state.topicOf(command, 0, command.length);
@@ -187,6 +195,11 @@ export class Waiters {
     this.#lines.delete(line.name);
     if (lines.delete(line) && lines.size === 0) this.#byTopic.delete(topic);
   }
+}
+
+/** Returns what a worker's wait and its takes have in common. */
+export function workerOf(topic: number | null, session: number): string {
+  return `${topic} ${session}`;
 }
 
 function bytesOf({ command, key, ticket }: Waiter | TakeRequest): number {

@@ -3,6 +3,7 @@ import t, { type Test } from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { Client } from '../../../lib/client/index.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
+import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { encodeAdminRequest, encodeCommand, setFlags } from '../../../protocol/client/client-codec.ts';
 import { DEFERRABLE, Status } from '../../../protocol/constants.ts';
@@ -25,10 +26,10 @@ async function start(t: Test) {
   const stop = new AbortController();
   t.teardown(() => stop.abort());
   const handled: { worker: string; id: number; waitedMs: number }[] = [];
-  const work = async (worker: string, client: Client = simulation.client()): Promise<void> => {
+  const work = async (worker: string, client: Client = simulation.client(), concurrency = 10): Promise<void> => {
     const handle = ({ id, value }: { id: number; value: number }): void =>
       void handled.push({ worker, id, waitedMs: simulation.nowMs - value });
-    void client.queue<number>('q').work(handle, { concurrency: 10, signal: stop.signal });
+    void client.queue<number>('q').work(handle, { concurrency, signal: stop.signal });
     await simulation.run(100);
   };
   /** Returns the number of entries for each job, and the median time until its handler. */
@@ -74,7 +75,7 @@ for (const isShared of [false, true])
     async (t) => {
       const { producer, work, stream } = await start(t);
       await work('a', isShared ? producer : undefined);
-      const called = await stream(7);
+      const called = await stream(1);
       await stream(20);
       const { entries, medianMs } = await stream(60);
       t.ok(entries < 1.1, `${entries} entries`);
@@ -138,7 +139,7 @@ t.test('a take waits only for a moment, so a worker that has frozen gets no job 
   const frozen = bare();
   frozen.wait();
   const take = frozen.send([QueueOp.take, 'q'], DEFERRABLE);
-  await simulation.run(40);
+  await simulation.run(90);
   t.equal(take(), undefined);
   await simulation.run(20);
   t.equal(take(), Status.empty);
@@ -171,16 +172,64 @@ t.test('another command waits for the next write, and stays before it', async (t
   t.equal(alone(), Status.ok);
 });
 
-t.test('nothing waits behind a follower, or at a node that no longer leads', async (t) => {
+t.test('a take waits behind a follower too, but not at a node that no longer leads', async (t) => {
   const { simulation, leader, bare } = await start(t);
   const direct = bare();
   direct.wait();
   const follower = simulation.nodes.find((node) => node !== leader)!;
-  const forwarded = bare(follower).send([QueueOp.take, 'q'], DEFERRABLE);
+  const behind = bare(follower);
+  const forwarded = behind.send([QueueOp.take, 'q'], DEFERRABLE);
+  const other = behind.send([QueueOp.push, 'other', 1]);
   const held = direct.send([QueueOp.take, 'q'], DEFERRABLE);
   await simulation.run(5);
-  t.strictSame([forwarded(), held()], [Status.empty, undefined]);
+  t.strictSame([forwarded(), held(), other()], [undefined, undefined, Status.ok]);
   leader.run(() => void leader.raft!.transferLeadership(follower.id));
   await simulation.run(20);
   t.not(held(), undefined);
+  t.not(forwarded(), undefined);
 });
+
+t.test('a take whose follower has died gets nothing', async (t) => {
+  const { simulation, leader, handled, work, stream } = await start(t);
+  const follower = simulation.nodes.find((node) => node !== leader)!;
+  await work('a', simulation.client({ addresses: [clientAddressOf(follower.id)], preferLeader: false }));
+  await stream(5);
+  await simulation.run(15);
+  // Its client is the second, and could ask another node for the answer.
+  for (const { id } of simulation.nodes) simulation.network.cut(1002, id);
+  follower.crash(false);
+  await simulation.run(5);
+  await stream(1);
+  await work('b');
+  t.equal(handled[5]?.worker, 'b');
+});
+
+t.test('a take does not hold up the window of its session', async (t) => {
+  const { simulation, producer, work, stream } = await start(t);
+  await work('a', producer);
+  await stream(5);
+  await simulation.run(15);
+  const before = producer.outstanding;
+  for (let i = 0; i < 200; i++) void producer.counter('c').add();
+  await simulation.run(10);
+  t.equal(producer.outstanding, before - 1);
+});
+
+for (const isShared of [false, true])
+  t.test(`no job lies waiting beside idle workers ${isShared ? 'of one client' : 'on all nodes'}`, async (t) => {
+    const { simulation, producer, handled, work } = await start(t);
+    Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDiskMs: 0.5 });
+    for (const { id } of simulation.nodes) {
+      const own = simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
+      await work(`${id}`, isShared ? producer : own, id);
+    }
+    for (let i = 0; i < 120; i++) {
+      void producer.queue('q').push(simulation.nowMs);
+      await Promise.resolve();
+      // The long pauses end at about the time at which the leader gives up a take.
+      await simulation.run(simulation.random.between(0, 6) + (i % 5 === 4 ? 92 : 0));
+    }
+    t.equal(handled.length, 120);
+    const longestMs = Math.max(...handled.map(({ waitedMs }) => waitedMs));
+    t.ok(longestMs < 12, `${longestMs} ms`);
+  });

@@ -35,6 +35,7 @@ export interface DeploymentOptions {
   /** The nodes have an `--auth` file. */
   readonly hasAuth?: boolean | undefined;
   readonly snapshotLogBytes?: number | undefined;
+  readonly timeouts?: { readonly heartbeatMs: number; readonly electionTimeoutMs: number };
 }
 
 /**
@@ -76,6 +77,7 @@ export class Deployment {
       options: {
         heartbeatMs: 100,
         electionTimeoutMs: 1000,
+        ...options.timeouts,
         minFreeBytes: MIN_FREE_BYTES,
         snapshotLogBytes,
         backupTo: backupStore && { store: backupStore },

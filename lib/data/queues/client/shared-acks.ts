@@ -38,6 +38,8 @@ export class SharedAcks {
   #keepsOrder = false;
   /** Whether a microtask will send them. */
   #isDue = false;
+  /** Whether something may wait for one of them, such as the next job of its group. */
+  #isUrgent = false;
   /** Whether the program has made one of them itself, and waits for its answer. */
   #isAwaited = false;
 
@@ -46,14 +48,7 @@ export class SharedAcks {
     this.#queue = queue;
   }
 
-  get isEmpty(): boolean {
-    return this.#jobs.length === 0;
-  }
-
-  /**
-   * Sends the ack in a microtask, or with `mayWait` before the client's next call or at `flush`. `note` is passed on to the
-   * listener.
-   */
+  /** Sends the ack in a microtask. With `mayWait`, `flushDeferrable` may send it. `note` is passed on to the listener. */
   add<Job extends Acked, Note>(
     job: Job,
     note: Note,
@@ -62,9 +57,8 @@ export class SharedAcks {
   ): void {
     this.#notes.push(note);
     this.#listeners.push(listener as AckListener<Acked, unknown>);
+    this.#isUrgent ||= !mayWait;
     if (this.#jobs.push(job) === MAX_SHARED_ACKS) this.flush();
-    // A push of the same key that overtook the ack would be taken for a repeat of the finished job.
-    else if (mayWait) this.#calls.beforeNextCall(this.flush, true);
     else if (!this.#isDue) {
       this.#isDue = true;
       soon(this.flush);
@@ -87,7 +81,7 @@ export class SharedAcks {
 
   /** Like `flush`. If nobody waits for them, the leader may hold them back until it has another write. */
   flushDeferrable(): void {
-    this.#flush(this.#isDue || this.#isAwaited ? undefined : MAY_WAIT);
+    this.#flush(this.#isUrgent || this.#isAwaited ? undefined : MAY_WAIT);
   }
 
   #flush(options: CommandOptions | undefined): void {
@@ -97,7 +91,7 @@ export class SharedAcks {
     const listeners = this.#listeners;
     // By itself, such an ack learns of a refusal with one commit instead of two.
     const goesAlone = jobs.length === 1 && this.#isAwaited;
-    this.#isDue = this.#isAwaited = false;
+    this.#isDue = this.#isUrgent = this.#isAwaited = false;
     this.#jobs = [];
     this.#notes = [];
     this.#listeners = [];

@@ -9,8 +9,6 @@ import { hasCode, PAUSE_MS } from '../insist.ts';
 import type { JobSource, Taker } from '../job-source.ts';
 import type { TakeJobOptions } from '../job-types.ts';
 import type { Job } from '../job.ts';
-import { ACK_DELAY_MS, AckDelay } from './ack-delay.ts';
-import { Prefetch } from './prefetch.ts';
 import { LOOK_MS } from './suspects.ts';
 
 /** How long a worker that has stopped waits for the answers to its takes. */
@@ -19,9 +17,13 @@ const LAST_ANSWER_MS = 5000;
 const MAX_LOOKS = 25;
 /** How long takes may fail for lost data. The leader sets a lost job aside sooner; anything else needs an operator. */
 const LOST_MS = 60_000;
+/** The worker counts a lease from the moment at which it sent the take, so the wait of that must be a small part of it. */
+const MIN_ADVANCE_LEASE_MS = 10_000;
+/** If jobs are further apart, an ack that waits at the leader seldom finds an entry to share. */
+const STREAM_GAP_MS = 20;
 
-/** Why a take is sent: slots have become free, they have waited for company in vain, a job is expected, or anything else. */
-type Occasion = 'freed' | 'overdue' | 'prefetch' | 'other';
+/** Why a take is sent: slots have become free, a job is expected, or anything else. */
+type Occasion = 'freed' | 'advance' | 'other';
 
 /** Is told what has become of free slots. Each slot is in one call of `onJobs`, `onStopped` or `onError`. */
 export interface SlotListener<Value> {
@@ -50,6 +52,9 @@ export interface FreeSlotsDeps<Value> extends SlotListener<Value> {
 /**
  * Fills the free slots of one worker. Those that become free together share a command. Those that find no job share one
  * wait at the leader, so an idle worker costs the same whatever its concurrency is.
+ *
+ * A worker that has just finished a job and has to wait sends its next take *in advance*. The leader holds that for a moment,
+ * and puts it behind the next push, which saves the round trip of calling the worker.
  */
 export class FreeSlots<Value> {
   /** Commands that have no answer yet. */
@@ -57,20 +62,25 @@ export class FreeSlots<Value> {
   readonly #deps: FreeSlotsDeps<Value>;
   /** A take that was given up could still run, and its jobs would be held by nobody until their leases end. */
   readonly #takeOptions: TakeJobOptions;
-  readonly #prefetchOptions: TakeJobOptions;
+  readonly #advanceOptions: TakeJobOptions;
   /** Slots whose take has no answer yet; null once the worker has stopped waiting for those. */
   #asking: number | null = 0;
   /** Slots that have just become free. */
   #fresh = 0;
-  /** Slots that are free, and whose acks wait for the next take. */
-  #delayed = 0;
-  #cancelDelay: (() => void) | null = null;
-  readonly #ackDelay = new AckDelay();
-  readonly #prefetch = new Prefetch();
-  /** Slots that have found no job. As long as there are any, the worker waits at the leader. */
+  /** Whether the jobs of one of them may have made room for others, which a take must fetch at once. */
+  #mayHaveFreed = false;
+  /** Slots that have found no job. As long as there are any, or takes in advance, the worker waits at the leader. */
   #idle = 0;
   #isWaiting = false;
-  #endedWaits = 0;
+  /** Ends the wait. It serves one wait after the other until it is used. */
+  #leaving = new AbortController();
+  /** Takes in advance that have no answer yet. */
+  #advanceTakes = 0;
+  /** Whether the leader has called, and only those takes answer it. */
+  #owesTake = false;
+  /** The lease of the last job. */
+  #leaseMs = 0;
+  #finishedMs = -Infinity;
   #looks = 0;
   /** Since when the worker has waited without getting a job; null: it has not. So it keeps its place in the line. */
   #sinceMs: number | null = null;
@@ -81,14 +91,14 @@ export class FreeSlots<Value> {
     const { options, stopped } = deps;
     this.#deps = deps;
     this.#takeOptions = { ...options, awaitsAnswer: true };
-    this.#prefetchOptions = { ...this.#takeOptions, isDeferrable: true };
+    this.#advanceOptions = { ...this.#takeOptions, isDeferrable: true };
     const giveUp = (): void => {
       const slots = this.#asking!;
       this.#asking = null;
       if (slots > 0) deps.onStopped(slots);
     };
     stopped.addEventListener('abort', () => {
-      if (this.#delayed > 0) this.fill(this.#endDelay());
+      this.#leaving.abort();
       if (this.takes > 0) setTimeout(giveUp, options.timeoutMs ?? LAST_ANSWER_MS).unref();
     });
   }
@@ -106,74 +116,50 @@ export class FreeSlots<Value> {
 
   /** Takes jobs for these slots, however long that takes. The command is written in a microtask. */
   fill(slots: number): void {
+    this.#mayHaveFreed = true;
+    this.#addFresh(slots);
+  }
+
+  #addFresh(slots: number): void {
     if (this.#fresh === 0) soon(this.#fillFresh);
     this.#fresh += slots;
   }
 
   /**
-   * Called when the jobs of a slot have succeeded. Returns whether their acks may wait for the next take. If so, the slot
-   * is filled then, and `fill` must not be called.
+   * Called when the jobs of a slot have succeeded, and nothing waits for their acks. Returns whether the slot is filled by a
+   * take in advance. If so, `fill` must not be called.
    */
   fillLater(): boolean {
-    const { source, stopped } = this.#deps;
-    if (this.#idle === 0 || this.#fresh > 0 || stopped.aborted || source.mostAtOnce === 1) return false;
-    if (!this.#ackDelay.allows(source.nowMs)) return false;
-    this.#delayed++;
-    this.#cancelDelay ??= source.calls.runtime.timer(ACK_DELAY_MS, this.#fillOverdue);
-    if (!this.#mayPrefetch() || !this.#prefetch.allows()) return true;
-    if (this.#prefetch.takes === 0) soon(this.#takeInAdvance);
-    else source.calls.beforeNextCall(this.#takeInAdvance, true);
+    if ((this.#idle === 0 && !this.#isWaiting) || !this.#mayTakeInAdvance) return false;
+    this.#addFresh(1);
     return true;
   }
 
-  /** The leader uses such takes only while their worker waits. */
-  #mayPrefetch(): boolean {
-    const { source, batchSize, stopped, isPaused } = this.#deps;
-    if (!this.#isWaiting || batchSize !== undefined || stopped.aborted || isPaused()) return false;
+  /** The time limit of a job that is settled by hand would count from its take. */
+  get #mayTakeInAdvance(): boolean {
+    const { source, stopped, isPaused, taker, batchSize = 1 } = this.#deps;
+    if (this.#leaseMs < MIN_ADVANCE_LEASE_MS || taker?.byHand !== false) return false;
+    if (stopped.aborted || isPaused() || source.mostAtOnce < (this.#idle + this.#fresh) * batchSize) return false;
     return source.calls.level('engine') >= DEFERRABLE_LEVEL && source.calls.mayDefer?.() === true;
   }
 
-  readonly #takeInAdvance = (): void => {
-    if (this.#delayed === 0 || this.#prefetch.room === 0 || !this.#mayPrefetch()) return;
-    this.#idle += this.#endDelay();
-    this.#deps.source.acks.flushDeferrable();
-    // One idle slot stays, as in `#refill`.
-    for (; this.#idle > 1 && this.#prefetch.room > 0; this.#idle--) {
-      this.#prefetch.takes++;
-      void this.#take(1, 'prefetch');
-    }
-  };
-
-  /** Returns how many slots have waited. */
-  #endDelay(): number {
-    const slots = this.#delayed;
-    this.#delayed = 0;
-    this.#cancelDelay?.();
-    this.#cancelDelay = null;
-    return slots;
-  }
-
-  readonly #fillOverdue = (): void => {
-    // If the acks have left with another call, the take may find what that call has pushed.
-    this.#refill(this.#endDelay(), this.#deps.source.acks.isEmpty ? 'other' : 'overdue');
-  };
-
   readonly #fillFresh = (): void => {
-    const slots = this.#fresh + this.#endDelay();
-    this.#fresh = 0;
-    this.#refill(slots, 'freed');
-  };
-
-  #refill(slots: number, occasion: Occasion): void {
     const { source } = this.#deps;
+    const { nowMs, acks } = source;
+    const slots = this.#fresh;
+    const isInAdvance = !this.#mayHaveFreed && this.#isWaiting && this.#mayTakeInAdvance;
+    // They come first in the same entry of the log, so a busy slot waits for one commit for each job instead of two.
+    if (isInAdvance && nowMs - this.#finishedMs <= STREAM_GAP_MS) acks.flushDeferrable();
+    else acks.flush();
+    this.#fresh = 0;
+    this.#mayHaveFreed = false;
+    this.#finishedMs = nowMs;
+    if (isInAdvance) return void this.#take(slots + this.#removeIdle(Infinity), 'advance');
     // One idle slot stays, so that the worker has room if the leader calls it. Otherwise the job would lie there until the
     // leader gives up on this worker.
     const joining = source.mostAtOnce > 1 ? Math.max(0, this.#idle - 1) : 0;
-    this.#idle -= joining;
-    // They come first in the same entry of the log, so a busy slot waits for one commit for each job instead of two.
-    source.acks.flush();
-    this.#takeFor(slots + joining, occasion);
-  }
+    this.#takeFor(slots + this.#removeIdle(joining), 'freed');
+  };
 
   /** Sends as few commands as can fill these slots. */
   #takeFor(slots: number, occasion: Occasion = 'other'): void {
@@ -187,24 +173,24 @@ export class FreeSlots<Value> {
   async #take(slots: number, occasion: Occasion): Promise<void> {
     const { source, batchSize, taker, onJobs, onLateJobs, onAnswer, onStopped, stopped } = this.#deps;
     const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
-    const endedWaits = this.#endedWaits;
-    const isPrefetch = occasion === 'prefetch';
+    const isInAdvance = occasion === 'advance';
+    if (isInAdvance) this.#advanceTakes++;
     let jobs: Job<Value>[];
     this.takes++;
     this.#asking! += slots;
     try {
-      jobs = await source.take(count, isPrefetch ? this.#prefetchOptions : this.#takeOptions, true, taker);
+      jobs = await source.take(count, isInAdvance ? this.#advanceOptions : this.#takeOptions, true, taker);
     } catch (error) {
-      if (isPrefetch) this.#prefetch.answered(false);
+      if (isInAdvance) this.#advanceTakes--;
       this.takes--;
       onAnswer();
       return this.#stopAsking(slots) ? this.#recover(slots, error) : undefined;
     }
     this.#lostMs = -1;
-    if (isPrefetch) this.#prefetch.answered(jobs.length > 0);
+    if (isInAdvance) this.#advanceTakes--;
     const wasAsking = this.#stopAsking(slots);
     // What a take in advance brings may have been pushed after the stop.
-    if (!wasAsking || (isPrefetch && stopped.aborted)) {
+    if (!wasAsking || (isInAdvance && stopped.aborted)) {
       onLateJobs(jobs);
       if (wasAsking) onStopped(slots);
       this.takes--;
@@ -213,15 +199,30 @@ export class FreeSlots<Value> {
     }
     const filled = Math.ceil(jobs.length / (batchSize ?? 1));
     this.#idle += slots - filled;
-    if (occasion === 'freed') this.#ackDelay.tookAtOnce(filled > 0);
-    else if (occasion === 'overdue' && filled > 0 && endedWaits === this.#endedWaits) this.#ackDelay.harmed();
     if (filled > 0) {
       this.#sinceMs = null;
+      this.#owesTake = false;
+      this.#leaseMs = jobs[0]!.leaseMs;
       onJobs(jobs, filled);
     }
     this.takes--;
     onAnswer();
-    if (this.#idle > 0 && !this.#isWaiting) void this.#wait();
+    this.#placeIdle(occasion === 'freed' && filled === 0);
+  }
+
+  /** Called after the answer to a take. `hasRunDry`: the worker has finished a job, and found no other. */
+  #placeIdle(hasRunDry: boolean): void {
+    if (this.#idle === 0) {
+      // A take in advance has filled the last slots without a call. The next call would leave its job lying.
+      if (this.#isWaiting && this.#advanceTakes === 0) this.#leaving.abort();
+    } else if (this.#owesTake && this.#advanceTakes === 0) {
+      // The take in advance was over just before the call.
+      this.#owesTake = false;
+      this.#takeFor(this.#removeIdle(Infinity));
+    } else {
+      if (hasRunDry && this.#mayTakeInAdvance) void this.#take(this.#removeIdle(Infinity), 'advance');
+      if (!this.#isWaiting) void this.#wait();
+    }
   }
 
   /** Returns whether the slots were still waiting for their answer. */
@@ -233,35 +234,31 @@ export class FreeSlots<Value> {
   async #wait(): Promise<void> {
     const { source, options, stopped } = this.#deps;
     const sinceMs = (this.#sinceMs ??= source.nowMs);
+    if (this.#leaving.signal.aborted) this.#leaving = new AbortController();
+    const { signal } = this.#leaving;
     this.#isWaiting = true;
     try {
       for (let isCalled = false; !isCalled && !stopped.aborted;)
-        isCalled = await source.waitForJob({ ...options, signal: stopped }, sinceMs);
+        isCalled = await source.waitForJob({ ...options, signal }, sinceMs);
     } catch (error) {
-      return this.#recover(this.#endWait(Infinity), error);
+      // Without an idle slot to report it for, the error comes again with the next wait.
+      if (!signal.aborted && this.#idle > 0) return this.#recover(this.#endWait(Infinity), error);
     }
-    const isStream = this.#delayed === 1;
-    if (this.#delayed > 0) {
-      this.#idle += this.#endDelay();
-      source.acks.flush();
-    }
-    // Where jobs come one by one, most slots will stay idle. Their next wait leaves with the take instead of after its
-    // answer, which saves this process a write and the leader a turn.
-    const staying = isStream && this.#idle > 2 && !stopped.aborted ? 1 : 0;
     // If each slot needs a command of its own, most of them would be sent in vain. The others are called next.
-    const most = stopped.aborted ? Infinity : Math.min(source.mostAtOnce, this.#idle - staying);
-    this.#takeFor(this.#endWait(most));
-    if (staying === 0) return;
-    this.#sinceMs = null;
-    void this.#wait();
+    const slots = this.#endWait(stopped.aborted ? Infinity : source.mostAtOnce);
+    this.#owesTake = slots === 0 && this.#advanceTakes > 0;
+    if (slots > 0) this.#takeFor(slots);
   }
 
   /** Returns how many slots are no longer idle. */
   #endWait(most: number): number {
+    this.#isWaiting = false;
+    return this.#removeIdle(most);
+  }
+
+  #removeIdle(most: number): number {
     const slots = Math.min(this.#idle, most);
     this.#idle -= slots;
-    this.#isWaiting = false;
-    this.#endedWaits++;
     return slots;
   }
 

@@ -141,7 +141,8 @@ export class QueueQueries {
     const { notices } = this.#jobs;
     if (op === QueueOp.takeMany && ofFailed.number === 1)
       return { ready: Number(notices.findFirst(job.key)), taken: notices.claims };
-    return { ready: this.#jobs.available(job), taken: job.queue.get(Head.takes) };
+    const stock = { ready: this.#jobs.available(job), taken: job.queue.get(Head.takes) };
+    return job.queue.get(Head.maxTaken) === 0 ? stock : { ...stock, isLimited: true };
   }
 
   /** Returns how many jobs of a push workers could probably take at once. */

@@ -3,7 +3,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import type { PushOptions } from '../../../../lib/client/index.ts';
-import { ACK_DELAY_MS } from '../../../../lib/data/queues/client/worker/ack-delay.ts';
 import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';
 
 const GAP_MS = 5;
@@ -50,9 +49,8 @@ t.test('a job of a stream costs one entry, and the last ack follows by itself', 
   t.ok(entries < 1.1, `${entries} entries`);
   t.equal(waitsMs.length, 70);
   t.ok(Math.max(...waitsMs.slice(20)) < 2, 'each has had one commit before its handler');
-  t.ok([1, 2].includes(taken()));
-  // As long again at the leader.
-  await simulation.run(2 * ACK_DELAY_MS);
+  t.equal(taken(), 1);
+  await simulation.run(10);
   t.equal(taken(), 0);
 });
 
@@ -89,11 +87,10 @@ for (const end of ['stop', 'close'] as const)
     await working;
   });
 
-t.test('acks stop waiting when a job has had to wait for one', async (t) => {
+t.test('no job waits for an ack under maxTaken', async (t) => {
   const { stream, waitsMs } = await start(t, { maxTaken: 1 });
   await stream(80);
   t.equal(waitsMs.length, 100);
-  const longestMs = Math.max(...waitsMs.slice(50));
-  t.ok(Math.max(...waitsMs) > GAP_MS, 'it has happened');
-  t.ok(longestMs < GAP_MS, `${longestMs} ms`);
+  const longestMs = Math.max(...waitsMs.slice(1));
+  t.ok(longestMs < 2, `${longestMs} ms`);
 });
