@@ -39,7 +39,7 @@ export function handleReadRequest(s: CoreState, from: NodeId, m: ReadRequest): v
     wakeLeader(s);
     s.quietSinceMs = s.nowMs;
     // The follower must apply the index, and a response does not tell it that the entry in its own log is committed.
-    sendHeartbeat(s, asker);
+    if (asker.sentCommit < s.commitIndex) sendHeartbeat(s, asker);
     s.send(from, { kind: 'readResponse', term: s.term, token: m.token, index: s.commitIndex, ok: true });
   } else {
     s.reads.push({ token: m.token, from, round: 0, index: 0 });

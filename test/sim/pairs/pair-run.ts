@@ -193,7 +193,7 @@ export async function runPair(
 }
 
 /** A server loads most of its modules when it needs them. That takes real time, which no run may depend on. */
-async function loadServer(): Promise<void> {
+export async function loadServer(): Promise<void> {
   await loadRest();
   const { setTimeout: realTimeout } = timers;
   const deployment = new Deployment({ seed: 1 });

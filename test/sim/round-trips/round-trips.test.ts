@@ -5,6 +5,7 @@ import { Client } from '../../../lib/built-in/client.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { Deployment } from '../pairs/deployment.ts';
+import { loadServer } from '../pairs/pair-run.ts';
 import { type BeginWait, CALLS, HANDLES, type Prepare, type Scene, WAITS } from './calls.ts';
 
 const TRIP_MS = 20;
@@ -12,6 +13,7 @@ const TIMEOUTS = { heartbeatMs: 25 * TRIP_MS, electionTimeoutMs: 100 * TRIP_MS }
 /** Deprecated names of calls that are counted. */
 const ALIASES = ['queue.jobs'];
 
+await loadServer();
 const deployment = new Deployment({ seed: 1, snapshotLogBytes: 1 << 30, timeouts: TIMEOUTS });
 const { simulation } = deployment;
 const oneWayMs = TRIP_MS / 2;
@@ -71,6 +73,7 @@ await deployment.run(async () => {
     for (const [name, [, prepare]] of Object.entries(CALLS)) note(name, await count(client, prepare));
 
   const learner = simulation.add();
+  await deployment.until('the start of the learner', () => learner.raft !== null);
   await other.admin.add({ id: learner.id, address: memberOf(learner.id).peerAddress, learner: true });
   await deployment.ready();
   for (const client of [...clients, await clientIn(learner)])

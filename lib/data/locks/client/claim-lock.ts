@@ -1,3 +1,4 @@
+import { MAX_QUERY_WAIT_MS } from '../../../../protocol/constants.ts';
 import { LockLevel, Locks, MAX_WAITING_LEASE_MS } from '../operations.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { pause } from '../../../util/runtime.ts';
@@ -157,7 +158,7 @@ export async function follow(
   const { runtime } = calls;
   let latest: ClaimState | null = claim;
   while (latest?.token === null) {
-    const waitMs = Math.ceil(endMs - runtime.now());
+    const waitMs = Math.min(Math.ceil(endMs - runtime.now()), MAX_QUERY_WAIT_MS);
     if (waitMs <= 0) break;
     const fields: Fields = { name, owner: String(owner), revision: latest.revision, waitMs };
     const waiting = { level: 'local', signal, timeoutMs: waitMs + ANSWER_MS } as const;
