@@ -289,7 +289,8 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     const { calls, link, sender, sessionId, settings } = this.#dispatcher;
     if (sessionId === undefined || sender.pace.isLimited) return false;
     // In the leader's process, there is no round trip to save, and what is held back would end with the program.
-    if (link.active?.channel.isLocal === true && this.leader?.id === link.active.welcome?.nodeId) return false;
+    if (link.active?.channel.isLocal === true && this.leader?.id === link.active.welcome?.nodeId)
+      return false;
     return 2 * (calls.outstanding + SPARE_CALLS) <= settings.maxOutstanding;
   }
 

@@ -33,6 +33,7 @@ export interface UpgradeAbilities {
 
 export const TOPIC_OF: unique symbol = Symbol.for('cordwood.topicOf');
 export const SUPPLIES: unique symbol = Symbol.for('cordwood.supplies');
+export const CHANGES_OF: unique symbol = Symbol.for('cordwood.changesOf');
 
 /** What makes `MachineWaiting` cheap and fast. */
 export interface WaitingAbilities {
@@ -48,6 +49,9 @@ export interface WaitingAbilities {
    * clients before the command is committed. A wrong guess costs a command in vain.
    */
   [SUPPLIES]?(bytes: Uint8Array, start: number, end: number): number;
+
+  /** @internal Returns the start and end of each command that this one would carry out, for `SUPPLIES`. The bytes may be anything. */
+  [CHANGES_OF]?(bytes: Uint8Array, start: number, end: number): readonly number[];
 }
 
 /** @internal Where a part keeps lost values out of the way of others. Nothing is removed, so a copy can still bring them back. */

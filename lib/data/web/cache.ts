@@ -20,7 +20,10 @@ export interface CacheOptions {
   readonly maxStalenessMs?: number | undefined;
 }
 
-const RULES: Rules<CacheOptions> = { ttlMs: required(wholeNumber(1, MAX_TTL_MS)), maxStalenessMs: wholeNumber(0, 0xffff) };
+const RULES: Rules<CacheOptions> = {
+  ttlMs: required(wholeNumber(1, MAX_TTL_MS)),
+  maxStalenessMs: wholeNumber(0, 0xffff),
+};
 /** How long `fetch` waits for the cluster. Without an answer it can still do its work, only slower. */
 const BRIEFLY = { timeoutMs: 1000 };
 /** The result of a load that takes longer is not stored. */

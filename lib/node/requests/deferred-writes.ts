@@ -29,7 +29,10 @@ interface DeferredTake {
   readonly dueMs: number;
 }
 
-export interface DeferredWritesDeps extends Pick<CommonDeps, 'core' | 'loop' | 'state' | 'options' | 'connected' | 'replies'> {
+export interface DeferredWritesDeps extends Pick<
+  CommonDeps,
+  'core' | 'loop' | 'state' | 'options' | 'connected' | 'replies'
+> {
   readonly pipeline: Pick<Pipeline, 'batcher' | 'defer'>;
   readonly waiters: Pick<Waiters, 'waitsOf'>;
 }
@@ -129,7 +132,8 @@ export class DeferredWrites {
   #release({ frame, recipient: { sink } }: DeferredTake): void {
     if (sink === null) return;
     const { connected, replies } = this.#deps;
-    if (sink.peer === undefined || (connected.has(sink.peer) && this.#leads)) this.#passOn(frame, 0, frame.length, sink);
+    if (sink.peer === undefined || (connected.has(sink.peer) && this.#leads))
+      this.#passOn(frame, 0, frame.length, sink);
     else replies.refuseRun(frame, 0, frame.length, sink, Status.noLeader, 'the take must be sent again');
   }
 }

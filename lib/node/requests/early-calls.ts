@@ -1,5 +1,7 @@
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { CHANGES_OF } from '../../machine/abilities.ts';
+import { route } from '../../machine/router.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { Batch } from '../loop/batcher.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
@@ -9,6 +11,8 @@ import type { Waiters } from './waiters.ts';
 
 /** A larger batch means a busy cluster, whose commands should neither be read twice nor wait for a worker. */
 const MAX_COMMANDS = 32;
+/** A longer transaction is not searched for pushes. */
+const MAX_SEARCHED_BYTES = 16 << 10;
 /** A batch waits for as long as the last commit took, within these bounds. After that, a second commit is as fast. */
 const MIN_WAIT_MS = 1;
 const MAX_WAIT_MS = 5;
@@ -88,24 +92,46 @@ export class EarlyCalls {
     const { pipeline, state, waiters } = this.#deps;
     const body = offset + RECORD_HEADER_BYTES;
     const supplied = new Map<number, number>();
+    // A transaction is not held back for a worker: the longer it takes, the likelier is a conflict.
+    let hasPush = false;
     for (let at = body + this.#readBytes, next: number; at < body + bodyBytes; at = next) {
       next = at + 4 + readU32(bytes, at);
       const start = commandStart(bytes, at, next);
       const topic = start < 0 ? null : state.topicOf(bytes, start, next);
+      if (topic === null && start >= 0) this.#readSteps(bytes, start, next, supplied);
       if (topic === null || !waiters.has(topic)) continue;
       const command = bytes.subarray(start, next);
-      if (state.stock(command) === null)
-        supplied.set(topic, (supplied.get(topic) ?? 0) + state.supplies(command));
-      else if (!this.#arrives(topic)) supplied.delete(topic);
+      if (state.stock(command) === null) {
+        const count = state.supplies(command);
+        supplied.set(topic, (supplied.get(topic) ?? 0) + count);
+        hasPush ||= count > 0;
+      } else if (!this.#arrives(topic)) supplied.delete(topic);
     }
     this.#readBytes = bodyBytes;
     const wasWaiting = this.#awaited.length > 0 || this.#hasCome;
     for (const [topic, count] of supplied)
       for (let called = waiters.callEarly(topic, Math.min(count, MAX_COMMANDS), nowMs); called > 0; called--)
         this.#awaited.push(topic);
-    if (wasWaiting || this.#awaited.length === 0) return;
+    if (wasWaiting || !hasPush || this.#awaited.length === 0) return;
     if (this.#skipped > 0) this.#skipped--;
     else pipeline.holdUntilMs = nowMs + Math.min(Math.max(pipeline.lastCommitMs, MIN_WAIT_MS), MAX_WAIT_MS);
+  }
+
+  /** Adds what the steps of a transaction supply. */
+  #readSteps(bytes: Uint8Array, start: number, end: number, supplied: Map<number, number>): void {
+    const { state, waiters } = this.#deps;
+    const to = end - start > MAX_SEARCHED_BYTES ? null : route(state.machine, CHANGES_OF, bytes, start, end);
+    if (to === null) return;
+    // With the namespace of its transaction in front, a step is a command like any other.
+    const namespace = bytes.subarray(start, to.start);
+    const bounds = to.machine[CHANGES_OF](bytes, to.start, end);
+    for (let i = 0; i < bounds.length; i += 2) {
+      const own = bytes.subarray(bounds[i], bounds[i + 1]);
+      const step = namespace.length === 0 ? own : Buffer.concat([namespace, own]);
+      const topic = state.topicOf(step, 0, step.length);
+      if (topic !== null && waiters.has(topic))
+        supplied.set(topic, (supplied.get(topic) ?? 0) + state.supplies(step));
+    }
   }
 
   /** Returns whether a take was awaited. */

@@ -26,7 +26,11 @@ async function start(t: Test) {
   const stop = new AbortController();
   t.teardown(() => stop.abort());
   const handled: { worker: string; id: number; waitedMs: number }[] = [];
-  const work = async (worker: string, client: Client = simulation.client(), concurrency = 10): Promise<void> => {
+  const work = async (
+    worker: string,
+    client: Client = simulation.client(),
+    concurrency = 10,
+  ): Promise<void> => {
     const handle = ({ id, value }: { id: number; value: number }): void =>
       void handled.push({ worker, id, waitedMs: simulation.nowMs - value });
     void client.queue<number>('q').work(handle, { concurrency, signal: stop.signal });
@@ -216,20 +220,23 @@ t.test('a take does not hold up the window of its session', async (t) => {
 });
 
 for (const isShared of [false, true])
-  t.test(`no job lies waiting beside idle workers ${isShared ? 'of one client' : 'on all nodes'}`, async (t) => {
-    const { simulation, producer, handled, work } = await start(t);
-    Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDiskMs: 0.5 });
-    for (const { id } of simulation.nodes) {
-      const own = simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
-      await work(`${id}`, isShared ? producer : own, id);
-    }
-    for (let i = 0; i < 120; i++) {
-      void producer.queue('q').push(simulation.nowMs);
-      await Promise.resolve();
-      // The long pauses end at about the time at which the leader gives up a take.
-      await simulation.run(simulation.random.between(0, 6) + (i % 5 === 4 ? 92 : 0));
-    }
-    t.equal(handled.length, 120);
-    const longestMs = Math.max(...handled.map(({ waitedMs }) => waitedMs));
-    t.ok(longestMs < 12, `${longestMs} ms`);
-  });
+  t.test(
+    `no job lies waiting beside idle workers ${isShared ? 'of one client' : 'on all nodes'}`,
+    async (t) => {
+      const { simulation, producer, handled, work } = await start(t);
+      Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDiskMs: 0.5 });
+      for (const { id } of simulation.nodes) {
+        const own = simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
+        await work(`${id}`, isShared ? producer : own, id);
+      }
+      for (let i = 0; i < 120; i++) {
+        void producer.queue('q').push(simulation.nowMs);
+        await Promise.resolve();
+        // The long pauses end at about the time at which the leader gives up a take.
+        await simulation.run(simulation.random.between(0, 6) + (i % 5 === 4 ? 92 : 0));
+      }
+      t.equal(handled.length, 120);
+      const longestMs = Math.max(...handled.map(({ waitedMs }) => waitedMs));
+      t.ok(longestMs < 12, `${longestMs} ms`);
+    },
+  );

@@ -21,6 +21,7 @@ type Case = readonly [Trips, Prepare];
 const WRITE: Trips = [1, 2, 2];
 const READ: Trips = [1, 1, 2];
 const LOCAL: Trips = [0, 0, 1];
+const RATE = { limit: 9, perMs: 600_000 };
 const TTL = { ttlMs: 600_000 };
 
 /** Returns handles that each have something in them. */
@@ -29,7 +30,8 @@ export const HANDLES = {
   map: ({ client, name }: Scene) => filled(client.map(name), (map) => map.put('a', 1)),
   counter: ({ client, name }: Scene) => client.counter(name),
   cache: ({ client, name }: Scene) => filled(client.cache(name, TTL), (cache) => cache.set('a', 1)),
-  limiter: ({ client, name }: Scene) => client.rateLimiter(name, { limit: 9, perMs: 600_000 }),
+  limiter: ({ client, name }: Scene) =>
+    filled(client.rateLimiter(name, RATE), (limiter) => limiter.take('a')),
   topic: ({ client, name }: Scene) => client.topic(name),
   lock: ({ client, name }: Scene) => client.lock(name),
   election: ({ client, name }: Scene) => client.election(name),
@@ -84,7 +86,10 @@ export const CALLS: Record<string, Case> = {
     queues: [READ, (client) => client.queues().next()],
     queueStats: [READ, (client) => client.queueStats().next()],
     merged: [LOCAL, (client, { name }) => client.merged.counter(name).add(1)],
-    'transaction, only writes': [WRITE, (client, { name }) => client.transaction((tx) => void tx.map(name).put('a', 1))],
+    'transaction, only writes': [
+      WRITE,
+      (client, { name }) => client.transaction((tx) => void tx.map(name).put('a', 1)),
+    ],
     'transaction, three reads in a row': [
       [1, 3, 5],
       (client, { name }) =>
@@ -148,6 +153,12 @@ export const CALLS: Record<string, Case> = {
     take: [WRITE, (limiter) => limiter.take('a')],
     reset: [WRITE, (limiter) => limiter.reset('a')],
   }),
+  'limiter.take, the first with a name': [
+    [2, 4, 4],
+    ({ client, name }) =>
+      () =>
+        client.rateLimiter(name, RATE).take('a'),
+  ],
   ...methods('topic', HANDLES.topic, {
     publish: [WRITE, (topic) => topic.publish(1)],
     subscribe: [READ, (topic, { signal }) => topic.subscribe(() => undefined, { signal })],
@@ -215,9 +226,9 @@ export const CALLS: Record<string, Case> = {
   ...methods('workflow', HANDLES.workflow, {
     start: [WRITE, (flow) => flow.start(1)],
     send: [[2, 3, 4], (flow) => flow.send('a', 'event')],
-    cancel: [[2, 3, 4], (flow) => flow.cancel('a')],
-    'retry, of a run that has not failed': [READ, (flow) => flow.retry('a')],
-    'delete, of no run': [READ, (flow) => flow.delete('b')],
+    cancel: [[3, 5, 7], (flow) => flow.cancel('a')],
+    'retry, of a run that has not failed': [[4, 6, 9], (flow) => flow.retry('a')],
+    'delete, of no run': [[4, 4, 9], (flow) => flow.delete('b')],
     get: [READ, (flow) => flow.get('a')],
     inspect: [READ, (flow) => flow.inspect('a')],
     list: [READ, (flow) => flow.list().next()],
@@ -225,7 +236,7 @@ export const CALLS: Record<string, Case> = {
     unschedule: [WRITE, (flow) => flow.unschedule('s')],
   }),
   'workflow.work, three steps from start to result': [
-    [6, 11, 11],
+    [5, 10, 11],
     async ({ client, name, signal }) => {
       const flow = client.workflow(name, async (run) => {
         for (const step of 'abc') await run.step(step, () => 1);

@@ -17,7 +17,12 @@ await loadServer();
 const deployment = new Deployment({ seed: 1, snapshotLogBytes: 1 << 30, timeouts: TIMEOUTS });
 const { simulation } = deployment;
 const oneWayMs = TRIP_MS / 2;
-Object.assign(simulation.conditions, { minDelayMs: oneWayMs, maxDelayMs: oneWayMs, minDiskMs: 0, maxDiskMs: 0 });
+Object.assign(simulation.conditions, {
+  minDelayMs: oneWayMs,
+  maxDelayMs: oneWayMs,
+  minDiskMs: 0,
+  maxDiskMs: 0,
+});
 const settle = (): Promise<void> => deployment.sleep(5 * TRIP_MS);
 let names = 0;
 
@@ -59,7 +64,8 @@ function clientIn(node: SimNode): Promise<Client> {
 
 const counts = new Map<string, number[]>();
 const methods: string[] = [];
-const note = (name: string, trips: number): void => void counts.set(name, [...(counts.get(name) ?? []), trips]);
+const note = (name: string, trips: number): void =>
+  void counts.set(name, [...(counts.get(name) ?? []), trips]);
 
 await deployment.run(async () => {
   const leader = await deployment.ready();
@@ -81,14 +87,24 @@ await deployment.run(async () => {
 
   for (const [prefix, make] of Object.entries(HANDLES)) {
     const handle = await inScene(other, async (scene) => make(scene));
-    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(handle))))
+    for (const [name, { value }] of Object.entries(
+      Object.getOwnPropertyDescriptors(Object.getPrototypeOf(handle)),
+    ))
       if (typeof value === 'function' && name !== 'constructor') methods.push(`${prefix}.${name}`);
   }
 });
 
 for (const [name, [trips]] of Object.entries(CALLS)) t.equal(counts.get(name)!.join(), trips.join(), name);
 for (const [name, [trips]] of Object.entries(WAITS))
-  t.equal(counts.get(name)!.join(), [...trips, trips[1]].join(), `${name}; a learner is as fast as a follower`);
+  t.equal(
+    counts.get(name)!.join(),
+    [...trips, trips[1]].join(),
+    `${name}; a learner is as fast as a follower`,
+  );
 
 const counted = new Set([...counts.keys(), ...ALIASES].map((name) => name.split(',')[0]));
-t.strictSame(methods.filter((name) => !counted.has(name)), [], 'each method of a handle has its count in calls.ts');
+t.strictSame(
+  methods.filter((name) => !counted.has(name)),
+  [],
+  'each method of a handle has its count in calls.ts',
+);

@@ -14,6 +14,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
+  CHANGES_OF,
   CLASSIFY,
   FOOTPRINT,
   NEW_IDS,
@@ -124,6 +125,12 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   stepsOf(bytes: Uint8Array, start: number, end: number): readonly number[] {
     if (this.#reader.command(bytes, start, end) < 0) return [];
     return [...(boundsOf(bytes, this.#conditions) ?? []), ...(boundsOf(bytes, this.#changes) ?? [])];
+  }
+
+  /** @internal */
+  [CHANGES_OF](bytes: Uint8Array, start: number, end: number): readonly number[] {
+    if (this.#reader.command(bytes, start, end) < 0 || this.#isDryRun.number !== 0) return [];
+    return boundsOf(bytes, this.#changes) ?? [];
   }
 
   isAttempt(): boolean {

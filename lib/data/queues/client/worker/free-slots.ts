@@ -139,7 +139,8 @@ export class FreeSlots<Value> {
   get #mayTakeInAdvance(): boolean {
     const { source, stopped, isPaused, taker, batchSize = 1 } = this.#deps;
     if (this.#leaseMs < MIN_ADVANCE_LEASE_MS || taker?.byHand !== false) return false;
-    if (stopped.aborted || isPaused() || source.mostAtOnce < (this.#idle + this.#fresh) * batchSize) return false;
+    if (stopped.aborted || isPaused() || source.mostAtOnce < (this.#idle + this.#fresh) * batchSize)
+      return false;
     return source.calls.level('engine') >= DEFERRABLE_LEVEL && source.calls.mayDefer?.() === true;
   }
 
