@@ -44,8 +44,13 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   },
   latency: {
     program: 'apps/latency',
-    measures: 'puts at a fixed rate, beside Redis',
-    short: '--systems=cordwood --rate=100 --keys=100 --secs=0.2 --rounds=1',
+    measures: 'puts at a fixed rate or at random, beside Redis',
+    short: '--systems=cordwood --rate=100 --keys=100 --heat=0 --secs=0.2 --rounds=1',
+  },
+  zones: {
+    program: 'zones/main',
+    measures: 'jobs and puts of an app in three zones, beside RabbitMQ and etcd',
+    short: '--beside=none --secs=0.2 --heat=0 --rounds=1',
   },
   everyday: {
     program: 'apps/everyday/main',

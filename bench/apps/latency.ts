@@ -18,15 +18,17 @@ import { median } from '../support/report/medians.ts';
 import { grouped, hardware, table } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 import { until } from '../support/until.ts';
-import { paced } from './paced.ts';
+import { atRandom, paced } from './paced.ts';
 
 const USAGE = `
 npm run bench -- latency [options]
 
-  --rate=10000         puts a second
+  --rate=10000         puts a second; several rates are separated by commas
+  --random             they arrive at random, and are timed from the call; otherwise evenly, and from when they were due
   --keys=200000        keys that they go round; all are written once before
   --value=1000         bytes of a value
   --secs=45            seconds of a turn
+  --heat=2             seconds of load before the first turn
   --rounds=5           turns; the table shows medians, and the range of the 99th percentile
   --systems=cordwood,no-snapshots,redis   who takes part; also the directory of a built checkout
   --data=DIR           where all data goes
@@ -37,9 +39,11 @@ Redis takes part if it is installed (Debian: redis-server), and its client: npm 
 
 const args = new Arguments(USAGE, {
   rate: '10000',
+  random: '',
   keys: '200000',
   value: '1000',
   secs: '45',
+  heat: '2',
   rounds: '5',
   systems: 'cordwood,no-snapshots,redis',
   data: '',
@@ -49,7 +53,6 @@ const SHARES = [0.5, 0.99, 0.999, 1];
 /** A prime, so that consecutive puts go to distant keys, and all keys have their turn. */
 const STRIDE = 7919;
 const FILL_AT_ONCE = 100;
-const WARM_S = 2;
 const DRAIN_TIMEOUT_MS = 60_000;
 /** More log than any run writes. */
 const NEVER_MB = 1_000_000;
@@ -70,7 +73,7 @@ type Redis = new (
 
 const directory = scratchDirectory(args.text('data'));
 const disk = new DiskCounters(directory);
-const rate = args.number('rate', 1);
+const rates = args.numbers('rate', 1);
 const keys = args.number('keys', 1);
 const value = Buffer.alloc(args.number('value'), 'x');
 const starters: Readonly<Record<string, (name: string) => Promise<Store | Absent>>> = {
@@ -78,8 +81,7 @@ const starters: Readonly<Record<string, (name: string) => Promise<Store | Absent
   'no-snapshots': (name) => startCordwood(name, ['--snapshot-log-mb', String(NEVER_MB)]),
   redis: startRedis,
 };
-/** For each system and turn, the latencies at `SHARES`. */
-const turns = new Map<Store, number[][]>();
+const stores: Store[] = [];
 let puts = 0;
 try {
   for (const name of args.list('systems')) {
@@ -87,46 +89,56 @@ try {
       throw new RangeError(`--systems names ${name}, which is unknown`);
     const store = present(await (starters[name]?.(name) ?? startCordwood(nameOfCheckout(name), [], name)));
     if (store === null) continue;
-    turns.set(store, []);
+    stores.push(store);
     for (let done = 0; done < keys; done += FILL_AT_ONCE)
       await Promise.all(Array.from({ length: FILL_AT_ONCE }, () => put(store)));
-    await measure(store, Math.min(WARM_S, args.number('secs')));
+    await measure(store, Math.max(...rates), args.number('heat'));
   }
+  for (const rate of rates) await compare(rate);
+} finally {
+  for (const store of stores) await store.stop();
+}
+if (!args.flag('json')) process.stdout.write(`${hardware()}\n`);
+
+async function compare(rate: number): Promise<void> {
+  /** For each system and turn, the latencies at `SHARES`. */
+  const turns = new Map(stores.map((store): [Store, number[][]] => [store, []]));
   for (let round = 0; round < args.number('rounds', 1); round++)
     for (const [store, own] of round % 2 === 0 ? turns : [...turns].toReversed()) {
       await disk.settled();
       const before = { puts, cpuMs: sumCpuMs(usageOf(store.pids)) };
-      const { figures, longestMs } = await measure(store, args.number('secs', 0.01));
+      const { figures, longestMs } = await measure(store, rate, args.number('secs', 0.01));
       const cpuUs = (1000 * (sumCpuMs(usageOf(store.pids)) - before.cpuMs)) / (puts - before.puts);
       own.push(figures);
       if (args.flag('json'))
-        process.stdout.write(`${JSON.stringify({ peer: store.name, figures, cpuUs, longestMs })}\n`);
+        process.stdout.write(`${JSON.stringify({ peer: store.name, rate, figures, cpuUs, longestMs })}\n`);
     }
-} finally {
-  for (const store of turns.keys()) await store.stop();
-}
-if (!args.flag('json')) {
+  if (args.flag('json')) return;
   const rows = [...turns].map(([{ name }, own]) => {
     const p99 = own.map((figures) => figures[1]!);
     return [
       name,
-      ...SHARES.map((_, i) => median(own.map((figures) => figures[i]!)).toFixed(1)),
+      ...SHARES.map((_, i) => median(own.map((figures) => figures[i]!)).toFixed(2)),
       `${Math.min(...p99).toFixed(1)} to ${Math.max(...p99).toFixed(1)}`,
     ];
   });
   const head = [`${grouped(rate)} puts/s`, 'p50 ms', 'p99', 'p99.9', 'longest', 'range of p99'];
-  process.stdout.write(`${table(head, rows)}\n\n${hardware()}\n`);
+  process.stdout.write(`${table(head, rows)}\n\n`);
 }
 
 function put(store: Store): Promise<unknown> {
   return store.put(`key-${(puts++ * STRIDE) % keys}`, value);
 }
 
-async function measure(store: Store, seconds: number): Promise<{ figures: number[]; longestMs: number[] }> {
+async function measure(
+  store: Store,
+  rate: number,
+  seconds: number,
+): Promise<{ figures: number[]; longestMs: number[] }> {
   const latencies = new Histogram();
   const longestMs = Array.from({ length: Math.ceil(seconds) }, () => 0);
   let underWay = 0;
-  await paced(rate, seconds, (dueMs, number) => {
+  await (args.flag('random') ? atRandom : paced)(rate, seconds, (dueMs, number) => {
     underWay++;
     // A put that fails ends the benchmark.
     void put(store).then(() => {

@@ -18,3 +18,22 @@ export async function paced(
     await delay(1);
   }
 }
+
+/**
+ * Calls `send` at random times, as the requests of independent users arrive, and tells it the time of the call. Resolves to
+ * the number of calls. Those that fall due within one tick of the timer are made together.
+ */
+export async function atRandom(
+  ratePerS: number,
+  seconds: number,
+  send: (sentMs: number, number: number) => void,
+): Promise<number> {
+  const count = Math.ceil(ratePerS * seconds);
+  for (let sent = 0, dueMs = performance.now(); sent < count; sent++) {
+    dueMs -= (Math.log(1 - Math.random()) * 1000) / ratePerS;
+    const leftMs = dueMs - performance.now();
+    if (leftMs > 0) await delay(leftMs);
+    send(performance.now(), sent);
+  }
+  return count;
+}

@@ -23,6 +23,16 @@ export function installed(program: string): string | null {
   return null;
 }
 
+/** Where the nodes of another system seem to be. They listen on 127.0.0.1 in any case. */
+export interface Placement {
+  /** The address at which they reach each other. */
+  readonly peerHost: string;
+  /** The words before the command of a node. */
+  readonly launcher: readonly string[];
+}
+
+export const ON_ONE_HOST: Placement = { peerHost: '127.0.0.1', launcher: [] };
+
 /** The process of another system's server. */
 export class PeerProcess {
   readonly #child: ChildProcess;

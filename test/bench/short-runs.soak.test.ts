@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { BENCHMARKS } from '../../bench/benchmarks.ts';
+import { lackForZones } from '../../bench/zones/network.ts';
 import { root } from '../support/root.ts';
 import { run } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
@@ -16,6 +17,7 @@ const IN_MEMORY = ['machine-apply', 'bullmq-apply'];
 const LACKS: Record<string, string | false> = {
   compare: !existsSync(path.join(root, 'dist/bin/cordwood.js')) && 'the checkout is not built',
   resp: spawnSync('redis-benchmark', ['--version']).status !== 0 && 'it needs redis-benchmark',
+  zones: lackForZones() !== null && `it needs ${lackForZones()}`,
   dapr: process.platform === 'win32' && 'it needs Unix sockets',
   'large-state': process.platform !== 'linux' && 'it needs Linux',
 };

@@ -6,12 +6,13 @@ import { until } from '../../support/until.ts';
 import type { Absent } from '../contestant.ts';
 import type { JobBroker } from './job-broker.ts';
 import { NOT_INSTALLED, npmPeer } from '../npm-peer.ts';
-import { installed, PeerProcess } from '../peer-process.ts';
+import { installed, ON_ONE_HOST, PeerProcess, type Placement } from '../peer-process.ts';
 
 const NAME = 'RabbitMQ';
 /** The program on the PATH would change to the user `rabbitmq`, and to the system's directories. */
-const SERVER = '/usr/lib/rabbitmq/bin/rabbitmq-server';
+const SERVER = process.env['RABBITMQ_SERVER'] ?? '/usr/lib/rabbitmq/bin/rabbitmq-server';
 const NODES = [1, 2, 3];
+const AMQP = 'amqplib/package.json';
 const QUEUE = 'bench';
 const START_TIMEOUT_MS = 120_000;
 
@@ -36,41 +37,60 @@ interface Channel {
 }
 
 /** Three nodes with one quorum queue, and a port mapper of their own. Everything listens on loopback only. */
-export async function startRabbitMq(directory: string): Promise<JobBroker | Absent> {
+export async function startRabbitMq(
+  directory: string,
+  placement: Placement = ON_ONE_HOST,
+): Promise<(JobBroker & { readonly ports: readonly number[] }) | Absent> {
   const epmd = installed('epmd');
   if (epmd === null || !existsSync(SERVER))
     return { name: NAME, why: 'not installed (Debian: rabbitmq-server)' };
-  const file = npmPeer('amqplib/package.json');
-  if (file === null) return { name: NAME, why: NOT_INSTALLED };
-  const amqp = createRequire(file)('amqplib') as Amqp;
+  if (npmPeer(AMQP) === null) return { name: NAME, why: NOT_INSTALLED };
   const [mapperPort, ...ports] = await freePorts(1 + 2 * NODES.length);
   mkdirSync(directory, { recursive: true });
   const mapper = new PeerProcess(epmd, ['-address', '127.0.0.1', '-port', String(mapperPort)], directory);
   await mapper.listens(mapperPort!);
-  const connect = (node: number): Promise<Connection> =>
-    amqp.connect(`amqp://127.0.0.1:${ports[node - 1]}`, { noDelay: true });
   const servers: PeerProcess[] = [];
   // One after the other: nodes that start together may each found a cluster.
   for (const node of NODES) {
     const [port, peerPort] = [ports[node - 1]!, ports[NODES.length + node - 1]!];
-    servers.push(startNode(path.join(directory, `node-${node}`), node, port, peerPort, mapperPort!));
-    const serving = (): Promise<Connection | undefined> => connect(node).catch(() => undefined);
+    servers.push(
+      startNode(path.join(directory, `node-${node}`), node, port, peerPort, mapperPort!, placement),
+    );
+    const serving = (): Promise<Connection | undefined> => connect(port).catch(() => undefined);
     await (await until(serving, START_TIMEOUT_MS, `node ${node} of RabbitMQ does not start`, 250)).close();
   }
   // The node that declares the queue leads it.
-  const connections = [await connect(1), await connect(1)] as const;
+  const client = await connectRabbitMq(ports[0]!);
+  const isReplicated = (): true | undefined =>
+    NODES.every((node) => hasReplica(path.join(directory, `node-${node}`))) || undefined;
+  await until(isReplicated, START_TIMEOUT_MS, 'a node of RabbitMQ has no replica of the queue');
+  return {
+    ...client,
+    name: NAME,
+    pids: servers.map(({ pid }) => pid),
+    ports: ports.slice(0, NODES.length),
+    stop: async () => {
+      await client.stop();
+      await Promise.all([...servers, mapper].map((server) => server.kill()));
+    },
+  };
+}
+
+function connect(port: number): Promise<Connection> {
+  const amqp = createRequire(npmPeer(AMQP)!)('amqplib') as Amqp;
+  return amqp.connect(`amqp://127.0.0.1:${port}`, { noDelay: true });
+}
+
+/** Connects a producer and a consumer to one node, and declares the queue. */
+export async function connectRabbitMq(port: number): Promise<Pick<JobBroker, 'push' | 'work' | 'stop'>> {
+  const connections = [await connect(port), await connect(port)] as const;
   const producer = await connections[0].createConfirmChannel();
   const consumer = await connections[1].createChannel();
   await producer.assertQueue(QUEUE, {
     durable: true,
     arguments: { 'x-queue-type': 'quorum', 'x-quorum-initial-group-size': NODES.length },
   });
-  const isReplicated = (): true | undefined =>
-    NODES.every((node) => hasReplica(path.join(directory, `node-${node}`))) || undefined;
-  await until(isReplicated, START_TIMEOUT_MS, 'a node of RabbitMQ has no replica of the queue');
   return {
-    name: NAME,
-    pids: servers.map(({ pid }) => pid),
     push: (value, onError) =>
       producer.sendToQueue(QUEUE, value, { persistent: true }, (error) => error && onError(error)),
     work: async (concurrency, handler) => {
@@ -83,7 +103,6 @@ export async function startRabbitMq(directory: string): Promise<JobBroker | Abse
     },
     stop: async () => {
       await Promise.all(connections.map((connection) => connection.close()));
-      await Promise.all([...servers, mapper].map((server) => server.kill()));
     },
   };
 }
@@ -94,6 +113,7 @@ function startNode(
   port: number,
   peerPort: number,
   mapperPort: number,
+  { peerHost, launcher }: Placement,
 ): PeerProcess {
   const file = (name: string, lines: readonly string[]): string => {
     writeFileSync(path.join(home, name), lines.join('\n'), { mode: 0o600 });
@@ -101,10 +121,12 @@ function startNode(
   };
   mkdirSync(home);
   file('.erlang.cookie', ['bench']);
-  return new PeerProcess(SERVER, [], home, {
+  const [program, ...args] = [...launcher, SERVER];
+  return new PeerProcess(program, args, home, {
     HOME: home,
     ERL_EPMD_PORT: String(mapperPort),
-    RABBITMQ_NODENAME: `node${node}@localhost`,
+    RABBITMQ_NODENAME: `node${node}@${peerHost}`,
+    RABBITMQ_USE_LONGNAME: 'true',
     RABBITMQ_DIST_PORT: String(peerPort),
     RABBITMQ_MNESIA_BASE: home,
     RABBITMQ_LOG_BASE: home,
@@ -112,7 +134,7 @@ function startNode(
     RABBITMQ_CONFIG_FILE: file('rabbitmq.conf', [
       `listeners.tcp.1 = 127.0.0.1:${port}`,
       'cluster_formation.peer_discovery_backend = classic_config',
-      ...NODES.map((other) => `cluster_formation.classic_config.nodes.${other} = node${other}@localhost`),
+      ...NODES.map((other) => `cluster_formation.classic_config.nodes.${other} = node${other}@${peerHost}`),
     ]),
     // With this, the script replaces itself with Erlang, so that its process is the server's.
     RABBITMQ_ALLOW_INPUT: '1',

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 import type { Absent } from '../contestant.ts';
-import { installed, PeerProcess } from '../peer-process.ts';
+import { installed, ON_ONE_HOST, PeerProcess, type Placement } from '../peer-process.ts';
 
 const MEMBERS = 3;
 const RETRY_MS = 5;
@@ -60,26 +60,32 @@ export class EtcdCluster {
   }
 
   /** `flags`: additional flags for each member. */
-  static async start(directory: string, flags: readonly string[] = []): Promise<EtcdCluster | Absent> {
+  static async start(
+    directory: string,
+    flags: readonly string[] = [],
+    { peerHost, launcher }: Placement = ON_ONE_HOST,
+  ): Promise<EtcdCluster | Absent> {
     const program = installed('etcd');
     if (program === null) return { name: 'etcd', why: 'no etcd on the PATH (Debian: etcd-server)' };
     const ports = await freePorts(2 * MEMBERS);
-    const url = (port: number): string => `http://127.0.0.1:${port}`;
+    const url = (port: number, host = '127.0.0.1'): string => `http://${host}:${port}`;
     const names = Array.from({ length: MEMBERS }, (_, i) => `member-${i + 1}`);
-    const all = names.map((name, i) => `${name}=${url(ports[MEMBERS + i]!)}`).join(',');
+    const all = names.map((name, i) => `${name}=${url(ports[MEMBERS + i]!, peerHost)}`).join(',');
     const members = names.map((name, i) => {
       const data = path.join(directory, name);
       mkdirSync(data, { recursive: true });
       const [client, peer] = [url(ports[i]!), url(ports[MEMBERS + i]!)];
-      const args = [
+      const [first, ...args] = [
+        ...launcher,
+        program,
         ...['--name', name, '--data-dir', path.join(data, 'data'), '--log-level', 'error'],
         ...['--listen-client-urls', client, '--advertise-client-urls', client],
-        ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
+        ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', url(ports[MEMBERS + i]!, peerHost)],
         ...['--initial-cluster', all, '--initial-cluster-state', 'new'],
         ...['--quota-backend-bytes', String(8 * 2 ** 30)],
         ...flags,
       ];
-      return new EtcdMember(ports[i]!, () => new PeerProcess(program, args, data));
+      return new EtcdMember(ports[i]!, () => new PeerProcess(first!, args, data));
     });
     await Promise.all(members.map((member) => member.start()));
     return new EtcdCluster(members);

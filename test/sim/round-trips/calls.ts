@@ -25,7 +25,7 @@ const RATE = { limit: 9, perMs: 600_000 };
 const TTL = { ttlMs: 600_000 };
 
 /** Returns handles that each have something in them. */
-export const HANDLES = {
+const HANDLES = {
   stack: ({ client, name }: Scene) => filled(client.stack(name), (stack) => stack.push(1)),
   map: ({ client, name }: Scene) => filled(client.map(name), (map) => map.put('a', 1)),
   counter: ({ client, name }: Scene) => client.counter(name),
@@ -38,6 +38,9 @@ export const HANDLES = {
   queue: ({ client, name }: Scene) => filled(client.queue(name), (queue) => queue.push(1, { key: 'a' })),
   workflow: ({ client, name }: Scene) => filled(client.workflow(name), (flow) => flow.start(1, { id: 'a' })),
 };
+
+/** Each method of these must have a count. */
+export const COUNTED_HANDLES: Record<string, (scene: Scene) => unknown> = HANDLES;
 
 async function filled<Handle>(handle: Handle, fill: (handle: Handle) => Promise<unknown>): Promise<Handle> {
   await fill(handle);

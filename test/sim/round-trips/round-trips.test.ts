@@ -6,7 +6,7 @@ import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { Deployment } from '../pairs/deployment.ts';
 import { loadServer } from '../pairs/pair-run.ts';
-import { type BeginWait, CALLS, HANDLES, type Prepare, type Scene, WAITS } from './calls.ts';
+import { type BeginWait, CALLS, COUNTED_HANDLES, type Prepare, type Scene, WAITS } from './calls.ts';
 
 const TRIP_MS = 20;
 const TIMEOUTS = { heartbeatMs: 25 * TRIP_MS, electionTimeoutMs: 100 * TRIP_MS };
@@ -85,7 +85,7 @@ await deployment.run(async () => {
   for (const client of [...clients, await clientIn(learner)])
     for (const [name, [, begin]] of Object.entries(WAITS)) note(name, await countWait(client, other, begin));
 
-  for (const [prefix, make] of Object.entries(HANDLES)) {
+  for (const [prefix, make] of Object.entries(COUNTED_HANDLES)) {
     const handle = await inScene(other, async (scene) => make(scene));
     for (const [name, { value }] of Object.entries(
       Object.getOwnPropertyDescriptors(Object.getPrototypeOf(handle)),
