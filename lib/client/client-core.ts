@@ -1,3 +1,4 @@
+import { nextTick } from 'node:process';
 import { copyOf } from '../../protocol/byte-writer.ts';
 import type { LeaderHint, Levels } from '../../protocol/client/client-codec.ts';
 import { badArgument, CordwoodError } from '../../protocol/errors.ts';
@@ -11,6 +12,8 @@ import { CloseHooks } from '../util/close-hooks.ts';
 import { eventChannel } from '../util/diagnostics.ts';
 import { EventSource } from '../util/listeners.ts';
 import { type Runtime, systemRuntime } from '../util/runtime.ts';
+import { counted } from '../util/text.ts';
+import { warnProcess } from '../util/warn-once.ts';
 import { type AbortListener, forgetAbort, listenForAbort } from './calls/abort-signals.ts';
 import { rejectWithCallerStack } from './calls/call-errors.ts';
 import type { Decode } from './calls/call.ts';
@@ -71,6 +74,8 @@ export interface ClientEvents {
 export class ClientCore extends EventSource<ClientEvents> implements AsyncDisposable {
   /** @internal */
   readonly closeHooks: CloseHooks = new CloseHooks();
+  /** @internal False if its owner passes the outcome of every call on, as a server does. */
+  warnsOfDropped: boolean;
   readonly #dispatcher: Dispatcher;
   readonly #requests: RequestWriter;
   readonly #levels: KnownLevels;
@@ -108,6 +113,8 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     });
     this.#requests = new RequestWriter(this.#dispatcher);
     this.givenTimeoutMs = options.timeoutMs;
+    // A simulation closes clients in the middle of their work on purpose.
+    this.warnsOfDropped = runtime === systemRuntime;
   }
 
   /** Id of the cluster; null before the first connection. */
@@ -163,23 +170,33 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   /**
    * Ends the client. Workers of queues first finish their jobs or give them back (`closeGraceMs`). Then, or at once if there
    * are none, calls that have not ended reject with `CLOSED`. Call `drain` first to let them end. A command
-   * that was sent may have run; its error then has the outcome `unknown`.
+   * that was sent may have run; its error then has the outcome `unknown`. If there are such commands, a process warning
+   * says so before this resolves.
    */
   async close(): Promise<void> {
     const closing = this.closeHooks.run();
     if (closing !== undefined) await closing;
-    this.end(new CordwoodError('CLOSED', 'the client was closed'));
+    // Node prints a warning in the next tick, and the program may call `process.exit` as soon as this resolves.
+    if (this.end(new CordwoodError('CLOSED', 'the client was closed'))) await new Promise((resolve) => nextTick(resolve));
   }
 
-  /** @internal Like `close`, but calls reject with the message and cause of `reason`. */
-  end(reason: CordwoodError): void {
+  /** @internal Like `close`, but calls reject with the message and cause of `reason`. Returns whether it has warned. */
+  end(reason: CordwoodError): boolean {
     this.#endWait(reason);
     this.#levels.endWaits();
-    this.#dispatcher.close(reason);
+    const dropped = this.#dispatcher.close(reason);
+    if (dropped === 0 || !this.warnsOfDropped) return false;
+    warnProcess(
+      'CORDWOOD_CALLS_DROPPED',
+      `${counted(dropped, 'command')} had no answer yet, and may not have run: ${reason.message}. ` +
+        'Await your calls, or client.drain(), before you close',
+    );
+    return true;
   }
 
   /** @internal Like `end`, but commands that were sent may still get their answers, for up to `graceMs`. */
   async finish(reason: CordwoodError, graceMs: number): Promise<void> {
+    this.warnsOfDropped = false;
     await this.#dispatcher.finish(reason, graceMs);
     this.end(reason);
   }

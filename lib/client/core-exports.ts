@@ -54,4 +54,5 @@ export type {
   TickMeta,
 } from '../machine/state-machine.ts';
 export type { CommandInput, CommandSchemas } from './machine-client.ts';
+export type { IfMethodsAreLost, ReadBack } from '../util/read-back.ts';
 export type { SchemaIssue, SchemaResult, StandardSchema, WithSchema } from '../util/standard-schema.ts';

@@ -55,6 +55,8 @@ export interface DataType<Part extends MachinePart = MachinePart> {
     | undefined;
   /** Returns what an operation with `removes` has taken, if its caller has left. It gets the fields of the result. */
   readonly giveBack?: Operation | undefined;
+  /** @internal Returns further fields of `giveBack`, which say that nobody has seen the item. */
+  readonly unseen?: ((client: Client) => Readonly<Record<string, boolean>>) | undefined;
   /** @internal What each role of the `--auth` file needs of it. */
   readonly roles?: Readonly<Record<string, Role>> | undefined;
   /** @internal Without a table: the bytes that a command begins with if it `renews` a lease. */

@@ -102,10 +102,14 @@ async function returnOne(
   endings: readonly AbortSignal[],
 ): Promise<boolean> {
   const once = { ...call, signal: undefined, idempotencyKey: GIVE_BACK_KEY_PREFIX + randomUUID() };
+  let fields: OperationRequest['fields'] | undefined;
   let unknown: CordwoodError | null = null;
   for (;;) {
     try {
-      await runOperation(clientOf(), request, once);
+      const client = clientOf();
+      // A repeat must be the same command, also if the level has changed meanwhile.
+      fields ??= { ...request.fields, ...dataTypeOf(request.operation)?.unseen?.(client) };
+      await runOperation(client, { ...request, fields }, once);
       return true;
     } catch (error) {
       if (!CordwoodError.is(error)) throw error;

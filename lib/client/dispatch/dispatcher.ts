@@ -105,14 +105,16 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     return pinned;
   }
 
-  close(reason: CordwoodError): void {
-    if (this.calls.closed) return;
+  /** Returns how many changes of callers it has ended without an answer. */
+  close(reason: CordwoodError): number {
+    if (this.calls.closed) return 0;
     this.sender.stopLingering();
     this.calls.close(reason);
     this.sender.close();
     this.#sessions.close();
-    this.#endCalls(reason, true);
+    const dropped = this.#endCalls(reason, true);
     this.link.close();
+    return dropped;
   }
 
   /**
@@ -132,14 +134,18 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     cancel();
   }
 
-  #endCalls(reason: CordwoodError, all: boolean): void {
+  #endCalls(reason: CordwoodError, all: boolean): number {
+    let dropped = 0;
     const end = (call: Call): void => {
-      if (all || !call.mayHaveRun)
+      if (!all && call.mayHaveRun) return;
+      // The take of a worker awaits its answer, and is no change that the program has asked for.
+      if (call.isWrite && !call.awaitsAnswer) dropped += call.queue.weight * call.count;
         this.#outcomes.end(call, call.failure('CLOSED', reason.message, reason.cause));
     };
     for (const connection of this.link.connections())
       for (const call of connection.requests.calls()) end(call);
     for (const queue of this.routes.queues) for (const call of queue) end(call);
+    return dropped;
   }
 
   // For the registry of calls.

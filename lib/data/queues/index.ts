@@ -1,5 +1,6 @@
 import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
+import { QueueLevel } from './levels.ts';
 import { listAllQueues } from './list-command.ts';
 import { Queues } from './operations.ts';
 import { QUEUE_ROLES } from './roles.ts';
@@ -16,6 +17,7 @@ export const queues: DataType<QueuePart> = defineDataType({
   mistakenKey,
   roles: QUEUE_ROLES,
   giveBack: Queues.giveBack,
+  unseen: ({ partCalls }) => (partCalls.level('queue') >= QueueLevel.runs ? { unstarted: true } : {}),
   examples: (url) => [
     `curl ${url}/v1/queues/mail/push -d '{"value":1}'   add a job`,
     `curl -X POST ${url}/v1/queues/mail/take               take it`,

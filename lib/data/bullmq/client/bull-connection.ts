@@ -79,6 +79,16 @@ export class BullConnection {
     return ((this.#calls ??= this.#client?.partCalls)?.level?.('bullmq') ?? 0) >= BullLevel.boundedSteps;
   }
 
+  /** The calls of a client that the program has given, and may close under a worker. */
+  get givenCalls(): Partial<PartCalls> | undefined {
+    return this.#options === null ? this.#client!.partCalls : undefined;
+  }
+
+  /** Whether the client is that of a node in this process. */
+  get isLocal(): boolean {
+    return (this.#client as Partial<Client> | null)?.closeHooks?.onPhase !== undefined;
+  }
+
   /** Whether the client's token has a rate. */
   get hasRate(): boolean {
     return (this.#calls ??= this.#client?.partCalls)?.hasRate?.() === true;

@@ -23,12 +23,13 @@ export class PendingCalls {
   /** Resolves when no call is under way. Those that still are after `GRACE_MS` are aborted. */
   async settle(): Promise<void> {
     if (this.calls === 0) return;
-    const cancel = runningTimer(systemRuntime, GRACE_MS, () => this.#giveUp());
+    const cancel = runningTimer(systemRuntime, GRACE_MS, () => this.giveUp());
     await new Promise<void>((resolve) => this.#onIdle.push(resolve));
     cancel();
   }
 
-  #giveUp(): void {
+  /** Aborts the calls under way. */
+  giveUp(): void {
     const stop = this.#stop;
     this.#stop = new AbortController();
     this.options = { ...this.options, signal: this.#stop.signal };

@@ -90,6 +90,10 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
     if (this.#calls.calls + this.searches.calls > 0) this.report(error);
   }
 
+  protected abortCalls(): void {
+    this.#calls.giveUp();
+  }
+
   protected report(error: unknown): void {
     if (this.closing === undefined && this.listenerCount('error') > 0) this.emit('error', error);
   }

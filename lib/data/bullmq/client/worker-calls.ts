@@ -12,6 +12,7 @@ import { isRetryable } from '../../../client/retry.ts';
 import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
 import type { JobConsumer, NoJob, StoredJob } from '../state/calls.ts';
+import { ActiveJobs } from './active-jobs.ts';
 import { TAKES_NEXT } from './batcher.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
 import { FreeSlots, isLoopToken } from './free-slots.ts';
@@ -69,6 +70,8 @@ const REFUSALS = { cutsErrors: 8, reports: 40 };
 /** A failure with texts of this size passes a full memory, see `Reserve`. */
 const TIGHT_ERROR_BYTES = 100;
 
+const NO_JOB: NoJob = [0, 0];
+
 /** The commands that end an attempt. Their first inputs are the job's id and the token of its lock. */
 const ENDS_ATTEMPT: ReadonlySet<keyof Commands> = new Set(['complete', 'fail', 'postpone', 'retry'] as const);
 /** These also give up the lock, and begin with the same inputs. */
@@ -87,6 +90,9 @@ export class WorkerCalls extends QueueReads {
     lockMs: () => this.#lockMs,
     extend: async (ids, tokens) => this.send('extendLocks', ids, tokens, this.#lockMs),
   });
+  readonly #active: ActiveJobs | undefined;
+  /** The jobs that have succeeded, and whose reports were given up. */
+  readonly #unrecorded = new Set<string>();
   #dropping: Promise<unknown> | null = null;
 
   constructor(connection: BullConnection, name: string, options: BackendOptions, role: Role) {
@@ -96,12 +102,34 @@ export class WorkerCalls extends QueueReads {
       // If this fails, the job stalls and is taken again.
       this.send('giveBack', id, token, true).catch((error: unknown) => this.report(error));
     });
+    const calls = role === 'worker' ? connection.givenCalls : undefined;
+    this.#active =
+      calls &&
+      new ActiveJobs(calls, (id, token, isUnseen) =>
+        this.send('giveBack', id, token, ...(isUnseen ? ([true] as const) : ([] as const))).catch(() => undefined),
+      );
   }
 
   override close(force?: boolean): Promise<void> {
     this.#slots.release();
     this.#heldBack.clear();
-    return super.close(force);
+    return super.close(force).finally(() => this.#active?.leave());
+  }
+
+  override disconnectBlocking(): Promise<void> {
+    this.#active?.noteStopping();
+    return super.disconnectBlocking();
+  }
+
+  override reconnectBlocking(): Promise<void> {
+    this.#active?.noteRunning();
+    return super.reconnectBlocking();
+  }
+
+  /** The other replicas have gone, and may start again only when this one has. So its close must not wait for a majority. */
+  override onOutage(error: CordwoodError): void {
+    super.onOutage(error);
+    if (this.#active?.isLeftBehind === true && this.connection.isLocal) this.abortCalls();
   }
 
   override waitForJob(seconds: number): ReturnType<QueueReads['waitForJob']> {
@@ -112,18 +140,19 @@ export class WorkerCalls extends QueueReads {
     // As with Redis, a worker starts after a round trip. Programs add a job, and only then listen to their new worker.
     const { signal } = this.searches.options;
     await this.listed;
-    if (signal!.aborted) throw connectionClosed();
+    if (signal!.aborted || this.#active?.isClosing === true) throw connectionClosed();
     const next = this.#slots.jobFor(token) ?? (await this.#take(token, name));
     this.#slots.took(token, next.length > 2);
-    this.#handOut(next, token);
-    return toNext(next);
+    return toNext(this.#handOut(next, token) ? next : NO_JOB);
   }
 
-  /** Under a rate, keeps the lock of a job that BullMQ is going to keep, too. */
-  #handOut(next: readonly unknown[], token: string): void {
-    if (next.length <= 2 || !this.connection.hasRate || this.closing !== undefined) return;
-    if (isLoopToken(token) && (this.options as WorkerOptions).skipLockRenewal !== true)
-      this.#heldBack.add((next as StoredJob)[0], token);
+  /** Returns whether BullMQ may have a job that has come. Under a rate, keeps its lock if BullMQ is going to. */
+  #handOut(next: readonly unknown[], token: string): boolean {
+    if (next.length <= 2 || this.closing !== undefined || !isLoopToken(token)) return true;
+    const id = (next as StoredJob)[0];
+    if (this.#active?.add(id, token) === false) return false;
+    if (this.connection.hasRate && (this.options as WorkerOptions).skipLockRenewal !== true) this.#heldBack.add(id, token);
+    return true;
   }
 
   async #take(token: string, name: string | undefined): Promise<StoredJob | NoJob> {
@@ -138,7 +167,7 @@ export class WorkerCalls extends QueueReads {
   /** Returns the result of a command with which a job leaves its slot, or throws BullMQ's error. */
   #ended<T>(result: T, command: string, jobId: string | undefined, token: string): Accepted<T> {
     if (!Array.isArray(result) || result.length === 2) this.#slots.free(token);
-    else this.#handOut(result, token);
+    else if (!this.#handOut(result, token)) return NO_JOB as Accepted<T>;
     return this.#lostLocks.accepted(result, command, jobId);
   }
 
@@ -247,7 +276,11 @@ export class WorkerCalls extends QueueReads {
       Date.now(),
       childKey,
     ]);
-    if (code === 0) return false;
+    // The handler goes on.
+    if (code === 0) {
+ if (isLoopToken(token)) this.#active?.keep(toText(jobId), token);
+ return false;
+}
     this.#ended(code, 'moveToWaitingChildren', jobId, token);
     return true;
   }
@@ -319,7 +352,7 @@ export class WorkerCalls extends QueueReads {
 
   async updateProgress(jobId: string, progress: JobProgress): Promise<void> {
     const json = (JSON.stringify(progress) as string | undefined) ?? '0';
-    const code = await this.#retry('setProgress', () => [toText(jobId), json]).catch(
+    const code = await this.#note('setProgress', () => [toText(jobId), json]).catch(
       naming('the progress of the job'),
     );
     accepted(code, 'updateProgress', { jobId });
@@ -327,7 +360,7 @@ export class WorkerCalls extends QueueReads {
 
   async addLog(jobId: string, row: string, keepLogs?: number): Promise<number> {
     const keep = toNumber(keepLogs || 0, 'keepLogs');
-    return accepted(await this.#retry('log', () => [toText(jobId), toShortText(row), keep]), 'addLog', {
+    return accepted(await this.#note('log', () => [toText(jobId), toShortText(row), keep]), 'addLog', {
       jobId,
     });
   }
@@ -352,7 +385,7 @@ export class WorkerCalls extends QueueReads {
   }
 
   #nextConsumer(token: string, fetchNext: boolean): JobConsumer | null {
-    return fetchNext && this.closing === undefined ? this.#consumer(token, this.options.name) : null;
+    return fetchNext && this.closing === undefined && this.#active?.isClosing !== true ? this.#consumer(token, this.options.name) : null;
   }
 
   /**
@@ -364,14 +397,19 @@ export class WorkerCalls extends QueueReads {
     inputs: Inputs<Name>,
   ): Promise<ReturnType<Commands[Name]>> {
     let lock: readonly [id: string, token: string] | undefined;
+    if (name === 'take') this.#active?.beginCall();
     try {
       const given = inputs();
       if (UNLOCKS.has(name)) {
         lock = given as unknown as [string, string];
+        this.#active?.beginCall(lock[0]);
+        // A worker that closes follows any error of `complete` with a failure. The job must stall instead.
+        if (this.#unrecorded.delete(lock[0]) && name !== 'complete') throw connectionClosed();
         if (this.connection.hasRate) this.#heldBack.add(lock[0], lock[1]);
       }
       return await this.send(name, ...given);
     } catch (first) {
+      if (name === 'complete' && isClosed(first) && lock !== undefined) this.#unrecorded.add(lock[0]);
       if (mayBeOfNext(name, inputs, first)) return await this.#work(name, withoutNext(inputs));
       if (this.role !== 'worker' || (name === 'extendLocks' && isLost(first))) throw first;
       return await this.#repeat(name, inputs, first).catch((error: unknown) => {
@@ -381,6 +419,25 @@ export class WorkerCalls extends QueueReads {
       });
     } finally {
       if (lock !== undefined) this.#heldBack.delete(lock[0], lock[1]);
+      if (lock !== undefined || name === 'take') this.#active?.endCall();
+    }
+  }
+
+  /**
+   * Sends a progress report or a log line. Handlers often do not await these, and a rejection would end the process. So in a
+   * worker, trouble of the cluster goes to its `error` event. One that had to wait may find its job gone, which is no error.
+   */
+  async #note<Name extends 'setProgress' | 'log'>(name: Name, inputs: Inputs<Name>): Promise<number> {
+    try {
+      return await this.send(name, ...inputs());
+    } catch (first) {
+      if (this.role !== 'worker' || isOfJob(first)) throw first;
+      try {
+        return Math.max(0, await this.#repeat(name, inputs, first));
+      } catch (error) {
+        this.report(error);
+        return 0;
+      }
     }
   }
 

@@ -1,0 +1,38 @@
+// The type of a job's value says whether an instance arrives with its methods.
+import t from 'tap';
+import { z } from 'zod';
+import type { JobQueue, StandardSchema } from '../../../../lib/client/index.ts';
+import { startTestNode } from '../../../../lib/testing/test-node.ts';
+
+class Money {
+  readonly cents: number;
+
+  constructor(cents: number) {
+    this.cents = cents;
+  }
+
+  format(): string {
+    return `${this.cents} cents`;
+  }
+}
+
+const { client } = await startTestNode({ after: (close) => t.teardown(close) });
+
+t.test('an instance that the schema cannot make again is plain data', async (t) => {
+  t.capture(process, 'emitWarning');
+  const schema = z.object({ prices: z.array(z.number().transform((cents) => new Money(cents))), at: z.date() });
+  const queue = client.queue('plain', { schema });
+  await queue.push({ prices: [5], at: new Date(7) });
+  const { prices, at } = (await queue.take())!.value;
+  t.strictSame([prices[0]!.cents, at.getTime()], [5, 7]);
+  // @ts-expect-error -- the method is not stored
+  t.equal(prices[0]!.format, undefined);
+});
+
+t.test('one that it can make again keeps its class, also in generic code', async (t) => {
+  const schema = z.object({ cents: z.number() }).transform(({ cents }) => new Money(cents));
+  const open = <Input, Value>(given: StandardSchema<Input, Value>): JobQueue<Value, unknown, Input> =>
+    client.queue('whole', { schema: given });
+  await open(schema).push({ cents: 5 });
+  t.equal((await client.queue('whole', { schema }).take())!.value.format(), '5 cents');
+});
