@@ -91,6 +91,7 @@ async function runNc(target: string | undefined, options: NcOptions): Promise<vo
       converse(client, stdin, stdout, options, interactive, stopping),
     );
   } finally {
+    client.warnsOfDropped = false;
     await client.close();
   }
 }

@@ -28,6 +28,8 @@ export async function whileConnected<T>(
     connectTimeoutMs: timeoutMs,
     ...more,
   });
+  // A command reports what has failed by itself.
+  client.warnsOfDropped = false;
   try {
     return await work(client, { timeoutMs });
   } finally {

@@ -21,7 +21,7 @@ export class SharedClients {
 
   constructor(node: Requests) {
     this.#node = node;
-    this.unconfined = Client.local(node);
+    this.unconfined = clientOf(node);
   }
 
   /** Ask for each request, because a client that nobody uses is closed. */
@@ -30,7 +30,7 @@ export class SharedClients {
     let shared = this.#clients.get(scope);
     if (shared === undefined) {
       this.#closeIdle();
-      this.#clients.set(scope, (shared = { client: Client.local(nodeWithin(this.#node, scope)), usedMs: 0 }));
+      this.#clients.set(scope, (shared = { client: clientOf(nodeWithin(this.#node, scope)), usedMs: 0 }));
       if (this.#isClosed) void shared.client.close();
     }
     shared.usedMs = performance.now();
@@ -56,4 +56,10 @@ export class SharedClients {
       }
     }
   }
+}
+
+function clientOf(node: Requests): Client {
+  const client = Client.local(node);
+  client.warnsOfDropped = false;
+  return client;
 }

@@ -3,6 +3,7 @@ import type { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FlowProducer, type Job, Queue, QueueEvents, Worker, type WorkerOptions } from 'bullmq';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
+import { HandlerStarts } from '../../sim/pairs/handler-starts.ts';
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import type { Program } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
@@ -180,9 +181,45 @@ const large: Workload = {
   },
 };
 
+/** A worker on the program's own client ends with that client's node, and its finished jobs do not run again. */
+const embedded: Workload = {
+  name: "BullMQ: a worker on the program's client",
+  canEmbed: true,
+  create() {
+    const ledger = new Ledger();
+    const starts = new HandlerStarts();
+
+    async function open(program: Program): Promise<Queue<string>> {
+      const options = { connection: await program.connect(), concurrency: 20 } as never;
+      const processor = async (job: Job<string>): Promise<void> => {
+        starts.started(program, job.data);
+        ledger.receive(program, job.data, program.costs.endsLeases);
+        void job.updateProgress(1);
+        await sleep(program.rng.between(0, 1000));
+      };
+      const worker = opened(program, new Worker<string>('q', processor, options, backend));
+      return opened(program, new Queue<string>(worker.name, options, backend));
+    }
+
+    return {
+      async main(program) {
+        const queue = await open(program);
+        await program.repeat(() => ledger.send(program, (item) => queue.add('job', item)));
+      },
+      async verify(program) {
+        const queue = await open(program);
+        await drain(queue);
+        ledger.check();
+        await queue.obliterate({ force: true });
+      },
+    };
+  },
+};
+
 export const workloads: readonly Workload[] = [
   flows,
   large,
+  embedded,
   workload({
     name: 'jobs that report progress',
     async handle(job, { rng }) {

@@ -5,6 +5,7 @@ import type { Client } from '../../../lib/built-in/client.ts';
 import type { Job } from '../../../lib/data/queues/client/job.ts';
 import type { WorkOptions } from '../../../lib/data/queues/client/work.ts';
 import { QueueLevel } from '../../../lib/data/queues/levels.ts';
+import { HandlerStarts } from '../../sim/pairs/handler-starts.ts';
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import type { Program } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
@@ -16,6 +17,8 @@ interface Kind {
   readonly name: string;
   /** How many jobs wait at the start, one of them poison. Default 200: a job takes milliseconds to simulate. */
   readonly backlog?: number;
+  /** How often a job may run again because the poison job is in its batch. */
+  readonly splits?: number;
   /** Its jobs have keys, and replace each other. */
   readonly debounces?: boolean;
   /** Its handler adds 1 to the counter `done` together with the ack. */
@@ -34,6 +37,7 @@ const KINDS: readonly Kind[] = [
   { name: 'debounced', debounces: true, work: single },
   {
     name: 'batch',
+    splits: 2,
     backlog: 1000,
     work: (client, handle, options) =>
       client.queue<string>('q').workInBatches(
@@ -67,11 +71,15 @@ const oracle = (kind: Kind): Workload => ({
       i === 121 ? POISON : `backlog-${i}`,
     );
     const ledger = new Ledger();
+    const starts = new HandlerStarts();
     const finished = new Set<string>();
     const told = new Set<string>();
     const work = (program: Program, client: Client, signal: AbortSignal): Promise<void> => {
       const { rng } = program;
       const handle = async (job: Job<string>): Promise<void> => {
+        // Before the upgrade is finalized, pauses are shorter, and each worker has its own.
+        const extra = (kind.splits ?? 0) + (program.costs.release === undefined ? 0 : 4);
+        starts.started(program, job.value, { extra });
         if (job.value === POISON) throw new Error(POISON);
         // Some handlers pass their signal on, and some need the cluster themselves.
         await sleep(rng.between(0, 100), undefined, rng.next() < 0.5 ? { signal: job.signal } : {});
@@ -98,7 +106,7 @@ const oracle = (kind: Kind): Workload => ({
         const options = { ...ONCE, priority: 1, key, debounce: kind.debounces };
         await Promise.all([
           work(program, client, program.stopping),
-          program.repeat(() => ledger.send(program, (value) => queue.push(value, options))),
+          program.repeat(() => ledger.send(program, (value) => queue.push(value, options).then(() => starts.pushed(program, value)))),
         ]);
       },
       async verify(program) {

@@ -95,6 +95,10 @@ export class PairRun implements ProgramDeps {
     return this.#disturbed.fromMs;
   }
 
+  get eventEndedMs(): number {
+    return this.#disturbed.toMs;
+  }
+
   progress(): void {
     this.#steps++;
   }

@@ -25,6 +25,8 @@ export interface Costs {
   readonly losesNodes?: boolean;
   /** Leases may run out, so that a lock is lost or a job runs again. */
   readonly endsLeases?: boolean;
+  /** Sound jobs must start as promptly as ever while it lasts. */
+  readonly keepsServing?: boolean;
   /** Programs die with their work in hand. */
   readonly killsPrograms?: boolean;
   /** Reads are answered while the log takes no entries, so they show what should have expired. */
@@ -42,6 +44,7 @@ export interface ProgramDeps {
   /** Whether nothing is about to change, so that programs can save CPU time. */
   readonly isQuiet: boolean;
   readonly eventBeganMs: number;
+  readonly eventEndedMs: number;
   /** Throws unless the event explains that a call which began at `sinceMs` has failed with `error`. */
   excuse(error: unknown, sinceMs: number): void;
   progress(): void;
@@ -93,6 +96,11 @@ export class Program {
   /** Infinity before it has. */
   get eventBeganMs(): number {
     return this.#deps.eventBeganMs;
+  }
+
+  /** When the cluster had recovered from it; Infinity until it is over. */
+  get eventEndedMs(): number {
+    return this.#deps.eventEndedMs;
   }
 
   /** Whether the seed or the event gives the nodes a cache of a few pages. */

@@ -253,7 +253,7 @@ export class JobMoves {
     const { attempts, level, runCounts, takes } = this.#jobs;
     const isRun = level >= QueueLevel.runs && !how.isUnstarted;
     const isInterrupted = how.reason.length > 0 || how.isPostponed;
-    const reason = isRun && how.reason.length === 0 ? GIVEN_BACK : how.reason;
+    const reason = this.#reasonOf(how);
     if (isRun && !job.extras.isCancelled && runCounts.areUsedUp(job)) {
       this.#endTry(job, nowMs, Buffer.concat([NO_RUNS_LEFT, reason]), null);
       return null;
@@ -281,7 +281,7 @@ export class JobMoves {
       if (level >= QueueLevel.runs) runCounts.noteInterruption(job);
     }
     if (how.isUnstarted) runCounts.add(job, JobRuns.free, -1);
-    attempts.end(job, 'givenBack', nowMs, how.reason);
+    attempts.end(job, 'givenBack', nowMs, this.#reasonOf(how));
     job.record.set(Note.atOnce, null);
     runCounts.set(job, JobRuns.crashes, 0);
     if (job.state === State.failed) {
@@ -290,6 +290,10 @@ export class JobMoves {
     }
     if (how.isPostponed) return this.#postpone(job, nowMs, how);
     return this.#requeue(job, nowMs, how.delayMs) ? how.delayMs : null;
+  }
+
+  #reasonOf({ isUnstarted, reason }: GiveBack): Uint8Array {
+    return reason.length > 0 || isUnstarted || this.#jobs.level < QueueLevel.runs ? reason : GIVEN_BACK;
   }
 
   /** Gives a job back the attempt of a run that was not its fault. */

@@ -1,6 +1,5 @@
 // The type of a job's value says whether an instance arrives with its methods.
 import t from 'tap';
-import { z } from 'zod';
 import type { JobQueue, StandardSchema } from '../../../../lib/client/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 
@@ -16,11 +15,15 @@ class Money {
   }
 }
 
+function schemaOf<Input, Output>(parse: (input: Input) => Output): StandardSchema<Input, Output> {
+  return { '~standard': { version: 1, vendor: 'test', validate: (input) => ({ value: parse(input as Input) }) } };
+}
+
 const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 
 t.test('an instance that the schema cannot make again is plain data', async (t) => {
   t.capture(process, 'emitWarning');
-  const schema = z.object({ prices: z.array(z.number().transform((cents) => new Money(cents))), at: z.date() });
+  const schema = schemaOf(({ prices, at }: { prices: number[]; at: Date }) => ({ prices: prices.map((cents) => new Money(cents)), at }));
   const queue = client.queue('plain', { schema });
   await queue.push({ prices: [5], at: new Date(7) });
   const { prices, at } = (await queue.take())!.value;
@@ -30,7 +33,7 @@ t.test('an instance that the schema cannot make again is plain data', async (t) 
 });
 
 t.test('one that it can make again keeps its class, also in generic code', async (t) => {
-  const schema = z.object({ cents: z.number() }).transform(({ cents }) => new Money(cents));
+  const schema = schemaOf(({ cents }: { cents: number }) => new Money(cents));
   const open = <Input, Value>(given: StandardSchema<Input, Value>): JobQueue<Value, unknown, Input> =>
     client.queue('whole', { schema: given });
   await open(schema).push({ cents: 5 });
