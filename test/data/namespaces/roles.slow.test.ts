@@ -246,7 +246,7 @@ t.test("a parent hears of its child as soon as the child's worker has the role f
 
 t.test('a worker that may not renew its leases is told so, and does not take its own job again', async (t) => {
   const queue = (await connect('owner', { role: 'producer', name: 'long' })).queue('long');
-  const worker = await connect('no-extend', { type: 'queues', name: 'long', operations: ['take', 'ack', 'fail'] });
+  const worker = await connect('no-extend', { kind: 'queues', name: 'long', operations: ['take', 'ack', 'fail'] });
   const stop = new AbortController();
   const errors: unknown[] = [];
   let runs = 0;

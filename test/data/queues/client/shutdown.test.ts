@@ -6,6 +6,7 @@ import t from 'tap';
 import { Client } from '../../../../lib/client/index.ts';
 import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
 import { loadRest } from '../../../../lib/server/http/gateway/http-gateway.ts';
+import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
 
 await loadRest();
@@ -50,16 +51,18 @@ t.test('a handler has a grace period after its signal, and every run that is bro
 });
 
 t.test('a close has warned of the commands that it drops when it resolves', async (t) => {
-  const warn = t.capture(process, 'emitWarning');
-  await simulated(async (client, app) => {
-    for (let i = 0; i < 100; i++) for (const one of [client, app]) one.queue('q').push(i).catch(ignore);
-    app.queue('q').status().catch(ignore);
-    await app.close();
-    await client.drain();
-  });
-  const warnings = warn().map(({ args }) => args);
+  await using own = await startTestNode();
+  const warnings: Error[] = [];
+  process.on('warning', (warning) => warnings.push(warning));
+  const app = Client.local(own.node);
+  for (let i = 0; i < 100; i++) for (const one of [own.client, app]) one.queue('q').push(i).catch(ignore);
+  app.queue('q').status().catch(ignore);
+  await app.close();
+  t.match(warnings, [{ message: /^100 commands/, code: 'CORDWOOD_CALLS_DROPPED' }]);
+  await own.client.drain();
+  await own.client.close();
   t.equal(warnings.length, 1);
-  t.match(warnings[0], [/^100 commands/, { code: 'CORDWOOD_CALLS_DROPPED' }]);
+
 });
 
 t.test('a client that the program has closed fails the job, and progress that nobody awaits does no harm', async (t) => {
