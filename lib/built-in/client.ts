@@ -111,7 +111,10 @@ export class Client extends StackClient {
   /** Returns a handle for one map, without sending a request. */
   map<Value = unknown>(name: string): ReplicatedMap<Value>;
   /** With a schema whose output has instances that it cannot restore, readers get their plain data. */
-  map<Input, Value>(name: string, options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value>): ReplicatedMap<ReadBack<Input, Value>, Input>;
+  map<Input, Value>(
+    name: string,
+    options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value>,
+  ): ReplicatedMap<ReadBack<Input, Value>, Input>;
   /** Returns a handle for one map, which refuses values that do not fit a Standard Schema with `BAD_OPTION`. */
   map<Input, Value>(name: string, options: WithSchema<Input, Value>): ReplicatedMap<Value, Input>;
   /** Either of the two. `Parameters` and `ReturnType` see only the last signature. */
@@ -184,7 +187,10 @@ export class Client extends StackClient {
   /** Returns a handle for one queue, without sending a request. */
   queue<Value = unknown, Result = unknown>(name: string): JobQueue<Value, Result>;
   /** With a schema whose output has instances that it cannot restore, workers get their plain data. */
-  queue<Input, Value, Result = unknown>(name: string, options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value>): JobQueue<ReadBack<Input, Value>, Result, Input>;
+  queue<Input, Value, Result = unknown>(
+    name: string,
+    options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value>,
+  ): JobQueue<ReadBack<Input, Value>, Result, Input>;
   /** Returns a handle for one queue, which refuses values that do not fit a Standard Schema with `BAD_OPTION`. */
   queue<Input, Value, Result = unknown>(
     name: string,

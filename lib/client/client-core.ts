@@ -177,7 +177,8 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     const closing = this.closeHooks.run();
     if (closing !== undefined) await closing;
     // Node prints a warning in the next tick, and the program may call `process.exit` as soon as this resolves.
-    if (this.end(new CordwoodError('CLOSED', 'the client was closed'))) await new Promise((resolve) => nextTick(resolve));
+    if (this.end(new CordwoodError('CLOSED', 'the client was closed')))
+      await new Promise((resolve) => nextTick(resolve));
   }
 
   /** @internal Like `close`, but calls reject with the message and cause of `reason`. Returns whether it has warned. */

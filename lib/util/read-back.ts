@@ -4,16 +4,32 @@ type Method = (...args: never[]) => unknown;
 /** msgpack keeps these, or reading restores them. */
 type Kept = string | number | bigint | boolean | null | undefined | Date | Uint8Array | URL;
 type MethodsOf<Value> = {
-  [Key in keyof Value]-?: unknown extends Value[Key] ? never : [Value[Key]] extends [undefined] ? never : Value[Key] extends Method ? Key : never;
+  [Key in keyof Value]-?: unknown extends Value[Key]
+    ? never
+    : [Value[Key]] extends [undefined]
+      ? never
+      : Value[Key] extends Method
+        ? Key
+        : never;
 }[keyof Value];
-type FieldOf<Input, Key> = unknown extends Input ? unknown : Input extends unknown ? Input[Key & keyof Input] : never;
+type FieldOf<Input, Key> = unknown extends Input
+  ? unknown
+  : Input extends unknown
+    ? Input[Key & keyof Input]
+    : never;
 /** Recursive types are followed to this depth. */
 type Deepest = [0, 0, 0, 0, 0, 0];
 
 /** What is stored of an instance: what its `toJSON` returns, or else its fields. */
 type Stored<Instance, Depth extends 0[]> = Instance extends { toJSON(): infer Json }
   ? Json
-  : { [Key in keyof Instance as Exclude<Key, MethodsOf<Instance>>]: ReadBack<never, Instance[Key], [...Depth, 0]> };
+  : {
+      [Key in keyof Instance as Exclude<Key, MethodsOf<Instance>>]: ReadBack<
+        never,
+        Instance[Key],
+        [...Depth, 0]
+      >;
+    };
 
 /**
  * The output of a schema as workers and readers get it. An instance of a class arrives as plain data, unless the schema

@@ -140,7 +140,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
       if (!all && call.mayHaveRun) return;
       // The take of a worker awaits its answer, and is no change that the program has asked for.
       if (call.isWrite && !call.awaitsAnswer) dropped += call.queue.weight * call.count;
-        this.#outcomes.end(call, call.failure('CLOSED', reason.message, reason.cause));
+      this.#outcomes.end(call, call.failure('CLOSED', reason.message, reason.cause));
     };
     for (const connection of this.link.connections())
       for (const call of connection.requests.calls()) end(call);

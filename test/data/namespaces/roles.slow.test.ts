@@ -244,22 +244,32 @@ t.test("a parent hears of its child as soon as the child's worker has the role f
   t.equal(await parent.result(id), 'done');
 });
 
-t.test('a worker that may not renew its leases is told so, and does not take its own job again', async (t) => {
-  const queue = (await connect('owner', { role: 'producer', name: 'long' })).queue('long');
-  const worker = await connect('no-extend', { kind: 'queues', name: 'long', operations: ['take', 'ack', 'fail'] });
-  const stop = new AbortController();
-  const errors: unknown[] = [];
-  let runs = 0;
-  const ended = worker.queue('long').work(
-    async () => {
-      runs++;
-      await until('the end of the lease', async () => errors.length > 0 && (await queue.status())!.waiting === 1);
-    },
-    { signal: stop.signal, concurrency: 2, leaseMs: 900, onError: (error) => errors.push(error) },
-  );
-  await queue.run(0);
-  stop.abort();
-  await ended;
-  t.equal(runs, 1);
-  t.match(errors, [{ code: 'UNAUTHORIZED', message: /cannot be renewed.*extend/ }]);
-});
+t.test(
+  'a worker that may not renew its leases is told so, and does not take its own job again',
+  async (t) => {
+    const queue = (await connect('owner', { role: 'producer', name: 'long' })).queue('long');
+    const worker = await connect('no-extend', {
+      kind: 'queues',
+      name: 'long',
+      operations: ['take', 'ack', 'fail'],
+    });
+    const stop = new AbortController();
+    const errors: unknown[] = [];
+    let runs = 0;
+    const ended = worker.queue('long').work(
+      async () => {
+        runs++;
+        await until(
+          'the end of the lease',
+          async () => errors.length > 0 && (await queue.status())!.waiting === 1,
+        );
+      },
+      { signal: stop.signal, concurrency: 2, leaseMs: 900, onError: (error) => errors.push(error) },
+    );
+    await queue.run(0);
+    stop.abort();
+    await ended;
+    t.equal(runs, 1);
+    t.match(errors, [{ code: 'UNAUTHORIZED', message: /cannot be renewed.*extend/ }]);
+  },
+);

@@ -106,7 +106,11 @@ const oracle = (kind: Kind): Workload => ({
         const options = { ...ONCE, priority: 1, key, debounce: kind.debounces };
         await Promise.all([
           work(program, client, program.stopping),
-          program.repeat(() => ledger.send(program, (value) => queue.push(value, options).then(() => starts.pushed(program, value)))),
+          program.repeat(() =>
+            ledger.send(program, (value) =>
+              queue.push(value, options).then(() => starts.pushed(program, value)),
+            ),
+          ),
         ]);
       },
       async verify(program) {

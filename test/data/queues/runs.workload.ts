@@ -29,7 +29,10 @@ const staysFull: ClusterEvent = {
     await run.hold(70_000);
     await deployment.administer(async (client) => {
       const [{ troubles } = assert.fail()] = (await client.admin.work({ search: 'orders' })).queues;
-      assert(troubles.some(({ code }) => code === 'QUEUE_JOBS_RETURNING'), 'no finding tells of the jobs that keep coming back');
+      assert(
+        troubles.some(({ code }) => code === 'QUEUE_JOBS_RETURNING'),
+        'no finding tells of the jobs that keep coming back',
+      );
       await client.queue('exports').set({ maxJobs: 0 });
     });
   },
@@ -64,7 +67,10 @@ const bounded: Workload = {
           await client.queue<Order>('orders').push({ name, exports: rng.next() < 0.5, maxRuns }, { maxRuns });
           starts.pushed(program, name);
         };
-        await Promise.all([work(program, client, program.stopping), program.repeat(() => ledger.send(program, push))]);
+        await Promise.all([
+          work(program, client, program.stopping),
+          program.repeat(() => ledger.send(program, push)),
+        ]);
       },
       async verify(program) {
         const client = await program.connect();
@@ -80,7 +86,11 @@ const bounded: Workload = {
         const missing = new Set(ledger.missing);
         for await (const { value, attempts, reason } of queue.find({ state: 'failed' })) {
           const explained = attempts.filter((attempt) => attempt.reason !== undefined);
-          assert.equal(explained.length, value!.maxRuns, `${value!.name} has failed with runs left: ${reason!}`);
+          assert.equal(
+            explained.length,
+            value!.maxRuns,
+            `${value!.name} has failed with runs left: ${reason!}`,
+          );
           missing.delete(value!.name);
         }
         assert.deepEqual([...missing], [], 'jobs are neither done nor failed');

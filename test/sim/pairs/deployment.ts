@@ -111,6 +111,8 @@ export class Deployment {
     const { simulation } = this;
     const fail = (error: unknown): void => simulation.fail(error as Error);
     const emitWarning = (warning: unknown, options?: { code?: string }): void => {
+      // A program in the process of a node that is stopped goes on making calls until the end.
+      if (options?.code === 'CORDWOOD_CALLS_DROPPED' && this.#stopped.size > 0) return;
       // That is how a cache says that it works on without storing.
       if (options?.code !== 'CORDWOOD_CACHE_FULL') fail(new Error(String(warning)));
     };

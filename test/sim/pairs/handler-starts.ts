@@ -44,17 +44,24 @@ export class HandlerStarts {
   }
 
   /** `extra`: further starts that the workload itself causes. `most`: the job's `maxRuns`. */
-  started(program: Program, job: string, { extra = 0, most = Infinity }: { extra?: number; most?: number } = {}): void {
+  started(
+    program: Program,
+    job: string,
+    { extra = 0, most = Infinity }: { extra?: number; most?: number } = {},
+  ): void {
     const { costs, nowMs } = program;
     const bounds = boundsOf(costs, disturbedMs(program));
     const allowed = Math.min(bounds.starts + extra, most);
     const starts = (this.#starts.get(job) ?? 0) + 1;
     this.#starts.set(job, starts);
-    if (starts > allowed) program.fail(new Error(`${job} was started ${starts} times, and may be ${allowed} times`));
+    if (starts > allowed)
+      program.fail(new Error(`${job} was started ${starts} times, and may be ${allowed} times`));
     const pushedMs = this.#pushedMs.get(job);
     if (starts > 1 || pushedMs === undefined) return;
     const waitedMs = nowMs - pushedMs - (costs.keepsServing === true ? 0 : disturbedMs(program, pushedMs));
     if (waitedMs > bounds.waitMs)
-      program.fail(new Error(`${job} has waited for ${Math.round(waitedMs)} ms, and may for ${bounds.waitMs} ms`));
+      program.fail(
+        new Error(`${job} has waited for ${Math.round(waitedMs)} ms, and may for ${bounds.waitMs} ms`),
+      );
   }
 }

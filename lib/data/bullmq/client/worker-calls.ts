@@ -106,7 +106,9 @@ export class WorkerCalls extends QueueReads {
     this.#active =
       calls &&
       new ActiveJobs(calls, (id, token, isUnseen) =>
-        this.send('giveBack', id, token, ...(isUnseen ? ([true] as const) : ([] as const))).catch(() => undefined),
+        this.send('giveBack', id, token, ...(isUnseen ? ([true] as const) : ([] as const))).catch(
+          () => undefined,
+        ),
       );
   }
 
@@ -151,7 +153,8 @@ export class WorkerCalls extends QueueReads {
     if (next.length <= 2 || this.closing !== undefined || !isLoopToken(token)) return true;
     const id = (next as StoredJob)[0];
     if (this.#active?.add(id, token) === false) return false;
-    if (this.connection.hasRate && (this.options as WorkerOptions).skipLockRenewal !== true) this.#heldBack.add(id, token);
+    if (this.connection.hasRate && (this.options as WorkerOptions).skipLockRenewal !== true)
+      this.#heldBack.add(id, token);
     return true;
   }
 
@@ -278,9 +281,9 @@ export class WorkerCalls extends QueueReads {
     ]);
     // The handler goes on.
     if (code === 0) {
- if (isLoopToken(token)) this.#active?.keep(toText(jobId), token);
- return false;
-}
+      if (isLoopToken(token)) this.#active?.keep(toText(jobId), token);
+      return false;
+    }
     this.#ended(code, 'moveToWaitingChildren', jobId, token);
     return true;
   }
@@ -385,7 +388,9 @@ export class WorkerCalls extends QueueReads {
   }
 
   #nextConsumer(token: string, fetchNext: boolean): JobConsumer | null {
-    return fetchNext && this.closing === undefined && this.#active?.isClosing !== true ? this.#consumer(token, this.options.name) : null;
+    return fetchNext && this.closing === undefined && this.#active?.isClosing !== true
+      ? this.#consumer(token, this.options.name)
+      : null;
   }
 
   /**

@@ -16,14 +16,19 @@ class Money {
 }
 
 function schemaOf<Input, Output>(parse: (input: Input) => Output): StandardSchema<Input, Output> {
-  return { '~standard': { version: 1, vendor: 'test', validate: (input) => ({ value: parse(input as Input) }) } };
+  return {
+    '~standard': { version: 1, vendor: 'test', validate: (input) => ({ value: parse(input as Input) }) },
+  };
 }
 
 const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 
 t.test('an instance that the schema cannot make again is plain data', async (t) => {
   t.capture(process, 'emitWarning');
-  const schema = schemaOf(({ prices, at }: { prices: number[]; at: Date }) => ({ prices: prices.map((cents) => new Money(cents)), at }));
+  const schema = schemaOf(({ prices, at }: { prices: number[]; at: Date }) => ({
+    prices: prices.map((cents) => new Money(cents)),
+    at,
+  }));
   const queue = client.queue('plain', { schema });
   await queue.push({ prices: [5], at: new Date(7) });
   const { prices, at } = (await queue.take())!.value;

@@ -15,7 +15,9 @@ const backend = createCordwoodBackend as never;
 const ignore = (): void => undefined;
 
 /** Runs a program with two clients: one to look with, and one for the app. */
-async function simulated<Result>(main: (client: Client, app: Client, deployment: Deployment) => Promise<Result>): Promise<Result> {
+async function simulated<Result>(
+  main: (client: Client, app: Client, deployment: Deployment) => Promise<Result>,
+): Promise<Result> {
   const deployment = new Deployment({ seed: 1 });
   let result!: Result;
   await deployment.run(async () => {
@@ -28,27 +30,34 @@ async function simulated<Result>(main: (client: Client, app: Client, deployment:
   return result;
 }
 
-t.test('a handler has a grace period after its signal, and every run that is broken off is recorded', async (t) => {
-  const [position, ...jobs] = await simulated(async (client, app) => {
-    const queue = client.queue('q');
-    const ids = [...(await queue.pushMany(['saves', 'hangs'])), await queue.push('hangs', { maxRuns: 1 })];
-    void app.queue('q').work(
-      async (job) => {
-        if (job.value === 'hangs') await new Promise(ignore);
-        await once(job.signal, 'abort');
-        await sleep(2700);
-        await app.map('positions').put('import', 7);
-      },
-      { concurrency: 3 },
-    );
-    await sleep(500);
-    await app.close();
-    return Promise.all([client.map('positions').get('import'), ...ids.map((id) => queue.inspect(id))]);
-  });
-  const givenBack = { state: 'waiting', tries: 0, attempts: [{ outcome: 'givenBack', reason: /worker was closed/ }] };
-  t.equal(position, 7);
-  t.match(jobs, [givenBack, givenBack, { state: 'failed', reason: /maxRuns.*worker was closed/ }]);
-});
+t.test(
+  'a handler has a grace period after its signal, and every run that is broken off is recorded',
+  async (t) => {
+    const [position, ...jobs] = await simulated(async (client, app) => {
+      const queue = client.queue('q');
+      const ids = [...(await queue.pushMany(['saves', 'hangs'])), await queue.push('hangs', { maxRuns: 1 })];
+      void app.queue('q').work(
+        async (job) => {
+          if (job.value === 'hangs') await new Promise(ignore);
+          await once(job.signal, 'abort');
+          await sleep(2700);
+          await app.map('positions').put('import', 7);
+        },
+        { concurrency: 3 },
+      );
+      await sleep(500);
+      await app.close();
+      return Promise.all([client.map('positions').get('import'), ...ids.map((id) => queue.inspect(id))]);
+    });
+    const givenBack = {
+      state: 'waiting',
+      tries: 0,
+      attempts: [{ outcome: 'givenBack', reason: /worker was closed/ }],
+    };
+    t.equal(position, 7);
+    t.match(jobs, [givenBack, givenBack, { state: 'failed', reason: /maxRuns.*worker was closed/ }]);
+  },
+);
 
 t.test('a close has warned of the commands that it drops when it resolves', async (t) => {
   await using own = await startTestNode();
@@ -62,54 +71,69 @@ t.test('a close has warned of the commands that it drops when it resolves', asyn
   await own.client.drain();
   await own.client.close();
   t.equal(warnings.length, 1);
-
 });
 
-t.test('a client that the program has closed fails the job, and progress that nobody awaits does no harm', async (t) => {
-  const failed = await simulated(async (client, app) => {
-    await app.close();
-    const queue = client.queue('q');
-    const id = await queue.push(0, { maxTries: 1 });
-    void queue.work(
-      (job) => {
-        void sleep(500).then(() => void job.progress('too late'));
-        return app.counter('c').add(1);
-      },
-      { onError: ignore },
-    );
-    await sleep(2000);
-    return queue.inspect(id);
-  });
-  t.match(failed, { state: 'failed', attempts: { length: 1 }, reason: /closed/ });
-});
+t.test(
+  'a client that the program has closed fails the job, and progress that nobody awaits does no harm',
+  async (t) => {
+    const failed = await simulated(async (client, app) => {
+      await app.close();
+      const queue = client.queue('q');
+      const id = await queue.push(0, { maxTries: 1 });
+      void queue.work(
+        (job) => {
+          void sleep(500).then(() => void job.progress('too late'));
+          return app.counter('c').add(1);
+        },
+        { onError: ignore },
+      );
+      await sleep(2000);
+      return queue.inspect(id);
+    });
+    t.match(failed, { state: 'failed', attempts: { length: 1 }, reason: /closed/ });
+  },
+);
 
 t.test('a job that needs a full queue does not take its batch along', async (t) => {
   const status = await simulated(async (client) => {
     const [queue, full] = [client.queue('q'), client.queue('full')];
     await Promise.all([full.set({ maxJobs: 1 }), full.push(0)]);
     await queue.pushMany([...Array(20).keys()], { maxTries: 1, backoffMs: 60_000 });
-    void queue.workInBatches((jobs) => jobs.some(({ value }) => value === 7) && full.push(1), { onError: ignore });
+    void queue.workInBatches((jobs) => jobs.some(({ value }) => value === 7) && full.push(1), {
+      onError: ignore,
+    });
     await sleep(6000);
     return queue.status();
   });
   t.hasStrict(status, { waiting: 0, taken: 0, delayed: 1, failed: 0 });
 });
 
-t.test('a BullMQ worker ends with its client: it finishes short jobs, and gives long ones back', async (t) => {
-  const counts = await simulated(async (client, app) => {
-    const queue = new Queue<number>('q', { connection: client } as never, backend);
-    for (const ms of [1500, 9000, 0]) await queue.add('job', ms);
-    const options = { connection: app, concurrency: 2 } as never;
-    const worker = new Worker<number>('q', (job) => sleep(job.data).then(() => void job.log('done')), options, backend).on('error', ignore);
-    await sleep(500);
-    await app.close();
-    await worker.close();
-    return queue.getJobCounts().finally(() => queue.close());
-  });
-  t.hasStrict(counts, { completed: 1, waiting: 2, active: 0, failed: 0 });
-});
+t.test(
+  'a BullMQ worker ends with its client: it finishes short jobs, and gives long ones back',
+  async (t) => {
+    const counts = await simulated(async (client, app) => {
+      const queue = new Queue<number>('q', { connection: client } as never, backend);
+      for (const ms of [1500, 9000, 0]) await queue.add('job', ms);
+      const options = { connection: app, concurrency: 2 } as never;
+      const worker = new Worker<number>(
+        'q',
+        (job) => sleep(job.data).then(() => void job.log('done')),
+        options,
+        backend,
+      ).on('error', ignore);
+      await sleep(500);
+      await app.close();
+      await worker.close();
+      return queue.getJobCounts().finally(() => queue.close());
+    });
+    t.hasStrict(counts, { completed: 1, waiting: 2, active: 0, failed: 0 });
+  },
+);
 
-for (const [jobMs, expected] of [[5000, ['completed']], [25_000, []]] as const)
+for (const [jobMs, expected] of [
+  [5000, ['completed']],
+  [25_000, []],
+] as const)
   t.test(`replicas stop together while a BullMQ job has ${jobMs} ms left, and none hangs`, async (t) => {
     const events: string[] = [];
     await simulated(async (client, _app, deployment) => {
@@ -119,8 +143,16 @@ for (const [jobMs, expected] of [[5000, ['completed']], [25_000, []]] as const)
       await queue.close();
       let isClosed = false;
       void deployment.inNode(last!, async (raft) => {
-        const worker = new Worker('q', () => sleep(jobMs), { connection: Client.local(raft) } as never, backend);
-        worker.on('error', ignore).on('completed', () => events.push('completed')).on('failed', () => events.push('failed'));
+        const worker = new Worker(
+          'q',
+          () => sleep(jobMs),
+          { connection: Client.local(raft) } as never,
+          backend,
+        );
+        worker
+          .on('error', ignore)
+          .on('completed', () => events.push('completed'))
+          .on('failed', () => events.push('failed'));
         await sleep(500);
         await worker.close();
         isClosed = true;

@@ -50,7 +50,10 @@ t.test('a postponed job comes back behind those that wait, and ahead of later on
 });
 
 t.test('in a strict order, it pauses in its place, and can be cancelled there', async (t) => {
-  for (const [limit, options] of [[{ maxTaken: 1 }, {}], [{ groupMaxTaken: 1 }, { group: 'g' }]] as const) {
+  for (const [limit, options] of [
+    [{ maxTaken: 1 }, {}],
+    [{ groupMaxTaken: 1 }, { group: 'g' }],
+  ] as const) {
     const q = queueWith({ backoffMs: 0, ...limit });
     const [id] = ['first', 'second'].map((value) => q.add(value, options));
     q.pass(postpone(q) - 1);
@@ -74,53 +77,72 @@ t.test('jobs are suspected only after a second crash', async (t) => {
   t.strictSame(limits, [undefined, undefined, 2]);
 });
 
-t.test('a push with the key of a failing job runs after it, and replaces it only if it is debounced', async (t) => {
-  for (const debounce of [false, true]) {
-    const q = queueWith({ maxTries: 1 });
-    q.add('hangs', { key: 'k' });
-    const job = q.takeAs('w')[0]!;
-    q.report(Queues.extend, job, { isFailing: true });
-    q.add('again', { key: 'k' });
-    q.add('last', { key: 'k', debounce });
-    t.equal(q.take(), null);
-    q.report(Queues.fail, job, { reason: 'too long' });
-    await q.carryOut(Queues.retry);
-    t.strictSame(q.drain(), debounce ? ['last'] : ['again', 'hangs']);
-  }
-});
-
-t.test('however its runs end, a job is started exactly maxRuns times, and each is in its history', async (t) => {
-  for (let seed = 1; seed <= 60; seed++) {
-    const rng = new Random(seed);
-    const pick = <Item>(...items: Item[]): Item => items[Math.floor(rng.next() * items.length)]!;
-    const q = queueWith({ maxRuns: 3, maxTries: 100, backoffMs: pick(0, 1000), groupMaxTaken: pick(0, 1) });
-    const limits = new Map<number, number>();
-    for (let i = 0; i < 8; i++) {
-      const maxRuns = pick(undefined, 1, 2, 6);
-      limits.set(q.add(i, { maxRuns, key: pick(undefined, `k${i}`), group: pick(undefined, 'g') }), maxRuns ?? 3);
-    }
-    for (const life of ['pushed', 'retried']) {
-      const starts = new Map([...limits.keys()].map((id) => [id, 0]));
-      const count = ({ id }: Held, change: number): unknown => starts.set(id, starts.get(id)! + change);
-      for (let round = 0; round < 300 && q.counts[3] !== limits.size; round++, q.pass(60_000)) {
-        const jobs = q.takeAs(`w${round}`, pick(1, 5));
-        const isLate = rng.next() < 0.3;
-        if (isLate) q.pass(30_000);
-        for (const job of jobs) {
-          const end = pick('crash', 'unstarted', 'close', 'postpone', 'fail');
-          if (end !== 'unstarted') count(job, 1);
-          else q.report(Queues.giveBack, job, { unstarted: true });
-          if (end === 'close') q.report(Queues.giveBack, job, { reason: pick(undefined, 'closed') });
-          if (end === 'postpone') q.report(Queues.giveBack, job, POSTPONED);
-          if (end === 'fail' && !isLate) q.report(Queues.fail, job, { reason: 'no', together: jobs.length });
-        }
-      }
-      const recorded = new Map([...limits.keys()].map((id) => [id, q.inspect(id).attempts.filter(({ reason }) => reason).length / (life === 'pushed' ? 1 : 2)]));
-      t.strictSame([starts, recorded, q.counts], [limits, limits, [0, 0, 0, limits.size]], `seed ${seed}, ${life}`);
+t.test(
+  'a push with the key of a failing job runs after it, and replaces it only if it is debounced',
+  async (t) => {
+    for (const debounce of [false, true]) {
+      const q = queueWith({ maxTries: 1 });
+      q.add('hangs', { key: 'k' });
+      const job = q.takeAs('w')[0]!;
+      q.report(Queues.extend, job, { isFailing: true });
+      q.add('again', { key: 'k' });
+      q.add('last', { key: 'k', debounce });
+      t.equal(q.take(), null);
+      q.report(Queues.fail, job, { reason: 'too long' });
       await q.carryOut(Queues.retry);
+      t.strictSame(q.drain(), debounce ? ['last'] : ['again', 'hangs']);
     }
-  }
-});
+  },
+);
+
+t.test(
+  'however its runs end, a job is started exactly maxRuns times, and each is in its history',
+  async (t) => {
+    for (let seed = 1; seed <= 60; seed++) {
+      const rng = new Random(seed);
+      const pick = <Item>(...items: Item[]): Item => items[Math.floor(rng.next() * items.length)]!;
+      const q = queueWith({ maxRuns: 3, maxTries: 100, backoffMs: pick(0, 1000), groupMaxTaken: pick(0, 1) });
+      const limits = new Map<number, number>();
+      for (let i = 0; i < 8; i++) {
+        const maxRuns = pick(undefined, 1, 2, 6);
+        limits.set(
+          q.add(i, { maxRuns, key: pick(undefined, `k${i}`), group: pick(undefined, 'g') }),
+          maxRuns ?? 3,
+        );
+      }
+      for (const life of ['pushed', 'retried']) {
+        const starts = new Map([...limits.keys()].map((id) => [id, 0]));
+        const count = ({ id }: Held, change: number): unknown => starts.set(id, starts.get(id)! + change);
+        for (let round = 0; round < 300 && q.counts[3] !== limits.size; round++, q.pass(60_000)) {
+          const jobs = q.takeAs(`w${round}`, pick(1, 5));
+          const isLate = rng.next() < 0.3;
+          if (isLate) q.pass(30_000);
+          for (const job of jobs) {
+            const end = pick('crash', 'unstarted', 'close', 'postpone', 'fail');
+            if (end !== 'unstarted') count(job, 1);
+            else q.report(Queues.giveBack, job, { unstarted: true });
+            if (end === 'close') q.report(Queues.giveBack, job, { reason: pick(undefined, 'closed') });
+            if (end === 'postpone') q.report(Queues.giveBack, job, POSTPONED);
+            if (end === 'fail' && !isLate)
+              q.report(Queues.fail, job, { reason: 'no', together: jobs.length });
+          }
+        }
+        const recorded = new Map(
+          [...limits.keys()].map((id) => [
+            id,
+            q.inspect(id).attempts.filter(({ reason }) => reason).length / (life === 'pushed' ? 1 : 2),
+          ]),
+        );
+        t.strictSame(
+          [starts, recorded, q.counts],
+          [limits, limits, [0, 0, 0, limits.size]],
+          `seed ${seed}, ${life}`,
+        );
+        await q.carryOut(Queues.retry);
+      }
+    }
+  },
+);
 
 t.test('a copy from a backup does not start a last run again', async (t) => {
   const q = queueWith();
