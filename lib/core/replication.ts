@@ -43,7 +43,8 @@ export function isSettled(s: CoreState): boolean {
   if (s.role !== 'leader' || s.commitIndex < lastIndex || s.transfer !== null) return false;
   if (s.outbox.length > 0 || s.reads.length > 0 || s.confirmedReads.length > 0) return false;
   if (s.hardStateDirty || s.snapshotsWanted.length > 0 || s.failedReads.length > 0) return false;
-  for (const pr of s.progress.values()) if (pr.state !== 'replicate' || pr.next <= lastIndex) return false;
+  for (const pr of s.progress.values())
+    if (pr.state !== 'replicate' || pr.next <= lastIndex || awaitsCommit(s, pr)) return false;
   return true;
 }
 
