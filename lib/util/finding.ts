@@ -91,6 +91,7 @@ export const FindingCodes = [
   'QUEUE_JOBS_RETURNING',
   'QUEUE_FAILED_JOBS',
   'QUEUE_PAUSED',
+  'RUNS_HELD',
 ] as const;
 export type FindingCode = (typeof FindingCodes)[number];
 

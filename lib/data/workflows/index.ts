@@ -1,6 +1,6 @@
 import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
-import { describeWorkflows } from './metrics.ts';
+import { describeWorkflows, workflowFindings } from './health.ts';
 import { Workflows } from './operations.ts';
 import { RUNS } from './runs.ts';
 
@@ -9,6 +9,7 @@ export const workflows: DataType = defineDataType({
   name: 'workflows',
   table: tableOf(Workflows),
   runs: RUNS,
+  service: workflowFindings,
   metrics: describeWorkflows,
   panel: 'lib/data/workflows/panel.js',
 });

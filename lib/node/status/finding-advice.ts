@@ -161,6 +161,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     'Inspect that job for the reason, such as a full queue. The setting maxRuns bounds such runs.',
   ],
   QUEUE_FAILED_JOBS: () => ['Look at the reasons, then retry or discard the jobs.'],
+  RUNS_HELD: () => ['Fix the code or roll it back. "cordwood workflow held NAME" has the reasons.'],
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
   AUDIT_FAILED: ({ node }) => [`Free up space on the disk of the audit log of node ${node}.`],
   BACKUP_BEHIND: MEND_BACKUP,

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import t, { type Test } from 'tap';
 import { UnrecoverableError, type WorkflowOptions, type WorkflowRun } from '../../../lib/client/index.ts';
-import { describeWorkflows } from '../../../lib/data/workflows/metrics.ts';
+import { describeWorkflows } from '../../../lib/data/workflows/health.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
@@ -69,6 +69,7 @@ t.test('a broken deployment holds sleeping runs without waking them, until its r
   for (const runs of [good.held(), good.list()])
     t.match(await all(runs), [{ id, state: 'running', held: { step: 'trip' } }]);
   t.equal(metric('cordwood_workflow_held_runs', 'parcel'), 1);
+  t.match(node.explain().findings.find(({ code }) => code === 'RUNS_HELD'), { message: /"parcel" has 1 held run/ });
   await broken.stop();
   working(t, good);
   await until('it is free', () => metric('cordwood_workflow_held_runs', 'parcel') === 0);

@@ -88,3 +88,21 @@ t.test('steps come in the order of their start, in pages of a bounded size', asy
   }
   t.strictSame(pages, [['z', 'y'], ['x', 'w'], ['v']]);
 });
+
+t.test('held runs are listed, counted, resumed and failed', async (t) => {
+  const flow = client.workflow('buggy', { strict: true }, () => Promise.reject(new TypeError('a bug')));
+  working(t, flow);
+  for (const id of ['a', 'b']) await flow.start(null, { id });
+  await parked(flow);
+  const held = { state: 'running', held: { reason: /a bug/ } };
+  t.match(await http('GET', '/buggy/runs/a'), [200, held]);
+  t.match(await http('GET', '/buggy/held?limit=1'), [200, { runs: [{ id: 'a', ...held }], next: 'a' }]);
+  t.match(await http('GET', '/buggy/held?after=a'), [200, { runs: [{ id: 'b' }], next: null }]);
+  t.match((await ask(server.port, '/metrics')).text, /^cordwood_workflow_held_runs\{.*"buggy"\} 2$/m);
+  t.strictSame(await http('POST', '/buggy/held/resume'), [200, { count: 2 }]);
+  await parked(flow);
+  t.strictSame(await http('POST', '/buggy/runs/a/fail'), [200, { failed: true }]);
+  t.match(await http('POST', '/buggy/runs', { id: 'a', reuseId: true }), [200, { started: true }]);
+  for (const id of ['a', 'b']) await flow.delete(id);
+  t.equal(await client.map('workflow:buggy').count('held/'), 0);
+});

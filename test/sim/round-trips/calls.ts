@@ -228,6 +228,13 @@ export const CALLS: Record<string, Case> = {
   ],
   ...methods('workflow', HANDLES.workflow, {
     start: [WRITE, (flow) => flow.start(1)],
+    tryStart: [WRITE, (flow) => flow.tryStart(1)],
+    held: [READ, (flow) => flow.held().next()],
+    'resume, of a run that is not held': [[1, 1, 3], (flow) => flow.resume('a')],
+    'fail, of a run that is not held': [[1, 1, 3], (flow) => flow.fail('a')],
+    'resumeAll, of none': [READ, (flow) => flow.resumeAll()],
+    'failAll, of none': [READ, (flow) => flow.failAll()],
+    check: [[2, 2, 4], (_, { client, name }) => client.workflow(name, () => 0).check()],
     send: [[2, 3, 4], (flow) => flow.send('a', 'event')],
     cancel: [[3, 5, 7], (flow) => flow.cancel('a')],
     'retry, of a run that has not failed': [[4, 6, 9], (flow) => flow.retry('a')],
@@ -241,7 +248,7 @@ export const CALLS: Record<string, Case> = {
   'workflow.work, three steps from start to result': [
     [5, 10, 11],
     async ({ client, name, signal }) => {
-      const flow = client.workflow(name, async (run) => {
+      const flow = client.workflow(name, { strict: true }, async (run) => {
         for (const step of 'abc') await run.step(step, () => 1);
       });
       void flow.work({ signal });

@@ -6,18 +6,7 @@ import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
 import { describeRun } from '../errors.ts';
-import {
-  awaitsChild,
-  hasFailed,
-  type Head,
-  type Message,
-  type Parent,
-  parsePlace,
-  REMOVING,
-  RunKeys,
-  type StepRecord,
-  upkeepKey,
-} from '../layout.ts';
+import { awaitsChild, hasFailed, type Head, type Message, type Parent, parsePlace, REMOVING, RunKeys, type StepRecord, upkeepKey } from '../layout.ts';
 import { MAX_NAME_BYTES } from '../limits.ts';
 import type { RunReuseOptions, RunStartOptions } from '../types.ts';
 import { gatherRemains } from './remains.ts';
@@ -177,10 +166,7 @@ export async function cancelRun(
     const isCancelled = await cancel(true);
     // What the caller cannot reach, as for lack of a role, is left to the workers.
     if (isCancelled && parent === undefined)
-      await Promise.all([
-        cancelNearest(store, id, call).catch(() => undefined),
-        tellParentNow(store, id, call),
-      ]);
+      await cancelNearest(store, id, call).catch(() => undefined);
     return isCancelled;
   } catch (error) {
     if (!isFull(error)) throw error;
@@ -201,7 +187,7 @@ export async function cancelChildren(store: RunStore, id: string, head: Head): P
 }
 
 /**
- * Cancels the nearest descendants of a cancelled run. Its `close` job does that too, but only when its workflow has a worker,
+ * Tells the parent of a cancelled run, and cancels its nearest descendants. Its `close` job does that too, but only when its workflow has a worker,
  * and the workers of the children would go on with their steps until then. The number is limited to keep the call short.
  */
 async function cancelNearest(root: RunStore, rootId: string, call: TransactionOptions = {}): Promise<void> {
@@ -214,6 +200,7 @@ async function cancelNearest(root: RunStore, rootId: string, call: TransactionOp
   for (const { store, id } of cancelled) {
     const { head } = await store.head(id, new RunKeys(id), limits);
     if (head?.state !== 'cancelled') continue;
+    if (store === root && head.parent !== undefined) await tellParentNow(store, id, limits);
     for await (const children of openChildren(store, id, head, limits)) {
       await Promise.all(children.slice(0, left).map(reach));
       // A page of children that have all ended takes a read, too.

@@ -5,24 +5,7 @@ import { pause } from '../../../util/runtime.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import { lostRun, noResult, noRun } from '../errors.ts';
-import {
-  byArrival,
-  checkFormat,
-  type Head,
-  HELD,
-  heldId,
-  heldKey,
-  idInList,
-  type Listed,
-  listPrefix,
-  type Message,
-  parsePlace,
-  placeOf,
-  RUN_STATES,
-  RunKeys,
-  type RunProgress,
-  type StepRecord,
-} from '../layout.ts';
+import { byArrival, checkFormat, type Head, HELD, heldId, heldKey, idInList, type Listed, listPrefix, type Message, parsePlace, placeOf, RUN_STATES, RunKeys, type RunProgress, type StepRecord } from '../layout.ts';
 import type { RunDetails, RunInfo, RunningStep, RunState, RunSummary, StepInfo } from '../types.ts';
 import type { Entry, RunStore } from './run-store.ts';
 
@@ -53,7 +36,7 @@ export async function inspectRun(
   options?: QueryOptions,
 ): Promise<RunDetails | undefined> {
   const keys = new RunKeys(id);
-  const { entries } = await store.range(keys.range, options);
+  const [{ entries }, shown] = await Promise.all([store.range(keys.range, options), runningSteps(store, id, options)]);
   const head = entries.find(({ key }) => key === keys.head)?.value as Head | undefined;
   if (head === undefined || head.isRemoved === true) return undefined;
   checkFormat(id, head);
@@ -63,7 +46,7 @@ export async function inspectRun(
   const ended = new Set(
     under<StepRecord>(keys.steps).flatMap(({ key, value }) => (value.order === undefined ? [] : key)),
   );
-  const running = (head.state === 'running' ? await runningSteps(store, id, options) : []).filter(
+  const running = (head.state === 'running' ? shown : []).filter(
     ({ name }) => !ended.has(keys.steps + placeOf(head.round ?? 0, 'step', 0, name)),
   );
   return {

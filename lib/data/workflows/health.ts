@@ -1,0 +1,85 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
+import type { Fields, Operation } from '../../../protocol/operations/operation.ts';
+import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { OPEN_VIEW } from '../../machine/abilities.ts';
+import { holdersOf } from '../../machine/router.ts';
+import { AS_OBJECTS, readAnswer, writeRequest } from '../../machine/shared/operation-codec.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
+import type { ServiceDefinition } from '../../node/services/node-service.ts';
+import type { NodeMetrics } from '../../node/status/status.ts';
+import type { Labels, MetricSink } from '../../operations/metric-sink.ts';
+import { type Finding, warning } from '../../util/finding.ts';
+import { counted } from '../../util/text.ts';
+import { Maps } from '../maps/operations.ts';
+import { MapPart } from '../maps/state/map-part.ts';
+import { FAILURES_KEY, HELD, storeName } from './layout.ts';
+
+/** As for queues: a program that makes a workflow for each customer must not overwhelm the monitoring system. */
+const MAX_PER_NAMESPACE = 200;
+const MAX_FINDINGS = 10;
+
+interface Health {
+  readonly namespace: string | undefined;
+  readonly workflow: string;
+  readonly held: number;
+  readonly failures: number;
+}
+
+export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: StateMachine | undefined): void {
+  const all = machine === undefined ? [] : [...healthOf(machine)];
+  if (all.length === 0) return;
+  const each = (figure: 'held' | 'failures'): [Labels, number][] =>
+    all.map((one) => [{ namespace: one.namespace ?? DEFAULT_NAMESPACE, workflow: one.workflow }, one[figure]]);
+  to.gauge('cordwood_workflow_held_runs', 'Runs whose code disagrees with their journal, or has a bug.', each('held'));
+  to.counter('cordwood_workflow_failed_attempts_total', 'Attempts of steps that failed.', each('failures'));
+}
+
+/** Names the workflows with held runs in `explain` and on the dashboard. */
+export const workflowFindings: ServiceDefinition = {
+  name: 'workflows',
+  create: ({ core, state }) => ({
+    // A node that is cut off would report holds that have ended.
+    findings: (onlyCheap) =>
+      onlyCheap || core.leader === 0 ? [] : [...healthOf(state.machine)].filter(({ held }) => held > 0).slice(0, MAX_FINDINGS).map(findingOf),
+  }),
+};
+
+function findingOf({ namespace, workflow, held }: Health): Finding {
+  const where = namespace === undefined ? '' : ` in the namespace ${namespace}`;
+  const data = { type: 'queues', queue: storeName(workflow), ...(namespace !== undefined && { namespace }) };
+  return warning('work', 'RUNS_HELD', `the workflow ${JSON.stringify(workflow)}${where} has ${counted(held, 'held run')}`, { data });
+}
+
+/** Reads what the workers have noted in the maps of their workflows. */
+function* healthOf(machine: StateMachine): Generator<Health> {
+  const prefix = storeName('');
+  for (const { machine: part, namespace } of holdersOf(machine, OPEN_VIEW)) {
+    if (!(part instanceof MapPart)) continue;
+    const maps = ask(part, Maps.maps, { prefix, limit: MAX_PER_NAMESPACE }) as { name: string }[] | undefined;
+    for (const { name } of maps ?? []) {
+      // One query stops after a limited number of keys, which is enough for an alert.
+      const held = ask(part, Maps.count, { name, prefix: HELD }) as { count: number } | undefined;
+      const total = ask(part, Maps.get, { name, key: FAILURES_KEY }) as { value: unknown } | undefined;
+      const failures = typeof total?.value === 'number' ? total.value : 0;
+      if (held !== undefined) yield { namespace, workflow: name.slice(prefix.length), held: held.count, failures };
+    }
+  }
+}
+
+/** Returns undefined for what does not exist, or cannot be read. */
+function ask(part: MapPart, operation: Operation, fields: Fields): unknown {
+  const [request, out] = [new ByteWriter(256), new ByteWriter(256)];
+  writeRequest(request, operation, fields, AS_OBJECTS);
+  const query = request.take();
+  try {
+    if (part.query(query, 0, query.length, out, { index: 0, timeMs: 0, revision: 0 }) !== Status.ok)
+      return undefined;
+  } catch (error) {
+    if (error instanceof UnreadablePage) return undefined;
+    throw error;
+  }
+  const answer = out.take();
+  return readAnswer(operation.answers!, answer, 0, answer.length, AS_OBJECTS);
+}
