@@ -31,8 +31,15 @@ export function describeWorkflows(to: MetricSink, _: NodeMetrics, machine: State
   const all = machine === undefined ? [] : [...healthOf(machine)];
   if (all.length === 0) return;
   const each = (figure: 'held' | 'failures'): [Labels, number][] =>
-    all.map((one) => [{ namespace: one.namespace ?? DEFAULT_NAMESPACE, workflow: one.workflow }, one[figure]]);
-  to.gauge('cordwood_workflow_held_runs', 'Runs whose code disagrees with their journal, or has a bug.', each('held'));
+    all.map((one) => [
+      { namespace: one.namespace ?? DEFAULT_NAMESPACE, workflow: one.workflow },
+      one[figure],
+    ]);
+  to.gauge(
+    'cordwood_workflow_held_runs',
+    'Runs whose code disagrees with their journal, or has a bug.',
+    each('held'),
+  );
   to.counter('cordwood_workflow_failed_attempts_total', 'Attempts of steps that failed.', each('failures'));
 }
 
@@ -42,14 +49,24 @@ export const workflowFindings: ServiceDefinition = {
   create: ({ core, state }) => ({
     // A node that is cut off would report holds that have ended.
     findings: (onlyCheap) =>
-      onlyCheap || core.leader === 0 ? [] : [...healthOf(state.machine)].filter(({ held }) => held > 0).slice(0, MAX_FINDINGS).map(findingOf),
+      onlyCheap || core.leader === 0
+        ? []
+        : [...healthOf(state.machine)]
+            .filter(({ held }) => held > 0)
+            .slice(0, MAX_FINDINGS)
+            .map(findingOf),
   }),
 };
 
 function findingOf({ namespace, workflow, held }: Health): Finding {
   const where = namespace === undefined ? '' : ` in the namespace ${namespace}`;
   const data = { type: 'queues', queue: storeName(workflow), ...(namespace !== undefined && { namespace }) };
-  return warning('work', 'RUNS_HELD', `the workflow ${JSON.stringify(workflow)}${where} has ${counted(held, 'held run')}`, { data });
+  return warning(
+    'work',
+    'RUNS_HELD',
+    `the workflow ${JSON.stringify(workflow)}${where} has ${counted(held, 'held run')}`,
+    { data },
+  );
 }
 
 /** Reads what the workers have noted in the maps of their workflows. */
@@ -63,7 +80,8 @@ function* healthOf(machine: StateMachine): Generator<Health> {
       const held = ask(part, Maps.count, { name, prefix: HELD }) as { count: number } | undefined;
       const total = ask(part, Maps.get, { name, key: FAILURES_KEY }) as { value: unknown } | undefined;
       const failures = typeof total?.value === 'number' ? total.value : 0;
-      if (held !== undefined) yield { namespace, workflow: name.slice(prefix.length), held: held.count, failures };
+      if (held !== undefined)
+        yield { namespace, workflow: name.slice(prefix.length), held: held.count, failures };
     }
   }
 }

@@ -69,7 +69,10 @@ t.test('a broken deployment holds sleeping runs without waking them, until its r
   for (const runs of [good.held(), good.list()])
     t.match(await all(runs), [{ id, state: 'running', held: { step: 'trip' } }]);
   t.equal(metric('cordwood_workflow_held_runs', 'parcel'), 1);
-  t.match(node.explain().findings.find(({ code }) => code === 'RUNS_HELD'), { message: /"parcel" has 1 held run/ });
+  t.match(
+    node.explain().findings.find(({ code }) => code === 'RUNS_HELD'),
+    { message: /"parcel" has 1 held run/ },
+  );
   await broken.stop();
   working(t, good);
   await until('it is free', () => metric('cordwood_workflow_held_runs', 'parcel') === 0);

@@ -6,7 +6,18 @@ import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { TransactionOptions } from '../../transactions/client/transaction-runner.ts';
 import { describeRun } from '../errors.ts';
-import { awaitsChild, hasFailed, type Head, type Message, type Parent, parsePlace, REMOVING, RunKeys, type StepRecord, upkeepKey } from '../layout.ts';
+import {
+  awaitsChild,
+  hasFailed,
+  type Head,
+  type Message,
+  type Parent,
+  parsePlace,
+  REMOVING,
+  RunKeys,
+  type StepRecord,
+  upkeepKey,
+} from '../layout.ts';
 import { MAX_NAME_BYTES } from '../limits.ts';
 import type { RunReuseOptions, RunStartOptions } from '../types.ts';
 import { gatherRemains } from './remains.ts';
@@ -60,8 +71,9 @@ async function removeEnded(
   if (found === undefined || found.value.state === 'running' || found.value.isLost === true) return;
   await removeRun(store, id, { signal, timeoutMs }, (edit) => edit.requireHead(found.revision)).catch(
     (error: unknown) => {
-      // Another caller has been faster.
       if (!hasCode(error, 'CONFLICT')) throw error;
+      // A worker or another caller has changed the run meanwhile.
+      return removeEnded(store, id, { signal, timeoutMs });
     },
   );
 }
@@ -165,8 +177,7 @@ export async function cancelRun(
   try {
     const isCancelled = await cancel(true);
     // What the caller cannot reach, as for lack of a role, is left to the workers.
-    if (isCancelled && parent === undefined)
-      await cancelNearest(store, id, call).catch(() => undefined);
+    if (isCancelled && parent === undefined) await cancelNearest(store, id, call).catch(() => undefined);
     return isCancelled;
   } catch (error) {
     if (!isFull(error)) throw error;

@@ -5,7 +5,24 @@ import { pause } from '../../../util/runtime.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import { lostRun, noResult, noRun } from '../errors.ts';
-import { byArrival, checkFormat, type Head, HELD, heldId, heldKey, idInList, type Listed, listPrefix, type Message, parsePlace, placeOf, RUN_STATES, RunKeys, type RunProgress, type StepRecord } from '../layout.ts';
+import {
+  byArrival,
+  checkFormat,
+  type Head,
+  HELD,
+  heldId,
+  heldKey,
+  idInList,
+  type Listed,
+  listPrefix,
+  type Message,
+  parsePlace,
+  placeOf,
+  RUN_STATES,
+  RunKeys,
+  type RunProgress,
+  type StepRecord,
+} from '../layout.ts';
 import type { RunDetails, RunInfo, RunningStep, RunState, RunSummary, StepInfo } from '../types.ts';
 import type { Entry, RunStore } from './run-store.ts';
 
@@ -36,7 +53,10 @@ export async function inspectRun(
   options?: QueryOptions,
 ): Promise<RunDetails | undefined> {
   const keys = new RunKeys(id);
-  const [{ entries }, shown] = await Promise.all([store.range(keys.range, options), runningSteps(store, id, options)]);
+  const [{ entries }, shown] = await Promise.all([
+    store.range(keys.range, options),
+    runningSteps(store, id, options),
+  ]);
   const head = entries.find(({ key }) => key === keys.head)?.value as Head | undefined;
   if (head === undefined || head.isRemoved === true) return undefined;
   checkFormat(id, head);
