@@ -41,6 +41,8 @@ export class Progress {
   /** Until when its entries are held back, and until when they must not be (spare-followers.ts). */
   heldUntilMs: number | null = null;
   servesUntilMs: number = -Infinity;
+  /** How many entries in a row were sent to it, and committed without it. */
+  lostRaces = 0;
 
   /** Messages that are out, oldest first. */
   #window: { readonly last: Index; readonly bytes: number }[] = [];

@@ -1,6 +1,6 @@
 /**
  * In a steady stream of small entries, each one costs every follower a wake-up, a sync and an ack, although a commit needs
- * only some of them. A follower without which the last entry was committed is *spare*: the leader holds its entries back
+ * only some of them. A follower that keeps coming too late for the commit is *spare*: the leader holds its entries back
  * for a moment, and sends them together. Whenever it does, all followers race again, so the fastest ones are the needed ones.
  * If a commit is late, nothing is held back.
  *
@@ -12,6 +12,11 @@ import type { NodeId } from './types.ts';
 
 /** This many commits that are less than half a hold apart are a stream. A burst would save little. */
 const STREAM_COMMITS = 128;
+/**
+ * A follower is spare once it has lost this many races in a row. Between equally fast ones, a commit gains from whichever
+ * happens to be first, and holding one back would make callers wait longer.
+ */
+const LOST_RACES = 8;
 /** An interruption counts against this many of them. */
 const INTERRUPTION_COST = 4;
 /** A larger entry is one: its commands cost more than its sync, and a busy cluster gains from the faster of two followers. */
@@ -51,10 +56,11 @@ export function chooseSpares(s: CoreState): void {
   pace.lastMs = nowMs;
   pace.awaitedMs = Infinity;
   for (const pr of s.progress.values()) {
+    if (pr.match >= commitIndex) pr.lostRaces = 0;
     // Those that have the entry are a quorum with the leader, whatever copies and zones a write needs.
     if (!isStream || pr.match >= commitIndex || nowMs < pr.servesUntilMs) pr.heldUntilMs = null;
     // One that has not even been sent the entry is catching up.
-    else if (pr.next > commitIndex) pr.heldUntilMs ??= nowMs + spareHoldMs;
+    else if (pr.next > commitIndex && ++pr.lostRaces >= LOST_RACES) pr.heldUntilMs ??= nowMs + spareHoldMs;
   }
 }
 

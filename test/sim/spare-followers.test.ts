@@ -7,12 +7,17 @@ import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 
-async function start(t: Test, nodes = 3) {
+async function start(t: Test, nodes = 3, slowerMs = 0.45) {
   const options = { snapshotLogBytes: 1 << 30 };
   const simulation = new Simulation({ seed: 1, nodes, machine: () => new StackMachine(), options });
   Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.3, maxDiskMs: 0.5 });
   await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
   const leader = simulation.leader!;
+  // The followers beyond a majority have slower disks.
+  const slower = simulation.nodes.filter((node) => node !== leader).slice(nodes >> 1);
+  const diskMs = simulation.diskMs.bind(simulation);
+  simulation.diskMs = (id, step, bytes) =>
+    diskMs(id, step, bytes) + (step === 'sync' && slower.includes(simulation.node(id)!) ? slowerMs : 0);
   const client = simulation.client();
   let sent = 0;
   const writes = t.capture(SimLog.prototype, 'append', SimLog.prototype.append);
@@ -62,6 +67,11 @@ for (const [nodes, most] of [
     },
   );
 
+t.test('equally fast followers both get each entry at once', async (t) => {
+  const { writes } = await (await start(t, 3, 0)).stream(60);
+  t.ok(writes > 2.85, `${writes} writes for each entry`);
+});
+
 const FAULTS: Record<string, (simulation: Simulation, needed: SimNode, leader: SimNode) => void> = {
   'the needed follower dies': (_, needed) => needed.crash(true),
   'its disk stalls': ({ slowDisks }, { id }) => void slowDisks.set(id, 150),
@@ -74,7 +84,7 @@ for (const [fault, cause] of Object.entries(FAULTS))
     const first = await stream(1);
     t.ok(first.longestMs < 5, `the first write: ${first.longestMs} ms`);
     const further = await stream(10);
-    t.ok(further.longestMs < 2, `further ones: ${further.longestMs} ms`);
+    t.ok(further.longestMs < 2.45, `further ones: ${further.longestMs} ms`);
   });
 
 t.test('a read at the spare follower does not wait for its batch', async (t) => {
@@ -106,9 +116,7 @@ t.test('a leader that hands over prefers it to a follower that has just restarte
   cold.crash(true);
   cold.start();
   await simulation.run(500);
-  simulation.slowDisks.set(warm.id, 1);
   await stream(20);
-  // Its syncs take 0.3 to 1 ms and the other's up to 0.5, so it wins a race now and then.
   for (let i = 0; i < 50 && (await followers()).spare !== warm; i++) await stream(1);
   t.equal((await followers()).spare, warm);
   void leader.raft!.transferLeadershipTo();

@@ -81,6 +81,8 @@ export class FreeSlots<Value> {
   /** The lease of the last job. */
   #leaseMs = 0;
   #finishedMs = -Infinity;
+  /** Whether the last two jobs have ended in close succession. */
+  #isStream = false;
   #looks = 0;
   /** Since when the worker has waited without getting a job; null: it has not. So it keeps its place in the line. */
   #sinceMs: number | null = null;
@@ -148,19 +150,30 @@ export class FreeSlots<Value> {
     const { source } = this.#deps;
     const { nowMs, acks } = source;
     const slots = this.#fresh;
-    const isInAdvance = !this.#mayHaveFreed && this.#isWaiting && this.#mayTakeInAdvance;
+    // Where jobs end in bunches, more are usually on their way, and a plain take brings them soonest.
+    const isInAdvance = slots === 1 && !this.#mayHaveFreed && this.#isWaiting && this.#mayTakeInAdvance;
+    this.#isStream = nowMs - this.#finishedMs <= STREAM_GAP_MS;
     // They come first in the same entry of the log, so a busy slot waits for one commit for each job instead of two.
-    if (isInAdvance && nowMs - this.#finishedMs <= STREAM_GAP_MS) acks.flushDeferrable();
+    if (isInAdvance && this.#isStream) acks.flushDeferrable();
     else acks.flush();
     this.#fresh = 0;
     this.#mayHaveFreed = false;
     this.#finishedMs = nowMs;
-    if (isInAdvance) return void this.#take(slots + this.#removeIdle(Infinity), 'advance');
+    if (isInAdvance) {
+      this.#idle += slots;
+      if (this.#advanceTakes === 0) this.#takeInAdvance();
+      return;
+    }
     // One idle slot stays, so that the worker has room if the leader calls it. Otherwise the job would lie there until the
     // leader gives up on this worker.
     const joining = source.mostAtOnce > 1 ? Math.max(0, this.#idle - 1) : 0;
     this.#takeFor(slots + this.#removeIdle(joining), 'freed');
   };
+
+  /** In a stream, half of the slots stay idle for the jobs that come while this take is being committed. */
+  #takeInAdvance(): void {
+    void this.#take(this.#removeIdle(this.#isStream ? Math.ceil(this.#idle / 2) : Infinity), 'advance');
+  }
 
   /** Sends as few commands as can fill these slots. */
   #takeFor(slots: number, occasion: Occasion = 'other'): void {
@@ -238,12 +251,19 @@ export class FreeSlots<Value> {
     if (this.#leaving.signal.aborted) this.#leaving = new AbortController();
     const { signal } = this.#leaving;
     this.#isWaiting = true;
+    let isCalled = false;
     try {
-      for (let isCalled = false; !isCalled && !stopped.aborted;)
+      while (!isCalled && !stopped.aborted)
         isCalled = await source.waitForJob({ ...options, signal }, sinceMs);
     } catch (error) {
       // Without an idle slot to report it for, the error comes again with the next wait.
       if (!signal.aborted && this.#idle > 0) return this.#recover(this.#endWait(Infinity), error);
+    }
+    if (isCalled && this.#advanceTakes > 0 && this.#idle > 0 && this.#isStream && this.#mayTakeInAdvance) {
+      // The call has its answer already. If there are more jobs, the leader does not hold this take.
+      void this.#take(this.#removeIdle(Infinity), 'advance');
+      this.#sinceMs = null;
+      return void this.#wait();
     }
     // If each slot needs a command of its own, most of them would be sent in vain. The others are called next.
     const slots = this.#endWait(stopped.aborted ? Infinity : source.mostAtOnce);
