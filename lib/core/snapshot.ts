@@ -54,6 +54,8 @@ export function snapshotInstalled(s: CoreState, keepsCovered: boolean): void {
       s.configs.compactTo(meta.index);
     }
   } else {
+    // Otherwise committed entries would go with the log, as after a compaction in the middle of a rewind.
+    invariant(meta.index >= s.commitIndex, 'LOG_RANGE', 'reset to %, committed %', meta.index, s.commitIndex);
     dropCreated(s, 0);
     for (const p of s.pendingPersists) p.lastIndex = 0;
     s.log.reset(meta.index, meta.term);

@@ -11,14 +11,15 @@ import { replayScript } from './support/script.ts';
 const root = import.meta.dirname.replace(/([\\/])build\1test\1core$/, '$1test$1core');
 const folder = process.env['GOLDEN_DIR'] ?? join(root, '..', 'golden');
 
-for (const name of readdirSync(folder).filter((f) => f.endsWith('.txt'))) {
-  const file = join(folder, name);
-  const text = readFileSync(file, 'utf8');
-  const now = replayScript(text);
-  if (process.env['UPDATE_GOLDEN'] !== undefined) {
-    writeFileSync(file, now);
-    t.pass(`${name} written`);
-    continue;
-  }
-  t.equal(now, text, name);
-}
+for (const name of readdirSync(folder).filter((f) => f.endsWith('.txt')))
+  t.test(name, async (t) => {
+    const file = join(folder, name);
+    const text = readFileSync(file, 'utf8');
+    const now = replayScript(text);
+    if (process.env['UPDATE_GOLDEN'] !== undefined) {
+      writeFileSync(file, now);
+      t.pass(`${name} written`);
+      return;
+    }
+    t.equal(now, text, name);
+  });

@@ -6,6 +6,7 @@ import { CoreCluster, describeNode } from './core-cluster.ts';
 import { SafetyViolation } from '../checks/core-checker.ts';
 import { CoreNemesis } from './core-nemesis.ts';
 import type { CoreNode } from './core-node.ts';
+import { CoreRepairs } from './core-repairs.ts';
 import {
   below,
   drawQuorum,
@@ -40,7 +41,15 @@ export interface CoreChaosResult {
  * which the cluster must recover. Throws `ScenarioFailure` with the seed in the message.
  */
 export function coreChaos(seed: number, options: ScenarioOptions = {}): CoreChaosResult {
-  const scenario = new Scenario(seed, options);
+  return resultOf(new Scenario(seed, options, false));
+}
+
+/** The same, with logs that are damaged on many nodes at once, and with every other input of the core (`CoreRepairs`). */
+export function coreRepairChaos(seed: number, options: ScenarioOptions = {}): CoreChaosResult {
+  return resultOf(new Scenario(seed, options, true));
+}
+
+function resultOf(scenario: Scenario): CoreChaosResult {
   try {
     return scenario.run();
   } catch (error) {
@@ -62,7 +71,7 @@ class Scenario {
   readonly #snapshots: boolean;
   readonly #readRate: number;
 
-  constructor(seed: number, options: ScenarioOptions) {
+  constructor(seed: number, options: ScenarioOptions, hasRepairs: boolean) {
     this.#seed = seed;
     const rng = (this.#rng = new Random(seed ^ 0x5bd1e995));
     const voters = pick(rng, [1, 2, 3, 3, 3, 3, 4, 5, 5]);
@@ -104,7 +113,9 @@ class Scenario {
       maxDiskMs,
     });
     this.plan = new FaultPlan(this.cluster.events, seed, options.faults);
-    this.#nemesis = new CoreNemesis(this.cluster, this.plan, { seed, changes, maxDiskMs });
+    const repairs = hasRepairs ? new CoreRepairs(this.cluster) : null;
+    if (repairs !== null) this.#repairLater(repairs);
+    this.#nemesis = new CoreNemesis(this.cluster, this.plan, { seed, changes, maxDiskMs, repairs });
   }
 
   run(): CoreChaosResult {
@@ -128,6 +139,13 @@ class Scenario {
     this.plan.later(pauseMs, () => {
       this.#load();
       this.#loadLater();
+    });
+  }
+
+  #repairLater(repairs: CoreRepairs): void {
+    this.plan.later(this.#rng.between(0, 20) + idleMs(this.#seed, this.cluster.nowMs), () => {
+      repairs.step(this.#rng);
+      this.#repairLater(repairs);
     });
   }
 

@@ -89,6 +89,7 @@ export class CoreCluster extends World<CoreNode> implements CoreWorld {
     if (lost) return;
     const lane = `${from.id}>${to}${laneOf(packet)}`;
     const { incarnation } = from;
+    const lastToken = this.#token;
     const addressee = this.node(to)?.incarnation;
     const copies = random.next() < conditions.duplicateRate ? 2 : 1;
     for (let i = 0; i < copies; i++) {
@@ -110,7 +111,7 @@ export class CoreCluster extends World<CoreNode> implements CoreWorld {
         // that has not been verified since its start would learn that it lacks entries it has acknowledged (core run
         // 4271).
         if (isLossReport(packet) && receiver.incarnation !== addressee) return;
-        receiver.receive(from.id, packet);
+        receiver.receive(from.id, packet, lastToken);
       });
     }
   }

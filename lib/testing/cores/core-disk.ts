@@ -1,9 +1,9 @@
 import type { ConfigAt } from '../../core/config-stack.ts';
 import type { AckOffer } from '../../core/effects.ts';
 import type { Random } from '../../core/random.ts';
-import type { CoreInit } from '../../core/state.ts';
+import type { CoreInit, StoredLog } from '../../core/state.ts';
 import type { Config, EntryId, Index, SnapshotMeta, Term } from '../../core/types.ts';
-import { ModelDisk, type ModelWrite } from '../checks/model-log.ts';
+import { ModelDisk, type ModelLog, type ModelWrite } from '../checks/model-log.ts';
 import { below } from '../scenario.ts';
 
 export interface CoreWrite extends ModelWrite {
@@ -22,6 +22,8 @@ export class CoreDisk extends ModelDisk {
   damage: 'hole' | 'short' | null = null;
   /** The entry with which the log ended before a `hole`, if the node can tell. */
   lostEnd: EntryId | null = null;
+  /** The log before a `hole` that can be repaired. */
+  hiddenLog: ModelLog | null = null;
   #writes: CoreWrite[] = [];
 
   submit(write: CoreWrite): void {
@@ -64,15 +66,42 @@ export class CoreDisk extends ModelDisk {
     else log.reset(this.snapshot?.index ?? 0, this.snapshot?.term ?? 0);
   }
 
+  /** Makes the log unreadable until `mend`. The node must be down. */
+  hideLog(): void {
+    const { log } = this;
+    this.#fitToSnapshot(log);
+    this.damage = 'hole';
+    this.hiddenLog = log.clone();
+    this.lostEnd = { index: log.lastIndex, term: log.lastTerm };
+    log.reset(this.snapshot?.index ?? 0, this.snapshot?.term ?? 0);
+  }
+
+  /** Brings the hidden log back. */
+  mend(): StoredLog {
+    Object.assign(this.log, this.hiddenLog);
+    this.damage = this.hiddenLog = this.lostEnd = null;
+    return this.#storedLog();
+  }
+
   storeSnapshot(snapshot: SnapshotMeta): void {
     if (!this.snapshot || snapshot.index > this.snapshot.index) this.snapshot = snapshot;
   }
 
-  /** Returns the state a start finds. A log that does not reach the snapshot is emptied and restarts after it. */
+  /** Returns the state a start finds. */
   recover(bootstrap: Config, nowMs: number): CoreInit {
-    const { log } = this;
+    this.#fitToSnapshot(this.log);
+    if (this.hiddenLog !== null) this.#fitToSnapshot(this.hiddenLog);
+    return { hardState: this.hardState, snapshot: this.snapshot, ...this.#storedLog(), bootstrap, nowMs };
+  }
+
+  /** A log that does not reach the snapshot is emptied and restarts after it. */
+  #fitToSnapshot(log: ModelLog): void {
     const meta = this.snapshot;
     if (meta && log.termAt(meta.index) !== meta.term) log.reset(meta.index, meta.term);
+  }
+
+  #storedLog(): StoredLog {
+    const { log } = this;
     const configs: ConfigAt[] = [];
     const termRuns: { first: Index; term: Term }[] = [];
     for (const e of log.entries) {
@@ -80,16 +109,12 @@ export class CoreDisk extends ModelDisk {
       if (e.config) configs.push({ index: e.index, config: e.config });
     }
     return {
-      hardState: this.hardState,
-      snapshot: meta,
       prevIndex: log.prevIndex,
       prevTerm: log.prevTerm,
       termRuns,
       lastIndex: log.lastIndex,
       sizes: log.entries.map((e) => e.sizeBytes),
       configs,
-      bootstrap,
-      nowMs,
     };
   }
 

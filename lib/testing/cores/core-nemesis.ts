@@ -3,6 +3,7 @@ import type { Random } from '../../core/random.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import { memberOf, type CoreCluster } from './core-cluster.ts';
 import type { CoreNode } from './core-node.ts';
+import type { CoreRepairs } from './core-repairs.ts';
 import { normalConditions, partition, partitionKinds } from '../faults.ts';
 import { drawQuorum, hasImpatience, hasQuorums, pick, type FaultPlan } from '../scenario.ts';
 
@@ -15,6 +16,8 @@ export interface CoreNemesisOptions {
   readonly changes: boolean;
   /** The normal value, to which a slow disk returns. */
   readonly maxDiskMs: number;
+  /** Set in runs with more damage, and with its repair. */
+  readonly repairs: CoreRepairs | null;
 }
 
 /** Injects every kind of fault that Raft survives into a cluster of cores, and never more than that. */
@@ -58,7 +61,11 @@ export class CoreNemesis {
     const node = pick(rng, cluster.nodes);
     const other = pick(rng, cluster.nodes);
     const roll = rng.next() * 100;
-    if (roll < 18) this.#crash(node, rng);
+    const { repairs } = this.#options;
+    if (repairs !== null && rng.next() < 0.2) {
+      if (roll < 40) repairs.damage(rng);
+      else this.#rot(node, rng);
+    } else if (roll < 18) this.#crash(node, rng);
     else if (roll < 26) this.#pause(node, rng);
     else if (roll < 42) this.#partition(rng);
     else if (roll < 58) cluster.healLinks();

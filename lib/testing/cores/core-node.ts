@@ -4,6 +4,7 @@ import {
   type Config,
   EntryKind,
   type Index,
+  type Message,
   type NodeId,
   type SnapshotMeta,
   type Term,
@@ -12,6 +13,7 @@ import { fail } from '../checks/core-checker.ts';
 import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
 import { CoreDisk } from './core-disk.ts';
 import { metasOf, type Packet } from './packet.ts';
+import { ReadWitnesses } from './read-witnesses.ts';
 import { below } from '../scenario.ts';
 import type { AckOffer, Effects } from '../../core/effects.ts';
 import { SimClock } from '../sim-clock.ts';
@@ -43,7 +45,7 @@ export class CoreNode {
   incarnation = 0;
   applied: Index = 0;
   #clock!: SimClock;
-  inbox: { readonly from: NodeId; readonly packet: Packet }[] = [];
+  inbox: { readonly from: NodeId; readonly packet: Packet; readonly lastToken: number }[] = [];
   #actions: (() => void)[] = [];
   #durableTicket = 0;
   #ackedTicket = 0;
@@ -53,8 +55,11 @@ export class CoreNode {
   #tickAtMs = Infinity;
   #lastTerm: Term = 0;
   #lastCommit: Index = 0;
+  /** The end of the log after the last turn. A message of this turn may be older than the entries after it. */
+  #drainedIndex: Index = 0;
   #lastConfig!: Config;
   #reads = new Set<number>();
+  readonly #witnesses = new ReadWitnesses();
   #leavesQuarantine = false;
 
   constructor(cluster: CoreWorld, id: NodeId, bootstrap: Config) {
@@ -102,7 +107,47 @@ export class CoreNode {
     this.#lastConfig = this.core.config;
     this.applied = disk.snapshot?.index ?? 0;
     this.#cluster.checker.checkLog(this);
+    if (disk.hiddenLog !== null) this.#repairLog();
     this.planTurn(0);
+  }
+
+  /** Keeps the damaged log for as long as it takes to fetch what it lacks. */
+  #repairLog(): void {
+    const { core, disk } = this;
+    const regain = (): void => {
+      if (!core.keepDamagedLog(true)) fail(this, 'has given up a log that is being repaired');
+      core.regainLog(disk.mend());
+      Object.assign(this.log, disk.log.clone());
+      core.leaveQuarantine();
+      this.#cluster.trace(`${this.id} has its log back`);
+    };
+    core.keepDamagedLog(true);
+    this.after(this.#cluster.random.between(0, 1000), () => this.act(regain));
+  }
+
+  /** Offers the core the entries of `source` after `prevIndex`, which no leader has sent. */
+  adopt(source: ModelLog, prevIndex: Index): void {
+    const { lastIndex: last, lastTerm: term } = source;
+    const entries = source.slice(prevIndex + 1, last);
+    const may = this.core.mayAdopt({ index: last, term });
+    const fields = { term, prevIndex, prevTerm: source.termAt(prevIndex), commit: last, last };
+    const first = this.core.adopt({ kind: 'append', ...fields, entries: metasOf(entries) });
+    if (first === 0) return;
+    this.#cluster.trace(`${this.id} adopts ${first}…${last}/${term}`);
+    if (!may) fail(this, 'adopts a log that it may not');
+    this.#take(entries, first);
+  }
+
+  /** Goes back to its own snapshot and applies the log again, as after a command that has met a damaged page. */
+  rewind(): void {
+    const { core } = this;
+    const meta = this.disk.snapshot;
+    if (meta === null || meta.index > this.applied || !core.beginInstall(meta, true)) return;
+    this.#cluster.trace(`${this.id} rewinds to ${meta.index}`);
+    this.#afterDiskWork(() => {
+      core.snapshotInstalled(true);
+      this.applied = meta.index;
+    });
   }
 
   crash(): void {
@@ -131,8 +176,9 @@ export class CoreNode {
     this.planTurn(0);
   }
 
-  receive(from: NodeId, packet: Packet): void {
-    this.inbox.push({ from, packet });
+  /** `lastToken`: the last read that had begun anywhere when the packet was sent. */
+  receive(from: NodeId, packet: Packet, lastToken: number): void {
+    this.inbox.push({ from, packet, lastToken });
     this.planTurn(this.#cluster.random.next() < 0.5 ? 0 : this.#cluster.random.next());
   }
 
@@ -184,7 +230,8 @@ export class CoreNode {
     this.#afterDiskWork(() => {
       disk.storeSnapshot(meta);
       const to = index - trailing;
-      if (to <= core.prevIndex) return;
+      // A rewind needs the entries after the older snapshot.
+      if (to <= core.prevIndex || to > (core.state.installing?.index ?? to)) return;
       core.compact(to);
       log.compactTo(to);
       if (disk.log.termAt(to) >= 0) disk.log.compactTo(to);
@@ -248,7 +295,9 @@ export class CoreNode {
     if (diskFirst) this.#handleDurable();
     const inbox = this.inbox;
     this.inbox = [];
-    for (const { from, packet } of inbox) {
+    for (const { from, packet, lastToken } of inbox) {
+      if (packet.kind === 'message' && packet.message.term === core.term)
+        this.#witnesses.hear(from, lastToken);
       this.#deliver(from, packet);
       this.#check();
     }
@@ -319,10 +368,14 @@ export class CoreNode {
     const first = core.receive(from, m.kind === 'append' ? { ...m, entries: metasOf(packet.entries) } : m);
     if (first === 0) return;
     if (m.kind !== 'append') fail(this, `takes entries from ${m.kind}`);
+    this.#take(packet.entries, first);
+  }
+
+  #take(entries: readonly ModelEntry[], first: Index): void {
     this.#recordCreated();
     if (first <= this.#lastCommit) fail(this, `replaces entry ${first}, committed ${this.#lastCommit}`);
     this.log.truncateFrom(first);
-    for (const e of packet.entries) if (e.index >= first) this.#append(e);
+    for (const e of entries) if (e.index >= first) this.#append(e);
   }
 
   #append(entry: ModelEntry): void {
@@ -352,6 +405,8 @@ export class CoreNode {
     }
     for (const { to, message } of e.messages) {
       this.#cluster.checker.sent(this, to, message);
+      this.#checkAmendments(to, message);
+      if (message.kind === 'readResponse' && message.ok) this.#checkProof(message.token);
       const entries = message.kind === 'append' ? this.log.slice(message.prevIndex + 1, message.last) : [];
       if (message.kind === 'append' && entries.length !== message.last - message.prevIndex) {
         fail(this, `sends ${message.prevIndex + 1}…${message.last}, has ${entries.length} of them`);
@@ -359,6 +414,7 @@ export class CoreNode {
       this.#cluster.send(this, to, { kind: 'message', message, entries });
     }
     for (const r of e.reads) {
+      this.#checkProof(r.token);
       this.#cluster.checker.readConfirmed(this, r.token, r.index);
       this.#reads.delete(r.token);
     }
@@ -367,8 +423,25 @@ export class CoreNode {
       this.#reads.delete(token);
     }
     for (const peer of e.snapshots) this.#cluster.sendSnapshot(this, peer);
+    this.#drainedIndex = this.log.lastIndex;
+    this.#witnesses.configs.clear();
     this.#apply();
     this.#planTick(e.nextDeadlineMs);
+  }
+
+  #checkProof(token: number): void {
+    if (this.core.role === 'leader' && !this.#witnesses.prove(this.id, token))
+      fail(this, `confirms read ${token}, and has heard too few voters since it began`);
+  }
+
+  /** Checks that a follower hears of the commit of an amended entry only if it has the amendment. */
+  #checkAmendments(to: NodeId, m: Message): void {
+    const progress = this.core.progressOf(to);
+    if ((m.kind !== 'append' && m.kind !== 'heartbeat') || !progress || progress.lostNonce !== 0) return;
+    const known = m.kind === 'append' ? m.prevIndex : progress.match;
+    for (let index = known + 1; index <= this.#drainedIndex; index++)
+      if (m.commit >= (this.log.get(index)?.config?.amendment?.index ?? Infinity))
+        fail(this, `tells ${to} of commit ${m.commit} without the amendment in ${index}`);
   }
 
   #apply(): void {
@@ -401,6 +474,7 @@ export class CoreNode {
     // in the same step.
     const config = this.#lastConfig;
     this.#lastConfig = core.config;
+    this.#witnesses.configs.add(core.config);
     if (core.commitIndex !== this.#lastCommit) {
       this.#recordCreated();
       this.#cluster.checker.commitMoved(this, this.#lastCommit, core.commitIndex, [config]);

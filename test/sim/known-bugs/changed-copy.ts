@@ -31,12 +31,16 @@ export class ChangedCopy {
   /** Replaces a text that occurs exactly once. */
   change(module: string, from: string, to: string): void {
     const file = join(this.#directory, `${module}.js`);
-    const parts = readFileSync(file, 'utf8').split(from);
-    if (parts.length !== 2) throw new Error(`${module}: not there once: ${from}`);
-    writeFileSync(file, parts.join(to));
+    writeFileSync(file, replacedOnce(readFileSync(file, 'utf8'), from, to));
   }
 
   load<Exports>(module: string): Promise<Exports> {
     return import(pathToFileURL(join(this.#directory, `${module}.js`)).href) as Promise<Exports>;
   }
+}
+
+export function replacedOnce(code: string, from: string, to: string): string {
+  const parts = code.split(from);
+  if (parts.length !== 2) throw new Error(`not there once: ${from}`);
+  return parts.join(to);
 }

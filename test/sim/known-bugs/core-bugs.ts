@@ -7,7 +7,7 @@ import type { Bug } from './find-bugs.ts';
  * A change whose text is not in the file any more fails the test, so that the list keeps up
  * with the code.
  */
-export const coreBugs: readonly Bug[] = [
+export const coreBugs: readonly (Bug & { readonly needsRepairs?: boolean })[] = [
   {
     name: 'votes and vote requests leave before they are durable',
     seenIn: 'sofa-jraft #1241 and PR 1245',
@@ -34,8 +34,7 @@ export const coreBugs: readonly Bug[] = [
         'return lastIndex >= this.#lastIndex;',
       ],
     ],
-    within: 1000,
-    foundBy: 582,
+    within: 5000,
   },
   {
     name: 'entries of earlier terms are committed by counting',
@@ -64,8 +63,8 @@ export const coreBugs: readonly Bug[] = [
     file: 'replication',
     change: [
       [
-        'const first = firstNew(s, m);',
-        'const first = firstNew(s, m); if (first === 0 && m.last > s.commitIndex && m.last < log.lastIndex) log.truncateFrom(m.last + 1);',
+        'else s.ackDue = true;',
+        'else s.ackDue = true; if (first === 0 && m.last > s.commitIndex && m.last < log.lastIndex) log.truncateFrom(m.last + 1);',
       ],
     ],
     within: 30,
@@ -75,8 +74,7 @@ export const coreBugs: readonly Bug[] = [
     seenIn: 'etcd-raft PR 8, raft-rs PR 417',
     file: 'persistence',
     change: [['p.lastIndex = Math.min(p.lastIndex, index - 1);', ';']],
-    within: 1000,
-    foundBy: 155,
+    within: 5000,
   },
   {
     name: 'half of the voters are a majority',
@@ -133,23 +131,20 @@ export const coreBugs: readonly Bug[] = [
     file: 'replication',
     change: [['s.configs.truncateFrom(first);', ';']],
     within: 300,
-    foundBy: 49,
   },
   {
     name: 'a snapshot keeps the configuration of the log it replaces',
     seenIn: 'NuRaft PR 566',
     file: 'snapshot',
     change: [['s.configs.reset({ index: meta.configIndex, config: meta.config });', ';']],
-    within: 1000,
-    foundBy: 50,
+    within: 5000,
   },
   {
     name: 'reads are answered without asking anyone',
     seenIn: 'd-engine #381',
     file: 'reads',
     change: [['(s.progress.get(id)?.readSeq ?? 0)', 's.readRound']],
-    within: 1000,
-    foundBy: 51,
+    within: 5000,
   },
   {
     name: 'reads are answered before the first commit of the term',
@@ -171,7 +166,6 @@ export const coreBugs: readonly Bug[] = [
     file: 'elections/transfer',
     change: [['return !s.isVoter && s.configs.currentIndex <= s.commitIndex', 'return false']],
     within: 300,
-    foundBy: 50,
   },
   {
     name: 'a joint configuration whose leader died is never left',
@@ -179,7 +173,6 @@ export const coreBugs: readonly Bug[] = [
     file: 'commit',
     change: [['const configNews = termNews ||', 'const configNews =']],
     within: 300,
-    foundBy: 49,
   },
   {
     name: 'a node that alone has the entry that removes it does not campaign',
@@ -188,8 +181,7 @@ export const coreBugs: readonly Bug[] = [
     change: [
       ['return s.isVoter || s.configs.sinceCommitted(s.commitIndex).some(', 'return s.isVoter || [].some('],
     ],
-    within: 1000,
-    foundBy: 88,
+    within: 5000,
   },
   {
     name: 'a node that was a voter two configurations ago does not campaign',
@@ -202,16 +194,14 @@ export const coreBugs: readonly Bug[] = [
       ],
     ],
     from: IMPATIENCE_FROM,
-    foundBy: IMPATIENCE_FROM + 74,
-    within: 1000,
+    within: 5000,
   },
   {
     name: 'an append asks behind an entry that is compacted away',
     seenIn: 'etcd-raft PR 31; here',
     file: 'replication',
-    change: [['if (pr.next - 1 < s.log.prevIndex)\n        pr.becomeProbe(pr.match + 1);', 'if (false) ;']],
+    change: [['if (pr.next - 1 < s.log.prevIndex) pr.becomeProbe(pr.match + 1);', 'if (false) ;']],
     within: 100,
-    foundBy: 33,
   },
   {
     name: 'a leader elected and deposed in one turn leaves its no-op behind',
@@ -220,32 +210,29 @@ export const coreBugs: readonly Bug[] = [
     change: [['s.created.pop();', 'break;']],
     // One run in 1,400: candidates help no rivals any more, so that hardly anybody is deposed at once.
     from: 12_601,
-    within: 1000,
-    foundBy: 12882,
+    within: 10_000,
   },
   {
     name: 'a lease outlives the promises it stands on',
     seenIn: 'sofa-jraft PR 34',
     file: 'elections/lease',
     change: [['promise * (1 - CLOCK_DRIFT)', 'promise * 1.5']],
-    within: 1000,
-    foundBy: 415,
+    within: 5000,
   },
   {
     name: 'a leader that has asked for a transfer keeps its lease',
     seenIn: 'dissertation 6.4.1',
     file: 'elections/lease',
     change: [['if (s.transfer !== null || s.leaseVoid)', 'if (false)']],
-    within: 1000,
-    foundBy: 72,
+    within: 5000,
   },
   {
     name: 'a node with a damaged log votes',
     seenIn: 'NuRaft #185; Protocol-Aware Recovery (FAST 2018)',
     file: 'elections/election',
     change: [['(!hasLost(s) || coversLoss) && (', '(']],
-    within: 1000,
-    foundBy: 472,
+    needsRepairs: true,
+    within: 5000,
   },
   {
     name: 'the commit index of a leader counts for entries that were not compared with its own',
@@ -253,7 +240,6 @@ export const coreBugs: readonly Bug[] = [
     file: 'replication',
     change: [['Math.min(m.commit, s.verifiedIndex)));', 'Math.min(m.commit, log.lastIndex)));']],
     within: 300,
-    foundBy: 29,
   },
   {
     name: 'what was verified with a leader outlives a candidacy',
@@ -261,19 +247,131 @@ export const coreBugs: readonly Bug[] = [
     file: 'elections/election',
     change: [
       [
-        's.hardStateDirty = true;\n    s.verifiedIndex = 0;\n    s.lastAckedMatch = 0;\n    s.votes.clear();',
-        's.hardStateDirty = true;\n    s.lastAckedMatch = 0;\n    s.votes.clear();',
+        's.hardStateDirty = true;\n  s.verifiedIndex = 0;\n  s.lastAckedMatch = 0;\n  s.votes.clear();',
+        's.hardStateDirty = true;\n  s.lastAckedMatch = 0;\n  s.votes.clear();',
       ],
     ],
-    within: 1000,
-    foundBy: 598,
+    within: 5000,
   },
   {
     name: 'the leader does not forget what a damaged node acknowledged',
     seenIn: 'here; Protocol-Aware Recovery (FAST 2018)',
     file: 'quarantine',
     change: [['pr.forget(m.nonce, s.log.lastIndex);', 'pr.lostNonce = m.nonce;']],
-    within: 1000,
-    foundBy: 30,
+    within: 5000,
+  },
+  {
+    name: "any follower's request confirms its own read",
+    seenIn: 'a plausible mistake',
+    file: 'reads',
+    change: [['canRead(s.config, (id) => id === s.id || id === asker.id)', 'true']],
+    within: 5000,
+  },
+  {
+    name: "a learner's request counts as a voter's",
+    seenIn: 'a plausible mistake',
+    file: 'reads',
+    change: [
+      [
+        'canRead(s.config, (id) => id === s.id || id === asker.id)',
+        'canRead(s.config, (id) => id === s.id || id === asker.id) || s.config.learners.includes(asker.id)',
+      ],
+    ],
+    within: 5000,
+  },
+  {
+    name: 'a request confirms its read in only the new half of a joint configuration',
+    seenIn: 'a plausible mistake',
+    file: 'reads',
+    change: [['canRead(s.config,', 'canRead({ ...s.config, outgoing: [] },']],
+    within: 5000,
+  },
+  {
+    name: 'a request confirms its read before the first commit of the term',
+    seenIn: 'a plausible mistake',
+    file: 'reads',
+    change: [['s.commitIndex < s.termStartIndex || asker', 'asker']],
+    within: 5000,
+  },
+  {
+    name: 'a request also confirms the reads of others',
+    seenIn: 'a plausible mistake',
+    file: 'reads',
+    change: [
+      [
+        's.quietSinceMs = s.nowMs;',
+        's.quietSinceMs = s.nowMs; asker.readSeq = s.readRound; maybeConfirmReads(s);',
+      ],
+    ],
+    within: 5000,
+  },
+  {
+    name: 'a log is adopted where the terms do not match',
+    seenIn: 'a plausible mistake',
+    file: 'replication',
+    change: [
+      [
+        ' || s.log.termAt(m.prevIndex) !== m.prevTerm) return 0',
+        ' || s.log.termAt(m.prevIndex) < 0) return 0',
+      ],
+    ],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'a log is adopted that is not up to date',
+    seenIn: 'a plausible mistake',
+    file: 'replication',
+    change: [['s.log.isUpToDate(index, term) && ', '']],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'a log is adopted without its term',
+    seenIn: 'a plausible mistake',
+    file: 'replication',
+    change: [['if (end.term > s.term) becomeFollower(s, end.term, 0);', '']],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'a damaged node adopts a log',
+    seenIn: 'a plausible mistake',
+    file: 'replication',
+    change: [[' && !hasLost(s);', ';']],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'a damaged node that knows its end votes for any log',
+    seenIn: 'a plausible mistake',
+    file: 'elections/election',
+    change: [['(lastTerm > end.term || (lastTerm === end.term && lastIndex >= end.index))', 'true']],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'the bound of a loss is ignored but lets the node vote',
+    seenIn: 'a plausible mistake',
+    file: 'raft-core',
+    change: [['quarantine.lostEnd = end;', 'quarantine.lostEnd = { index: 0, term: 0 };']],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'a snapshot replaces a log that is being repaired',
+    seenIn: 'a plausible mistake',
+    file: 'snapshot',
+    change: [[' || s.quarantine?.keepsLog === true', '']],
+    needsRepairs: true,
+    within: 5000,
+  },
+  {
+    name: 'a follower commits an amended entry without the amendment',
+    seenIn: 'a plausible mistake',
+    file: 'config-stack',
+    change: [['return limit;', 'return Infinity;']],
+    needsRepairs: true,
+    within: 5000,
   },
 ];

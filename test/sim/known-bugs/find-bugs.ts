@@ -2,7 +2,7 @@ import type { Test } from 'tap';
 import { testDir } from '../../support/test-dir.ts';
 import { ChangedCopy } from './changed-copy.ts';
 
-/** A known bug, as a change of one line or a few in the compiled code. */
+/** A known bug, as a change of one line or a few in the compiled code, or in the sources of the core. */
 export interface Bug {
   readonly name: string;
   /** Who had it. */
@@ -41,17 +41,27 @@ export function findBugs(t: Test, scenario: Scenario, bugs: readonly Bug[]): voi
       const run = (await copy.load<Record<string, (seed: number, options?: object) => unknown>>(module))[
         name
       ]!;
-      const { from = 1, within, foundBy } = bug;
-      const seeds = Array.from({ length: within }, (_, i) => from + i);
-      for (const seed of foundBy !== undefined && seeds.includes(foundBy) ? [foundBy, ...seeds] : seeds) {
-        try {
-          await run(seed, bug.options);
-        } catch (error) {
-          t.pass(`found with seed ${seed}: ${(error as Error).message}`);
-          return;
-        }
-      }
-      t.fail(`not found within ${within} seeds (${bug.seenIn})`);
+      await findSeed(t, bug, run);
     });
   }
+}
+
+/** Asserts that a seed fails, and resolves to it. */
+export async function findSeed(
+  t: Test,
+  bug: Bug,
+  run: (seed: number, options?: object) => unknown,
+): Promise<number | null> {
+  const { from = 1, within, foundBy } = bug;
+  const seeds = Array.from({ length: within }, (_, i) => from + i);
+  for (const seed of foundBy === undefined ? seeds : [foundBy, ...seeds]) {
+    try {
+      await run(seed, bug.options);
+    } catch (error) {
+      t.pass(`found with seed ${seed}: ${(error as Error).message}`);
+      return seed;
+    }
+  }
+  t.fail(`not found within ${within} seeds (${bug.seenIn})`);
+  return null;
 }

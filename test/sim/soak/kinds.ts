@@ -1,4 +1,4 @@
-import { coreChaos } from '../../../lib/testing/cores/core-chaos.ts';
+import { coreChaos, coreRepairChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { ScenarioFailure, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import { importAll } from '../../support/import-all.ts';
@@ -32,6 +32,11 @@ const added = (await importAll<{ kinds: Kinds }>('soak')).flatMap(({ kinds }) =>
 
 export const kinds: Kinds = {
   core: { chunk: 40, shrinks: true, run: async (seed, options) => coreChaos(seed, options).virtualMs },
+  'core-repair': {
+    chunk: 40,
+    shrinks: true,
+    run: async (seed, options) => coreRepairChaos(seed, options).virtualMs,
+  },
   cluster: {
     chunk: 4,
     shrinks: true,

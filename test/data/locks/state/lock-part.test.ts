@@ -283,7 +283,7 @@ for (const [level, leaders, leftMs] of [
       const tick = ({ part }: Locks, afterMs: number, newLeader = false): void =>
         part.tick({ index: ++revision, revision, timeMs: (timeMs += afterMs), newLeader });
       for (let i = 0; i < leaders; i++) tick(locks, 6000 / leaders, true);
-      await restored.part.restore(chunked(await collect(locks.part.snapshot()), 7));
+      await restored.part.restore(chunked(collect(locks.part.snapshot()), 7));
       tick(restored, leftMs - 1);
       t.strictSame(restored.holders, ['a']);
       tick(restored, 1);

@@ -1,0 +1,128 @@
+/**
+ * The guards of lib/core whose removal no test notices, by the reason. A guard that protects a result does not belong here:
+ * give it a case in test/core/rules.
+ */
+export const survivors: Readonly<Record<string, readonly string[]>> = {
+  'Only a leader has progress, and the guard beside this one asks for that.': [
+    "elections/transfer startTransfer: s.role !== 'leader'",
+    "quarantine handleLostLog: s.role !== 'leader'",
+    "raft-core peerReached: s.role !== 'leader'",
+    "replication handleAppendAck: s.role !== 'leader'",
+    "replication handleHeartbeatAck: s.role !== 'leader'",
+    "replication peerLost: s.role !== 'leader'",
+    "replication snapshotFinished: s.role !== 'leader'",
+  ],
+  'A leader has progress for exactly the other members, so each of these follows from the rest.': [
+    'elections/election renewQuorum: pr !== undefined',
+    'elections/transfer startTransfer: to === 0',
+    'elections/transfer startTransfer: to === s.id',
+    'elections/transfer startTransfer: !s.progress.has(to)',
+  ],
+  'A leader names itself as the leader, and a candidate nobody, so the check of `s.leader` beside it covers the role.':
+    [
+      "elections/election becomeFollower: s.role === 'leader'",
+      "elections/election leaderConnectionRefused: s.role === 'leader'",
+      "elections/election handleVoteRequest: s.role === 'leader'",
+      "quarantine handleRefetch: s.role !== 'follower'",
+      "raft-core campaignSoon: s.role === 'leader'",
+      "reads askingLost: s.role !== 'leader'",
+      "replication followLeader: s.role !== 'follower'",
+      "snapshot snapshotTraffic: s.role !== 'follower'",
+    ],
+  'A candidate names no leader. A leader has verified nothing, and owes no ack.': [
+    "persistence offerAck: s.role !== 'follower'",
+    "replication sendDueAck: s.role !== 'follower'",
+  ],
+  'Within a term, `becomeFollower` is not called on a follower that knows its leader.': [
+    'elections/election becomeFollower: s.leader === leader',
+    'elections/election becomeFollower: s.leader !== leader',
+  ],
+  'The handlers of both messages name the leader again (`followLeader`).': [
+    "dispatch receive: m.kind === 'append'",
+    "dispatch receive: m.kind === 'heartbeat'",
+  ],
+  '`termAt` is −1 beyond the log, so the comparison of terms that follows has the same result.': [
+    'commit maybeCommit: index === Infinity',
+    'replication firstNew: index > log.lastIndex',
+  ],
+  "Only entries of the leader's own term get here.": [
+    'commit maybeCommit: s.commitIndex >= s.termStartIndex',
+  ],
+  'The base configuration is committed and covered by the snapshot: nothing asks below it or truncates it.': [
+    'config-stack at: i > 0',
+    'config-stack truncateFrom: this.#stack.length > 1',
+  ],
+  'It keeps an index within an array. Beyond it, the comparison with `undefined` is false, too.': [
+    'log-view truncateFrom: this.#runFirst.length > 0',
+    'log-view compactTo: dead + 1 < this.#runFirst.length',
+    'quorum insert: at > 0',
+  ],
+  'It only saves work: what it skips would change nothing.': [
+    'elections/election mayCampaign: s.isVoter',
+    'elections/election forgetLeader: s.leader === 0',
+    'elections/pre-vote settlePreVotes: s.preVotesAsked.length > 0',
+    'log-view append: at >= this.#sizes.length',
+    'persistence releaseMessages: released > 0',
+    'progress #clearWindow: this.#window.length > 0',
+    'raft-core drain: s.quiescenceMs > 0',
+    'replication handleAppendAck: pr.acked(m.match)',
+    'replication takeEntries: first <= log.lastIndex',
+    'spare-followers chooseSpares: spareHoldMs === 0',
+    'spare-followers reviewSpares: pr.heldUntilMs === null',
+    'quiescence beginRound: restMs > 0',
+    'quiescence quiesceOnceAnswered: s.quiescenceMs === 0',
+  ],
+  'It only starts a round for reads that `drain` would start in the same turn.': [
+    'commit maybeCommit: termNews',
+  ],
+  '`startPreVote` clears the flag beside it.': ['elections/election requestVotes: !pre'],
+  'A candidate has voted for itself, and `countVotes` checks the disk again.': [
+    'elections/election ownVoteDurable: !s.hardStateDurable',
+    'elections/election ownVoteDurable: s.vote !== s.id',
+  ],
+  'It only decides whether a candidate that needs the missed leader tries again a little sooner.': [
+    'elections/election handleVoteResponse: !m.granted',
+  ],
+  'A leader whose removal is committed is transferring or has stepped down. Both are checked before.': [
+    'elections/lease leaseUntil: !s.isVoter',
+  ],
+  '`receive` has made the terms equal.': ['elections/transfer handleTimeoutNow: m.term === s.term'],
+  'Each of the two repeats the other.': [
+    'log-view compactTo: index <= this.#prevIndex',
+    'snapshot compact: index <= s.log.prevIndex',
+  ],
+  "A committed joint configuration is left at once, or the check of the term's first commit refuses.": [
+    'membership proposeSettings: s.config.outgoing.length > 0',
+  ],
+  'A write without entries has a term or a reset, for which `offerAck` offers nothing.': [
+    'persistence takePersist: hasEntries',
+  ],
+  'The loop after it repeats the condition.': ['persistence durable: pendingPersists[0]!.ticket > ticket'],
+  'The kinds are equal by then. It is there for the compiler.': [
+    "persistence repeats: earlier.kind === 'appendAck'",
+  ],
+  'Other states have been ruled out before.': [
+    "progress lacksOnlyHeld: this.state === 'replicate'",
+    "replication handleAppendAck: pr.state === 'probe'",
+  ],
+  'It only keeps a pause that is shorter than the usual one from bringing a heartbeat forward.': [
+    'quiescence quiesceOnceAnswered: s.heartbeatDeadlineMs >= untilMs',
+  ],
+  'Only a leader has reads that wait for a round.': ["reads startReadRound: s.role !== 'leader'"],
+  'At most one round is in flight, and its end settles all of its reads.': [
+    'reads startReadRound: read.round !== 0',
+    'reads maybeConfirmReads: read.round > s.confirmedRound',
+  ],
+  'Without it, a later read may be requested twice, and the second answer is ignored.': [
+    'reads answersLost: s.askedReads.size > 0',
+  ],
+  "A leader's term is durable and its reads do not fail. Snapshots are requested and handed out within `drain`.":
+    [
+      'replication isSettled: s.hardStateDirty',
+      'replication isSettled: s.snapshotsWanted.length > 0',
+      'replication isSettled: s.failedReads.length > 0',
+    ],
+  'Whatever sets the flag also changes the term or the vote.': [
+    'state hardStateDurable: !this.hardStateDirty',
+  ],
+};
