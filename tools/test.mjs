@@ -35,6 +35,10 @@ const env = { ...process.env, TAP_TIMEOUT: String(TIMEOUT_S) };
 // Tests read the output of programs, and it must not depend on where this command was called.
 delete env.FORCE_COLOR;
 delete env.TAP_FILE;
+// No test may find the AWS account of whoever runs it, or ask a metadata service for one.
+for (const name of Object.keys(env)) if (name.startsWith('AWS_')) Reflect.deleteProperty(env, name);
+env.AWS_EC2_METADATA_DISABLED = 'true';
+env.AWS_CONFIG_FILE = env.AWS_SHARED_CREDENTIALS_FILE = 'no-such-file';
 // No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
 delete env.NODE_EXTRA_CA_CERTS;
 

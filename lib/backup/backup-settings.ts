@@ -2,7 +2,7 @@ import path from 'node:path';
 import { type BackupKey, parseKeys, readKeyFile } from './backup-keys.ts';
 import type { BackupStore } from './stores/backup-store.ts';
 import { deviceOf, DirectoryStore } from './stores/directory-store.ts';
-import { type OpenStore, openStore } from './stores/open-store.ts';
+import { looksLikeAddress, type OpenStore, openStore } from './stores/open-store.ts';
 import type { S3Credentials } from './stores/s3-store.ts';
 import {
   badOption,
@@ -14,6 +14,7 @@ import {
   type Rules,
   wholeNumber,
 } from '../util/check-options.ts';
+import { onOwnThread } from './stores/file-calls.ts';
 
 /** Where and how a cluster keeps its continuous backup (docs/backup.md). Give all nodes the same settings. */
 export interface BackupSettings {
@@ -31,7 +32,8 @@ export interface BackupSettings {
   readonly intervalMs?: number | undefined;
   /**
    * For S3: called before each request, so it should cache. AWS's credential providers fit. Default: the variables
-   * `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.
+   * `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`, or else the role or profile that
+   * `@aws-sdk/credential-provider-node` finds, if that is installed.
    */
   readonly credentials?: (() => S3Credentials | Promise<S3Credentials>) | undefined;
   /**
@@ -45,6 +47,11 @@ export interface BackupSettings {
    * than when they ran. The data then differs from what clients were told. Default false.
    */
   readonly acceptOtherReplay?: boolean | undefined;
+  /**
+   * Begin no empty cluster while the backup has data or cannot be read: the start waits until `cordwood restore` has filled
+   * `dataDir`. Default false: the cluster begins empty, and warns.
+   */
+  readonly waitForRestore?: boolean | undefined;
 }
 
 /** `BackupSettings`, checked and with every default in place. */
@@ -54,6 +61,9 @@ export interface ResolvedBackup extends OpenStore {
   readonly intervalMs: number;
   readonly restoreIfEmpty: boolean;
   readonly acceptOtherReplay: boolean;
+  readonly waitForRestore: boolean;
+  /** Whether it is a directory whose name was probably meant as a URL. */
+  readonly mayBeMistyped: boolean;
   /** Resolves to whether it is a directory on the file system of the data. */
   isBesideData(): Promise<boolean>;
 }
@@ -69,6 +79,7 @@ const RULES: Rules<Omit<BackupSettings, 'key' | 'url' | 'credentials'>> = {
   intervalMs: wholeNumber(10, 60_000),
   restoreIfEmpty: flag,
   acceptOtherReplay: flag,
+  waitForRestore: flag,
 };
 
 /** @throws CordwoodError `BAD_OPTION` */
@@ -84,7 +95,7 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
   for (const [name, value, { fits, form }] of secret)
     if (value !== undefined && !fits(value)) throw badOption(`backupTo.${name}`, `must be ${form}`);
   const { store, keyFile, keepMs = 7 * DAY_MS, intervalMs = 750, restoreIfEmpty = false } = settings;
-  const { acceptOtherReplay = false } = settings;
+  const { acceptOtherReplay = false, waitForRestore = false } = settings;
   if (acceptOtherReplay && !restoreIfEmpty)
     throw badOption('backupTo.acceptOtherReplay', 'needs restoreIfEmpty');
   if ((url === undefined) === (store === undefined)) throw badOption('backupTo', 'needs either url or store');
@@ -105,14 +116,16 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
     key !== undefined ? parseKeys(key, 'backupTo.key') : keyFile !== undefined ? readKeyFile(keyFile) : [];
   // A node that restores itself has no memory of its own that there ever was a backup.
   const noteFile = restoreIfEmpty ? undefined : path.resolve(dataDir, VOLUME_NOTE);
+  const fs = onOwnThread();
+  const mayBeMistyped = opened.directory !== undefined && !url!.startsWith('file:') && looksLikeAddress(url!);
   const marked = opened.directory !== undefined && {
-    store: new DirectoryStore(opened.directory, restoreIfEmpty, noteFile),
+    store: new DirectoryStore(opened.directory, restoreIfEmpty, noteFile, fs),
   };
   const isBesideData = async (): Promise<boolean> =>
     opened.directory !== undefined &&
-    Promise.all([opened.directory, dataDir].map(deviceOf)).then(
+    Promise.all([opened.directory, dataDir].map((each) => deviceOf(each, fs))).then(
       ([one, other]) => one === other,
       () => false,
     );
-  return { ...opened, ...marked, keys, keepMs, intervalMs, restoreIfEmpty, acceptOtherReplay, isBesideData };
+  return { ...opened, ...marked, keys, keepMs, intervalMs, restoreIfEmpty, acceptOtherReplay, waitForRestore, mayBeMistyped, isBesideData };
 }

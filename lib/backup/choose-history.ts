@@ -1,12 +1,18 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Index } from '../core/types.ts';
-import { type Base, Bases, type History, listHistories, Pieces, Signs } from './object-names.ts';
+import { type Base, Bases, type ClockReading, Clocks, type History, listHistories, numberOf, type Origin, Origins, Pieces, Relation, Signs } from './object-names.ts';
 import { pipelined, type Repository } from './repository.ts';
+import { Obstacle } from './obstacle.ts';
+import { clusterTimeOf, earliestWallTimeOf, wallTimeOf } from './wall-times.ts';
 
 /** What to restore. Without a time or an index: the latest state. */
 export interface Target {
   /** On the cluster's clock. */
   readonly timeMs?: number | undefined;
+  /** Instead of `timeMs`: on the wall clocks. */
+  readonly wallMs?: number | undefined;
+  /** Begin with the base for that state, but go on to the end of its history. */
+  readonly continues?: boolean | undefined;
   readonly index?: Index | undefined;
   /** The name of a history, or `<name>/<writer>` for one branch of it. */
   readonly history?: string | undefined;
@@ -31,6 +37,9 @@ export interface Extent {
   readonly isResting: boolean;
   /** The highest `Writer.claim` at its end. */
   readonly claim: number;
+  /** Empty in the first history of a backup, and in those of version 0.3.0. */
+  readonly origins: readonly Origin[];
+  readonly clocks: readonly ClockReading[];
 }
 
 /** A cluster ships something at least once a day, so one that has been silent for this long has ended. */
@@ -50,7 +59,8 @@ export async function extentOf(repository: Repository, history: History): Promis
   const toMs = Math.max(takenMs, entryMs);
   const sign = (await Signs.all(repository, history, entryMs + 1)).at(-1);
   const life = { seenMs: Math.max(toMs, sign?.timeMs ?? 0), isResting: sign?.rests === 1, claim };
-  return { history, bases, fromMs: bases[0]!.takenMs, toMs, lastIndex, ...life };
+  const [origins, clocks] = await Promise.all([Origins.all(repository, history), Clocks.all(repository, history)]);
+  return { history, bases, origins, clocks, fromMs: bases[0]!.takenMs, toMs, lastIndex, ...life };
 }
 
 /** Lists the histories from which something can be restored, in the order of `listHistories`. */
@@ -70,7 +80,7 @@ export async function listExtents(repository: Repository): Promise<Extent[]> {
  */
 export function chooseHistory(
   extents: readonly Extent[],
-  { timeMs = Infinity, index, history: wanted, cluster }: Target,
+  { wallMs, timeMs = wallMs ?? Infinity, index, history: wanted, cluster }: Target,
   shown: string,
 ): { chosen: Extent; passedOver: Extent[] } {
   if (extents.length === 0) throw new CordwoodError('NOT_FOUND', `${shown} holds no complete backup`);
@@ -79,7 +89,7 @@ export function chooseHistory(
   );
   const having = named.filter((extent) =>
     index === undefined
-      ? extent.fromMs <= timeMs
+      ? (wallMs === undefined ? extent.fromMs : earliestWallTimeOf(extent)) <= timeMs
       : extent.bases[0]!.index <= index && index <= extent.lastIndex,
   );
   if (having.length === 0) {
@@ -93,6 +103,7 @@ export function chooseHistory(
   const left = rivals.filter(
     (one) => index !== undefined || !rivals.some((other) => ends(other, one, timeMs)),
   );
+  if (left.length === 0) throw severalHistories(shown, rivals);
   const [chosen, ...passedOver] = left as [Extent, ...Extent[]];
   const isLater = ({ history }: Extent): boolean =>
     history.line !== chosen.history.line ||
@@ -103,8 +114,9 @@ export function chooseHistory(
     throw severalHistories(shown, left);
   const next = named.find((other) => follows(other, chosen));
   const isLost = next?.history.cluster === chosen.history.cluster && next.bases[0]!.index > chosen.lastIndex;
-  if (isLost && index === undefined && timeMs > chosen.toMs && timeMs < next.fromMs) {
-    const range = `between ${timeText(chosen.toMs)} and ${timeText(next.fromMs)}`;
+  const atMs = wallMs === undefined ? timeMs : clusterTimeOf(chosen, wallMs);
+  if (isLost && index === undefined && atMs > chosen.toMs && atMs < next.fromMs) {
+    const range = `between ${wallText(chosen, chosen.toMs)} and ${wallText(next, next.fromMs)}`;
     throw new CordwoodError(
       'NOT_FOUND',
       `${shown} lacks what happened ${range}: choose one of these two times`,
@@ -115,29 +127,64 @@ export function chooseHistory(
 
 export function severalHistories(shown: string, extents: readonly Extent[]): CordwoodError {
   const message = `several clusters have written to ${shown}. Choose with --history: ${listText(extents)}`;
-  return new CordwoodError('CONFLICT', message);
+  return new Obstacle('CONFLICT', 'severalHistories', message);
 }
 
 function follows({ history: later }: Extent, { history: earlier }: Extent): boolean {
   return later.line === earlier.line && later.generation > earlier.generation;
 }
 
-/** Whether `other` had taken the place of `one` at `timeMs`. */
+/** Returns what `later` has recorded about `earlier`. */
+export function originIn(later: Extent, earlier: Extent): Origin | undefined {
+  const number = numberOf(earlier.history);
+  return later.origins.find(({ other }) => other === number);
+}
+
+export function beganEmpty({ origins }: Extent): boolean {
+  return origins.some(({ relation }) => relation === Relation.lacks);
+}
+
+export function isSuccession({ relation }: Origin): boolean {
+  return relation === Relation.descends || relation === Relation.replaces;
+}
+
+/** Returns the histories whose place no other has taken. */
+export function currentOf(extents: readonly Extent[]): Extent[] {
+  return extents.filter((one) => !extents.some((other) => ends(other, one, Infinity)));
+}
+
+/** Whether `other` had taken the place of `one` at `timeMs`. Only where neither has a record do their names decide. */
 function ends(other: Extent, one: Extent, timeMs: number): boolean {
-  if (follows(other, one)) {
+  const origin = originIn(other, one);
+  // However long an empty cluster has run, the data that it lacks may be what is wanted.
+  if (origin !== undefined && !isSuccession(origin)) return false;
+  if (origin !== undefined || follows(other, one)) {
     if (other.claim > one.claim) return true;
     // Silence says nothing of a cluster that is idle: `other` may be a drill beside it.
     const hasEnded = !one.isResting || other.seenMs > one.seenMs + ENDED_AFTER_MS;
-    if (hasEnded && one.seenMs <= other.fromMs) return true;
+    // The last upload of an earlier leader may arrive after the record. Only one cluster's times can be compared.
+    const isComparable = origin === undefined || other.history.cluster === one.history.cluster;
+    if (hasEnded && one.seenMs <= Math.max(origin?.seenMs ?? 0, isComparable ? other.fromMs : 0)) return true;
   }
+  // A clock that was days ahead must not let a history outlive one that began after its last upload.
+  if (other.seenMs <= (originIn(one, other)?.seenMs ?? 0)) return false;
   return Math.min(other.toMs, timeMs) > one.seenMs + ENDED_AFTER_MS;
 }
 
 export function listText(extents: readonly Extent[]): string {
-  const text = ({ history, fromMs, toMs, bases, lastIndex, isResting }: Extent): string =>
-    `${history.name} (${timeText(fromMs)} to ${timeText(toMs)}, entries ${bases[0]!.index} to ${lastIndex}` +
-    `${isResting ? '; idle since, and may still be running' : ''})`;
+  const text = (extent: Extent): string => {
+    const { history, fromMs, toMs, bases, lastIndex, isResting } = extent;
+    return (
+      `${history.name} (${wallText(extent, fromMs)} to ${wallText(extent, toMs)}, entries ${bases[0]!.index} to ${lastIndex}` +
+      `${beganEmpty(extent) ? '; began without the earlier data' : ''}${isResting ? '; idle since, and may still be running' : ''})`
+    );
+  };
   return extents.map(text).join(', ');
+}
+
+/** Writes a time of the cluster's clock as the wall clocks showed it. */
+export function wallText(extent: Extent, timeMs: number): string {
+  return timeText(wallTimeOf(extent, timeMs));
 }
 
 export function timeText(timeMs: number): string {

@@ -5,6 +5,7 @@ import { crcOf } from '../../protocol/crc.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { BackupKey } from './backup-keys.ts';
 import { inSlices, sha256InSlices } from './slices.ts';
+import { Obstacle } from './obstacle.ts';
 
 /*
  * Every object of a backup (docs/internals/storage.md, "Continuous backup"):
@@ -31,7 +32,7 @@ const [SAMPLES, SAMPLE_BYTES, SAMPLED_FROM_BYTES] = [8, 4 << 10, 512 << 10];
 
 /** An object that is missing, or not as it was written. */
 export function damaged(name: string, fault: string): CordwoodError {
-  return new CordwoodError('BACKUP_DAMAGED', `the object ${name} of the backup ${fault}`);
+  return new Obstacle('BACKUP_DAMAGED', 'badObject', `the object ${name} of the backup ${fault}`);
 }
 
 /** Compresses, encrypts and authenticates objects. */

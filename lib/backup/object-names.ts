@@ -262,6 +262,36 @@ export interface Sign {
 }
 export const Signs: ObjectKind<Sign> = new ObjectKind<Sign>('signs', ['timeMs', 'rests'], [9]);
 
+/** What a history is to one that was there when it began. */
+export const Relation = {
+  /** It began with data of that one. */
+  descends: 1,
+  /** It takes the place of that one, which is an earlier ancestor, or was passed over by a restore. */
+  replaces: 2,
+  /** Its cluster began without the data of any history. */
+  lacks: 3,
+  unrelated: 4,
+} as const;
+
+/** Records a `Relation` to the history with the `numberOf` `other`, whose cluster had last been seen at `seenMs`. */
+export interface Origin {
+  readonly other: number;
+  readonly relation: number;
+  readonly seenMs: number;
+}
+export const Origins: ObjectKind<Origin> = new ObjectKind<Origin>('origins', ['other', 'relation', 'seenMs'], []);
+
+export function numberOf({ name }: History): number {
+  return createHash('sha256').update(name).digest().readUIntBE(0, 6);
+}
+
+/** Says what the wall clocks showed at `timeMs` on the cluster's clock. Before the first reading, the two agreed. */
+export interface ClockReading {
+  readonly timeMs: number;
+  readonly wallMs: number;
+}
+export const Clocks: ObjectKind<ClockReading> = new ObjectKind<ClockReading>('clocks', ['timeMs', 'wallMs'], []);
+
 export function writeSign(repository: Repository, history: History, sign: Sign): Promise<void> {
   return repository.put(Signs.nameOf(history, sign), new Uint8Array(0));
 }

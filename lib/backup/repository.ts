@@ -3,6 +3,7 @@ import { pause, type Runtime, systemRuntime, throwIfAborted } from '../util/runt
 import type { BackupKey } from './backup-keys.ts';
 import { damaged, Envelope } from './envelope.ts';
 import type { OpenStore } from './stores/open-store.ts';
+import { TransientFailure } from './stores/backup-store.ts';
 
 export interface RepositoryOptions extends OpenStore {
   /** Empty: nothing is encrypted. */
@@ -10,6 +11,8 @@ export interface RepositoryOptions extends OpenStore {
   readonly runtime?: Runtime | undefined;
   /** Ends all calls with `ABORTED`. */
   readonly signal?: AbortSignal | undefined;
+  /** For how long a call outlasts failures that pass by themselves, and who is told once that it waits. */
+  readonly outlasts?: { readonly ms: number; readonly onWait: (error: CordwoodError) => void } | undefined;
   /** Is told of each attempt that fails. */
   readonly onFailure?: ((error: CordwoodError) => void) | undefined;
 }
@@ -22,6 +25,7 @@ export interface Sealed {
 const ATTEMPTS = 7;
 /** It doubles with each attempt: three seconds in all. */
 const FIRST_PAUSE_MS = 50;
+const LONGEST_PAUSE_MS = 10_000;
 const ANSWER_MS = 10_000;
 /** An upload may be as slow as this. The size of a download is not known beforehand. */
 const MIN_BYTES_PER_MS = 100;
@@ -111,7 +115,8 @@ export class Repository {
   }
 
   async #call<T>(what: string, limitMs: number, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const { signal, onFailure } = this.#options;
+    const { signal, onFailure, outlasts } = this.#options;
+    const untilMs = this.#runtime.now() + (outlasts?.ms ?? 0);
     const ended = new AbortController();
     const end = (): void => ended.abort();
     // One listener for all calls: Node warns of more than ten.
@@ -125,9 +130,11 @@ export class Repository {
           throwIfAborted(signal);
           const error = this.#unavailable(what, messageOf(cause));
           onFailure?.(error);
-          if (attempt === ATTEMPTS) throw error;
+          const waits = cause instanceof TransientFailure && this.#runtime.now() < untilMs;
+          if (attempt >= ATTEMPTS && !waits) throw error;
+          if (attempt === ATTEMPTS) outlasts?.onWait(error);
         }
-        await pause(this.#runtime, FIRST_PAUSE_MS * 2 ** (attempt - 1), ended.signal);
+        await pause(this.#runtime, Math.min(FIRST_PAUSE_MS * 2 ** (attempt - 1), LONGEST_PAUSE_MS), ended.signal);
       }
     } finally {
       this.#calls.delete(end);
@@ -147,7 +154,7 @@ export class Repository {
   ): Promise<T> {
     const over = new AbortController();
     const givenUp = pause(this.#runtime, limitMs, over.signal).then(() => {
-      throw new Error(`no answer within ${Math.round(limitMs / 1000)} s`);
+      throw new TransientFailure(`no answer within ${Math.round(limitMs / 1000)} s`);
     });
     const call = new AbortController();
     const giveUp = (): void => over.abort();

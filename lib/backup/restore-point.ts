@@ -18,6 +18,8 @@ import {
   Pieces,
 } from './object-names.ts';
 import type { Repository } from './repository.ts';
+import { Obstacle } from './obstacle.ts';
+import { clusterTimeOf } from './wall-times.ts';
 
 /** One state in a backup: a base, and the entries after it up to `end`. Nothing large has been read yet. */
 export interface RestorePoint {
@@ -35,6 +37,8 @@ export interface RestorePoint {
   /** The latest copy of the data outside the log; null if there was none. */
   readonly journal: (Image<object> & JournalCopy) | null;
   entries(): AsyncGenerator<AnsweredSlice, void, undefined>;
+  /** Yields the entries after `end`, up to `last` or as far as the history has them by now. */
+  laterEntries(last?: number): AsyncGenerator<AnsweredSlice, void, undefined>;
 }
 
 interface Route {
@@ -49,9 +53,10 @@ interface Route {
  *
  * @throws CordwoodError `NOT_FOUND`, `CONFLICT`, `BACKUP_DAMAGED`, `WRONG_KEY`, `BACKUP_UNAVAILABLE`
  */
-export async function findRestorePoint(repository: Repository, target: Target): Promise<RestorePoint> {
+export async function findRestorePoint(repository: Repository, given: Target): Promise<RestorePoint> {
   const extents = await listExtents(repository);
-  const { chosen, passedOver } = chooseHistory(extents, target, repository.shown);
+  const { chosen, passedOver } = chooseHistory(extents, given, repository.shown);
+  const target = given.wallMs === undefined ? given : { ...given, timeMs: clusterTimeOf(chosen, given.wallMs) };
   await checkNoneNewer(repository, extents, chosen, target);
   const { history } = chosen;
   checkEncryption(repository, history);
@@ -63,7 +68,8 @@ export async function findRestorePoint(repository: Repository, target: Target): 
   });
   const route =
     target.acceptsGaps === true ? shortest : await fullestRoute(repository, reader, chosen, target, shortest);
-  const { base, chain, end } = route;
+  const toEnd = (): Promise<Route> => findRoute(repository, reader, chosen, { history: target.history }, true, route.base);
+  const { base, chain, end } = target.continues === true ? await toEnd() : route;
   const image = await readBase(repository, history, base);
   // An entry's state lasts until the next entry, and CRDTs change meanwhile.
   const untilMs =
@@ -84,7 +90,7 @@ export async function findRestorePoint(repository: Repository, target: Target): 
       if (route === shortest) throw error;
       const advice =
         'A later base lacks data that the cluster had lost: cordwood restore --accept-gaps begins with that';
-      throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
+      throw new Obstacle(error.code, 'badObject', `${error.message}. ${advice}`, { cause: error });
     }
   }
   async function* content(): AsyncGenerator<Uint8Array, void, undefined> {
@@ -104,6 +110,10 @@ export async function findRestorePoint(repository: Repository, target: Target): 
     bytes: used.reduce((sum, { bytes }) => sum + bytes, base.bytes),
     journal: journal && { ...journal, content: () => unlessExpired(journal.content()) },
     entries: () => unlessExpired(reader.entries(used, base.index + 1, end.index)),
+    async *laterEntries(last = Infinity) {
+      const pieces = last <= (chain.at(-1)?.index ?? 0) ? chain : (await toEnd()).chain;
+      yield* reader.entries(pieces, end.index + 1, last);
+    },
   };
 }
 
@@ -122,8 +132,7 @@ async function checkNoneNewer(
       (chosen.history.cluster !== cluster || other.history.cluster === cluster),
   );
   if (newer === undefined) return;
-  throw new CordwoodError(
-    'BACKUP_DAMAGED',
+  throw new Obstacle('BACKUP_DAMAGED', 'noBase',
     `${baselessText(newer)}. --history ${chosen.history.name} restores the older state of ${timeText(chosen.toMs)}`,
   );
 }
@@ -133,7 +142,8 @@ export function checkEncryption({ keyId, shown }: Repository, { isEncrypted, nam
   if (isEncrypted === (keyId !== null)) return;
   // Whoever gives a key relies on it to prove who has written the backup.
   const fault = isEncrypted ? 'is encrypted: give its key' : 'is not encrypted: give no key, if you trust it';
-  throw new CordwoodError('WRONG_KEY', `the history ${name} in ${shown} ${fault}`);
+  const message = `the history ${name} in ${shown} ${fault}`;
+  throw isEncrypted ? new CordwoodError('WRONG_KEY', message) : new Obstacle('WRONG_KEY', 'notEncrypted', message);
 }
 
 /** An older base and its log lead to the same state as one with gaps, but with the data that the cluster has lost since. */
@@ -280,8 +290,7 @@ async function latestJournal(
   const [missingMs] = acceptsGaps ? [] : await missingCopies(repository, extent, copies, named);
   if (missingMs === undefined) return latest;
   const instead = latest === null ? 'without CRDTs' : `with those of ${timeText(latest.takenMs)}`;
-  throw new CordwoodError(
-    'BACKUP_DAMAGED',
+  throw new Obstacle('BACKUP_DAMAGED', 'badObject',
     `the object with the CRDTs of ${timeText(missingMs)} is missing from the history ${extent.history.name}. ` +
       `cordwood restore --accept-gaps restores that time ${instead}`,
   );
@@ -290,7 +299,7 @@ async function latestJournal(
 function severalBranches({ name }: History, branches: readonly Chain[]): CordwoodError {
   const choices = branches.map(tipOf).map((tip) => `${name}/${tip.writer} (until ${timeText(tip.timeMs)})`);
   const message = `two copies of one cluster have written at the same time. Choose with --history: ${choices.join(', ')}`;
-  return new CordwoodError('CONFLICT', message);
+  return new Obstacle('CONFLICT', 'severalBranches', message);
 }
 
 function expired({ takenMs }: Base): CordwoodError {
@@ -301,8 +310,7 @@ function expired({ takenMs }: Base): CordwoodError {
 }
 
 function missing({ name }: History, last: Mark, until: number): CordwoodError {
-  return new CordwoodError(
-    'BACKUP_DAMAGED',
+  return new Obstacle('BACKUP_DAMAGED', 'badObject',
     `the entries ${last.index + 1} to ${until} are missing from the history ${name}. The last state before them is ` +
       `that of entry ${last.index}, at ${timeText(last.timeMs)}`,
   );

@@ -4,6 +4,7 @@ import { partsOfBase, partsOfJournal, type PartsId, readBase } from './images.ts
 import {
   type Base,
   Bases,
+  Clocks,
   fullestOf,
   type History,
   type JournalCopy,
@@ -74,6 +75,8 @@ export async function deleteExpired(
       if (sign.timeMs >= oldest!.timeMs) break;
       yield Signs.nameOf(history, sign);
     }
+    const readings = (await Clocks.all(repository, history)).filter(({ timeMs }) => timeMs < oldest!.timeMs);
+    for (const reading of readings.slice(0, -1)) yield Clocks.nameOf(history, reading);
     const kept = new Set(bases.map(partsOfBase).map(keyOf));
     const { kind: ofJournals } = partsOfJournal(oldest!);
     for await (const part of Parts.list(repository, history)) {

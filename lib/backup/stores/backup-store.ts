@@ -22,3 +22,6 @@ export interface BackupPage {
   /** Whether further names may follow the last of these. */
   readonly hasMore: boolean;
 }
+
+/** @internal A failure that passes by itself, such as throttling. */
+export class TransientFailure extends Error {}

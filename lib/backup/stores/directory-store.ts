@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import fs from 'node:fs/promises';
 import path from 'node:path';
 import type { BackupPage, BackupStore } from './backup-store.ts';
+import { type FileCalls, inPool } from './file-calls.ts';
 
 const PAGE_NAMES = 1000;
 /** Files are written here, and then renamed. */
@@ -15,6 +15,7 @@ const NO_DIRECTORY_SYNC = ['EISDIR', 'EPERM', 'EACCES', 'EINVAL', 'ENOTSUP', 'EN
 
 /** Keeps each object in a file below one directory, which several nodes may share. */
 export class DirectoryStore implements BackupStore {
+  readonly #fs: FileCalls;
   readonly #root: string;
   readonly #needsMark: boolean;
   readonly #noteFile: string | undefined;
@@ -26,22 +27,23 @@ export class DirectoryStore implements BackupStore {
    * `needsMark`: a directory that was not prepared for a backup is unavailable, and not empty. `noteFile` remembers where the
    * volume was mounted, for a host that comes up without it.
    */
-  constructor(directory: string, needsMark = false, noteFile?: string) {
+  constructor(directory: string, needsMark = false, noteFile?: string, fs: FileCalls = inPool) {
+    this.#fs = fs;
     this.#noteFile = noteFile;
     this.#root = path.resolve(directory);
     this.#needsMark = needsMark;
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
-    return this.#write(name, bytes, fs.rename);
+    return this.#write(name, bytes, 'rename');
   }
 
   create(name: string, bytes: Uint8Array): Promise<boolean> {
-    return this.#write(name, bytes, fs.link).then(() => true, ignoring(['EEXIST'], false));
+    return this.#write(name, bytes, 'link').then(() => true, ignoring(['EEXIST'], false));
   }
 
   async get(name: string): Promise<Uint8Array | null> {
-    const bytes = await readWhole(path.join(this.#root, name)).catch(ignoring(['ENOENT'], null));
+    const bytes = await this.#fs('readFile', path.join(this.#root, name)).catch(ignoring(['ENOENT'], null));
     if (bytes === null) await this.#checkMark();
     return bytes;
   }
@@ -57,9 +59,9 @@ export class DirectoryStore implements BackupStore {
   }
 
   async delete(name: string): Promise<void> {
-    await fs.rm(path.join(this.#root, name), { force: true });
+    await this.#fs('rm', path.join(this.#root, name), { force: true });
     const isRemoved = (folder: string): Promise<boolean> =>
-      fs.rmdir(path.join(this.#root, folder)).then(
+      this.#fs('rmdir', path.join(this.#root, folder)).then(
         () => true,
         () => false,
       );
@@ -70,7 +72,7 @@ export class DirectoryStore implements BackupStore {
   /** Without this, a volume that is unmounted would look empty, and the backup would go on in its mount point. */
   async #checkMark(): Promise<void> {
     const mark = path.join(this.#root, MARK);
-    const status = await fs.stat(mark).catch(ignoring(['ENOENT'], null));
+    const status = await this.#fs('stat', mark).catch(ignoring(['ENOENT'], null));
     if (status !== null) {
       const isNew = this.#device !== status.dev;
       this.#device = status.dev;
@@ -84,31 +86,32 @@ export class DirectoryStore implements BackupStore {
 
   async #noteVolume(): Promise<void> {
     const file = this.#noteFile;
-    if (file === undefined || this.#device === (await deviceOf(path.dirname(file)))) return;
-    await fs.writeFile(file, await this.#note());
+    if (file === undefined || this.#device === (await deviceOf(path.dirname(file), this.#fs))) return;
+    await this.#fs('writeFile', file, await this.#note());
   }
 
   async #isOnAnotherVolume(): Promise<boolean> {
-    if (this.#device !== null) return this.#device !== (await deviceOf(this.#root));
+    if (this.#device !== null) return this.#device !== (await deviceOf(this.#root, this.#fs));
     if (this.#noteFile === undefined) return false;
-    const noted = await fs.readFile(this.#noteFile, 'utf8').catch(ignoring(['ENOENT'], ''));
+    const noted = Buffer.from(await this.#fs('readFile', this.#noteFile).catch(ignoring(['ENOENT'], new Uint8Array(0)))).toString();
     return noted.startsWith(`${this.#root}\n`) && noted !== (await this.#note());
   }
 
   /** Names the directory and its mount point. The number of a device can change with each mount. */
   async #note(): Promise<string> {
-    const device = await deviceOf(this.#root);
+    const device = await deviceOf(this.#root, this.#fs);
     let top = this.#root;
-    while (top !== path.dirname(top) && (await deviceOf(path.dirname(top))) === device)
+    while (top !== path.dirname(top) && (await deviceOf(path.dirname(top), this.#fs)) === device)
       top = path.dirname(top);
     return `${this.#root}\n${top}\n`;
   }
 
+  #namesIn(folder: string): Promise<string[]> {
+    return this.#fs('readdir', folder, { withFileTypes: true }).catch(ignoring(['ENOENT'], []));
+  }
+
   async *#walk(folder: string, prefix: string, after: string): AsyncGenerator<string> {
-    const entries = await fs
-      .readdir(path.join(this.#root, folder), { withFileTypes: true })
-      .catch(ignoring(['ENOENT'], []));
-    const names = entries.map((entry) => `${folder}${entry.name}${entry.isDirectory() ? '/' : ''}`);
+    const names = (await this.#namesIn(path.join(this.#root, folder))).map((name) => folder + name);
     for (const name of names.filter((each) => each.startsWith(prefix)).sort()) {
       if (!name.endsWith('/')) {
         if (name > after) yield name;
@@ -116,79 +119,63 @@ export class DirectoryStore implements BackupStore {
     }
   }
 
-  async #write(name: string, bytes: Uint8Array, publish: typeof fs.rename): Promise<void> {
+  async #write(name: string, bytes: Uint8Array, publish: 'rename' | 'link'): Promise<void> {
     const file = path.join(this.#root, name);
     const unfinished = path.join(this.#root, UNFINISHED, randomBytes(12).toString('hex'));
     await this.#checkMark();
-    await makeFolder(path.dirname(unfinished));
+    await makeFolder(path.dirname(unfinished), this.#fs);
     if (!this.#isSwept) await this.#sweep();
     try {
-      const handle = await fs.open(unfinished, 'wx', 0o600);
+      const handle = await this.#fs('open', unfinished, 'wx', 0o600);
       try {
-        // `writeFile` would wait for a turn of the busy event loop after each 512 KiB.
-        for (let at = 0; at < bytes.length;) at += (await handle.write(bytes, at)).bytesWritten;
-        await handle.datasync();
+        await this.#fs('writeFile', handle, bytes);
+        await this.#fs('fdatasync', handle);
       } finally {
-        await handle.close();
+        await this.#fs('close', handle);
       }
-      await makeFolder(path.dirname(file));
-      await publish(unfinished, file);
-      await syncFolder(path.dirname(file));
+      await makeFolder(path.dirname(file), this.#fs);
+      await this.#fs(publish, unfinished, file);
+      await syncFolder(path.dirname(file), this.#fs);
     } finally {
-      await fs.rm(unfinished, { force: true });
+      await this.#fs('rm', unfinished, { force: true });
     }
   }
 
   async #sweep(): Promise<void> {
     this.#isSwept = true;
     const folder = path.join(this.#root, UNFINISHED);
-    for (const name of await fs.readdir(folder)) {
-      const status = await fs.stat(path.join(folder, name)).catch(ignoring(['ENOENT'], null));
+    for (const name of await this.#namesIn(folder)) {
+      const status = await this.#fs('stat', path.join(folder, name)).catch(ignoring(['ENOENT'], null));
       if (status !== null && Date.now() - status.mtimeMs > ABANDONED_MS)
-        await fs.rm(path.join(folder, name), { force: true });
+        await this.#fs('rm', path.join(folder, name), { force: true });
     }
   }
 }
 
 /** Resolves to the file system that has this directory, or would have it. */
-export async function deviceOf(directory: string): Promise<number> {
-  const status = await fs.stat(directory).catch(ignoring(['ENOENT'], null));
+export async function deviceOf(directory: string, fs: FileCalls = inPool): Promise<number> {
+  const status = await fs('stat', directory).catch(ignoring(['ENOENT'], null));
   const parent = path.dirname(path.resolve(directory));
-  return status?.dev ?? (parent === directory ? 0 : deviceOf(parent));
-}
-
-/** Like `readFile`, but in one call instead of one for each 512 KiB. */
-async function readWhole(file: string): Promise<Uint8Array> {
-  const handle = await fs.open(file, 'r');
-  try {
-    const bytes = Buffer.allocUnsafeSlow((await handle.stat()).size);
-    for (let at = 0; at < bytes.length;) {
-      const { bytesRead } = await handle.read(bytes, at, bytes.length - at, at);
-      if (bytesRead === 0) return bytes.subarray(0, at);
-      at += bytesRead;
-    }
-    return bytes;
-  } finally {
-    await handle.close();
-  }
+  return status?.dev ?? (parent === directory ? 0 : deviceOf(parent, fs));
 }
 
 /** Creates a folder and those above it, and makes their names durable. */
-async function makeFolder(folder: string): Promise<void> {
-  const first = await fs.mkdir(folder, { recursive: true, mode: 0o700 });
+async function makeFolder(folder: string, fs: FileCalls): Promise<void> {
+  const first = await fs('mkdir', folder, { recursive: true, mode: 0o700 });
   if (first === undefined) return;
   // On Windows, `first` has the prefix of long paths.
   const top = path.toNamespacedPath(first);
   for (let made = folder; path.toNamespacedPath(made).length >= top.length; made = path.dirname(made))
-    await syncFolder(path.dirname(made));
+    await syncFolder(path.dirname(made), fs);
 }
 
-async function syncFolder(folder: string): Promise<void> {
-  const handle = await fs.open(folder, 'r').catch(ignoring(NO_DIRECTORY_SYNC, null));
+async function syncFolder(folder: string, fs: FileCalls): Promise<void> {
+  const handle = await fs('open', folder, 'r').catch(ignoring(NO_DIRECTORY_SYNC, null));
+  if (handle === null) return;
   try {
-    await handle?.sync().catch(ignoring(NO_DIRECTORY_SYNC, null));
+    await fs('fsync', handle).catch(ignoring(NO_DIRECTORY_SYNC, null));
   } finally {
-    await handle?.close();
+    await fs('close', handle);
   }
 }
 

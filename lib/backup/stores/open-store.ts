@@ -5,6 +5,7 @@ import type { BackupStore } from './backup-store.ts';
 import { DirectoryStore } from './directory-store.ts';
 import { s3AddressOf, type Variables } from './s3-address.ts';
 import { type S3Credentials, S3Store } from './s3-store.ts';
+import { awsCredentials } from './aws-credentials.ts';
 
 export interface OpenStore {
   readonly store: BackupStore;
@@ -20,8 +21,7 @@ export function isUrl(text: string): boolean {
 }
 
 /**
- * Returns the store for an `s3://` URL, a `file://` URL or a path. Without `credentials`, S3's come from `variables` and
- * from nowhere else.
+ * Returns the store for an `s3://` URL, a `file://` URL or a path. Without `credentials`, see `awsCredentials`.
  *
  * @throws CordwoodError `BAD_OPTION`
  */
@@ -32,7 +32,7 @@ export function openStore(
 ): OpenStore {
   if (/^s3:/i.test(url)) {
     const address = s3AddressOf(url, variables);
-    return { store: new S3Store(address, credentials ?? credentialsIn(variables)), shown: address.shown };
+    return { store: new S3Store(address, credentials ?? awsCredentials(variables)), shown: address.shown };
   }
   const isFile = /^file:\/\/\//i.test(url);
   if (isUrl(url) && !isFile)
@@ -43,12 +43,7 @@ export function openStore(
   return { store: new DirectoryStore(directory), shown: directory, directory };
 }
 
-function credentialsIn(variables: Variables): () => S3Credentials {
-  const [accessKeyId, secretAccessKey, sessionToken] = [
-    'ACCESS_KEY_ID',
-    'SECRET_ACCESS_KEY',
-    'SESSION_TOKEN',
-  ].map((name) => variables[`AWS_${name}`]?.trim());
-  if (accessKeyId && secretAccessKey) return () => ({ accessKeyId, secretAccessKey, sessionToken });
-  throw new CordwoodError('BAD_OPTION', 'a backup in S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY');
+/** Whether a path has the remains of a URL, a host name, or a variable that nothing has replaced. */
+export function looksLikeAddress(directory: string): boolean {
+  return /(^|[\\/])(s3|https?|undefined|null|~)([\\/]|$)|\w\w:|[$"?]|\.amazonaws\.com/i.test(directory);
 }

@@ -9,15 +9,17 @@ export interface S3Address {
   /** What all keys begin with: nothing, or a path that ends with a slash. */
   readonly keyPrefix: string;
   readonly region: string;
+  /** What each upload says about encryption by the server. A bucket's policy may demand it. */
+  readonly uploadHeaders: Readonly<Record<string, string>>;
   /** For messages. */
   readonly shown: string;
 }
 
-const SETTINGS = ['endpoint', 'region', 'style'];
+const SETTINGS = ['endpoint', 'region', 'style', 'sse', 'sse-kms-key-id'];
 const FORM = /^s3:\/\/([^/?#]*)([^?#]*)(?:\?([^#]*))?$/i;
 
 /**
- * Reads `s3://bucket/path?endpoint=URL&region=NAME&style=path|host`. Its errors repeat nothing of `url`, in which somebody
+ * Reads `s3://bucket/path?endpoint=URL&region=NAME&style=path|host&sse=KIND&sse-kms-key-id=ID`. Its errors repeat nothing of `url`, in which somebody
  * may have put a secret.
  *
  * @throws CordwoodError `BAD_OPTION`
@@ -52,8 +54,19 @@ export function s3AddressOf(url: string, variables: Variables): S3Address {
         : `${endpoint.origin}${base}/${bucket}`,
     keyPrefix: folders.map((folder) => `${folder}/`).join(''),
     region,
+    uploadHeaders: encryptionHeaders(given('sse'), given('sse-kms-key-id')),
     shown: ['s3:/', bucket, ...folders].join('/'),
   };
+}
+
+function encryptionHeaders(given: string | undefined, keyId: string | undefined): Record<string, string> {
+  const kind = given ?? (keyId && 'aws:kms');
+  if (kind === undefined) return {};
+  if (!['AES256', 'aws:kms', 'aws:kms:dsse'].includes(kind)) throw bad('needs sse=AES256, sse=aws:kms or sse=aws:kms:dsse');
+  const header = 'x-amz-server-side-encryption';
+  if (keyId === undefined) return { [header]: kind };
+  if (kind === 'AES256' || !/^[!-~]+$/.test(keyId)) throw bad('needs the id or ARN of a key in sse-kms-key-id, and sse=aws:kms');
+  return { [header]: kind, [`${header}-aws-kms-key-id`]: keyId };
 }
 
 function endpointOf(text: string): URL {

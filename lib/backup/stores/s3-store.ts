@@ -1,8 +1,9 @@
+import { createHash, getFips } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { AwsV4Signer } from 'aws4fetch';
 import { messageOf } from '../../../protocol/errors.ts';
-import { sha256InSlices } from '../slices.ts';
-import type { BackupPage, BackupStore } from './backup-store.ts';
+import { inSlices, sha256InSlices } from '../slices.ts';
+import { type BackupPage, type BackupStore, TransientFailure } from './backup-store.ts';
 import type { S3Address } from './s3-address.ts';
 
 /** The keys with which requests to S3 are signed. AWS's credential providers return this form. */
@@ -30,7 +31,7 @@ const NOTHING = new Uint8Array(0);
 /** The time limit of a download allows for a slow line, and is far too long for a dead one. */
 const STALL_MS = 15_000;
 const ADVICE: Readonly<Record<string, string>> = {
-  AccessDenied: 'the credentials need the rights to list, get, put and delete objects there',
+  AccessDenied: 'the credentials need the rights to list, get, put and delete objects there. If the bucket demands encryption, add ?sse=AES256 or ?sse=aws:kms to its URL',
   InvalidAccessKeyId: 'check AWS_ACCESS_KEY_ID',
   SignatureDoesNotMatch: 'check AWS_SECRET_ACCESS_KEY',
   ExpiredToken: 'renew AWS_SESSION_TOKEN',
@@ -40,7 +41,7 @@ const ADVICE: Readonly<Record<string, string>> = {
 
 /**
  * Keeps objects in a bucket of S3, or of a server like it. It uses only what all of them have: whole bodies with a length
- * and a signed hash, no multipart uploads, and no checksum headers.
+ * and a signed hash, no multipart uploads, and no checksum but Content-MD5.
  */
 export class S3Store implements BackupStore {
   readonly #address: S3Address;
@@ -50,6 +51,8 @@ export class S3Store implements BackupStore {
   readonly #derived = new Map<string, ArrayBuffer>();
   /** Whether the server lists by name, and from a name on; null until that shows. If not, each list is read whole. */
   #isOrdered: boolean | null = null;
+  /** Once the server has answered, a failed connection is an outage, and not a wrong address. */
+  #hasAnswered = false;
 
   constructor(
     address: S3Address,
@@ -129,12 +132,17 @@ export class S3Store implements BackupStore {
 
   async #send(request: S3Request, signal: AbortSignal): Promise<S3Answer> {
     const { url } = request;
-    const headers = Object.fromEntries(await this.#sign(request));
+    const ofUpload = request.body && { ...this.#address.uploadHeaders, ...(await checksumOf(request.body)) };
+    const headers = Object.fromEntries(await this.#sign({ ...request, headers: { ...request.headers, ...ofUpload } }));
     try {
-      return await exchange({ ...request, headers }, this.#stallMs, signal);
+      const answer = await exchange({ ...request, headers }, this.#stallMs, signal);
+      this.#hasAnswered = true;
+      const token = headers['x-amz-security-token'];
+      if (answer.status < 300 || token === undefined) return answer;
+      return { ...answer, body: Buffer.from(answer.body.toString().replaceAll(token, '…')) };
     } catch (error) {
       const reason = (error as NodeJS.ErrnoException).code ?? messageOf(error);
-      throw new Error(`${new URL(url).host} ${faultOf(reason)}`, { cause: error });
+      throw new (this.#hasAnswered ? TransientFailure : Error)(`${new URL(url).host} ${faultOf(reason)}`, { cause: error });
     }
   }
 
@@ -160,13 +168,16 @@ export class S3Store implements BackupStore {
     return (await signer.sign()).headers;
   }
 
-  /** Returns the body of a success. Of a refusal, only the code is reported: the rest repeats the request and its token. */
+  /** Returns the body of a success. Of a refusal, only the code and the message are reported: the rest repeats the request. */
   #check({ status, body, region }: S3Answer): Buffer {
     if (status >= 200 && status < 300) return body;
     const code = codeOf(body);
     const isElsewhere = region !== null && region !== this.#address.region && /^[\w-]+$/.test(region);
     const advice = isElsewhere ? `add ?region=${region} to its URL` : ADVICE[code];
-    throw new Error(`it answers ${`${status} ${code}`.trim()}${advice === undefined ? '' : `: ${advice}`}`);
+    const [message = code] = elements(body.toString('utf8', 0, 8192), 'Message');
+    const said = message === code ? '' : ` (${message.replace(/[\s\p{Cc}]+/gu, ' ').slice(0, 600)})`;
+    const isTransient = [408, 429, 500, 502, 503, 504].includes(status);
+    throw new (isTransient ? TransientFailure : Error)(`it answers ${`${status} ${code}`.trim()}${said}${advice === undefined ? '' : `: ${advice}`}`);
   }
 }
 
@@ -200,6 +211,14 @@ async function exchange(signed: S3Request, stallMs: number, signal: AbortSignal)
   if (status >= 300 && !outgoing.writableFinished) outgoing.destroy();
   const region = response.headers['x-amz-bucket-region']?.toString() ?? null;
   return { status, region, body: Buffer.concat(chunks) };
+}
+
+/** A bucket with Object Lock refuses uploads without a checksum. In FIPS mode, there is no MD5. */
+async function checksumOf(body: Uint8Array): Promise<Record<string, string>> {
+  const [header, kind] = getFips() ? ['x-amz-checksum-sha256', 'sha256'] : ['content-md5', 'md5'];
+  const hash = createHash(kind);
+  await inSlices(body, (slice) => void hash.update(slice));
+  return { [header]: hash.digest('base64') };
 }
 
 /** Says what it means that a connection has failed for this reason. */

@@ -23,6 +23,8 @@ export interface Identity {
   readonly origin?: string;
   /** The id of the cluster whose data that was. */
   readonly parent?: string;
+  /** The name of its history, if it came from a continuous backup. */
+  readonly parentHistory?: string;
   /** Features that the cluster uses, in the log or the snapshots of this directory. Absent: none. */
   readonly features?: readonly string[];
 }
@@ -65,6 +67,7 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
     ...(joined === true ? { joined } : {}),
     ...(typeof origin === 'string' ? { origin } : {}),
     ...(typeof parent === 'string' ? { parent } : {}),
+    ...(typeof value.parentHistory === 'string' ? { parentHistory: value.parentHistory } : {}),
     ...(Array.isArray(features) ? { features } : {}),
   };
 }

@@ -35,7 +35,7 @@ const FIRST_PEEK_MS = 250;
 const UNSEEN_MS = 60_000;
 const FINDING = 'finding the place in the backup';
 const BESIDE_DATA =
-  'backup: its directory is on the same file system as the data, and would be lost with that. Is its volume mounted?';
+  'backup: its directory is on the same file system as the data, and would be lost with that. Is its volume mounted? A bucket is written as s3://bucket/path';
 
 /** Ships the leader's state and log to a store (docs/backup.md). No write ever waits for it. */
 export function backupService(settings: ResolvedBackup): ServiceDefinition {
@@ -89,11 +89,17 @@ class BackupService implements NodeService {
   }
 
   async start(): Promise<void> {
+    const { mayBeMistyped, shown } = this.#settings;
+    if (mayBeMistyped)
+      this.#node.logger.warn(
+        { needsOperator: true },
+        `backup: it goes to the local directory ${shown}, which looks like a mistyped address. Write a bucket as s3://bucket/path, or this directory as a file:// URL`,
+      );
     // Not awaited: a network file system may hang.
     void this.#settings.isBesideData().then((isBeside) => {
       this.#isBesideData = isBeside;
       if (isBeside && !this.#stopped.signal.aborted)
-        this.#node.logger.warn({ to: this.#settings.shown }, BESIDE_DATA);
+        this.#node.logger.warn({ to: shown, needsOperator: true }, BESIDE_DATA);
     });
     await this.#claims?.start();
   }
@@ -177,18 +183,14 @@ class BackupService implements NodeService {
       yield info('backup', 'BACKUP_CURRENT', `${shown} has a backup up to entry ${shippedIndex}${where}`, {
         data,
       });
-    const { base, history, strangers = [] } = this.#writer ?? {};
+    const { base, others = null } = this.#writer ?? {};
     if (base?.gaps) {
       const message =
         'the newest base of the backup lacks data that no node can read. Until that is restored, overwritten or removed, ' +
         'the last base that had it does not expire, nor does the log since';
       yield warning('backup', 'DATA_LOST', message);
     }
-    if (strangers.length === 0) return;
-    const message =
-      `${shown} also holds the backup of a copy or of another cluster (${strangers.at(-1)}), so a restore of this one ` +
-      `may need --history ${history!.name}. Give each cluster a path of its own, and delete what is not needed`;
-    yield warning('backup', 'BACKUP_SHARED', message);
+    if (others !== null) yield warning('backup', 'BACKUP_SHARED', others);
   }
 
   stop(): void {
@@ -287,7 +289,7 @@ class BackupService implements NodeService {
       await pause(runtime, leader.settings.intervalMs, leader.ended);
       find = async () => {
         if (why !== SHARED) await endRest(leader, history);
-        return beginHistory(leader, history, writer.claim);
+        return beginHistory(leader, history, writer.claim, { parent: history, isChosen: false });
       };
     }
   }

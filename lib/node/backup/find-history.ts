@@ -18,6 +18,7 @@ import { pause } from '../../util/runtime.ts';
 import type { ServiceDeps } from '../services/node-service.ts';
 import { checkKeys } from './key-check.ts';
 import type { LeaderTerm } from './leader-term.ts';
+import { type Descent, recordOrigins } from './lineage.ts';
 
 const POLL_MS = 10;
 
@@ -37,12 +38,12 @@ export interface Destination {
 export async function findHistory(leader: LeaderTerm, claim: number): Promise<Destination> {
   const { log, node, repository } = leader;
   const all = await listHistories(repository);
-  const { parent } = node.environment;
+  const { parent, parentHistory } = node.environment;
   await checkKeys(repository, ancestryIn(all, node));
   const own = sourceOf(leader);
   /** A history of this cluster that cannot be continued. */
   let earlier: History | undefined;
-  let hasWritten = false;
+  let hasShipped = false;
   for (const history of all.filter(({ cluster }) => cluster === clusterTagOf(node.clusterId)).reverse()) {
     const [bases, pieces, sources] = await Promise.all([
       Bases.all(repository, history),
@@ -50,7 +51,7 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
       Sources.all(repository, history),
     ]);
     const twins = sources.filter(({ incarnation }) => incarnation === own.incarnation);
-    hasWritten ||= twins.length > 0;
+    hasShipped ||= twins.length > 0 && bases.length > 0;
     // Its first base was never completed. It says nothing against an older one.
     const standing = bases.length === 0 ? null : await log.compare(pieces, bases, claim);
     if (standing?.is === 'foreign') continue;
@@ -65,16 +66,21 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
       continue;
     }
     if (!isCopy) await endRest(leader, history);
+    hasShipped = true;
     earlier = history;
     break;
   }
-  if (parent !== undefined && !hasWritten)
-    earlier ??= all.findLast(({ cluster }) => cluster === clusterTagOf(parent));
+  const isChosen = parent !== undefined && !hasShipped;
+  // A cluster that has started empty at the same addresses has the parent's id, too, so the id counts only if one line has it.
+  const namesakes = all.filter(({ cluster }) => parent !== undefined && cluster === clusterTagOf(parent));
+  const only = namesakes.every(({ line }) => line === namesakes[0]!.line) ? namesakes.at(-1) : undefined;
+  if (isChosen) earlier = (parentHistory === undefined ? only : all.find(({ name }) => name === parentHistory)) ?? earlier;
   await leader.confirm();
   return beginHistory(
     leader,
     earlier === undefined ? null : all.findLast(({ line }) => line === earlier.line)!,
     claim,
+    { parent: earlier ?? null, isChosen },
   );
 }
 
@@ -116,6 +122,7 @@ export async function beginHistory(
   leader: LeaderTerm,
   after: History | null,
   claim: number,
+  descent: Descent,
 ): Promise<Destination> {
   const { node, repository } = leader;
   const whose = { cluster: clusterTagOf(node.clusterId), isEncrypted: repository.keyId !== null };
@@ -123,6 +130,7 @@ export async function beginHistory(
   await markSource(leader, history);
   // From here on, every later leader sees this history. Otherwise two lines could begin, as if of two clusters.
   await leader.confirm();
+  await recordOrigins(repository, history, descent);
   return { history, head: null, claim };
 }
 

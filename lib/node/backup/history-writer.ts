@@ -6,7 +6,6 @@ import {
   type Base,
   Bases,
   type History,
-  listHistories,
   type Mark,
   type Piece,
   type Writer,
@@ -23,6 +22,8 @@ import type { Destination } from './find-history.ts';
 import { checkRestorable, MIN_WEIGHT_FOR_BASE, weightOf } from './history-check.ts';
 import { ImageShipper } from './image-shipper.ts';
 import type { LeaderTerm } from './leader-term.ts';
+import { shipClockReadings } from './clock-readings.ts';
+import { describeOthers } from './lineage.ts';
 
 const MAX_PIECE_BYTES = 16 << 20;
 /** A piece takes at most this share of the memory. Two are under way, each with its packed and its encrypted copies. */
@@ -65,8 +66,8 @@ export class HistoryWriter {
   head: Mark | null;
   /** The newest base; null until one has been written or found. */
   base: Base | null = null;
-  /** Other lines in the same place, which other clusters have written. */
-  strangers: readonly string[] = [];
+  /** See `describeOthers`. */
+  others: string | null = null;
   shippedBytes = 0;
   readonly #leader: LeaderTerm;
   readonly #repository: Repository;
@@ -136,6 +137,7 @@ export class HistoryWriter {
     if (ended.aborted) end();
     if (signal.aborted) leave();
     const loops = [
+      shipClockReadings(this.#leader, this.history, this.#left.signal, this.#ended.signal),
       this.#shipPieces(),
       this.#keepUp(),
       this.#images.shipJournals(this.#left.signal, this.#ended.signal),
@@ -357,6 +359,7 @@ export class HistoryWriter {
     if (!this.#hasBase) await this.#shipBase('it is the first', this.#left.signal);
     const { signal } = this.#ended;
     const repository = leader.repository.with({ signal });
+    await leader.persist(CHECKING, BASE_RETRY_MS, signal, () => this.#lookAtOthers(repository));
     while (!signal.aborted) {
       if (!this.#isUpkeepDue && !this.#isLookDue) {
         const sinceMs = runtime.now();
@@ -384,13 +387,17 @@ export class HistoryWriter {
     }
   }
 
+  async #lookAtOthers(repository: Repository): Promise<void> {
+    const { slot } = this.#leader.node.options;
+    this.others = await describeOthers(repository, this.history, slot?.names && slot.voters);
+  }
+
   /** Looks at what the store really has. Resolves to why a base is needed; to null if none is. */
   async #check(repository: Repository): Promise<string | null> {
     const leader = this.#leader;
     const { history } = this;
     const { index: shipped } = this.head!;
-    const others = (await listHistories(repository)).filter(({ line }) => line !== history.line);
-    this.strangers = others.map(({ name }) => name);
+    await this.#lookAtOthers(repository);
     const bases = await Bases.all(repository, history);
     if (bases.length === 0) return 'the store has none';
     const pieces = await leader.log.lastPieces(repository, history);

@@ -22,6 +22,7 @@ import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { CLAIM_POLL_MS, superseded } from './claim-keeper.ts';
 import { LAST_BASE_MS } from './history-writer.ts';
 import { beginningAt, firstConfig } from './restored-log.ts';
+import { Obstacle, type ObstacleReason } from '../../backup/obstacle.ts';
 
 /** A predecessor that is alive needs one poll to notice the new claim, and a moment to ship the rest. */
 const HAND_OVER_MS = 4 * CLAIM_POLL_MS;
@@ -30,18 +31,13 @@ const STOP_PREDECESSOR =
   'If the node before this one is still running, stop it in an orderly way, which ships a new base';
 const BY_HAND = "write this node's directory with cordwood restore --id, and start it with the same settings";
 /** These errors speak of the command's options, which a node does not have. */
-const ADVICE: readonly (readonly [RegExp, string])[] = [
-  [
-    /^several clusters/,
-    'A node has no such option: move the folders of the other histories out of the backup',
-  ],
-  [/The last state before|^the object (?!claims)/, `${STOP_PREDECESSOR}. Otherwise ${BY_HAND}`],
-  [
-    /its base is missing/,
-    `${STOP_PREDECESSOR}. A node has no --history: to begin with the older state, move the newer history's folder out of the backup`,
-  ],
-  [/^two copies|is not encrypted/, `To go on, ${BY_HAND}`],
-];
+const ADVICE: Readonly<Record<ObstacleReason, string>> = {
+  severalHistories: 'A node has no such option: move the folders of the other histories out of the backup',
+  severalBranches: `To go on, ${BY_HAND}`,
+  badObject: `${STOP_PREDECESSOR}. Otherwise ${BY_HAND}`,
+  noBase: `${STOP_PREDECESSOR}. A node has no --history: to begin with the older state, move the newer history's folder out of the backup`,
+  notEncrypted: `To go on, ${BY_HAND}`,
+};
 
 /**
  * Fills the empty directory of a single node with the latest state in its backup. The node keeps the cluster's id and
@@ -67,7 +63,8 @@ export async function restoreIfEmpty(
     const machine = options.machine.name;
     const whose = { nodeId, members, machine, incarnation: randomUUID() };
     const check = (config: Config): void => checkConfig(config, resolved);
-    await checkBeforeClaim(repository, machine, check).catch(withAdvice);
+    const latest = await new Claims(repository).latest();
+    await checkBeforeClaim(repository, latest, machine, check).catch(withAdvice);
     await claim(
       repository,
       whose.incarnation,
@@ -110,11 +107,11 @@ export async function restoreIfEmpty(
 /** A node that could not restore, because of a wrong key or a damaged object, must not stop the one that is serving. */
 async function checkBeforeClaim(
   repository: Repository,
+  latest: Claim | null,
   machine: string,
   check: (config: Config) => void,
 ): Promise<void> {
   const claims = new Claims(repository);
-  const latest = await claims.latest();
   const serving = latest === null || (await claims.isReleased(latest)) ? null : latest;
   const extents = await listExtents(repository);
   if (extents.length === 0) return checkNeverShipped(repository);
@@ -200,8 +197,6 @@ async function checkNeverShipped(repository: Repository): Promise<void> {
 }
 
 function withAdvice(error: unknown): never {
-  if (!CordwoodError.is(error)) throw error;
-  const [, advice] = ADVICE.find(([pattern]) => pattern.test(error.message)) ?? [];
-  if (advice === undefined) throw error;
-  throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
+  if (!(error instanceof Obstacle)) throw error;
+  throw new CordwoodError(error.code, `${error.message}. ${ADVICE[error.reason]}`, { cause: error });
 }

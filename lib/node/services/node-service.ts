@@ -63,6 +63,8 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly membership: Membership;
   readonly joiningNodes: JoiningNodes;
   readonly space: SpaceGuard;
+  /** @internal */
+  readonly wallClocks: { offsets(): { readonly clusterMs: number } };
   readonly applier: { readonly applied: Index };
   readonly waiters: Pick<Waiters, 'waiting'>;
   readonly memory: MemoryGuard;
@@ -75,6 +77,7 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly pipeline: Pick<Pipeline, 'proposeEmpty'>;
   readonly environment: {
     readonly parent?: string | undefined;
+    readonly parentHistory?: string | undefined;
     readonly place?: number | undefined;
     readonly lagFile?: LagFile;
   };

@@ -42,6 +42,8 @@ export interface Environment {
   readonly log: LogStore;
   /** Identifies this node's data directory. */
   readonly incarnation: string;
+  /** See `Identity.parentHistory`. */
+  readonly parentHistory?: string | undefined;
   /** See `Identity.parent`. */
   readonly parent?: string | undefined;
   /** Tells this data directory from a copy of its files, as far as the file system can. */

@@ -116,6 +116,7 @@ export async function openSystemEnvironment(
       clusterId: identity.clusterId,
       incarnation: identity.incarnation,
       parent: identity.parent,
+      parentHistory: identity.parentHistory,
       place: crc32(String(ino)),
       bootstrap: identity.joined === true ? nobody : bootstrapOf(identity.members),
       memory: directory.peers,

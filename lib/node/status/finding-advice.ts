@@ -167,8 +167,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   BACKUP_BEHIND: MEND_BACKUP,
   BACKUP_FAILING: MEND_BACKUP,
   BACKUP_SHARED: () => [
-    'Give each cluster a path of its own in --backup-to.',
-    'Delete the history that is not needed: cordwood inspect lists them.',
+    'Look at the histories with cordwood inspect, and restore the one that has your data, if this cluster lacks it.',
+    'Otherwise give each cluster a path of its own in --backup-to.',
   ],
   AUDIT_LOST: ({ node }) => [`Put the audit log of node ${node} on a disk that is faster or has more space.`],
 };

@@ -1,0 +1,94 @@
+import fs from 'node:fs';
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setTimeout } from 'node:timers';
+import { promisify } from 'node:util';
+import { Worker } from 'node:worker_threads';
+
+interface Results {
+  open: number;
+  mkdir: string | undefined;
+  readFile: Uint8Array;
+  /** With `withFileTypes`. The names of folders end with a slash. */
+  readdir: string[];
+  stat: Pick<fs.Stats, 'dev' | 'mtimeMs'>;
+}
+type Name = keyof Results | 'close' | 'fdatasync' | 'fsync' | 'link' | 'rename' | 'rm' | 'rmdir' | 'writeFile';
+
+/** Calls the function of `node:fs` with this name. */
+export type FileCalls = <N extends Name>(
+  name: N,
+  ...args: unknown[]
+) => Promise<N extends keyof Results ? Results[N] : undefined>;
+
+/** Uses Node's thread pool, for a command that has the process to itself. */
+export const inPool = (async (name: Name, ...args: unknown[]) => {
+  const result = await (promisify(fs[name]) as (...all: unknown[]) => Promise<unknown>)(...args);
+  if (name !== 'readdir') return result;
+  return (result as fs.Dirent[]).map((entry) => entry.name + (entry.isDirectory() ? '/' : ''));
+}) as FileCalls;
+
+/** The program is text, so that it needs no file in a bundled app. It hands buffers back, since it seldom collects garbage. */
+const PROGRAM = `
+const fs = process.getBuiltinModule('node:fs');
+const { parentPort } = process.getBuiltinModule('node:worker_threads');
+parentPort.on('message', ([name, args]) => {
+  try {
+    let result = fs[name + 'Sync'](...args);
+    if (name === 'readdir') result = result.map((entry) => entry.name + (entry.isDirectory() ? '/' : ''));
+    if (name === 'stat') result = { dev: result.dev, mtimeMs: result.mtimeMs };
+    const large = [result, ...args].filter((each) => each?.byteLength > Buffer.poolSize);
+    parentPort.postMessage({ result }, large.map(({ buffer }) => buffer));
+  } catch ({ code, message }) {
+    parentPort.postMessage({ failure: { code, message } });
+  }
+});`;
+const IDLE_MS = 20_000;
+/** While one call has taken this long, further ones fail at once. Otherwise they would pile up with their data. */
+const HUNG_MS = 10_000;
+
+interface Reply {
+  readonly result?: unknown;
+  readonly failure?: { readonly code?: string; readonly message: string };
+}
+
+/**
+ * Makes the calls on a thread of their own. A call to a network mount that hangs cannot be cancelled, and four of them would
+ * block Node's thread pool, and with it the app's own file reads and DNS lookups.
+ */
+export function onOwnThread(): FileCalls {
+  const waiting: ((reply: Reply) => void)[] = [];
+  let worker: Worker | null = null;
+  let idle: NodeJS.Timeout | undefined;
+  let busySinceMs = 0;
+
+  const start = (): Worker => {
+    const started = new Worker(PROGRAM, { eval: true, execArgv: [], env: {}, name: 'cordwood-backup' });
+    const end = (): void => {
+      if (worker !== started) return;
+      worker = null;
+      void started.terminate();
+      for (const settle of waiting.splice(0)) settle({ failure: { message: 'its thread has ended' } });
+    };
+    started.on('message', (reply: Reply) => {
+      busySinceMs = performance.now();
+      waiting.shift()?.(reply);
+      if (waiting.length > 0) return;
+      started.unref();
+      idle = setTimeout(end, IDLE_MS).unref();
+    });
+    return started.on('error', end).on('exit', end);
+  };
+
+  return (async (name: Name, ...args: unknown[]) => {
+    if (waiting.length === 0) busySinceMs = performance.now();
+    else if (name !== 'close' && performance.now() - busySinceMs > HUNG_MS)
+      throw new Error('its file system does not answer: check the mount');
+    clearTimeout(idle);
+    worker ??= start();
+    worker.ref();
+    worker.postMessage([name, args]);
+    const { result, failure } = await new Promise<Reply>((resolve) => waiting.push(resolve));
+    if (failure !== undefined) throw Object.assign(new Error(failure.message), failure);
+    return result;
+  }) as FileCalls;
+}
