@@ -34,7 +34,7 @@ const MODULES: readonly (readonly [
   [['vacuum', 'discard'], () => import('./commands/upkeep.ts')],
   [['reload'], () => import('./commands/reload.ts')],
   [['token'], () => import('./commands/token.ts')],
-  [['backup', 'restore', 'inspect', 'recover'], () => import('./commands/files.ts')],
+  [['backup', 'undo', 'restore', 'resume', 'inspect', 'recover'], () => import('./commands/files.ts')],
   [['settle'], () => import('./commands/settle.ts')],
   [['cert'], () => import('./commands/cert.ts')],
 ];

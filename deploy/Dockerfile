@@ -13,7 +13,8 @@ ARG NPM_CONFIG_REGISTRY
 # Optional packages, such as those that `cordwood dapr` needs.
 ARG PACKAGES
 COPY cordwood-*.tgz /tmp/
-RUN npm install --prefix /app --omit=dev --ignore-scripts --no-audit --no-fund /tmp/cordwood-*.tgz ${PACKAGES} \
+RUN npm install --prefix /app --omit=dev --ignore-scripts --no-audit --no-fund /tmp/cordwood-*.tgz \
+  @aws-sdk/credential-provider-node@3 ${PACKAGES} \
   && mkdir /data /backup
 
 FROM ${BASE}

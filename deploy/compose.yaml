@@ -8,6 +8,8 @@ x-node: &node
   image: cordwood:0.4.0
   restart: unless-stopped
   read_only: true
+  # `cordwood undo` and `cordwood restore` compute an old state there.
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']
   # A node hands over its leadership before it stops.
@@ -18,6 +20,7 @@ x-node: &node
     CORDWOOD_PEER_LISTEN: 0.0.0.0:12379
     # It takes back mistakes, but is lost with this host. For more, name a bucket.
     CORDWOOD_BACKUP_TO: /backup
+    CORDWOOD_WAIT_FOR_RESTORE: 'true'
   healthcheck:
     test:
       - CMD

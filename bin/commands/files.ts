@@ -2,18 +2,21 @@ import type { Command, Option } from 'commander';
 import { PART_OPTIONS } from '../../lib/built-in/copy-imports.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import type { RestoreIntoOptions } from '../../lib/restore/restore-into.ts';
-import { clusterOptions, connectionOptions } from '../../lib/command-line/cluster-options.ts';
+import { type ClusterOptions, clusterOptions, connectionOptions } from '../../lib/command-line/cluster-options.ts';
 import { integer, time } from '../../lib/command-line/numbers.ts';
 import type { BackupCommandOptions } from '../files/backup.ts';
 import type { InspectOptions } from '../files/inspect.ts';
 import type { RecoverOptions } from '../../lib/restore/recover.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
 import type { RestoreOptions } from '../../lib/restore/restore.ts';
+import type { UndoOptions } from '../../lib/restore/undo.ts';
 
 /** Adds the commands for backups, and for the data of stopped nodes. They need much of a node, so they load it late. */
 export function register(program: Command): void {
   registerBackup(program);
+  registerUndo(program);
   registerRestore(program);
+  registerResume(program);
   registerInspect(program);
   registerRecover(program);
 }
@@ -40,7 +43,41 @@ function registerBackup(program: Command): void {
   });
 }
 
-const FOR_NEW_CLUSTER = ['--cluster', '--data', '--id', '--new-id', '--reuse-ids'];
+const MACHINE_HELP = 'a module whose default export makes your own machine, if the backup cannot be read without';
+
+function registerUndo(program: Command): void {
+  const command = program
+    .command('undo')
+    .summary('bring back what one drop, clear, discard or deletion removed')
+    .description(
+      'Brings back into a running cluster exactly what one destructive command removed, once. It shows what it will do, ' +
+        'asks for confirmation, overwrites nothing newer, and lists what it therefore leaves. cordwood inspect prints this command for each deletion.',
+    )
+    .argument('<backup>', 'the URL or directory given to --backup-to')
+    .argument('<index>', 'the entry of the deletion')
+    .option('--dry-run', 'show what would be done, but change nothing')
+    .option('--yes', 'do not ask for confirmation')
+    .option('--machine <file>', MACHINE_HELP);
+  clusterOptions(sourceOptions(command), 30_000).action(async (url: string, entry: string, options: UndoOptions) => {
+    const { undo } = await import('../../lib/restore/undo.ts');
+    process.exitCode = await undo(url, entry, options);
+  });
+}
+
+function registerResume(program: Command): void {
+  const command = program
+    .command('resume')
+    .summary('resume the queues that restore or recover has paused')
+    .description('Resumes the queues that --paused has paused, in all namespaces and in BullMQ. Those that were paused before stay paused.')
+    .option('--namespace <name>', 'resume only those of this namespace');
+  clusterOptions(command, 30_000).action(async (options: ClusterOptions) => {
+    const { resume } = await import('../../lib/restore/resume.ts');
+    await resume(options);
+  });
+}
+
+const FOR_CHOICE = ['--to', '--history', '--accept-gaps', '--backup-key-file'];
+const FOR_NEW_CLUSTER = ['--cluster', '--voters', '--data', '--id', '--new-id', '--reuse-ids'];
 
 function registerRestore(program: Command): void {
   const command = program
@@ -51,7 +88,7 @@ function registerRestore(program: Command): void {
         'id, so nodes and clients of the old cluster cannot connect to it. With --namespace, --map, --queue or the like, it copies only that into a running cluster instead.',
     )
     .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
-    .option('--to <time>', 'a time with its zone, or the index of an entry (default: the latest state)')
+    .option('--to <time>', 'a time with its zone, "10m ago", or the index of an entry (default: the latest state)')
     .option(
       '--accept-gaps',
       'begin with the newest base, also if it lacks data that an older one has; take older CRDTs for missing ones',
@@ -74,13 +111,14 @@ function registerRestore(program: Command): void {
     .option('--as <name>', 'give it this name')
     .option(
       '--machine <file>',
-      'a module whose default export makes your own machine, if the backup cannot be read without',
-    )
+MACHINE_HELP    )
     .option(
       '--merge',
       'if the cluster has data under that name, add to it; keys that a map has stay as they are',
     )
-    .option('--replace', 'if the cluster has data under that name, delete that first');
+    .option('--replace', 'if the cluster has data under that name, delete that first; implies --repeat-jobs')
+    .option('--repeat-jobs', 'also bring back jobs that have finished since, which then run again');
+  const forPart = command.options.slice(before);
   connectionOptions(command).option(
     '--timeout <ms>',
     'time limit of each command',
@@ -88,6 +126,14 @@ function registerRestore(program: Command): void {
     30_000,
   );
   const forRunning = command.options.slice(before);
+  const taskOf = (option: Option): string => {
+    if (FOR_CHOICE.includes(option.long!)) return 'Choose the state:';
+    if (FOR_NEW_CLUSTER.includes(option.long!)) return 'Make a new cluster:';
+    if (option.long === '--lost') return 'Bring lost keys back:';
+    if (forPart.includes(option)) return 'Copy a part into a running cluster:';
+    return forRunning.includes(option) ? 'Reach the running cluster:' : 'Options:';
+  };
+  for (const option of command.options) option.helpGroup(taskOf(option));
   command.action(async (source: string, options: RestoreOptions & RestoreIntoOptions) => {
     const isGiven = (option: Option): boolean =>
       command.getOptionValueSource(option.attributeName()) === 'cli';
@@ -136,8 +182,9 @@ function registerInspect(program: Command): void {
     )
     .option(
       '--since <time>',
-      'list deletions from this time on (default: those in the newest part of the log)',
-    );
+      'list deletions from this time on (default: at least those of the last day)',
+    )
+    .option('--max-age <time>', 'exit status 1 if nothing was shipped for this long; a cluster that is idle gets a day more', time('--max-age', { min: 1000, max: 3650 * 86_400_000 }));
   sourceOptions(command)
     .option('--json', 'print JSON; with --records a line for each record first')
     .action(async (path: string, options: InspectOptions) => {
@@ -182,13 +229,14 @@ function sourceOptions(command: Command): Command {
 function newClusterOptions(command: Command, source: string): Command {
   return command
     .option('--cluster <list>', 'peer addresses host:port,… of the new nodes 1, 2, …')
+    .option('--voters <n>', 'instead of --cluster, for an app with autopilot: its voters; --data is its dataDir', integer('--voters', 1, MAX_MEMBERS))
     .option('--data <dir>', "where to write: node N's directory is DIR/N, or DIR itself with --id")
     .option('--id <n>', 'write only the directory of this node', integer('--id', 1, MAX_MEMBERS))
     .option(
       '--new-id <text>',
       'any text; required to create a second cluster from the same source at the same addresses',
     )
-    .option('--paused', 'start with all queues paused, so that no job runs before you have looked')
+    .option('--paused', 'start with all queues paused, so that no job runs before cordwood resume')
     .option(
       '--reuse-ids',
       'count on from the old job ids, revisions and fencing tokens, although lost ones then repeat',

@@ -1,33 +1,41 @@
 import { baselessText, listBaseless } from '../../lib/backup/baseless-histories.ts';
-import { type Extent, listExtents } from '../../lib/backup/choose-history.ts';
+import { beganEmpty, currentOf, type Extent, listExtents, originIn } from '../../lib/backup/choose-history.ts';
 import { readBase } from '../../lib/backup/images.ts';
 import { downloadsLike, hasCommands, PieceReader } from '../../lib/backup/log-pieces.ts';
-import { type Piece, Pieces } from '../../lib/backup/object-names.ts';
+import { type Piece, Pieces, Relation } from '../../lib/backup/object-names.ts';
 import { pipelined, type Repository } from '../../lib/backup/repository.ts';
 import { checkEncryption } from '../../lib/backup/restore-point.ts';
 import { Problems, type Range, surveyHistory } from '../../lib/backup/survey.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { SERVER_MACHINE } from '../../lib/machine/holdings.ts';
-import { counted, oneLine } from '../../lib/util/text.ts';
+import { counted, oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
-import { openRepository, type SourceOptions, timeIn } from '../../lib/restore/backup-source.ts';
+import { openRepository, type SourceOptions } from '../../lib/restore/backup-source.ts';
 import { type DestructiveCommand, DestructiveCommands } from '../../lib/restore/destructive-commands.ts';
 import { StepProgress } from '../../lib/restore/progress-disk.ts';
+import { DAY_MS } from '../../lib/backup/backup-settings.ts';
+import { wallTimeOf } from '../../lib/backup/wall-times.ts';
+import { parseTime } from '../../lib/restore/parse-time.ts';
 
 export interface InspectContinuousOptions extends SourceOptions {
   readonly verify?: boolean;
   readonly since?: string;
+  readonly maxAge?: number;
   readonly json?: boolean;
 }
 
-/** Without `--since`, so much of the newest log is searched. A week of it may take hours. */
+/** Without `--since`, the last day of the log is searched, and so much before that. A week may take hours. */
 const SEARCHED_BYTES = 256 << 20;
 const SEARCHED_PIECES = 4000;
 
 interface HistoryReport {
   readonly history: string;
+  /** The history whose data it began with, if that is recorded and still there. */
+  readonly parent?: string | undefined;
+  /** Set if its cluster began without the data of the earlier ones. */
+  readonly beganEmpty?: true | undefined;
   readonly encrypted: boolean;
   readonly bases: number;
   /** How many of them lack data that the cluster had lost. */
@@ -46,7 +54,7 @@ interface HistoryReport {
 
 /** `cordwood inspect URL`. Resolves to the exit status. */
 export async function inspectContinuous(url: string, options: InspectContinuousOptions): Promise<number> {
-  const sinceMs = options.since === undefined ? null : timeIn(options.since, '--since');
+  const sinceMs = options.since === undefined ? null : parseTime(options.since, '--since');
   const repository = openRepository(url, options);
   const extents = (await listExtents(repository)).filter(
     ({ history }) => history.name === (options.history ?? history.name),
@@ -59,7 +67,11 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
   // Whoever gives a key relies on it, and `restore` would refuse. Earlier histories may be from before there was one.
   if (verified) checkEncryption(repository, extents.at(-1)!.history);
   const histories: HistoryReport[] = [];
-  for (const extent of extents) histories.push(await reportOf(repository, extent, verified, sinceMs));
+  for (const extent of extents) {
+    const parent = extents.find((other) => originIn(extent, other)?.relation === Relation.descends)?.history.name;
+    histories.push({ ...(await reportOf(repository, extent, verified, sinceMs)), parent, beganEmpty: beganEmpty(extent) || undefined });
+  }
+  const stopped = options.maxAge === undefined ? undefined : whyStopped(currentOf(extents), options.maxAge);
   const latestMs = Math.max(...extents.map(({ toMs }) => toMs));
   const baseless =
     options.history === undefined
@@ -72,19 +84,28 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
         backup: repository.shown,
         whole,
         verified,
+        stopped,
         histories,
         ...(baseless.length > 0 && { problems: baseless }),
       }),
     );
   else {
     printLine(`backup      ${oneLine(repository.shown)}`);
-    for (const report of histories) print(report, histories.length > 1 || options.history !== undefined);
+    for (const report of histories) print(report, histories.length > 1 || options.history !== undefined, url, options);
     for (const text of baseless) printLine(`DAMAGED     ${text}`);
     if (!whole) printLine('NOT WHOLE   see above');
     else if (verified) printLine('whole       every object was read, and is as it was written');
     else printLine('listed      no entry is missing; --verify reads every object');
+    if (stopped !== undefined) printLine(`STOPPED     ${stopped}`);
   }
-  return whole ? ExitCode.ok : ExitCode.negative;
+  return whole && stopped === undefined ? ExitCode.ok : ExitCode.negative;
+}
+
+/** A cluster that has said that it is idle ships only once a day. */
+function whyStopped(extents: readonly Extent[], maxAgeMs: number): string | undefined {
+  const seenMs = (extent: Extent): number => wallTimeOf(extent, extent.seenMs);
+  if (extents.some((extent) => Date.now() - seenMs(extent) <= maxAgeMs + (extent.isResting ? DAY_MS : 0))) return undefined;
+  return `nothing has been shipped since ${isoTime(Math.max(0, ...extents.map(seenMs)))}: cordwood explain says why`;
 }
 
 async function reportOf(
@@ -100,7 +121,8 @@ async function reportOf(
   const onBytes = (bytes: number): void => progress.add(bytes);
   try {
     const problems = new Problems(repository, history);
-    const search = new Search(sinceMs);
+    const wall = (timeMs: number): number => wallTimeOf(extent, timeMs);
+    const search = sinceMs === null ? new Search(({ timeMs }) => timeMs >= extent.toMs - DAY_MS, SEARCHED_PIECES) : new Search(({ timeMs }) => wall(timeMs) >= sinceMs, 0);
     let logBytes = 0;
     const ranges = await surveyHistory(repository, extent, problems, {
       onVerified: verifies ? onBytes : null,
@@ -116,7 +138,7 @@ async function reportOf(
       basesWithGaps: bases.filter(({ gaps }) => gaps).length,
       baseBytes: bases.at(-1)!.bytes,
       logBytes,
-      ranges,
+      ranges: ranges.map((range) => ({ ...range, fromMs: wall(range.fromMs), toMs: wall(range.toMs) })),
       problems: problems.all,
     });
     if (history.isEncrypted && repository.keyId === null) return listed();
@@ -138,13 +160,13 @@ async function reportOf(
       commands.read(records);
     }
     // The state before an earlier one has expired.
-    const destructive = commands.found.filter(
+    const destructive = commands.found.map((each) => ({ ...each, timeMs: wall(each.timeMs) })).filter(
       ({ index, timeMs }) => timeMs >= (sinceMs ?? 0) && index > (ranges[0]?.firstIndex ?? 0),
     );
     return {
       ...listed(),
       ...whose,
-      ...(skipped && { searchedSinceMs: sinceMs ?? skipped.timeMs }),
+      ...(skipped && { searchedSinceMs: sinceMs ?? wall(skipped.timeMs) }),
       destructive,
     };
   } finally {
@@ -156,12 +178,16 @@ async function reportOf(
 class Search {
   /** The last piece that is not searched. */
   skipped: Piece | undefined;
-  readonly #sinceMs: number | null;
+  readonly #isWanted: (piece: Piece) => boolean;
+  readonly #mostBefore: number;
+  #hasBegun = false;
   readonly #newest: Piece[] = [];
   #bytes = 0;
 
-  constructor(sinceMs: number | null) {
-    this.#sinceMs = sinceMs;
+  /** It begins up to `mostBefore` pieces before the first that `isWanted`. */
+  constructor(isWanted: (piece: Piece) => boolean, mostBefore: number) {
+    this.#isWanted = isWanted;
+    this.#mostBefore = mostBefore;
   }
 
   get first(): Piece | undefined {
@@ -170,21 +196,18 @@ class Search {
 
   add(piece: Piece): void {
     const newest = this.#newest;
-    if (this.#sinceMs !== null) {
-      if (newest.length > 0) return;
-      if (piece.timeMs < this.#sinceMs) this.skipped = piece;
-      else newest.push(piece);
-      return;
-    }
+    if (this.#hasBegun) return;
     newest.push(piece);
+    this.#hasBegun = this.#isWanted(piece);
+    if (this.#hasBegun) return;
     this.#bytes += piece.bytes;
-    while (this.#bytes > SEARCHED_BYTES || newest.length > SEARCHED_PIECES)
+    while (this.#bytes > SEARCHED_BYTES || newest.length > this.#mostBefore)
       this.#bytes -= (this.skipped = newest.shift()!).bytes;
   }
 }
 
 /** `isOneOfSeveral`: the same index may mean another state in another history. */
-function print(report: HistoryReport, isOneOfSeveral: boolean): void {
+function print(report: HistoryReport, isOneOfSeveral: boolean, url: string, { backupKeyFile }: SourceOptions): void {
   const choice = isOneOfSeveral ? `--history ${report.history} ` : '';
   const { clusterId, destructive, machine, searchedSinceMs } = report;
   const whose =
@@ -193,6 +216,8 @@ function print(report: HistoryReport, isOneOfSeveral: boolean): void {
   printLine(
     `            ${counted(report.bases, 'base')}, the newest of ${report.baseBytes} bytes; ${report.logBytes} bytes of log`,
   );
+  if (report.parent !== undefined) printLine(`            it began with data of ${report.parent}`);
+  if (report.beganEmpty) printLine('            its cluster began without the data of the earlier histories');
   if (report.basesWithGaps > 0) {
     const remedy =
       report.basesWithGaps < report.bases ? '; a restore begins with an older one where it can' : '';
@@ -202,11 +227,14 @@ function print(report: HistoryReport, isOneOfSeveral: boolean): void {
   }
   for (const { fromMs, toMs, firstIndex, lastIndex } of report.ranges)
     printLine(`restores    ${isoTime(fromMs)} to ${isoTime(toMs)}, entries ${firstIndex} to ${lastIndex}`);
-  for (const { index, timeMs, namespace, command } of destructive ?? []) {
+  for (const { index, timeMs, namespace, command, undo, repeats } of destructive ?? []) {
     const where = namespace === DEFAULT_NAMESPACE ? '' : ` in ${oneLine(namespace)}`;
     printLine(
       `deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: ${choice}--to ${index - 1}`,
     );
+    const flags = [...(isOneOfSeveral ? ['--history', report.history] : []), ...(report.encrypted && backupKeyFile !== undefined ? ['--backup-key-file', backupKeyFile] : [])];
+    if (undo !== undefined) printLine(`            ${oneLine(shellCommand('cordwood', 'undo', url, undo, ...flags))}`);
+    if (repeats !== undefined) printLine(`            it goes on, or is repeated, at ${repeats.join(', ')}`);
   }
   if (searchedSinceMs !== undefined)
     printLine(

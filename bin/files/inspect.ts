@@ -37,7 +37,7 @@ export async function inspect(given: string, options: InspectOptions): Promise<n
     const { inspectContinuous } = await import('./inspect-continuous.ts');
     return inspectContinuous(given, options);
   }
-  refuseContinuousOptions(given, options, ['since', 'history', 'backupKeyFile']);
+  refuseContinuousOptions(given, options, ['since', 'maxAge', 'history', 'backupKeyFile']);
   const target = path.resolve(given);
   const status = statSync(target, { throwIfNoEntry: false });
   if (status === undefined) throw new UsageError(`${given} does not exist`);

@@ -17,6 +17,7 @@ import { oneAddress, peerAddress, peerList } from '../../lib/command-line/addres
 import { pathOf } from '../../lib/command-line/arguments.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { dataDirOf, type NumberedOptions, setByFlags, type StartOptions } from './start-options.ts';
+import { awaitRestore } from '../../lib/node/backup/await-restore.ts';
 
 /* Converts flags to the options of the library where that takes more than their declarations say. */
 
@@ -89,7 +90,9 @@ function clientTls(tls: ServerTlsOptions): ServerTlsOptions | undefined {
 function backupSettings(options: StartOptions): BackupSettings | undefined {
   const { url, ...others } = { ...setByFlags('backup', options), ...givenOf({ keepMs: options.backupKeep }) };
   if (url !== undefined) return { url: url.includes('://') ? url : pathOf(url, '--backup-to'), ...others };
-  if (isAnyOn(others))
+  // The manifests set --wait-for-restore whether or not there is a backup, and without one there is nothing to wait for.
+  const { waitForRestore: _, ...needing } = others;
+  if (isAnyOn(needing))
     throw new UsageError(
       '--backup-key-file, --backup-keep, --backup-interval-ms and --restore-if-empty need --backup-to URL',
     );
@@ -168,6 +171,7 @@ export async function withOwnNumber(
     signal,
     tellPredecessor: () => Promise.resolve(),
   };
+  if (options.join !== true) await awaitRestore({ ...settings, joinSignal: signal }, logger);
   const own = await takeOver(takeover, () => chooseId(search));
   return { ...options, join: undefined, peerAddress: undefined, ...own };
 }

@@ -174,6 +174,10 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: 'for a single node without a lasting disk: restore the backup into an empty data directory, and stop the node that had it',
     sets: 'backup.restoreIfEmpty',
   },
+  '--wait-for-restore': {
+    help: 'if there is a backup with data, begin no empty cluster, but wait until cordwood restore has filled the data directory',
+    sets: 'backup.waitForRestore',
+  },
   '--no-ui': { help: 'do not serve the dashboard at /ui/', sets: 'server.ui' },
   '--statsd <host:port>': {
     help: 'send metrics to this StatsD daemon (default port: 8125)',

@@ -1,4 +1,5 @@
-# The nodes ship their backup themselves. Once a week, this reads all of it, and fails if an object is missing or altered.
+# The nodes ship their backup themselves. Once a week, this reads all of it, and fails if an object is missing or altered,
+# or if they have stopped shipping.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -23,7 +24,7 @@ spec:
           containers:
             - name: check
               image: cordwood
-              args: [inspect, '$(CORDWOOD_BACKUP_TO)', --verify]
+              args: [inspect, '$(CORDWOOD_BACKUP_TO)', --verify, --max-age, 1h]
               envFrom:
                 - secretRef: { name: cordwood-backup }
               resources:

@@ -54,6 +54,8 @@ spec:
             - { name: CORDWOOD_PORT, value: '12380' }
             - { name: CORDWOOD_DATA, value: /data/node }
             - { name: CORDWOOD_LOG_FORMAT, value: json }
+            # If all volumes are lost, the pods wait for a restore, and begin no empty cluster.
+            - { name: CORDWOOD_WAIT_FOR_RESTORE, value: 'true' }
             # With TLS and identities (see docs/deploy.md), and the volumes below:
             # - { name: CORDWOOD_CERTS, value: /etc/cordwood/certs }
             # - { name: CORDWOOD_AUTH, value: /etc/cordwood/auth/auth.json }
@@ -87,11 +89,14 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /data }
+            # `cordwood undo` and `cordwood restore` compute an old state there.
+            - { name: tmp, mountPath: /tmp }
             - { name: backup-key, mountPath: /etc/cordwood/backup, readOnly: true }
             # - { name: certs, mountPath: /etc/cordwood/certs, readOnly: true }
             # - { name: auth, mountPath: /etc/cordwood/auth, readOnly: true }
       # By default every user can read the files of a secret, and a node warns about that.
       volumes:
+        - { name: tmp, emptyDir: {} }
         - { name: backup-key, secret: { secretName: cordwood-backup-key, optional: true, defaultMode: 0440 } }
         # - { name: certs, secret: { secretName: cordwood-certs, defaultMode: 0440 } }
         # - { name: auth, secret: { secretName: cordwood-auth, defaultMode: 0440 } }

@@ -25,3 +25,7 @@ export function ownerOf(of: { clusterId: string; nodeId: NodeId; incarnation: st
 }
 /** With this file, an operator gives up all page files that are missing at the next start. */
 export const PAGES_GONE_FILE = 'pages-gone';
+
+/** The folder of a volume in which a restore writes its directories, before it moves them into the slots. */
+export const RESTORING = 'restoring';
+

@@ -196,7 +196,7 @@ export const PAUSE_COMMANDS: unique symbol = Symbol.for('cordwood.pauseCommands'
 
 export interface BackupAbilities {
   /** @internal Returns the commands that pause all its queues. Replicas apply them, so they must be the same on all. */
-  [PAUSE_COMMANDS]?(): readonly Uint8Array[];
+  [PAUSE_COMMANDS]?(withNotes: boolean): readonly Uint8Array[];
 }
 
 export const IDS: unique symbol = Symbol.for('cordwood.ids');

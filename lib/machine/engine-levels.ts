@@ -65,3 +65,6 @@ export const DISCARD_LEVEL = 4;
 
 /** Snapshots carry the fresh claims to locks as they are, so the pages of locks have the same keys on all replicas. */
 export const FRESH_CLAIMS_LEVEL = 4;
+
+/** A restoration that pauses the queues notes which of them were running. */
+export const PAUSE_NOTES_LEVEL = 5;

@@ -42,6 +42,8 @@ import { logOutages } from './status/log-outages.ts';
 import { NodeWarnings } from './status/node-warnings.ts';
 import type { MembersView, NodeMetrics, NodeStatus } from './status/status.ts';
 import type { Telemetry } from './telemetry/telemetry.ts';
+import { awaitRestore } from './backup/await-restore.ts';
+import { clusterIdOf } from './peers/cluster-list.ts';
 
 /** The events of a node, with the arguments of their listeners. */
 export interface NodeEvents {
@@ -505,6 +507,10 @@ async function startMember<Node extends RaftNode>(
   const events = new EarlyEvents(resolved.logger);
   const { backup, slot } = resolved;
   if (backup?.restoreIfEmpty === true) await restoreIfEmpty(options, resolved, backup, services);
+  if (backup?.waitForRestore === true && slot === null && resolved.join === null) {
+    const own = { cluster: resolved.members.map(({ peerAddress }) => peerAddress), peerAddress: resolved.peerAddress, clusterId: clusterIdOf(resolved) };
+    await awaitRestore({ ...options, ...own }, resolved.logger);
+  }
   const opened = await openNode(options, resolved, events, open);
   const driver = new Driver(resolved, opened, [
     ...(slot === null ? [] : [autopilotService(slot)]),

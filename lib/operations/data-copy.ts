@@ -6,6 +6,7 @@ import type { Client } from '../client/client.ts';
 import type { Askable } from '../machine/router.ts';
 import { AS_BYTES, writeRequest } from '../machine/shared/operation-codec.ts';
 import { MAX_PAGE_LENGTH, resultOf } from './run-operation.ts';
+import type { Deletion, Elements } from './deletion.ts';
 
 /** One namespace of a state that was computed from a backup. It is a private copy, which may be changed. */
 export interface CopySource {
@@ -37,6 +38,34 @@ export interface CopyOptions {
   readonly onGap: (what: string) => void;
   /** Is told of what the operator must know about the copy, such as that no worker will get its jobs. */
   readonly onNote: (text: string) => void;
+  /** Is told of each key or job that is left out because of something newer, in words for people. */
+  readonly onLeft: (what: string) => void;
+  /** Absent for data without `DataCopy.jobs`. */
+  readonly jobs?: JobChoice | undefined;
+}
+
+export type JobId = number | string;
+
+/** Which jobs of a queue in the backup come back. */
+export interface JobChoice {
+  /** Those that the running queue had before the copy began. They may finish at any moment. */
+  readonly live: Set<JobId>;
+  /** Those that have finished, or have been brought back before. */
+  readonly spent: Set<JobId>;
+  /** The copy adds those that it brings back. */
+  readonly copied: JobId[];
+}
+
+/** What a restore must know of a kind of queue, so that it runs no job twice. */
+export interface JobTracking {
+  /** Yields the jobs that could still run, and whether the queue of `client` has each. */
+  compare(source: CopySource, name: string, client: Client | null): AsyncIterable<{ id: JobId; isLive: boolean }>;
+  /** Whether the running cluster has the queue, with or without jobs. */
+  isThere(client: Client, name: string): Promise<boolean>;
+  /** The ops with which workers report that they have finished jobs. */
+  readonly finishing: readonly number[];
+  finishedBy(command: Elements): { readonly name: string; readonly ids: readonly JobId[] };
+  resume(client: Client, name: string): Promise<unknown>;
 }
 
 /** What takes the place of data that is removed. */
@@ -87,7 +116,10 @@ export interface DataCopy {
   /** The ops of the commands that delete much at once. */
   readonly destructive: readonly number[];
   /** Describes a command with such an op, given its elements; null if it is harmless, or continues an earlier one. */
-  readonly describe: (command: readonly unknown[]) => string | null;
+  readonly deletionOf: (command: Elements) => Deletion | null;
+  /** How many keys, jobs or values the backup has under this name. */
+  count(source: CopySource, name: string): number;
+  readonly jobs?: JobTracking | undefined;
 }
 
 /** Encodes an operation whose values are msgpack bytes. */

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { readKeyFile } from '../backup/backup-keys.ts';
-import { listText, type Target } from '../backup/choose-history.ts';
+import { listText, severalHistories, type Target, wallText } from '../backup/choose-history.ts';
 import { Repository } from '../backup/repository.ts';
 import type { RestorePoint } from '../backup/restore-point.ts';
 import { isUrl, openStore } from '../backup/stores/open-store.ts';
@@ -10,6 +10,9 @@ import { toStderr } from '../command-line/numbers.ts';
 import { isoTime } from '../command-line/print.ts';
 import { IDENTITY_FILE } from '../log/directory/identity.ts';
 import { attempt } from '../log/disk/disk-error.ts';
+import type { BackupStore } from '../backup/stores/backup-store.ts';
+import { clusterTimeOf } from '../backup/wall-times.ts';
+import { EPOCH_MS, parseTime } from './parse-time.ts';
 
 /** The options of the commands that read a continuous backup. */
 export interface SourceOptions {
@@ -59,9 +62,21 @@ export function refuseDirectory(given: string): void {
   );
 }
 
-export function openRepository(url: string, { backupKeyFile }: SourceOptions): Repository {
+/** A restore that gave up would have to begin anew. */
+const OUTLASTS_MS = 15 * 60_000;
+
+/** `wrap` is given the store, unless that is a directory. */
+export function openRepository(url: string, { backupKeyFile }: SourceOptions, wrap = (store: BackupStore): BackupStore => store): Repository {
   const keyFile = backupKeyFile ?? (process.env['CORDWOOD_BACKUP_KEY_FILE'] || undefined);
-  return new Repository({ ...openStore(url), keys: keyFile === undefined ? [] : readKeyFile(keyFile) });
+  const keys = keyFile === undefined ? [] : readKeyFile(keyFile);
+  const { directory, shown, store } = openStore(url);
+  let toldMs = 0;
+  const onWait = ({ message }: Error): void => {
+    if (Date.now() - toldMs < 60_000) return;
+    toldMs = Date.now();
+    toStderr(`${message}. Trying again for up to ${OUTLASTS_MS / 60_000} minutes`);
+  };
+  return new Repository({ store: directory === undefined ? wrap(store) : store, shown, keys, outlasts: { ms: OUTLASTS_MS, onWait } });
 }
 
 /** Refuses the options that mean nothing for anything but a continuous backup. */
@@ -73,45 +88,34 @@ export function refuseContinuousOptions(given: string, options: object, names: r
   throw new UsageError(`${flag} needs a continuous backup (--backup-to), and ${given} is not one`);
 }
 
-/** Without a zone, a time would be read in that of whichever host runs the command. */
-const TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
-
-/** Reads a time with its zone. */
-export function timeIn(text: string, flag: string, forms = ''): number {
-  const timeMs = TIME.test(text) ? Date.parse(text.replace(' ', 'T')) : NaN;
-  // `Date.parse` takes February 31 for a day in March.
-  if (Number.isNaN(timeMs) || !isoTime(Date.parse(text.slice(0, 10))).startsWith(text.slice(0, 10)))
-    throw new UsageError(
-      `${flag} must be a time with its zone, such as 2030-01-31T14:05:09Z${forms}, not "${text}"`,
-    );
-  return timeMs;
-}
-
 export function targetOf({ to, history, acceptGaps: acceptsGaps }: SourceOptions): Target {
   if (to === undefined) return { history, acceptsGaps };
-  if (/^\d{1,15}$/.test(to)) return { index: Number(to), history, acceptsGaps };
-  const timeMs = timeIn(to, '--to', ', or the index of an entry');
+  if (/^\d{1,15}$/.test(to) && !EPOCH_MS.test(to)) return { index: Number(to), history, acceptsGaps };
+  const wallMs = parseTime(to, '--to', ', or the index of an entry');
   // With a wrong zone, the mistake that was to be taken back would be restored.
-  if (timeMs > Date.now() + 60_000)
+  if (wallMs > Date.now() + 60_000)
     throw new UsageError(`--to ${to} is in the future: check its zone, or leave it out for the latest state`);
-  return { timeMs, history, acceptsGaps };
+  return { wallMs, history, acceptsGaps };
 }
 
-export function describePoint({ base, end }: RestorePoint): string {
-  return `the backup of cluster ${base.about.clusterId} at entry ${end.index}, of ${isoTime(end.timeMs)}`;
+export function describePoint({ base, end, extent }: RestorePoint): string {
+  return `the backup of cluster ${base.about.clusterId} at entry ${end.index}, of ${wallText(extent, end.timeMs)}`;
 }
 
 /** Says that the backup ends before the time that was asked for; null if it does not. */
-export function shortfallOf({ end, extent }: RestorePoint, { timeMs }: Target): string | null {
-  if (timeMs === undefined || timeMs <= extent.toMs) return null;
+export function shortfallOf({ end, extent }: RestorePoint, { wallMs }: Target): string | null {
+  if (wallMs === undefined || clusterTimeOf(extent, wallMs) <= extent.toMs) return null;
   return (
-    `the backup ends at ${isoTime(extent.toMs)}, with entry ${end.index}, which is before ${isoTime(timeMs)}: ` +
+    `the backup ends at ${wallText(extent, extent.toMs)}, with entry ${end.index}, which is before ${isoTime(wallMs)}: ` +
     'the cluster has written nothing since, or its backup has stopped, or the time has the wrong zone'
   );
 }
 
-export function warnOfOthers({ history, passedOver }: RestorePoint): void {
+/** Asks for a choice if another history could be meant. Among those that have recorded nothing, the first is taken. */
+export function checkOthers({ extent, history, passedOver }: RestorePoint, shown: string): void {
   if (passedOver.length === 0) return;
+  const all = [extent, ...passedOver];
+  if (all.some(({ origins }) => origins.length > 0)) throw severalHistories(shown, all);
   toStderr(
     `this is the history ${history.name}, which began first. A copy or another cluster has written to the same place: ` +
       `${listText(passedOver)}. --history chooses`,

@@ -7,6 +7,8 @@ import { encoded, PROGRESS_PREFIX, tryOn } from '../operations/data-copy.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/operations/operation.ts';
+import { Status } from '../../protocol/constants.ts';
+import { resultOf } from '../operations/run-operation.ts';
 
 /** A state in a backup. */
 export interface Origin {
@@ -52,7 +54,10 @@ export class CopyProgress {
   }
 
   async begin(): Promise<void> {
-    await tryOn(this.#client, Counters.add, { name: this.name, by: 1 });
+    // Of two commands that both added 1, each would take the other's for a step that is done.
+    const answer = await this.#client.command(this.transactionOf(-1, 0, []));
+    if (answer.status === Status.conflict) throw new CordwoodError('CONFLICT', 'another command is restoring the same data');
+    if (answer.status !== Status.ok) resultOf(Counters.add, { name: this.name }, answer);
   }
 
   /** Forgets this restore, and any other to the same place. */

@@ -1,6 +1,6 @@
 import type { Answer } from '../client/client-core.ts';
 import type { Client } from '../client/client.ts';
-import type { CopyStep, DataCopy } from '../operations/data-copy.ts';
+import type { CopyStep, DataCopy, JobChoice } from '../operations/data-copy.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../protocol/errors.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
@@ -24,6 +24,7 @@ export interface Item {
   readonly lost: string[];
   /** See `CopyOptions.onNote`. */
   readonly notes: string[];
+  jobs?: JobChoice;
 }
 
 type ItemStep = readonly [Item, CopyStep];

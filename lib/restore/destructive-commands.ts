@@ -1,19 +1,18 @@
 import { COPY_IMPORTS, DECISION_IMPORTS, type DroppedBy } from '../built-in/copy-imports.ts';
-import { opOf } from '../bytes/msgpack-in-place.ts';
-import { NamespaceReader } from '../bytes/namespace-reader.ts';
 import { EntryKind, type Index } from '../core/types.ts';
+import { MapOp } from '../data/maps/operations.ts';
 import { NamespaceOp } from '../data/namespaces/operations.ts';
-import { TransactionOp } from '../data/transactions/operations.ts';
-import { keyEnd } from '../machine/sessions/command-runner.ts';
-import type { DataCopy } from '../operations/data-copy.ts';
-import { readU32 } from '../../protocol/byte-writer.ts';
+import { Queues } from '../data/queues/operations.ts';
+import { storeName } from '../data/workflows/layout.ts';
+import { runDeletionOf } from '../data/workflows/undo.ts';
 import { decodeDiscard, DISCARD_KIND } from '../machine/sessions/discard-frame.ts';
-import { Kind, RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
-import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
+import type { DataCopy } from '../operations/data-copy.ts';
+import type { Deletion } from '../operations/deletion.ts';
+import { RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import { decodeConfig } from '../../protocol/peer/config-codec.ts';
 import { recordBodyBytes, recordIndex, recordKind, recordTimeMs, recordsIn } from '../../protocol/record.ts';
-import { clearsIn } from './cleared-maps.ts';
+import { bodyOf, commandOf, framesOf, type LoggedCommand, opIn, readChange } from './logged-commands.ts';
 
 /** A command in the log that deletes much at once. The log does not say whether it found anything to delete. */
 export interface DestructiveCommand {
@@ -21,38 +20,55 @@ export interface DestructiveCommand {
   readonly timeMs: number;
   readonly namespace: string;
   readonly command: string;
+  /** What `cordwood undo` calls it: the index, and its number if the entry has several. Absent if it cannot be undone. */
+  readonly undo?: string;
+  /** The same for the first commands right after it that look alike. They are its later pieces, or repeat it. */
+  repeats?: string[];
+}
+
+/** A deletion in one entry. */
+export interface LoggedDeletion extends Deletion {
+  /** A key of `COPY_IMPORTS`; undefined for a whole namespace. */
+  readonly kind: string | undefined;
+  readonly namespace: string;
+  /** The whole command, and the part of it that deletes. */
+  readonly body: Uint8Array;
+  readonly change: Uint8Array;
 }
 
 /** No such command is longer, and decoding every job would take as long as a restore. */
 const MAX_COMMAND_BYTES = 4096;
-/** A large deletion takes many commands, and a client may send one twice. */
+/** A large deletion takes many commands. */
 const SAME_MS = 5000;
+const MOST_REPEATS = 5;
+
+type Reader = readonly [kind: string | undefined, deletionOf: DataCopy['deletionOf']];
 
 /** Collects the destructive commands in records of the log. */
 export class DestructiveCommands {
   readonly found: DestructiveCommand[] = [];
-  readonly #describers: ReadonlyMap<number, DataCopy['describe']>;
+  readonly #readers: ReadonlyMap<number, Reader>;
   readonly #droppedBy: DroppedBy;
-  readonly #wrapper = new NamespaceReader();
-  readonly #lastSeenMs = new Map<string, number>();
+  readonly #lastSeen = new Map<string, { readonly timeMs: number; readonly first: DestructiveCommand }>();
   #lastIndex: Index = 0;
   #lastDecision = 0;
 
   static async load(): Promise<DestructiveCommands> {
-    const copies = await Promise.all(Object.values(COPY_IMPORTS).map((load) => load()));
-    const describers = new Map(
-      copies.flatMap(({ copy }) => copy.destructive.map((op) => [op, copy.describe] as const)),
-    );
+    const readers = new Map<number, Reader>();
+    readers.set(NamespaceOp.drop, [undefined, ([, name]) => ({ text: `namespace drop ${String(name)}`, name: String(name) })]);
+    for (const [kind, load] of Object.entries(COPY_IMPORTS)) {
+      const { copy } = await load();
+      for (const op of copy.destructive) readers.set(op, [kind, copy.deletionOf]);
+    }
     const deciders = await Promise.all(DECISION_IMPORTS.map((load) => load()));
     return new DestructiveCommands(
-      describers.set(NamespaceOp.drop, ([, name]) => `namespace drop ${String(name)}`),
-      (decision) =>
-        deciders.map(({ droppedBy }) => droppedBy(decision)).find((name) => name !== null) ?? null,
+      readers,
+      (decision) => deciders.map(({ droppedBy }) => droppedBy(decision)).find((name) => name !== null) ?? null,
     );
   }
 
-  private constructor(describers: ReadonlyMap<number, DataCopy['describe']>, droppedBy: DroppedBy) {
-    this.#describers = describers;
+  private constructor(readers: ReadonlyMap<number, Reader>, droppedBy: DroppedBy) {
+    this.#readers = readers;
     this.#droppedBy = droppedBy;
   }
 
@@ -69,7 +85,7 @@ export class DestructiveCommands {
       this.#lastIndex = index;
       const start = at + RECORD_HEADER_BYTES;
       const end = start + recordBodyBytes(records, at);
-      if (recordKind(records, at) === EntryKind.batch) this.#readBatch(records, start, end, index, timeMs);
+      if (recordKind(records, at) === EntryKind.batch) this.#readBatch(records, at, index, timeMs);
       else if (recordKind(records, at) === EntryKind.config) {
         for (const { number, what } of decodeConfig(records, start, end).decisions ?? []) {
           // Most decisions delete nothing, such as that after the restart of a node.
@@ -87,47 +103,47 @@ export class DestructiveCommands {
     }
   }
 
-  #readBatch(bytes: Uint8Array, start: number, batchEnd: number, index: Index, timeMs: number): void {
-    for (let at = start, end = start; at < batchEnd; at = end) {
-      end = at + 4 + readU32(bytes, at);
-      const kind = bytes[at + 4];
-      if (kind === DISCARD_KIND) {
-        const {
-          namespace = DEFAULT_NAMESPACE,
-          onlyPauses,
-          part,
-        } = decodeDiscard(bytes, at + WRITE_HEADER_BYTES, end);
-        if (onlyPauses !== true)
-          this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
-      }
-      if (kind !== Kind.command && kind !== Kind.keyedCommand) continue;
-      const body =
-        kind === Kind.command ? at + WRITE_HEADER_BYTES : keyEnd(bytes, at + WRITE_HEADER_BYTES, end);
-      if (body < 0) continue;
-      const inner = this.#wrapper.read(bytes, body, end);
-      const from = inner < 0 ? body : inner;
-      const isCommit = opOf(bytes, from, end) === TransactionOp.commit;
-      for (const range of isCommit ? clearsIn(bytes, from, end) : [[from, end] as const]) {
-        const command = this.#describe(bytes, range[0], range[1]);
-        if (command === null) continue;
-        const namespace = inner < 0 ? DEFAULT_NAMESPACE : this.#wrapper.name(bytes, inner);
-        const key = `${namespace} ${command}`;
-        if (timeMs - (this.#lastSeenMs.get(key) ?? -Infinity) > SAME_MS)
-          this.found.push({ index, timeMs, namespace, command });
-        this.#lastSeenMs.set(key, timeMs);
+  /** Returns the deletions that begin in the record at `at`. */
+  deletionsAt(records: Uint8Array, at: number): LoggedDeletion[] {
+    const deletions: LoggedDeletion[] = [];
+    for (const frame of framesOf(records, at)) {
+      const body = bodyOf(frame);
+      if (body === null) continue;
+      const command = commandOf(body);
+      for (const change of command.changes) {
+        const reader = change.length > MAX_COMMAND_BYTES ? undefined : this.#readerOf(command, opIn(change));
+        const deletion = reader && readChange(change, reader[1]);
+        // Workers clear the steps of each run that they remove.
+        if (!deletion || (opIn(change) === MapOp.clearAtOnce && deletion.name.startsWith(storeName('')))) continue;
+        deletions.push({ ...deletion, kind: reader[0], namespace: command.namespace, body, change });
       }
     }
+    return deletions;
   }
 
-  #describe(bytes: Uint8Array, start: number, end: number): string | null {
-    if (end - start > MAX_COMMAND_BYTES) return null;
-    try {
-      return (
-        this.#describers.get(opOf(bytes, start, end))?.(decodeValue(bytes, start, end) as unknown[]) ?? null
-      );
-    } catch {
-      // A client may have sent anything, and the machine has refused it.
-      return null;
+  #readerOf({ conditions }: LoggedCommand, op: number): Reader | undefined {
+    if (conditions === null || op === MapOp.clearAtOnce) return this.#readers.get(op);
+    // A worker that holds a job removes a run because that has expired.
+    if (op !== MapOp.put || conditions.some((each) => opIn(each) === Queues.expectJob.op)) return undefined;
+    return ['map', runDeletionOf];
+  }
+
+  #readBatch(records: Uint8Array, at: number, index: Index, timeMs: number): void {
+    for (const frame of framesOf(records, at)) {
+      if (frame[4] !== DISCARD_KIND) continue;
+      const { namespace = DEFAULT_NAMESPACE, onlyPauses, part } = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
+      if (onlyPauses !== true) this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
+    }
+    const deletions = this.deletionsAt(records, at);
+    for (const [i, { hasLikePieces, namespace, text: command }] of deletions.entries()) {
+      const undo = deletions.length === 1 ? String(index) : `${index}.${i + 1}`;
+      const key = `${namespace} ${command}`;
+      const last = hasLikePieces === true ? this.#lastSeen.get(key) : undefined;
+      const isRepeat = last !== undefined && timeMs - last.timeMs <= SAME_MS;
+      const first: DestructiveCommand = isRepeat ? last.first : { index, timeMs, namespace, command, undo };
+      if (isRepeat) first.repeats = [...(first.repeats ?? []), undo].slice(0, MOST_REPEATS);
+      else this.found.push(first);
+      if (hasLikePieces === true) this.#lastSeen.set(key, { timeMs, first });
     }
   }
 }

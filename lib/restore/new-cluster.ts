@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { lockDirectory } from '../log/directory-lock/directory-lock.ts';
@@ -6,7 +6,7 @@ import type { Identity } from '../log/directory/identity.ts';
 import { makeDirectory } from '../log/disk/node-disk.ts';
 import { checkEmpty, type NewIdentity } from '../log/directory/new-directory.ts';
 import type { Config } from '../core/types.ts';
-import { covers } from '../machine/features.ts';
+import { covers, engineLevelIn } from '../machine/features.ts';
 import { Restoration } from '../machine/sessions/restoration.ts';
 import type { Successor } from '../node/backup/restored-log.ts';
 import { counted, oneLine, shellCommand } from '../util/text.ts';
@@ -17,11 +17,15 @@ import { ownCommand } from '../command-line/own-command.ts';
 import { printLine } from '../command-line/print.ts';
 import { ownPartsIn } from './past-machine.ts';
 import type { ProgressDisk } from './progress-disk.ts';
+import { PAUSE_NOTES_LEVEL } from '../machine/engine-levels.ts';
+import { nameOfSlot } from '../node/replicas/volume.ts';
+import { clearOtherSlots, replaceSlots, volumeAround } from './replica-volume.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */
 export interface NewClusterOptions {
   readonly data?: string;
   readonly cluster?: string;
+  readonly voters?: number;
   readonly id?: number;
   readonly newId?: string;
   readonly paused?: boolean;
@@ -41,9 +45,14 @@ export interface NewCluster extends Successor {
  * addresses and `--new-id`, the cluster id is the same on every host.
  */
 export function planCluster(options: NewClusterOptions, source: readonly string[]): NewCluster {
-  if (options.cluster === undefined || options.data === undefined)
-    throw new UsageError('--cluster (the new nodes) and --data (where to write) are required');
-  const addresses = peerList(options.cluster);
+  const { cluster, voters } = options;
+  if ((cluster ?? voters) === undefined || options.data === undefined)
+    throw new UsageError('--cluster (the new nodes) and --data (where to write) are required; for an app with autopilot, --voters and --data');
+  if (voters !== undefined && (cluster ?? options.id) !== undefined)
+    throw new UsageError('--voters is for replicas that share a dataDir and have no list: give neither --cluster nor --id');
+  // Replicas without a list know each other by names, which no other cluster may have.
+  const random = [randomUUID()];
+  const addresses = voters === undefined ? peerList(cluster!) : Array.from({ length: voters }, (_, i) => nameOfSlot(i + 1, random));
   if (new Set(addresses).size !== addresses.length)
     throw new UsageError('--cluster contains the same address twice');
   if (options.id !== undefined && options.id > addresses.length)
@@ -66,13 +75,13 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
     only === undefined
       ? members.map(({ id }) => ({ id, directory: path.join(base, String(id)) }))
       : [{ id: only, directory: base }];
-  checkPlaces(places);
+  if (voters === undefined) checkPlaces(places);
   return { clusterId, members, restoration, places };
 }
 
 /** Refuses wrong options and directories that are not empty, before the source is read. */
-export function checkPlan(options: NewClusterOptions): void {
-  planCluster(options, []);
+export function checkPlan(options: NewClusterOptions): NewCluster {
+  return planCluster(options, []);
 }
 
 /** Refuses `--paused` for data whose queues are from before there were pauses. */
@@ -105,6 +114,8 @@ export interface ClusterSource {
   readonly origin: string;
   /** The id of the cluster that had the data. */
   readonly parent: string;
+  /** See `Identity.parentHistory`. */
+  readonly parentHistory?: string;
   /** Further fields for `--json`. */
   readonly facts?: object;
   /** Name of the state machine; undefined if it was not recorded. */
@@ -141,10 +152,11 @@ async function writeLocked(
 export async function writeCluster(
   cluster: NewCluster,
   options: NewClusterOptions,
-  { origin, parent, facts, machine, isOwn, features, disk, bytes, write }: ClusterSource,
+  { origin, parent, parentHistory, facts, machine, isOwn, features, disk, bytes, write }: ClusterSource,
 ): Promise<void> {
   const { clusterId, members, places } = cluster;
   const written: { id: number; directory: string; incarnation: string }[] = [];
+  const writeAll = async (draftOf = (directory: string) => directory): Promise<void> => {
   for (const { id, directory } of places) {
     const whose = {
       clusterId,
@@ -152,13 +164,21 @@ export async function writeCluster(
       members,
       origin,
       parent,
+      ...(parentHistory === undefined ? {} : { parentHistory }),
       ...(machine === undefined ? {} : { machine }),
       ...(features === undefined ? {} : { features }),
     };
     const { incarnation } = await disk.during(`writing ${directory}`, bytes, () =>
-      writeLocked(directory, whose, write),
+      writeLocked(draftOf(directory), whose, write),
     );
     written.push({ id, directory, incarnation });
+  }
+  };
+  if (options.voters !== undefined) await replaceSlots(options.data!, clusterId, places, writeAll);
+  else {
+    await writeAll();
+    const volume = volumeAround(places[0]!);
+    if (volume !== null) await clearOtherSlots(volume, clusterId, places);
   }
   if (options.json === true) {
     printLine(JSON.stringify({ clusterId, origin, ...facts, directories: written }));
@@ -167,7 +187,9 @@ export async function writeCluster(
   printLine(`made cluster ${clusterId} of ${oneLine(origin)}`);
   const list = members.map(({ peerAddress }) => peerAddress).join(',');
   const ports = clientPorts(members.map(({ peerAddress }) => peerAddress));
-  for (const { id, directory } of written) {
+  if (options.voters !== undefined)
+    printLine(`Start the replicas of your app as usual, with the dataDir ${oneLine(path.resolve(options.data!))}.`);
+  for (const { id, directory } of options.voters === undefined ? written : []) {
     printLine(`node ${id}: ${oneLine(directory)}`);
     // The `start` command runs stacks, and refuses the data of any other state machine.
     const start =
@@ -180,7 +202,7 @@ export async function writeCluster(
     printLine('The other nodes: the same command there, each with its own --id.');
   if (options.paused === true)
     printLine(
-      'Its queues start paused, in every namespace, also the two of each workflow: cordwood queue list --details shows them, and cordwood queue resume NAME lets one run.',
+      engineLevelIn(features ?? []) >= PAUSE_NOTES_LEVEL ? 'Its queues start paused, in every namespace: cordwood resume lets them run.' : 'Its queues start paused, in every namespace, also the two of each workflow: cordwood queue list --details shows them, and cordwood queue resume NAME lets one run.',
     );
   printLine('Clients of the old cluster must be restarted: their sessions mean nothing to this one.');
 }

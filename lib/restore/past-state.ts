@@ -10,7 +10,7 @@ import { WORK } from '../machine/abilities.ts';
 import { covers, isOfEngine } from '../machine/features.ts';
 import { endsOf } from '../machine/router.ts';
 import { ReplicatedState } from '../machine/sessions/replicated-state.ts';
-import { askMachine, type StateMachine } from '../machine/state-machine.ts';
+import { type ApplyMeta, askMachine, type StateMachine } from '../machine/state-machine.ts';
 import { applyRecord } from '../node/loop/applier.ts';
 import type { CopySource } from '../operations/data-copy.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
@@ -18,6 +18,9 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, namespacePrefix } from '../../protocol/namespaces.ts';
 import { AnswerComparison, GIVE_MACHINE, knownFeatures, ownPartsIn, withStandIns } from './past-machine.ts';
 import { StepProgress } from './progress-disk.ts';
+import type { Answer } from '../client/client-core.ts';
+import { Status } from '../../protocol/constants.ts';
+import type { RestorePoint } from '../backup/restore-point.ts';
 
 /** Data beyond this goes to page files in a temporary directory. */
 const CACHE_BYTES = 192 << 20;
@@ -32,6 +35,50 @@ export interface PastContent {
   readonly bytes: number;
   content(): AsyncIterable<Uint8Array>;
   entries(): AsyncIterable<AnsweredSlice> | Iterable<AnsweredSlice>;
+}
+
+export function contentOf(point: RestorePoint): PastContent {
+  const { about } = point.base;
+  return {
+    machine: about.machine,
+    features: about.meta.config.features ?? [],
+    hasAnswers: about.hasAnswers === true,
+    bytes: point.bytes,
+    content: () => point.base.content(),
+    entries: () => point.entries(),
+  };
+}
+
+/** Steps into a replay. */
+export interface ReplayWatcher {
+  /** The first entry that it wants to see. */
+  readonly index: number;
+  /** Is given each command that the cluster ran, with the state right before it. The command runs afterwards, unless `run` was called. */
+  onCommand(body: Uint8Array, at: ApplyMeta, run: () => Answer): void;
+  onEntry(timeMs: number): Promise<void> | undefined;
+  /** Once this is set, no further command runs, also within an entry. */
+  readonly isDone: boolean;
+}
+
+function watch(machine: StateMachine, watcher: ReplayWatcher): () => void {
+  const apply = machine.apply.bind(machine);
+  machine.apply = (bytes, start, end, out, meta) => {
+    if (meta.index < watcher.index) return apply(bytes, start, end, out, meta);
+    const at = out.position;
+    let status: number | undefined;
+    const run = (): Answer => ({ status: (status ??= apply(bytes, start, end, out, meta)), body: out.buffer.subarray(at, out.position) });
+    if (!watcher.isDone) watcher.onCommand(bytes.subarray(start, end), meta, run);
+    return watcher.isDone ? (status ?? Status.ok) : run().status;
+  };
+  return () => void (machine.apply = apply);
+}
+
+function temporaryDirectory(): string {
+  try {
+    return mkdtempSync(path.join(tmpdir(), 'cordwood-restore-'));
+  } catch (cause) {
+    throw new CordwoodError('BAD_OPTION', `${tmpdir()} cannot be written to: set TMPDIR to a directory with room for the data`, { cause });
+  }
 }
 
 function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void {
@@ -52,13 +99,13 @@ function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void 
 /** The state in a backup, computed in this process. It has no node, so its time stands still and no timer fires. */
 export class PastState {
   #state!: ReplicatedState;
-  readonly #directory = mkdtempSync(path.join(tmpdir(), 'cordwood-restore-'));
+  readonly #directory = temporaryDirectory();
   readonly #pages = new PageThread(this.#directory, PAGE_WAIT_MS);
   /** The copy of the data must not outlast a command that is interrupted. */
   readonly remove = (): void => rmSync(this.#directory, { recursive: true, force: true });
 
   /** `given`: the user's machine. Without it, the parts of a user are left out. */
-  async load(backup: PastContent, given?: StateMachine): Promise<void> {
+  async load(backup: PastContent, given?: StateMachine, watcher?: ReplayWatcher): Promise<void> {
     const own = ownPartsIn(backup.features);
     const hasStandIns = given === undefined && (own.length > 0 || backup.hasAnswers);
     // Even a stand-in that is never active makes the state compute digests.
@@ -85,18 +132,24 @@ export class PastState {
         if (!CordwoodError.is(error) || error.code !== 'INCOMPATIBLE_VERSION') throw error;
         throw unfit(error.message.replace(/\.$/, ''));
       });
-      for await (const { bytes, answers = [] } of backup.entries()) {
+      const unwatch = watcher && watch(state.machine, watcher);
+      replay: for await (const { bytes, answers = [] } of backup.entries()) {
         const records = new Map(answers.map((record) => [record.index, record]));
         progress.add(bytes.length);
         for (const at of recordsIn(bytes)) {
           if (state.pager.isBehind) await state.pager.caughtUp();
           applyNext(state, bytes, at);
+          if (watcher !== undefined && state.appliedIndex >= watcher.index) {
+            await watcher.onEntry(state.timeMs);
+            if (watcher.isDone) break replay;
+          }
           const digests = effects?.digests.buffer.subarray(0, effects.digests.position);
           if (digests === undefined || comparison.agrees(digests, records.get(state.appliedIndex))) continue;
           const how = hasStandIns ? "without the cluster's own parts" : 'with this machine';
           throw unfit(`${how}, entry ${state.appliedIndex} may not do what it did in the cluster`);
         }
       }
+      unwatch?.();
     } finally {
       progress.end();
     }
@@ -113,6 +166,26 @@ export class PastState {
       throw unfit(`the backup needs "${unknown}", which is a user's or of a later version`);
     // Older data is read with today's operations.
     for (const feature of known) if (!isOfEngine(feature)) state.machine.activate?.(feature);
+  }
+
+  /** Instead of `load`: begins without data. */
+  beginEmpty(timeMs: number): void {
+    const state = (this.#state = new ReplicatedState(builtInMachine()));
+    state.startPaging(this.#pages, CACHE_BYTES / 4);
+    state.applyConfig({ index: 1, timeMs, revision: 0 }, knownFeatures(state.machine));
+  }
+
+  /** Waits until the page files have taken what was written, if they are behind. */
+  caughtUp(): Promise<void> | undefined {
+    return this.#state.pager.isBehind ? this.#state.pager.caughtUp() : undefined;
+  }
+
+  get revision(): number {
+    return this.#state.revision;
+  }
+
+  hasNamespace(namespace: string): boolean {
+    return [...endsOf(this.#state.machine, WORK)].some((part) => (part.namespace ?? DEFAULT_NAMESPACE) === namespace);
   }
 
   /** @throws CordwoodError `NOT_FOUND` */
@@ -134,7 +207,7 @@ export class PastState {
       const status = pager.bad.strictly(() =>
         right === 'read'
           ? askMachine(machine, bytes, 0, bytes.length, out, meta)
-          : machine.apply(bytes, 0, bytes.length, out, meta),
+          : machine.apply(bytes, 0, bytes.length, out, { ...meta, revision: ++meta.revision }),
       );
       pager.maintain();
       if (pager.failure !== null) throw pager.failure;

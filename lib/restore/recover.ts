@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { describeDamage } from '../node/health/quarantine-guard.ts';
 import { realpathSync } from 'node:fs';
-import { createInterface } from 'node:readline/promises';
+import { confirm } from '../command-line/confirm.ts';
 import { type DirectoryLock, lockDirectory } from '../log/directory-lock/directory-lock.ts';
 import {
   type DirectoryReport,
@@ -88,7 +88,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       return ExitCode.negative;
     }
     if (options.dryRun === true || cluster === null) return ExitCode.ok;
-    if (options.yes !== true && !(await agreed())) {
+    if (options.yes !== true && !(await confirm('Make the new cluster?'))) {
       printError('nothing was done');
       return ExitCode.negative;
     }
@@ -269,18 +269,3 @@ function showLostPages({ ranked, config, quorumLeft }: RecoveryPlan, { names, is
     );
 }
 
-async function agreed(): Promise<boolean> {
-  if (!process.stdin.isTTY)
-    throw new UsageError('cannot ask for confirmation because stdin is not a terminal: use --yes');
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  try {
-    return (await terminal.question('Make the new cluster? Type yes: ')).trim() === 'yes';
-  } catch (error) {
-    if ((error as Error).name !== 'AbortError') throw error;
-    // Ctrl-C and Ctrl-D mean no, but leave the cursor after the question.
-    process.stderr.write('\n');
-    return false;
-  } finally {
-    terminal.close();
-  }
-}

@@ -4,8 +4,8 @@ import { Readable } from 'node:stream';
 import { severalHistories } from '../backup/choose-history.ts';
 import { clusterTagOf } from '../backup/object-names.ts';
 import { findRestorePoint } from '../backup/restore-point.ts';
-import { unlessLost, UnreadablePage } from '../bytes/paging/bad-pages.ts';
-import { COPY_IMPORTS, PART_OPTIONS } from '../built-in/copy-imports.ts';
+import { UnreadablePage } from '../bytes/paging/bad-pages.ts';
+import { PART_OPTIONS } from '../built-in/copy-imports.ts';
 import type { Client } from '../client/client.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
 import { connectOptions } from '../command-line/connect-options.ts';
@@ -13,12 +13,10 @@ import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { toStderr } from '../command-line/numbers.ts';
 import { printLine } from '../command-line/print.ts';
 import { whileConnected } from '../command-line/with-client.ts';
-import { workflowCopy } from '../data/workflows/copy.ts';
-import { storeName, upkeepName } from '../data/workflows/layout.ts';
 import type { BackupFile } from '../log/snapshots/backup-file.ts';
 import { withRefusals } from '../machine/sessions/state-snapshot.ts';
 import { amendmentsIn, refusedBy } from '../node/repair/amendments.ts';
-import { type CopyOptions, type CopySource, type DataCopy } from '../operations/data-copy.ts';
+import type { CopySource } from '../operations/data-copy.ts';
 import { counted, oneLine } from '../util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
@@ -35,17 +33,24 @@ import {
   targetOf,
 } from './backup-source.ts';
 import { CopyProgress, type Origin } from './copy-progress.ts';
-import { CopySender, type Item, WINDOW } from './copy-sender.ts';
+import { type Item, WINDOW } from './copy-sender.ts';
 import { importMachine } from './past-machine.ts';
-import { type PastContent, PastState } from './past-state.ts';
-import { ProgressDisk, StepProgress } from './progress-disk.ts';
+import { contentOf, type PastContent, PastState } from './past-state.ts';
+import { ProgressDisk } from './progress-disk.ts';
 import { mergeLostValues, restoreLost } from './restore-lost.ts';
+import { awaitShipped } from './await-shipped.ts';
+import { chooseJobs, type LaterLog } from './choose-jobs.ts';
+import { copyAll, itemsOf, NEVER_COPIED } from './copy-items.ts';
+import { DestructiveCommands } from './destructive-commands.ts';
+import { JobReceipts } from './job-receipts.ts';
+import { Obstacle } from '../backup/obstacle.ts';
 
 export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
   readonly as?: string;
   readonly machine?: string;
   readonly replace?: boolean;
   readonly merge?: boolean;
+  readonly repeatJobs?: boolean;
   readonly lost?: boolean;
   readonly paused?: boolean;
 }
@@ -53,6 +58,7 @@ export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
 /** The state that was read. */
 interface Read extends Origin {
   readonly text: string;
+  readonly later: LaterLog | null;
 }
 
 /** `cordwood restore SOURCE --map NAME` and the like. Resolves to the exit status. */
@@ -63,6 +69,7 @@ export async function restoreInto(given: string, options: RestoreIntoOptions): P
     throw new UsageError('give --replace or --merge, not both');
   if (options.lost === true) {
     const other = ['as', 'merge', 'replace', 'paused'].find((each) => each in options);
+    if (options.repeatJobs === true) throw new UsageError('give --lost or --repeat-jobs, not both');
     if (other !== undefined) throw new UsageError(`give --lost or --${other}, not both`);
     if ((kind ?? 'map') !== 'map')
       throw new UsageError(`--lost is for maps: restore the ${kind!} with --as, and copy what you need`);
@@ -103,6 +110,8 @@ async function restorePart(
       const origin = await withContent(given, options, { from, client }, (content) =>
         past.load(content, machine),
       );
+      if (origin.clusterId !== client.clusterId)
+        toStderr(`warning: this is the backup of another cluster, ${origin.clusterId}, and not of ${client.clusterId}`);
       const source = past.source(from, Date.now());
       const lost: string[] = [];
       const items = await itemsOf(source, kind, options, (what) => lost.push(what));
@@ -117,15 +126,21 @@ async function restorePart(
       const failed = (error: unknown): never => partly(error, isContinuous(given) ? origin : null, options);
       if (options.replace === true) await progress.forget();
       const done = await progress.find();
-      if (done === null) {
-        await makeRoom(client, source, items, options, failed);
-        await progress.begin().catch(failed);
-      } else toStderr('this continues a restore that was interrupted; --replace would begin anew');
+      const isBeside = to !== from || items.some(({ as, name }) => as !== name);
+      const isInPlace = origin.clusterId === client.clusterId && !isBeside;
+      if (done === null) await makeRoom(client, source, items, options, failed);
+      else toStderr('this continues a restore that was interrupted; --replace would begin anew');
+      await warnOfPieces(origin, from, items);
+      const receipts = new JobReceipts(client, origin.clusterId, from, past.revision);
+      const repeats = options.repeatJobs === true || options.replace === true;
+      await chooseJobs(items, { client, source, namespace: from, receipts, later: origin.later, isInPlace, isBeside, repeats });
+      if (done === null) await progress.begin().catch(failed);
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
-      const isInPlace =
-        origin.clusterId === client.clusterId && to === from && items.every(({ as, name }) => as === name);
       const copying = { client, isInPlace, isPaused: options.paused === true, skipsIds };
       await copyAll(source, items, copying, progress, done ?? 0).catch(failed);
+      await receipts.write(items).catch(failed);
+      if (options.replace === true && !isBeside)
+        for (const { jobs, notes } of items) if (jobs?.copied.length) notes.push('with --replace, jobs that have finished since run again');
       if (options.merge === true && to === from) await mergeLostValues(read).catch(failed);
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {
@@ -134,6 +149,8 @@ async function restorePart(
         );
       });
       report(origin.text, to, items, lost, options.json === true);
+      if (options.json !== true)
+        printLine(`Not restored: what was written after entry ${origin.index}${kind === undefined ? `; ${NEVER_COPIED}` : ''}.`);
       if (kind === undefined && options.replace === true && options.json !== true)
         printLine('All other data in the namespace is as it was, also maps that were empty at that time.');
       if (isContinuous(given) && options.to === undefined && items.every(({ written }) => written === 0))
@@ -146,6 +163,22 @@ async function restorePart(
       await past.close();
     }
   });
+}
+
+/** No single state has all that a deletion in pieces has removed, because clients write between the pieces. */
+async function warnOfPieces({ index, later }: Read, namespace: string, items: readonly Item[]): Promise<void> {
+  try {
+    for await (const { bytes } of later?.entries(index + 1) ?? [])
+      for (const next of (await DestructiveCommands.load()).deletionsAt(bytes, 0))
+        if (next.namespace === namespace && next.capture && items.some(({ kind, name }) => kind === next.kind && name === next.name))
+          toStderr(
+            `warning: "${oneLine(next.text)}" may also have removed what was written while it ran, which this state lacks. ` +
+              `To bring back exactly what it removed: cordwood undo BACKUP ${index + 1}`,
+          );
+  } catch (error) {
+    // The state right before damage, or before two branches part, can still be restored.
+    if (!(error instanceof Obstacle)) throw error;
+  }
 }
 
 async function withContent(
@@ -172,16 +205,13 @@ async function withContent(
         `${shortfall}. Nothing was changed: --to ${point.end.index} replaces the data with that state`,
       );
     if (shortfall !== null) toStderr(shortfall);
-    const { base, bytes } = point;
-    await use({
-      machine: base.about.machine,
-      features: base.about.meta.config.features ?? [],
-      hasAnswers: base.about.hasAnswers === true,
-      bytes,
-      content: () => base.content(),
-      entries: () => point.entries(),
-    });
+    const { base } = point;
+    await use(contentOf(point));
     return {
+      later: {
+        isCurrent: () => awaitShipped(client, repository, point.history, options.timeout),
+        entries: (last) => point.laterEntries(last),
+      },
       text: describePoint(point),
       clusterId: base.about.clusterId,
       index: point.end.index,
@@ -220,7 +250,7 @@ async function withContent(
       content: () => (refused.length === 0 ? content() : withRefusals(content(), refused)),
       entries: () => backup.entries(index),
     });
-    return { text: `a backup of cluster ${clusterId} at entry ${index}`, clusterId, index };
+    return { text: `a backup of cluster ${clusterId} at entry ${index}`, clusterId, index, later: null };
   } finally {
     backup.close();
   }
@@ -236,63 +266,6 @@ function lastIndexIn({ end, meta }: BackupFile, given: string, options: SourceOp
       `for ${given}, --to must be the index of an entry from ${meta.index} to ${end.index}`,
     );
   return index;
-}
-
-/** Finds what is to be copied. `onGap` is told if the backup lacks the names of some. */
-async function itemsOf(
-  source: CopySource,
-  only: string | undefined,
-  options: RestoreIntoOptions,
-  onGap: (what: string) => void,
-): Promise<Item[]> {
-  const wanted = only && (Reflect.get(options, only) as string);
-  const as = options.as ?? wanted!;
-  const chosen =
-    only === 'workflow'
-      ? [
-          { kind: 'map', name: storeName(wanted!), as: storeName(as) },
-          { kind: 'queue', name: storeName(wanted!), as: storeName(as) },
-          { kind: 'queue', name: upkeepName(wanted!), as: upkeepName(as) },
-        ]
-      : only && [{ kind: only, name: wanted!, as }];
-  const items: Item[] = [];
-  let noun = only;
-  for (const [kind, load] of Object.entries(COPY_IMPORTS)) {
-    const ofKind = chosen ? chosen.filter((each) => each.kind === kind) : null;
-    if (ofKind?.length === 0) continue;
-    const { copy } = await load();
-    if (kind === only) ({ noun } = copy);
-    const names = new Set<string>();
-    const isCut = unlessLost(() => {
-      for (const name of copy.names(source)) names.add(name);
-    });
-    if (isCut && ofKind === null)
-      onGap(`the list of each ${copy.noun}: name those that are missing with --${kind}`);
-    const found =
-      ofKind?.map((each) => withFullNames(copy, each)).filter(({ name }) => isCut || names.has(name)) ??
-      Array.from(names, (name) => ({ name, as: name }));
-    for (const each of found)
-      items.push({
-        ...each,
-        kind,
-        copy: workflowCopy(kind, each.name) ?? copy,
-        written: 0,
-        kept: 0,
-        lost: [],
-        notes: [],
-      });
-  }
-  if (chosen && items.length === 0)
-    throw new CordwoodError(
-      'NOT_FOUND',
-      `the backup has no ${noun!} ${wanted!} at that time: check the name and --namespace, or choose an earlier time (--to)`,
-    );
-  return items;
-}
-
-function withFullNames(copy: DataCopy, given: Pick<Item, 'name' | 'as'>): Pick<Item, 'name' | 'as'> {
-  const name = copy.fullName?.(given.name) ?? given.name;
-  return { name, as: copy.fullName?.(given.as, name) ?? given.as };
 }
 
 /** Runs `work` for all items, many at a time: a namespace may have a million counters. */
@@ -338,38 +311,6 @@ async function makeRoom(
     const onNote = (text: string): void => void notes.push(text);
     await copy.remove(client, as, { source, name, onNote }).catch(failed);
   });
-}
-
-async function copyAll(
-  source: CopySource,
-  items: readonly Item[],
-  options: Omit<CopyOptions, 'as' | 'onGap' | 'onNote'>,
-  progress: CopyProgress,
-  done: number,
-): Promise<void> {
-  const shown = new StepProgress('writing to the cluster', null);
-  const sender = new CopySender(options.client, progress, done, (bytes) => shown.add(bytes));
-  try {
-    for (const item of items) {
-      const onGap = (what: string): void => void item.lost.push(what);
-      const onNote = (text: string): void => void item.notes.push(text);
-      try {
-        for await (const step of item.copy.steps(source, item.name, {
-          ...options,
-          as: item.as,
-          onGap,
-          onNote,
-        }))
-          await sender.add(item, step);
-      } catch (error) {
-        if (!(error instanceof UnreadablePage)) throw error;
-        onGap('all that follows a gap');
-      }
-    }
-    await sender.end();
-  } finally {
-    shown.end();
-  }
 }
 
 /** `origin` is null for a file, which has only one state. */

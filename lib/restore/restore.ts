@@ -20,7 +20,7 @@ import {
   shortfallOf,
   type SourceOptions,
   targetOf,
-  warnOfOthers,
+  checkOthers,
 } from './backup-source.ts';
 import {
   checkPausable,
@@ -31,6 +31,8 @@ import {
 } from './new-cluster.ts';
 import { isWorthPaging, writePagedBase } from './paged-base.ts';
 import { ProgressDisk } from './progress-disk.ts';
+import { wallTimeOf } from '../backup/wall-times.ts';
+import { DownloadCache } from './download-cache.ts';
 
 export type RestoreOptions = NewClusterOptions & SourceOptions;
 
@@ -39,7 +41,12 @@ const LACKS_DATA =
 
 /** `cordwood restore SOURCE`, which makes a new cluster. Resolves to the exit status. */
 export async function restore(given: string, options: RestoreOptions): Promise<number> {
-  await (isContinuous(given) ? restoreContinuous(given, options) : restoreFile(given, options));
+  const cache = new DownloadCache();
+  try {
+  await (isContinuous(given) ? restoreContinuous(given, options, cache) : restoreFile(given, options));
+} finally {
+cache.remove();
+}
   return ExitCode.ok;
 }
 
@@ -106,11 +113,12 @@ function beginningWithTail(backup: BackupFile, successor: Successor, stateMs: nu
   };
 }
 
-async function restoreContinuous(url: string, options: RestoreOptions): Promise<void> {
+async function restoreContinuous(url: string, options: RestoreOptions, cache: DownloadCache): Promise<void> {
   const target = targetOf(options);
-  checkPlan(options);
-  const point = await findRestorePoint(openRepository(url, options), target);
-  warnOfOthers(point);
+  const { places } = checkPlan(options);
+  const repository = openRepository(url, options, (store) => places.length > 1 ? cache.around(store, options.data!) : store);
+  const point = await findRestorePoint(repository, target);
+  checkOthers(point, repository.shown);
   const shortfall = shortfallOf(point, target);
   if (shortfall !== null) toStderr(shortfall);
   if (point.gaps > 0) toStderr(LACKS_DATA);
@@ -129,9 +137,10 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
     origin: describePoint(point),
     parent: clusterId,
     machine,
+    parentHistory: history.name,
     isOwn: base.about.hasAnswers,
     features: firstConfig(cluster, meta.config).features,
-    facts: { history: history.name, index: end.index, timeMs: end.timeMs },
+    facts: { history: history.name, index: end.index, timeMs: wallTimeOf(point.extent, end.timeMs) },
     disk,
     bytes: point.bytes + base.parts * PART_BYTES,
     write: (directory, whose) =>

@@ -35,6 +35,7 @@ export const copy: DataCopy = {
   exists: async (client, name) => ((await tryOn(client, Counters.get, { name }))?.['value'] ?? 0) !== 0,
   remove: (client, name) => tryOn(client, Counters.delete, { name }),
   destructive: [CounterOp.delete],
-  describe: ([, name]) =>
-    String(name).startsWith(PROGRESS_PREFIX) ? null : `counter delete ${String(name)}`,
+  count: () => 1,
+  deletionOf: ([, name]) =>
+    String(name).startsWith(PROGRESS_PREFIX) ? null : { text: `counter delete ${String(name)}`, name: String(name) },
 };

@@ -1,8 +1,10 @@
 import { Status } from '../../../protocol/constants.ts';
-import { type DataCopy, encoded, namesIn, tryOn } from '../../operations/data-copy.ts';
+import { type DataCopy, encoded, namesIn, runOn, tryOn } from '../../operations/data-copy.ts';
 import { runOperation } from '../../operations/run-operation.ts';
 import { MapOp, Maps } from './operations.ts';
 import { readableEntries } from './readable-entries.ts';
+import { NOTES_MAP } from '../../operations/restore-notes.ts';
+import { deletionOf } from './undo.ts';
 
 /** For all pieces of a map together. */
 const CLEAR_MS = 3_600_000;
@@ -11,21 +13,28 @@ const CLEAR_MS = 3_600_000;
 export const copy: DataCopy = {
   noun: 'map',
   item: 'key',
-  names: (source) => namesIn(source, Maps.maps),
-  *steps(source, name, { as, onGap }) {
+  *names(source) {
+    for (const name of namesIn(source, Maps.maps)) if (name !== NOTES_MAP) yield name;
+  },
+  *steps(source, name, { as, onGap, onLeft }) {
     for (const { key, value, endMs } of readableEntries(source, name, '', onGap)) {
       const ttlMs = typeof endMs === 'number' ? endMs - source.nowMs : undefined;
-      if (ttlMs !== undefined && ttlMs <= 0) continue;
+      const leave = (why: string): void => onLeft(`the key ${JSON.stringify(key)}, which ${why}`);
+      if (ttlMs !== undefined && ttlMs <= 0) {
+        leave('has expired');
+        continue;
+      }
       const body = encoded(Maps.put, { name: as, key, value, ifRevision: 0, ttlMs });
-      yield { body, items: 1, kept: ({ status }) => Number(status === Status.conflict) };
+      yield { body, items: 1, kept: ({ status }) => Number(status === Status.conflict),
+ onAnswer({ status }) {
+ if (status === Status.conflict) leave('the map has again');
+} };
     }
   },
   exists: async (client, name) => (await tryOn(client, Maps.count, { name }))!['count'] !== 0,
   remove: (client, name) =>
     runOperation(client, { operation: Maps.clear, fields: { name } }, { timeoutMs: CLEAR_MS }),
   destructive: [MapOp.clear, MapOp.clearAtOnce],
-  describe([, name, prefix, after]) {
-    if (after !== undefined && after !== null) return null;
-    return `map clear ${String(name)} ${typeof prefix === 'string' ? prefix : ''}`.trim();
-  },
+  deletionOf,
+  count: (source, name) => runOn(source, Maps.count, { name })!['count'] as number,
 };

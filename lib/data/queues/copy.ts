@@ -20,12 +20,14 @@ import { QueueLevel } from './levels.ts';
 import { QUEUE_SETTINGS, QueueOp, Queues } from './operations.ts';
 import { JOB_IDS_END } from './state/job-key.ts';
 import { QueuePart } from './state/queue-part.ts';
+import { pauseNote } from '../../operations/restore-notes.ts';
+import { type PastJob, pushSteps } from './job-pushes.ts';
+import { deletionOf } from './undo.ts';
 
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
 const STATES = ['failed', 'taken', 'waiting', 'delayed'];
 const LAST_ID = JOB_IDS_END - 1;
 const ASKED_AT_ONCE = 256;
-const ALREADY_THERE: CopyStep = { body: new Uint8Array(0), items: 1, adds: true };
 
 export async function isPausedOn(client: Client, name: string): Promise<boolean> {
   const page = await tryOn(client, Queues.queues, { prefix: name, limit: 1, details: true });
@@ -41,7 +43,8 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
   noun: 'queue',
   item: 'job',
   names: (source) => namesIn(source, Queues.queues),
-  async *steps(source, name, { as, client, isInPlace, isPaused, onGap, onNote, skipsIds }) {
+  async *steps(source, name, options) {
+    const { as, client, isInPlace, isPaused, onGap, onNote, skipsIds } = options;
     const part = source.parts.find((each) => each instanceof QueuePart)!;
     const [details] = runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })![
       'queues'
@@ -49,7 +52,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     const settings = runOn(source, Queues.info, { name })!['settings'] as Result;
     const info = await tryOn(client, Queues.info, { name: as });
     const live = info?.['settings'] as Result | undefined;
-    const mayHaveThem = isInPlace && hasJobs(info);
+    const mayHaveThem = options.jobs === undefined && isInPlace && hasJobs(info);
     // After a drop, the next push makes the queue again, with settings that nobody has chosen.
     const defaults = live && defaultSettings(source);
     const unset = Object.fromEntries(
@@ -63,6 +66,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
 
     if (isPaused || details!['paused'] === true) {
+      if (details!['paused'] !== true && !(await isPausedOn(client, as))) yield { body: pauseNote('queue', as), items: 0 };
       yield setup(Queues.pause, { name: as });
       onNote(`it is paused${isPaused ? '' : ', as it was then'}: cordwood queue resume lets it run`);
     } else if (live !== undefined && (await isPausedOn(client, as)))
@@ -84,29 +88,18 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     }
     if (pausedGroups > 0) onNote(`it has ${counted(pausedGroups, 'paused group')}, as it had then`);
     const hasLevel = (): boolean => client.partCalls.level('queue') >= QueueLevel.attempts;
-    const stepOf = (push: Fields): CopyStep => {
-      const fields: Fields = { ...changed(push), name: as };
-      // The time of a run is no reason to end an upgrade. A failed job does that anyway.
-      const dueMs = hasLevel() || fields['failedTries'] !== undefined ? fields['dueMs'] : undefined;
-      return { body: encoded(Queues.push, { ...fields, dueMs }), items: 1, adds: true };
-    };
-    // They come last: one that found its key free would take it, and the job that has it now would be dropped.
-    const waitingForKeys: { id: number; isLive: boolean }[] = [];
-    for (const state of STATES)
-      for await (const { id, isLive } of compared(
-        source,
-        name,
-        readableIds(source, name, state, onGap),
-        mayHaveThem ? client : null,
-      )) {
-        const push = unlessLost(() => part.pushOf(name, id));
-        if (push instanceof UnreadablePage) onGap(`the job ${id}`);
-        else if (push?.['waitsForKey'] === true) waitingForKeys.push({ id, isLive });
-        else if (push !== null && isLive) yield ALREADY_THERE;
-        else if (push !== null) yield stepOf(push);
+    async function* jobs(): AsyncGenerator<PastJob> {
+      // They come last: one that found its key free would take it, and the job that has it now would be dropped.
+      const waitingForKeys: { id: number; isLive: boolean }[] = [];
+      for await (const job of compared(source, name, allIds(source, name, onGap), mayHaveThem ? client : null)) {
+        const push = unlessLost(() => part.pushOf(name, job.id));
+        if (push instanceof UnreadablePage) onGap(`the job ${job.id}`);
+        else if (push?.['waitsForKey'] === true) waitingForKeys.push(job);
+        else if (push !== null) yield { ...job, push: changed(push) };
       }
-    for (const { id, isLive } of waitingForKeys)
-      yield isLive ? ALREADY_THERE : stepOf(part.pushOf(name, id)!);
+      for (const job of waitingForKeys) yield { ...job, push: changed(part.pushOf(name, job.id)!) };
+    }
+    yield* pushSteps(jobs(), options, live !== undefined);
     if (unset['maxJobs'])
       yield {
         ...setup(Queues.set, { name: as, settings: listOf({ maxJobs: unset['maxJobs'] }) }),
@@ -123,14 +116,31 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
   exists: async (client, name) => hasJobs(await tryOn(client, Queues.info, { name })),
   remove: (client, name) => tryOn(client, Queues.drop, { name }),
   destructive: [QueueOp.drop, QueueOp.discard, QueueOp.unschedule],
-  describe([op, name, which, , from]) {
-    if (op === QueueOp.drop) return `queue drop ${String(name)}`;
-    if (op === QueueOp.unschedule) return `queue unschedule ${String(name)} ${String(which)}`;
-    return which || from ? null : `queue discard ${String(name)}`;
+  deletionOf,
+  count(source, name) {
+    const info = runOn(source, Queues.info, { name })!;
+    return STATES.reduce((sum, state) => sum + (info[state] as number), 0);
   },
 });
 
-export const copy: DataCopy = queueCopy((push) => push);
+export const copy: DataCopy = {
+  ...queueCopy((push) => push),
+  jobs: {
+    compare: (source, name, client) => compared(source, name, allIds(source, name, () => undefined), client),
+    isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
+    finishing: [QueueOp.ack, QueueOp.ackMany],
+    finishedBy([op, name, which, ofFailed]) {
+      if (op === QueueOp.ack) return { name: String(name), ids: [which as number] };
+      // Each id is followed by its token.
+      return { name: String(name), ids: ofFailed ? [] : (which as number[]).filter((_, i) => i % 2 === 0) };
+    },
+    resume: async (client, name) => (await isPausedOn(client, name)) && tryOn(client, Queues.resume, { name }),
+  },
+};
+
+function* allIds(source: CopySource, name: string, onGap: (what: string) => void): Generator<number> {
+  for (const state of STATES) yield* readableIds(source, name, state, onGap);
+}
 
 /** Yields the ids of the jobs in a state. A list that meets lost data does not say where that ends, so this searches. */
 function* readableIds(

@@ -43,7 +43,8 @@ export const copy: DataCopy = {
   exists: async (client, name) => ((await tryOn(client, Stacks.size, { name }))?.['size'] ?? 0) !== 0,
   remove: (client, name) => tryOn(client, Stacks.drop, { name }),
   destructive: [StackOp.drop],
-  describe: ([, name]) => `drop ${String(name)}`,
+  deletionOf: ([, name]) => ({ text: `drop ${String(name)}`, name: String(name) }),
+  count: (source, name) => runOn(source, Stacks.size, { name })!['size'] as number,
 };
 
 /** Yields msgpack arrays of values, from the top down. */

@@ -27,6 +27,7 @@ import {
   type UpkeepJob,
   upkeepName,
 } from './layout.ts';
+import { pauseNote } from '../../operations/restore-notes.ts';
 
 /** Returns how a map or a queue with the runs of a workflow is copied; undefined for any other. */
 export function workflowCopy(kind: string, name: string): DataCopy | undefined {
@@ -41,7 +42,8 @@ export function workflowCopy(kind: string, name: string): DataCopy | undefined {
  */
 const runs: DataCopy = {
   ...mapCopy,
-  async *steps(source, name, { as, client, isPaused, onGap, onNote }) {
+  async *steps(source, name, { as, client, isPaused, onGap, onLeft, onNote }) {
+    if (isPaused && !(await isPausedOn(client, as))) yield { body: pauseNote('queue', as), items: 0 };
     // Workers give jobs to runs that have none, and would not wait for the copy of the queue.
     if (isPaused) yield { body: encoded(Queues.pause, { name: as }), items: 0 };
     if (isPaused || (await isPausedOn(client, as)))
@@ -67,7 +69,10 @@ const runs: DataCopy = {
       const listed = isHead({ key }) ? listingOf(as, key as string, value as Uint8Array) : [];
       const body = putUnlessLive(as, key as string, value as Uint8Array, ttlMs, listed);
       const items = 1 + listed.length;
-      yield { body, items, kept: ({ status }) => (status === Status.conflict ? items : 0) };
+      yield { body, items, kept: ({ status }) => (status === Status.conflict ? items : 0),
+ onAnswer({ status }) {
+ if (status === Status.conflict && isHead({ key })) onLeft(`the run ${JSON.stringify(idOf(key as string))}, whose id a newer run has`);
+} };
     }
     const all = entries((what) => onGap(`${what}, and with that the whole run`));
     let hasParents = false;
@@ -123,7 +128,7 @@ function keysOf(key: string): RunKeys | undefined {
 }
 
 /** An id has no control characters, and one ends it. */
-function idOf(key: string): string | undefined {
+export function idOf(key: string): string | undefined {
   return /^\w+\/(\P{Cc}+)\p{Cc}/u.exec(key)?.[1];
 }
 

@@ -3,7 +3,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
-import { REFUSALS_LEVEL, UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
+import { PAUSE_NOTES_LEVEL, REFUSALS_LEVEL, UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
 import { attach } from '../questions.ts';
 import { DISCARD, IDS, NEW_IDS, PAUSE_COMMANDS, SET_ASIDE } from '../abilities.ts';
 import { Effects } from '../effects.ts';
@@ -306,7 +306,7 @@ export class MachineChanges implements MachineContext {
     }
     if ((flags & Restoration.pauses) === 0) return;
     const commands = [...endsOf(this.#machine, PAUSE_COMMANDS, true)].flatMap(({ machine, namespace }) =>
-      (machine[PAUSE_COMMANDS]?.() ?? []).map((command) =>
+      (machine[PAUSE_COMMANDS]?.(this.engineLevel >= PAUSE_NOTES_LEVEL) ?? []).map((command) =>
         namespace === undefined ? command : Buffer.concat([namespacePrefix(namespace), command]),
       ),
     );

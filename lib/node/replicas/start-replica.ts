@@ -20,6 +20,7 @@ import { hasData, outlookOf } from './slot-choice.ts';
 import { DYING_MS, type ReplicaDeps, SlotFinder } from './slot-finder.ts';
 import { type Closable, VolumeStandIns } from './stand-ins.ts';
 import { listeningAt, type SlotState, Volume } from './volume.ts';
+import { awaitRestore } from '../backup/await-restore.ts';
 
 const REPLACE_AFTER_MS = 10_000;
 /** After so long without an id, a replica also takes the directories that it would rather leave alone. */
@@ -42,6 +43,7 @@ export async function startReplica<Node extends Closable>(
     const volume = new Volume(host.openVolume(options.dataDir), host.own);
     const logger = loggerOf(options.logger, 0);
     const signal = options.joinSignal ?? new AbortController().signal;
+    if (options.backupTo !== undefined) await awaitRestore(options, logger);
     const found = await findPlacement(options, { host, volume, logger, signal });
     const slots = await volume.survey();
     const placement = { ...found, wasUnnamed: wasUnnamed(slots, found) };

@@ -45,6 +45,8 @@ export interface VolumeFiles {
  * ```
  * 1/ 2/ …            the data directories
  * 2.removed/         the last directory in slot 2 whose node the cluster has removed
+ * restoring/         the directories that a restore is writing
+ * before-restore-…/  the slots that a restore has found
  * places/2/          the lock of the process that has slot 2, and its note
  * places/list        if the settings have no list: the names proposed for a new cluster
  * ```

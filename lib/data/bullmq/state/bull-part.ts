@@ -54,6 +54,7 @@ import { SERVICE, type ServiceDefinition } from '../../../node/services/node-ser
 import { workHealth } from '../../../work-health/work-monitor.ts';
 import { QueueReports } from './queue-reports.ts';
 import { withFactory } from '../../../machine/factories.ts';
+import { pauseNote } from '../../../operations/restore-notes.ts';
 
 /*
  * The rules in this folder follow those of BullMQ's Redis store: see NOTICE.md.
@@ -272,9 +273,10 @@ export class RulesPart extends CollectionPart {
   }
 
   /** @internal */
-  [PAUSE_COMMANDS](): Uint8Array[] {
+  [PAUSE_COMMANDS](withNotes: boolean): Uint8Array[] {
     const names = this.read((tables) => [...(tables as unknown as Tables).queues.keys()]);
-    return names.map((name) => encodeValue([BULL_OP, 'pause', [name, true]]));
+    const running = names.filter((name) => withNotes && !this.look(name, (_, queue) => queue.isPaused));
+    return [...names.map((name) => encodeValue([BULL_OP, 'pause', [name, true]])), ...running.map((name) => pauseNote('bullmq', name))];
   }
 
   /** @internal It is the name of the queue. */

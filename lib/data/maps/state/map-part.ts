@@ -73,7 +73,7 @@ import type { LostRange } from '../../../bytes/keyed/discard.ts';
  */
 const MAX_BYTES: number = 4 * 1024 ** 3;
 /** How many entries expire or are cleared in one step, so that the node can do other work in between. */
-const ENDED_AT_ONCE = 500;
+export const ENDED_AT_ONCE = 500;
 /**
  * For this long after a new leader has taken over, no entry expires: the cluster may have been without a leader for
  * some time, when clients could not renew their entries. The time is short, so that entries expire even if leaders

@@ -55,7 +55,7 @@ import { pushOfJob } from './queries/push-of-job.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
-import { levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.ts';
+import { levelOfSettings, MAX_TAKEN, needsMaxTaken, State, Stat } from './queue-head.ts';
 import { QueueQueries } from './queries/queue-queries.ts';
 import { queueView } from './queries/queue-view.ts';
 import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
@@ -74,6 +74,7 @@ import { QueueForecast } from './mending/queue-forecast.ts';
 import { JobSiding } from './mending/job-siding.ts';
 import { effectOfLoss } from './mending/loss-effects.ts';
 import { discardAndMend } from './mending/mend-queues.ts';
+import { pauseNote } from '../../../operations/restore-notes.ts';
 
 /**
  * Queues of jobs, for `combine`. A worker takes a job for a limited time, its lease, and acknowledges the job when it
@@ -325,7 +326,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  [PAUSE_COMMANDS](): Uint8Array[] {
+  [PAUSE_COMMANDS](withNotes: boolean): Uint8Array[] {
     const { queues } = this.#jobs;
     const commands: Uint8Array[] = [];
     for (const cursor = queues.cursor(); cursor.next();) {
@@ -336,6 +337,8 @@ export class QueuePart extends LeveledMachine implements MachinePart {
       writeUint(command, QueueOp.pause);
       writeStrBytes(command, name.buffer, 0, name.position);
       commands.push(command.take());
+      if (withNotes && this.#jobs.cursor().queue.open(cursor.entry).stat(Stat.isPaused) === 0)
+        commands.push(pauseNote('queue', name.buffer.toString('utf8', 0, name.position)));
     }
     return commands;
   }

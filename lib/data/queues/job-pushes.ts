@@ -1,0 +1,54 @@
+import type { Fields, Result } from '../../../protocol/operations/operation.ts';
+import type { Client } from '../../client/client.ts';
+import { type CopyOptions, type CopyStep, encoded, tryOn } from '../../operations/data-copy.ts';
+import { QueueLevel } from './levels.ts';
+import { Queues } from './operations.ts';
+
+/** A job of a backup, with the push that brings it back. */
+export interface PastJob {
+  readonly id: number;
+  readonly push: Fields;
+  readonly isLive?: boolean;
+}
+
+const ASKED_AT_ONCE = 32;
+
+/** Yields one step for each job, also for those that are left out, so that a repeat counts the same steps. */
+export async function* pushSteps(
+  past: Iterable<PastJob> | AsyncIterable<PastJob>,
+  { as: name, client, jobs, onLeft }: CopyOptions,
+  mayHaveKeys: boolean,
+): AsyncGenerator<CopyStep> {
+  const without = (items: number): CopyStep => ({ body: new Uint8Array(0), items, adds: true });
+  const stepOf = async ({ id, push, isLive }: PastJob): Promise<CopyStep> => {
+    if (isLive === true || jobs?.live.has(id) === true) return without(1);
+    if (jobs?.spent.has(id) === true) {
+      onLeft(`the job ${id}, which has been brought back before`);
+      return without(0);
+    }
+    const hasLevel = client.partCalls.level('queue') >= QueueLevel.attempts;
+    // The push would be dropped without a word, or, if it is debounced, replace the newer job.
+    if (mayHaveKeys && hasLevel && push['waitsForKey'] !== true && (await isHeld(client, name, push['key']))) {
+      onLeft(`the job ${id}, whose key ${JSON.stringify(push['key'])} a newer job has`);
+      return without(1);
+    }
+    jobs?.copied.push(id);
+    // The time of a run is no reason to end an upgrade. A failed job does that anyway.
+    const dueMs = hasLevel || push['failedTries'] !== undefined ? push['dueMs'] : undefined;
+    return { body: encoded(Queues.push, { ...push, name, dueMs }), items: 1, adds: true };
+  };
+  const asked: PastJob[] = [];
+  for await (const job of past)
+    if (asked.push(job) === ASKED_AT_ONCE) yield* await Promise.all(asked.splice(0).map(stepOf));
+  yield* await Promise.all(asked.map(stepOf));
+}
+
+async function isHeld(client: Client, name: string, key: unknown): Promise<boolean> {
+  for (let from: unknown = 1; key !== undefined && from !== undefined;) {
+    const page = await tryOn(client, Queues.findStep, { name, key, from, limit: 100 });
+    const found = (page?.['jobs'] ?? []) as Result[];
+    if (found.some(({ state }) => ['waiting', 'delayed', 'taken'].includes(state as string))) return true;
+    from = page?.['from'] ?? undefined;
+  }
+  return false;
+}

@@ -1,0 +1,44 @@
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { type CopySource, encoded, itemsIn, runOn } from '../../operations/data-copy.ts';
+import type { Capture, Deletion, Elements } from '../../operations/deletion.ts';
+import { Maps } from '../maps/operations.ts';
+import { stashEntry } from '../maps/undo.ts';
+import { Queues } from '../queues/operations.ts';
+import { idOf, workflowCopy } from './copy.ts';
+import { type Head, RunKeys, storeName, type UpkeepJob, upkeepName } from './layout.ts';
+
+/** Recognises the put with which the deletion of a run begins. */
+export function runDeletionOf([, name, key, head]: Elements): Deletion | null {
+  if (typeof name !== 'string' || workflowCopy('map', name) === undefined) return null;
+  const id = idOf(String(key));
+  if (id === undefined || key !== new RunKeys(id).head || (head as Head).isRemoved !== true) return null;
+  const workflow = name.slice(storeName('').length);
+  return { text: `workflow delete ${workflow} ${id}`, name, capture: ({ source }) => captureRun(source, workflow, id) };
+}
+
+/** Nothing is added to a run once it is marked as removed, so the first piece sees all that the later ones delete. */
+function captureRun(stash: CopySource, workflow: string, id: string): Capture {
+  const name = storeName(workflow);
+  const { range, seen } = new RunKeys(id);
+  let count = 0;
+  return {
+    get count() {
+      return count;
+    },
+    piece(_, state, run) {
+      const entries = [range, seen].flatMap((prefix) => [...itemsIn(state, Maps.list, { name, prefix, withValues: false })]);
+      // Events are received in the order of their revisions.
+      for (const { key } of entries.sort((a, b) => (a['revision'] as number) - (b['revision'] as number)))
+        stashEntry(stash, name, { ...runOn(state, Maps.get, { name, key }), key });
+      if (run() !== undefined) count = entries.length;
+      return null;
+    },
+    async *steps(options) {
+      yield* workflowCopy('map', name)!.steps(stash, name, options);
+      // The deletion has cancelled the run's jobs, and this lets a worker add them again.
+      const value = encodeValue({ task: 'mend' } satisfies UpkeepJob);
+      yield { body: encoded(Queues.push, { name: upkeepName(workflow), value }), items: 0, isLast: true };
+      options.onNote('if the deletion has cancelled children of the run, or has told its parent, that stays so');
+    },
+  };
+}

@@ -1,0 +1,224 @@
+import { CordwoodError, messageOf } from '../../protocol/errors.ts';
+import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { severalHistories, wallText } from '../backup/choose-history.ts';
+import type { Repository } from '../backup/repository.ts';
+import { findRestorePoint, type RestorePoint } from '../backup/restore-point.ts';
+import { COPY_IMPORTS } from '../built-in/copy-imports.ts';
+import type { Client } from '../client/client.ts';
+import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { confirm } from '../command-line/confirm.ts';
+import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
+import { toStderr } from '../command-line/numbers.ts';
+import { printLine } from '../command-line/print.ts';
+import { removeOnSignal } from '../command-line/stop-signals.ts';
+import { whileConnected } from '../command-line/with-client.ts';
+import { Maps } from '../data/maps/operations.ts';
+import { workflowCopy } from '../data/workflows/copy.ts';
+import { type CopySource, type DataCopy, itemsIn, tryOn } from '../operations/data-copy.ts';
+import { NOTES_MAP } from '../operations/restore-notes.ts';
+import { counted, oneLine } from '../util/text.ts';
+import { recordTimeMs } from '../../protocol/record.ts';
+import { awaitShipped } from './await-shipped.ts';
+import { isContinuous, openRepository, type SourceOptions } from './backup-source.ts';
+import { copyAll, itemsOf, NEVER_COPIED } from './copy-items.ts';
+import { CopyProgress } from './copy-progress.ts';
+import type { Item } from './copy-sender.ts';
+import { DeletionReplay } from './deletion-replay.ts';
+import { DestructiveCommands, type LoggedDeletion } from './destructive-commands.ts';
+import { JobReceipts } from './job-receipts.ts';
+import { importMachine } from './past-machine.ts';
+import { contentOf, PastState } from './past-state.ts';
+
+export interface UndoOptions extends ClusterOptions, SourceOptions {
+  readonly machine?: string;
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+/** The deletion that is to be taken back. */
+interface Mistake {
+  readonly repository: Repository;
+  /** The state before its entry. */
+  readonly before: RestorePoint;
+  readonly deletion: LoggedDeletion;
+  readonly index: number;
+  readonly timeMs: number;
+  /** Where the data goes. */
+  readonly namespace: string;
+  /** The key of the note that it has been undone. */
+  readonly key: string;
+}
+
+/** JSON names so many of the keys and jobs that were left, and counts all. Text lists all, as they come. */
+const MOST_LEFT = 10_000;
+const UNDONE = 'undone/';
+
+/** `cordwood undo BACKUP ENTRY`. Resolves to the exit status. */
+export async function undo(url: string, entry: string, options: UndoOptions): Promise<number> {
+  const mistake = await findMistake(url, entry, options);
+  return whileConnected({ ...options, namespace: mistake.namespace }, (client) => new Undo(client, mistake, options).run());
+}
+
+async function findMistake(url: string, entry: string, options: UndoOptions): Promise<Mistake> {
+  if (!/^[1-9]\d{0,14}(\.[1-9]\d*)?$/.test(entry))
+    throw new UsageError(`"${entry}" is not the index of an entry: cordwood inspect prints the command for each deletion`);
+  if (!isContinuous(url)) throw new UsageError(`undo needs a continuous backup (--backup-to), and ${url} is not one`);
+  const [index, number] = entry.split('.').map(Number) as [number, number?];
+  const repository = openRepository(url, options);
+  const before = await findRestorePoint(repository, { index: index - 1, history: options.history, skipsJournal: true });
+  if (before.passedOver.length > 0) throw severalHistories(repository.shown, [before.extent, ...before.passedOver]);
+  const { value: slice } = await before.laterEntries(index).next();
+  const deletions = slice === undefined ? [] : (await DestructiveCommands.load()).deletionsAt(slice.bytes, 0);
+  if (number === undefined && deletions.length > 1) {
+    const choices = deletions.map(({ text }, i) => `${index}.${i + 1} (${text})`);
+    throw new CordwoodError('CONFLICT', `entry ${index} has several deletions. Name one: ${choices.join(', ')}`);
+  }
+  const deletion = deletions[(number ?? 1) - 1];
+  if (deletion === undefined)
+    throw new CordwoodError('NOT_FOUND', `no deletion that can be undone begins at entry ${entry}: cordwood inspect lists them`);
+  const namespace = deletion.kind === undefined ? deletion.name : deletion.namespace;
+  // Equal commands in one entry share a note, because a replay finds the first of them.
+  const first = deletions.findIndex((each) => each.text === deletion.text && Buffer.compare(each.body, deletion.body) === 0);
+  const key = `${UNDONE}${before.history.name}/${index}.${first + 1}`;
+  return { repository, before, deletion, index, timeMs: recordTimeMs(slice!.bytes, 0), namespace, key };
+}
+
+class Undo {
+  readonly #client: Client;
+  readonly #mistake: Mistake;
+  readonly #options: UndoOptions;
+  readonly #left: string[] = [];
+  #leftCount = 0;
+  #items: (Item & { readonly removed: number })[] = [];
+
+  constructor(client: Client, mistake: Mistake, options: UndoOptions) {
+    this.#client = client;
+    this.#mistake = mistake;
+    this.#options = options;
+  }
+
+  async run(): Promise<number> {
+    const { before, deletion, index, namespace, timeMs } = this.#mistake;
+    this.#checkCluster();
+    this.#say('undo', `${deletion.text}, of ${wallText(before.extent, timeMs)}, in the namespace ${namespace}`);
+    if (await this.#isUndone()) return this.#end('undoneBefore', 'it has been undone before');
+    const [past, scratch] = [new PastState(), new PastState()];
+    const forget = removeOnSignal(() => [past, scratch].forEach(({ remove }) => remove()));
+    try {
+      scratch.beginEmpty(timeMs);
+      const replay = new DeletionReplay(deletion, index, { past, scratch, onLeft: (what) => this.#leave(what) });
+      const source = await this.#plan(past, replay);
+      if (this.#items.length === 0) return this.#end('nothing', 'it has removed nothing that can come back');
+      for (const { copy, name, removed } of this.#items) this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
+      if (deletion.kind === undefined) this.#say('but not', NEVER_COPIED);
+      if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
+      if (this.#options.yes !== true && !(await confirm('Bring it back?'))) return this.#end('declined', 'the answer was not yes');
+      return await this.#copy(source, replay.revision!).catch(partly);
+    } finally {
+      forget();
+      await Promise.all([past.close(), scratch.close()]);
+    }
+  }
+
+  #checkCluster(): void {
+    const { base, history } = this.#mistake.before;
+    if (base.about.clusterId === this.#client.clusterId) return;
+    const text = `this is the backup of another cluster, ${base.about.clusterId}, and not of ${this.#client.clusterId}`;
+    if (this.#options.history === undefined)
+      throw new CordwoodError('CONFLICT', `${text}. Check --addr. If the cluster was restored from it after the deletion, add --history ${history.name}`);
+    toStderr(`warning: ${text}`);
+  }
+
+  /** Finds the items, and resolves to the state that has them. */
+  async #plan(past: PastState, replay: DeletionReplay): Promise<CopySource> {
+    const { before, deletion, index, namespace, repository } = this.#mistake;
+    const { history = before.history.name, machine, timeout } = this.#options;
+    const { capture, stash } = replay;
+    if (capture !== undefined && !(await awaitShipped(this.#client, repository, before.history, timeout)))
+      toStderr('warning: the backup does not reach the present, so it may lack pieces of the deletion, and later writes');
+    const point = await findRestorePoint(repository, { index: index - 1, history, skipsJournal: true, continues: true });
+    await past.load(contentOf(point), machine === undefined ? undefined : await importMachine(machine), replay);
+    const { kind, name } = deletion;
+    if (replay.revision === null || (capture === undefined ? !past.hasNamespace(namespace) : capture.count === 0)) return stash;
+    if (capture !== undefined) {
+      const plain = workflowCopy(kind!, name) ?? (await COPY_IMPORTS[kind!]!()).copy;
+      const steps: DataCopy['steps'] = (source, _, options) => capture.steps?.(options) ?? plain.steps(source, name, options);
+      const copy = { ...plain, steps, item: capture.item ?? plain.item };
+      this.#items = [{ kind: kind!, copy, name, as: name, removed: capture.count, written: 0, kept: 0, lost: [], notes: [] }];
+      return stash;
+    }
+    const source = past.source(namespace, Date.now());
+    const onGap = (what: string): void => this.#leave(`what the backup lacks: ${what}`);
+    for (const item of await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(noneIfAbsent)) {
+      const obstacle = await item.copy.obstacle?.(source, item.name, this.#client, item.as);
+      if (typeof obstacle !== 'string') this.#items.push({ ...item, removed: item.copy.count(source, item.name) });
+      else this.#leave(`the ${item.copy.noun} ${item.name}, which ${obstacle}: cordwood restore --as brings it back beside that`);
+    }
+    return source;
+  }
+
+  async #copy(source: CopySource, revision: number): Promise<number> {
+    const [client, items] = [this.#client, this.#items];
+    const { before, deletion, index, key, namespace } = this.#mistake;
+    const { clusterId } = before.base.about;
+    const progress = new CopyProgress(client, [key], { clusterId, index });
+    const done = await progress.find();
+    if (done === null) await progress.begin();
+    // Somebody else may have undone it while this command was reading, or waiting for its answer.
+    if (await this.#isUndone()) {
+      await progress.forget();
+      return this.#end('undoneBefore', 'it has been undone before');
+    }
+    const receipts = new JobReceipts(client, clusterId, namespace, revision);
+    for (const item of items)
+      if (item.copy.jobs !== undefined) item.jobs = { live: new Set(), spent: await receipts.read(item), copied: [] };
+    const isNamespace = deletion.kind === undefined;
+    await copyAll(source, items, { client, isInPlace: false, isPaused: false, skipsIds: isNamespace }, progress, done ?? 0, ({ copy, name }, what) =>
+      this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
+    );
+    // Without the notes of a dropped namespace, its earlier mistakes could be undone a second time.
+    for (const { key: earlier, value } of isNamespace ? itemsIn(source, Maps.list, { name: NOTES_MAP, prefix: UNDONE, withValues: true }) : [])
+      await tryOn(client, Maps.put, { name: NOTES_MAP, key: earlier, value });
+    await receipts.write(items);
+    await tryOn(client, Maps.put, { name: NOTES_MAP, key, value: encodeValue(deletion.text) });
+    await progress.forget();
+    for (const { copy, lost, name, notes, written } of items) {
+      for (const what of lost) this.#leave(`${copy.noun} ${name}: ${what}, which the backup lacks`);
+      this.#say('restored', `${copy.noun} ${name}: ${counted(written, copy.item)}`);
+      for (const note of notes) this.#say('', note);
+    }
+    return this.#end('undone');
+  }
+
+  async #isUndone(): Promise<boolean> {
+    return (await tryOn(this.#client, Maps.get, { name: NOTES_MAP, key: this.#mistake.key })) !== null;
+  }
+
+  #leave(what: string): void {
+    if (this.#leftCount++ < MOST_LEFT) this.#left.push(what);
+    this.#say('leaves', what);
+  }
+
+  #say(label: string, text: string): void {
+    if (this.#options.json !== true) printLine(label.padEnd(12) + oneLine(text));
+  }
+
+  #end(outcome: 'undone' | 'undoneBefore' | 'nothing' | 'dryRun' | 'declined', whyUnchanged?: string): number {
+    if (whyUnchanged !== undefined) this.#say('no change', whyUnchanged);
+    const { deletion, index, namespace } = this.#mistake;
+    const items = this.#items.map(({ kind, name, removed, written, notes }) => ({ kind, name, removed, written, notes }));
+    if (this.#options.json === true)
+      printLine(JSON.stringify({ outcome, command: deletion.text, index, namespace, items, left: this.#left, leftCount: this.#leftCount }));
+    return outcome === 'declined' ? ExitCode.negative : ExitCode.ok;
+  }
+}
+
+function noneIfAbsent(error: unknown): Item[] {
+  if (CordwoodError.is(error) && error.code === 'NOT_FOUND') return [];
+  throw error;
+}
+
+function partly(cause: unknown): never {
+  const message = `${messageOf(cause).replace(/\.$/, '')}. A part may be back: repeat the command, which continues, and adds nothing twice`;
+  throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, { outcome: 'unknown', cause });
+}

@@ -1,0 +1,129 @@
+// `cordwood undo` for each kind of deletion, and what a restore of a part does with jobs that have finished.
+import t from 'tap';
+import { until } from '../../support/until.ts';
+import { mistakes } from './mistakes.ts';
+
+const { clientOf, cordwood, deletions, node, restore, undo, url } = await mistakes(t);
+const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
+
+await t.test('a clear comes back with all its pieces, once, and nothing newer is touched', async (t) => {
+  const orders = clientOf('clear').map('orders');
+  await Promise.all(numbers(5000).map((n) => orders.put(`a${n}`, n)));
+  await orders.delete('a0');
+  const writing = (async () => {
+    for (const n of numbers(30)) await orders.put(`z${n}`, n);
+  })();
+  await orders.clear();
+  await writing;
+  await Promise.all([orders.put('a1', 'newer'), orders.put('a2', 'newer'), orders.delete('a2')]);
+  const [entry] = await deletions('clear');
+  const before = await orders.count();
+  t.match(await undo(entry!, '--dry-run'), { outcome: 'dryRun', left: [/"a1"/, /"a2"/] });
+  t.match(await cordwood('undo', url, entry!), { code: 2, stdout: /brings back map orders/, stderr: /--yes/ });
+  t.equal(await orders.count(), before);
+  t.match(await undo(entry!), { outcome: /^undone$/, leftCount: 2 });
+  t.equal(await orders.count(), 5030 - 2);
+  t.strictSame(await Promise.all(numbers(4).map((n) => orders.get(`a${n}`))), [undefined, 'newer', undefined, 3]);
+  await orders.delete('a3');
+  t.match(await undo(entry!), { outcome: 'undoneBefore' });
+  t.equal(await orders.get('a3'), undefined);
+  t.match(await restore(parseInt(entry!) - 1, 'clear', '--map', 'orders', '--as', 'old'), { stderr: /warning: .*cordwood undo/ });
+});
+
+await t.test('each discard brings back its own jobs, as failed ones', async (t) => {
+  const queue = clientOf('discard').queue('pay');
+  await queue.push('old', { key: 'k' });
+  await queue.pushMany(numbers(2100));
+  await Promise.all(numbers(2101).map(async (n) => (await queue.take())!.fail(n % 2 ? 'odd' : 'even', { final: true })));
+  const id = await queue.push('single');
+  await queue.push('paid');
+  await queue.discard(id);
+  await queue.discard({ reason: 'odd' });
+  await queue.discard();
+  await (await queue.take())!.ack();
+  await queue.push('newer', { key: 'k' });
+  const [single, odd, rest] = await deletions('discard');
+  t.match(await undo(odd!), { items: [{ written: 1050 }] });
+  t.match(await undo(rest!), { items: [{ removed: 1051, written: 1050 }], left: [/key "k"/] });
+  await undo(single!);
+  t.match(await queue.status(), { failed: 2100, waiting: 2 });
+  t.strictSame([(await queue.take())!.value, (await queue.take())!.value], ['newer', 'single']);
+});
+
+await t.test('deletions in one entry are told apart, and see the commands before them', async (t) => {
+  const client = clientOf('drops');
+  const queue = client.queue('mail');
+  await queue.push('done');
+  await client.queue('cron').schedule('daily', { everyMs: 86_400_000 }, 1);
+  const job = (await queue.take())!;
+  await job.ack();
+  await Promise.all([
+    ...[queue.push('before'), queue.drop(), queue.push('after')],
+    ...[client.push('pile', 1), client.drop('pile'), client.counter('n').add(5), client.counter('n').delete()],
+    client.queue('cron').unschedule('daily'),
+  ]);
+  await client.map('m').put('a', 1);
+  await client.transaction((tx) => tx.map('m').clear());
+  const entries = await deletions('drops');
+  t.match(await cordwood('undo', url, String(parseInt(entries[0]!))), { code: 1, stderr: /several deletions/ });
+  for (const entry of [...entries, ...entries]) await undo(entry);
+  t.match(await queue.status(), { waiting: 2 });
+  t.strictSame([await client.popMany('pile', 9), await client.counter('n').get(), await client.map('m').get('a')], [[1], 5, 1]);
+  t.match(await client.queue('cron').schedules(), [{ name: 'daily' }]);
+
+  await cordwood('namespace', 'drop', 'drops');
+  await undo((await deletions('default')).at(-1)!);
+  t.match([await queue.status(), await client.counter('n').get()], [{ waiting: 2 }, 5]);
+  t.match(await undo(entries[0]!), { outcome: 'undoneBefore' }, 'the notes are back, too');
+});
+
+await t.test('an undo that was interrupted adds nothing twice', async (t) => {
+  const queue = clientOf('twice').queue('mail');
+  await queue.pushMany(numbers(300));
+  await queue.drop();
+  await queue.set({ maxJobs: 200 });
+  const [entry] = await deletions('twice');
+  t.match(await cordwood('undo', url, entry!, '--yes'), { stderr: /repeat the command/ });
+  await (await queue.take())!.ack();
+  await queue.set({ maxJobs: 1000 });
+  await undo(entry!);
+  t.match(await queue.status(), { waiting: 299 });
+});
+
+await t.test('a deleted run goes on where it was', async (t) => {
+  let charges = 0;
+  const workflow = clientOf('runs').workflow('order', async (run) => [await run.step('charge', () => ++charges), await run.waitFor('go')]);
+  const stop = new AbortController();
+  const working = workflow.work({ signal: stop.signal });
+  t.teardown(() => (stop.abort(), working));
+  await workflow.start(null, { id: 'a' });
+  await until('the wait', async () => (await workflow.inspect('a'))!.steps.length === 2);
+  await workflow.delete('a');
+  const entries = await deletions('runs');
+  t.equal(entries.length, 1);
+  await undo(entries[0]!);
+  await workflow.send('a', 'go', 'now');
+  t.strictSame(await workflow.result('a'), [1, 'now']);
+});
+
+await t.test('a restore runs no finished job again, unless it is told to', async (t) => {
+  const client = clientOf('part');
+  const queue = client.queue('pay');
+  await queue.pushMany(['acked', 'committed', 'dropped']);
+  const to = node.status().commitIndex;
+  await deletions('part');
+  await (await queue.take())!.ack();
+  const job = (await queue.take())!;
+  await client.transaction((tx) => tx.ack(job));
+  await queue.drop();
+  t.match(await restore(to, 'part', '--queue', 'pay'), { code: 0, stdout: /1 job\n.*left out.*2 jobs/ });
+  const back = (await queue.take())!;
+  t.equal(back.value, 'dropped');
+  await back.ack();
+  t.match(await restore(to, 'part', '--queue', 'pay'), { code: 0, stdout: /: 0 jobs/ });
+  t.match(await undo((await deletions('part'))[0]!), { items: [{ written: 0 }], left: [/brought back before/] });
+  t.match(await restore(to, 'part', '--queue', 'pay', '--repeat-jobs', '--paused'), { stdout: /pay: 3 jobs/ });
+  t.equal(await queue.take(), undefined);
+  await cordwood('resume');
+  t.equal((await queue.take())!.value, 'acked');
+});
