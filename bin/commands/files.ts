@@ -2,7 +2,11 @@ import type { Command, Option } from 'commander';
 import { PART_OPTIONS } from '../../lib/built-in/copy-imports.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import type { RestoreIntoOptions } from '../../lib/restore/restore-into.ts';
-import { type ClusterOptions, clusterOptions, connectionOptions } from '../../lib/command-line/cluster-options.ts';
+import {
+  type ClusterOptions,
+  clusterOptions,
+  connectionOptions,
+} from '../../lib/command-line/cluster-options.ts';
 import { integer, time } from '../../lib/command-line/numbers.ts';
 import type { BackupCommandOptions } from '../files/backup.ts';
 import type { InspectOptions } from '../files/inspect.ts';
@@ -43,7 +47,8 @@ function registerBackup(program: Command): void {
   });
 }
 
-const MACHINE_HELP = 'a module whose default export makes your own machine, if the backup cannot be read without';
+const MACHINE_HELP =
+  'a module whose default export makes your own machine, if the backup cannot be read without';
 
 function registerUndo(program: Command): void {
   const command = program
@@ -58,17 +63,21 @@ function registerUndo(program: Command): void {
     .option('--dry-run', 'show what would be done, but change nothing')
     .option('--yes', 'do not ask for confirmation')
     .option('--machine <file>', MACHINE_HELP);
-  clusterOptions(sourceOptions(command), 30_000).action(async (url: string, entry: string, options: UndoOptions) => {
-    const { undo } = await import('../../lib/restore/undo.ts');
-    process.exitCode = await undo(url, entry, options);
-  });
+  clusterOptions(sourceOptions(command), 30_000).action(
+    async (url: string, entry: string, options: UndoOptions) => {
+      const { undo } = await import('../../lib/restore/undo.ts');
+      process.exitCode = await undo(url, entry, options);
+    },
+  );
 }
 
 function registerResume(program: Command): void {
   const command = program
     .command('resume')
     .summary('resume the queues that restore or recover has paused')
-    .description('Resumes the queues that --paused has paused, in all namespaces and in BullMQ. Those that were paused before stay paused.')
+    .description(
+      'Resumes the queues that --paused has paused, in all namespaces and in BullMQ. Those that were paused before stay paused.',
+    )
     .option('--namespace <name>', 'resume only those of this namespace');
   clusterOptions(command, 30_000).action(async (options: ClusterOptions) => {
     const { resume } = await import('../../lib/restore/resume.ts');
@@ -88,7 +97,10 @@ function registerRestore(program: Command): void {
         'id, so nodes and clients of the old cluster cannot connect to it. With --namespace, --map, --queue or the like, it copies only that into a running cluster instead.',
     )
     .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
-    .option('--to <time>', 'a time with its zone, "10m ago", or the index of an entry (default: the latest state)')
+    .option(
+      '--to <time>',
+      'a time with its zone, "10m ago", or the index of an entry (default: the latest state)',
+    )
     .option(
       '--accept-gaps',
       'begin with the newest base, also if it lacks data that an older one has; take older CRDTs for missing ones',
@@ -109,9 +121,7 @@ function registerRestore(program: Command): void {
   const parts = command.options.slice(before);
   command
     .option('--as <name>', 'give it this name')
-    .option(
-      '--machine <file>',
-MACHINE_HELP    )
+    .option('--machine <file>', MACHINE_HELP)
     .option(
       '--merge',
       'if the cluster has data under that name, add to it; keys that a map has stay as they are',
@@ -180,11 +190,12 @@ function registerInspect(program: Command): void {
       '--verify',
       'read every object of a continuous backup; files and directories are always read whole',
     )
+    .option('--since <time>', 'list deletions from this time on (default: at least those of the last day)')
     .option(
-      '--since <time>',
-      'list deletions from this time on (default: at least those of the last day)',
-    )
-    .option('--max-age <time>', 'exit status 1 if nothing was shipped for this long; a cluster that is idle gets a day more', time('--max-age', { min: 1000, max: 3650 * 86_400_000 }));
+      '--max-age <time>',
+      'exit status 1 if nothing was shipped for this long; a cluster that is idle gets a day more',
+      time('--max-age', { min: 1000, max: 3650 * 86_400_000 }),
+    );
   sourceOptions(command)
     .option('--json', 'print JSON; with --records a line for each record first')
     .action(async (path: string, options: InspectOptions) => {
@@ -229,7 +240,11 @@ function sourceOptions(command: Command): Command {
 function newClusterOptions(command: Command, source: string): Command {
   return command
     .option('--cluster <list>', 'peer addresses host:port,… of the new nodes 1, 2, …')
-    .option('--voters <n>', 'instead of --cluster, for an app with autopilot: its voters; --data is its dataDir', integer('--voters', 1, MAX_MEMBERS))
+    .option(
+      '--voters <n>',
+      'instead of --cluster, for an app with autopilot: its voters; --data is its dataDir',
+      integer('--voters', 1, MAX_MEMBERS),
+    )
     .option('--data <dir>', "where to write: node N's directory is DIR/N, or DIR itself with --id")
     .option('--id <n>', 'write only the directory of this node', integer('--id', 1, MAX_MEMBERS))
     .option(

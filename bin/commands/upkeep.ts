@@ -9,7 +9,7 @@ import { withAdmin } from './member.ts';
 const TIMEOUT_MS = 600_000;
 const RESTORE_FIRST =
   'if a backup has these keys, do this before you discard them: cordwood restore BACKUP --lost';
-const MEND_RUNS = `now have the runs of each of these workflows checked: cordwood queue push workflow:NAME/upkeep '{"task":"mend"}' --json-value`;
+const MEND_RUNS = `if these belong to a workflow, have its runs checked: cordwood queue push workflow:NAME/upkeep '{"task":"mend"}' --json-value`;
 
 export function register(program: Command): void {
   registerVacuum(program);
@@ -31,13 +31,12 @@ function registerDiscard(program: Command): void {
 async function discard(options: ClusterOptions & { readonly dryRun?: boolean }): Promise<void> {
   const { dryRun, json, timeout: timeoutMs } = options;
   const result = await withAdmin(options, (admin) => admin.discardLost({ dryRun, timeoutMs }));
+  const mayBeOf = (part: string): boolean => result.parts?.includes(part) ?? result.discarded.length > 0;
   const lines = [
     ...result.discarded.map((text) => `${dryRun === true ? 'would discard' : 'discarded'} ${text}`),
     ...result.left.map((text) => `left ${text}`),
-    ...(dryRun === true && result.discarded.some((text) => /the map |all maps/.test(text))
-      ? [RESTORE_FIRST]
-      : []),
-    ...(dryRun !== true && result.discarded.some((text) => text.includes('"workflow:')) ? [MEND_RUNS] : []),
+    ...(dryRun === true && mayBeOf('map') ? [RESTORE_FIRST] : []),
+    ...(dryRun !== true && ['map', 'queue'].some(mayBeOf) ? [MEND_RUNS] : []),
   ];
   if (result.left.length > 0) process.exitCode = ExitCode.negative;
   if (json === true) printLine(JSON.stringify(result));

@@ -1,5 +1,11 @@
 import { baselessText, listBaseless } from '../../lib/backup/baseless-histories.ts';
-import { beganEmpty, currentOf, type Extent, listExtents, originIn } from '../../lib/backup/choose-history.ts';
+import {
+  beganEmpty,
+  currentOf,
+  type Extent,
+  listExtents,
+  originIn,
+} from '../../lib/backup/choose-history.ts';
 import { readBase } from '../../lib/backup/images.ts';
 import { downloadsLike, hasCommands, PieceReader } from '../../lib/backup/log-pieces.ts';
 import { type Piece, Pieces, Relation } from '../../lib/backup/object-names.ts';
@@ -68,8 +74,13 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
   if (verified) checkEncryption(repository, extents.at(-1)!.history);
   const histories: HistoryReport[] = [];
   for (const extent of extents) {
-    const parent = extents.find((other) => originIn(extent, other)?.relation === Relation.descends)?.history.name;
-    histories.push({ ...(await reportOf(repository, extent, verified, sinceMs)), parent, beganEmpty: beganEmpty(extent) || undefined });
+    const parent = extents.find((other) => originIn(extent, other)?.relation === Relation.descends)?.history
+      .name;
+    histories.push({
+      ...(await reportOf(repository, extent, verified, sinceMs)),
+      parent,
+      beganEmpty: beganEmpty(extent) || undefined,
+    });
   }
   const stopped = options.maxAge === undefined ? undefined : whyStopped(currentOf(extents), options.maxAge);
   const latestMs = Math.max(...extents.map(({ toMs }) => toMs));
@@ -91,7 +102,8 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
     );
   else {
     printLine(`backup      ${oneLine(repository.shown)}`);
-    for (const report of histories) print(report, histories.length > 1 || options.history !== undefined, url, options);
+    for (const report of histories)
+      print(report, histories.length > 1 || options.history !== undefined, url, options);
     for (const text of baseless) printLine(`DAMAGED     ${text}`);
     if (!whole) printLine('NOT WHOLE   see above');
     else if (verified) printLine('whole       every object was read, and is as it was written');
@@ -104,7 +116,8 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
 /** A cluster that has said that it is idle ships only once a day. */
 function whyStopped(extents: readonly Extent[], maxAgeMs: number): string | undefined {
   const seenMs = (extent: Extent): number => wallTimeOf(extent, extent.seenMs);
-  if (extents.some((extent) => Date.now() - seenMs(extent) <= maxAgeMs + (extent.isResting ? DAY_MS : 0))) return undefined;
+  if (extents.some((extent) => Date.now() - seenMs(extent) <= maxAgeMs + (extent.isResting ? DAY_MS : 0)))
+    return undefined;
   return `nothing has been shipped since ${isoTime(Math.max(0, ...extents.map(seenMs)))}: cordwood explain says why`;
 }
 
@@ -122,7 +135,10 @@ async function reportOf(
   try {
     const problems = new Problems(repository, history);
     const wall = (timeMs: number): number => wallTimeOf(extent, timeMs);
-    const search = sinceMs === null ? new Search(({ timeMs }) => timeMs >= extent.toMs - DAY_MS, SEARCHED_PIECES) : new Search(({ timeMs }) => wall(timeMs) >= sinceMs, 0);
+    const search =
+      sinceMs === null
+        ? new Search(({ timeMs }) => timeMs >= extent.toMs - DAY_MS, SEARCHED_PIECES)
+        : new Search(({ timeMs }) => wall(timeMs) >= sinceMs, 0);
     let logBytes = 0;
     const ranges = await surveyHistory(repository, extent, problems, {
       onVerified: verifies ? onBytes : null,
@@ -160,9 +176,9 @@ async function reportOf(
       commands.read(records);
     }
     // The state before an earlier one has expired.
-    const destructive = commands.found.map((each) => ({ ...each, timeMs: wall(each.timeMs) })).filter(
-      ({ index, timeMs }) => timeMs >= (sinceMs ?? 0) && index > (ranges[0]?.firstIndex ?? 0),
-    );
+    const destructive = commands.found
+      .map((each) => ({ ...each, timeMs: wall(each.timeMs) }))
+      .filter(({ index, timeMs }) => timeMs >= (sinceMs ?? 0) && index > (ranges[0]?.firstIndex ?? 0));
     return {
       ...listed(),
       ...whose,
@@ -207,7 +223,12 @@ class Search {
 }
 
 /** `isOneOfSeveral`: the same index may mean another state in another history. */
-function print(report: HistoryReport, isOneOfSeveral: boolean, url: string, { backupKeyFile }: SourceOptions): void {
+function print(
+  report: HistoryReport,
+  isOneOfSeveral: boolean,
+  url: string,
+  { backupKeyFile }: SourceOptions,
+): void {
   const choice = isOneOfSeveral ? `--history ${report.history} ` : '';
   const { clusterId, destructive, machine, searchedSinceMs } = report;
   const whose =
@@ -232,8 +253,12 @@ function print(report: HistoryReport, isOneOfSeveral: boolean, url: string, { ba
     printLine(
       `deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: ${choice}--to ${index - 1}`,
     );
-    const flags = [...(isOneOfSeveral ? ['--history', report.history] : []), ...(report.encrypted && backupKeyFile !== undefined ? ['--backup-key-file', backupKeyFile] : [])];
-    if (undo !== undefined) printLine(`            ${oneLine(shellCommand('cordwood', 'undo', url, undo, ...flags))}`);
+    const flags = [
+      ...(isOneOfSeveral ? ['--history', report.history] : []),
+      ...(report.encrypted && backupKeyFile !== undefined ? ['--backup-key-file', backupKeyFile] : []),
+    ];
+    if (undo !== undefined)
+      printLine(`            ${oneLine(shellCommand('cordwood', 'undo', url, undo, ...flags))}`);
     if (repeats !== undefined) printLine(`            it goes on, or is repeated, at ${repeats.join(', ')}`);
   }
   if (searchedSinceMs !== undefined)

@@ -127,5 +127,16 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
       ([one, other]) => one === other,
       () => false,
     );
-  return { ...opened, ...marked, keys, keepMs, intervalMs, restoreIfEmpty, acceptOtherReplay, waitForRestore, mayBeMistyped, isBesideData };
+  return {
+    ...opened,
+    ...marked,
+    keys,
+    keepMs,
+    intervalMs,
+    restoreIfEmpty,
+    acceptOtherReplay,
+    waitForRestore,
+    mayBeMistyped,
+    isBesideData,
+  };
 }

@@ -1,6 +1,19 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Index } from '../core/types.ts';
-import { type Base, Bases, type ClockReading, Clocks, type History, listHistories, numberOf, type Origin, Origins, Pieces, Relation, Signs } from './object-names.ts';
+import {
+  type Base,
+  Bases,
+  type ClockReading,
+  Clocks,
+  type History,
+  listHistories,
+  numberOf,
+  type Origin,
+  Origins,
+  Pieces,
+  Relation,
+  Signs,
+} from './object-names.ts';
 import { pipelined, type Repository } from './repository.ts';
 import { Obstacle } from './obstacle.ts';
 import { clusterTimeOf, earliestWallTimeOf, wallTimeOf } from './wall-times.ts';
@@ -59,7 +72,10 @@ export async function extentOf(repository: Repository, history: History): Promis
   const toMs = Math.max(takenMs, entryMs);
   const sign = (await Signs.all(repository, history, entryMs + 1)).at(-1);
   const life = { seenMs: Math.max(toMs, sign?.timeMs ?? 0), isResting: sign?.rests === 1, claim };
-  const [origins, clocks] = await Promise.all([Origins.all(repository, history), Clocks.all(repository, history)]);
+  const [origins, clocks] = await Promise.all([
+    Origins.all(repository, history),
+    Clocks.all(repository, history),
+  ]);
   return { history, bases, origins, clocks, fromMs: bases[0]!.takenMs, toMs, lastIndex, ...life };
 }
 

@@ -279,7 +279,11 @@ export interface Origin {
   readonly relation: number;
   readonly seenMs: number;
 }
-export const Origins: ObjectKind<Origin> = new ObjectKind<Origin>('origins', ['other', 'relation', 'seenMs'], []);
+export const Origins: ObjectKind<Origin> = new ObjectKind<Origin>(
+  'origins',
+  ['other', 'relation', 'seenMs'],
+  [],
+);
 
 export function numberOf({ name }: History): number {
   return createHash('sha256').update(name).digest().readUIntBE(0, 6);
@@ -290,7 +294,11 @@ export interface ClockReading {
   readonly timeMs: number;
   readonly wallMs: number;
 }
-export const Clocks: ObjectKind<ClockReading> = new ObjectKind<ClockReading>('clocks', ['timeMs', 'wallMs'], []);
+export const Clocks: ObjectKind<ClockReading> = new ObjectKind<ClockReading>(
+  'clocks',
+  ['timeMs', 'wallMs'],
+  [],
+);
 
 export function writeSign(repository: Repository, history: History, sign: Sign): Promise<void> {
   return repository.put(Signs.nameOf(history, sign), new Uint8Array(0));

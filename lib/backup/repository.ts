@@ -134,7 +134,11 @@ export class Repository {
           if (attempt >= ATTEMPTS && !waits) throw error;
           if (attempt === ATTEMPTS) outlasts?.onWait(error);
         }
-        await pause(this.#runtime, Math.min(FIRST_PAUSE_MS * 2 ** (attempt - 1), LONGEST_PAUSE_MS), ended.signal);
+        await pause(
+          this.#runtime,
+          Math.min(FIRST_PAUSE_MS * 2 ** (attempt - 1), LONGEST_PAUSE_MS),
+          ended.signal,
+        );
       }
     } finally {
       this.#calls.delete(end);

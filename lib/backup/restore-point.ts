@@ -56,7 +56,8 @@ interface Route {
 export async function findRestorePoint(repository: Repository, given: Target): Promise<RestorePoint> {
   const extents = await listExtents(repository);
   const { chosen, passedOver } = chooseHistory(extents, given, repository.shown);
-  const target = given.wallMs === undefined ? given : { ...given, timeMs: clusterTimeOf(chosen, given.wallMs) };
+  const target =
+    given.wallMs === undefined ? given : { ...given, timeMs: clusterTimeOf(chosen, given.wallMs) };
   await checkNoneNewer(repository, extents, chosen, target);
   const { history } = chosen;
   checkEncryption(repository, history);
@@ -68,7 +69,8 @@ export async function findRestorePoint(repository: Repository, given: Target): P
   });
   const route =
     target.acceptsGaps === true ? shortest : await fullestRoute(repository, reader, chosen, target, shortest);
-  const toEnd = (): Promise<Route> => findRoute(repository, reader, chosen, { history: target.history }, true, route.base);
+  const toEnd = (): Promise<Route> =>
+    findRoute(repository, reader, chosen, { history: target.history }, true, route.base);
   const { base, chain, end } = target.continues === true ? await toEnd() : route;
   const image = await readBase(repository, history, base);
   // An entry's state lasts until the next entry, and CRDTs change meanwhile.
@@ -132,7 +134,9 @@ async function checkNoneNewer(
       (chosen.history.cluster !== cluster || other.history.cluster === cluster),
   );
   if (newer === undefined) return;
-  throw new Obstacle('BACKUP_DAMAGED', 'noBase',
+  throw new Obstacle(
+    'BACKUP_DAMAGED',
+    'noBase',
     `${baselessText(newer)}. --history ${chosen.history.name} restores the older state of ${timeText(chosen.toMs)}`,
   );
 }
@@ -143,7 +147,9 @@ export function checkEncryption({ keyId, shown }: Repository, { isEncrypted, nam
   // Whoever gives a key relies on it to prove who has written the backup.
   const fault = isEncrypted ? 'is encrypted: give its key' : 'is not encrypted: give no key, if you trust it';
   const message = `the history ${name} in ${shown} ${fault}`;
-  throw isEncrypted ? new CordwoodError('WRONG_KEY', message) : new Obstacle('WRONG_KEY', 'notEncrypted', message);
+  throw isEncrypted
+    ? new CordwoodError('WRONG_KEY', message)
+    : new Obstacle('WRONG_KEY', 'notEncrypted', message);
 }
 
 /** An older base and its log lead to the same state as one with gaps, but with the data that the cluster has lost since. */
@@ -290,7 +296,9 @@ async function latestJournal(
   const [missingMs] = acceptsGaps ? [] : await missingCopies(repository, extent, copies, named);
   if (missingMs === undefined) return latest;
   const instead = latest === null ? 'without CRDTs' : `with those of ${timeText(latest.takenMs)}`;
-  throw new Obstacle('BACKUP_DAMAGED', 'badObject',
+  throw new Obstacle(
+    'BACKUP_DAMAGED',
+    'badObject',
     `the object with the CRDTs of ${timeText(missingMs)} is missing from the history ${extent.history.name}. ` +
       `cordwood restore --accept-gaps restores that time ${instead}`,
   );
@@ -310,7 +318,9 @@ function expired({ takenMs }: Base): CordwoodError {
 }
 
 function missing({ name }: History, last: Mark, until: number): CordwoodError {
-  return new Obstacle('BACKUP_DAMAGED', 'badObject',
+  return new Obstacle(
+    'BACKUP_DAMAGED',
+    'badObject',
     `the entries ${last.index + 1} to ${until} are missing from the history ${name}. The last state before them is ` +
       `that of entry ${last.index}, at ${timeText(last.timeMs)}`,
   );

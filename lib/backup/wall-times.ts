@@ -24,8 +24,14 @@ export function wallTimeOf({ clocks }: Pick<Timeline, 'clocks'>, timeMs: number)
 /** Returns the periods in which no clock was set, in order. */
 function periodsOf(timeline: Timeline): (ClockReading & { readonly lengthMs: number })[] {
   const { clocks, fromMs } = timeline;
-  const starts = [{ timeMs: fromMs, wallMs: wallTimeOf(timeline, fromMs) }, ...clocks.filter(({ timeMs }) => timeMs > fromMs)];
-  return starts.map((start, i) => ({ ...start, lengthMs: (starts[i + 1]?.timeMs ?? Infinity) - start.timeMs }));
+  const starts = [
+    { timeMs: fromMs, wallMs: wallTimeOf(timeline, fromMs) },
+    ...clocks.filter(({ timeMs }) => timeMs > fromMs),
+  ];
+  return starts.map((start, i) => ({
+    ...start,
+    lengthMs: (starts[i + 1]?.timeMs ?? Infinity) - start.timeMs,
+  }));
 }
 
 export function earliestWallTimeOf(timeline: Timeline): number {

@@ -28,4 +28,3 @@ export const PAGES_GONE_FILE = 'pages-gone';
 
 /** The folder of a volume in which a restore writes its directories, before it moves them into the slots. */
 export const RESTORING = 'restoring';
-

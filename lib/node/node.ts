@@ -508,7 +508,11 @@ async function startMember<Node extends RaftNode>(
   const { backup, slot } = resolved;
   if (backup?.restoreIfEmpty === true) await restoreIfEmpty(options, resolved, backup, services);
   if (backup?.waitForRestore === true && slot === null && resolved.join === null) {
-    const own = { cluster: resolved.members.map(({ peerAddress }) => peerAddress), peerAddress: resolved.peerAddress, clusterId: clusterIdOf(resolved) };
+    const own = {
+      cluster: resolved.members.map(({ peerAddress }) => peerAddress),
+      peerAddress: resolved.peerAddress,
+      clusterId: clusterIdOf(resolved),
+    };
     await awaitRestore({ ...options, ...own }, resolved.logger);
   }
   const opened = await openNode(options, resolved, events, open);

@@ -59,7 +59,11 @@ export interface JobChoice {
 /** What a restore must know of a kind of queue, so that it runs no job twice. */
 export interface JobTracking {
   /** Yields the jobs that could still run, and whether the queue of `client` has each. */
-  compare(source: CopySource, name: string, client: Client | null): AsyncIterable<{ id: JobId; isLive: boolean }>;
+  compare(
+    source: CopySource,
+    name: string,
+    client: Client | null,
+  ): AsyncIterable<{ id: JobId; isLive: boolean }>;
   /** Whether the running cluster has the queue, with or without jobs. */
   isThere(client: Client, name: string): Promise<boolean>;
   /** The ops with which workers report that they have finished jobs. */

@@ -7,7 +7,12 @@ import { pause, systemRuntime } from '../util/runtime.ts';
 const POLL_MS = 200;
 
 /** Waits until `history` has all that the client's cluster has committed. Resolves to false if it does not get that far. */
-export async function awaitShipped(client: Client, repository: Repository, history: History, timeoutMs: number): Promise<boolean> {
+export async function awaitShipped(
+  client: Client,
+  repository: Repository,
+  history: History,
+  timeoutMs: number,
+): Promise<boolean> {
   if (history.cluster !== clusterTagOf(client.clusterId ?? '')) return false;
   const { commitIndex } = await client.status();
   if (((await extentOf(repository, history))?.lastIndex ?? 0) >= commitIndex) return true;

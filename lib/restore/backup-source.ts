@@ -66,7 +66,11 @@ export function refuseDirectory(given: string): void {
 const OUTLASTS_MS = 15 * 60_000;
 
 /** `wrap` is given the store, unless that is a directory. */
-export function openRepository(url: string, { backupKeyFile }: SourceOptions, wrap = (store: BackupStore): BackupStore => store): Repository {
+export function openRepository(
+  url: string,
+  { backupKeyFile }: SourceOptions,
+  wrap = (store: BackupStore): BackupStore => store,
+): Repository {
   const keyFile = backupKeyFile ?? (process.env['CORDWOOD_BACKUP_KEY_FILE'] || undefined);
   const keys = keyFile === undefined ? [] : readKeyFile(keyFile);
   const { directory, shown, store } = openStore(url);
@@ -76,7 +80,12 @@ export function openRepository(url: string, { backupKeyFile }: SourceOptions, wr
     toldMs = Date.now();
     toStderr(`${message}. Trying again for up to ${OUTLASTS_MS / 60_000} minutes`);
   };
-  return new Repository({ store: directory === undefined ? wrap(store) : store, shown, keys, outlasts: { ms: OUTLASTS_MS, onWait } });
+  return new Repository({
+    store: directory === undefined ? wrap(store) : store,
+    shown,
+    keys,
+    outlasts: { ms: OUTLASTS_MS, onWait },
+  });
 }
 
 /** Refuses the options that mean nothing for anything but a continuous backup. */

@@ -47,14 +47,22 @@ export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promi
   if (missing.size > 0 && later !== null) await markFinished(later, namespace, missing).catch(withAdvice);
   for (const [{ as, copy }, { size }] of missing)
     if (size > 0 && !isCurrent)
-      toStderr(`warning: this backup does not reach the present, so ${counted(size, 'job')} of the ${copy.noun} ${oneLine(as)} may have finished since, and run again`);
+      toStderr(
+        `warning: this backup does not reach the present, so ${counted(size, 'job')} of the ${copy.noun} ${oneLine(as)} may have finished since, and run again`,
+      );
   for (const { jobs, notes } of items)
     if (jobs?.spent.size)
-      notes.push(`left out, as finished since or restored before: ${counted(jobs.spent.size, 'job')}. --repeat-jobs brings them back, too`);
+      notes.push(
+        `left out, as finished since or restored before: ${counted(jobs.spent.size, 'job')}. --repeat-jobs brings them back, too`,
+      );
 }
 
 /** Resolves to the jobs of which the running cluster knows nothing. */
-async function compare(item: Item, { live, spent }: JobChoice, { client, isInPlace, receipts, repeats, source }: JobFacts): Promise<Set<JobId>> {
+async function compare(
+  item: Item,
+  { live, spent }: JobChoice,
+  { client, isInPlace, receipts, repeats, source }: JobFacts,
+): Promise<Set<JobId>> {
   const tracking = item.copy.jobs!;
   const hasJobs = await item.copy.exists(client, item.as);
   // A queue that is gone has taken the copies of an earlier restore with it.
@@ -62,7 +70,11 @@ async function compare(item: Item, { live, spent }: JobChoice, { client, isInPla
   const restored = hasReceipts ? await receipts.read(item) : null;
   const missing = new Set<JobId>();
   try {
-    for await (const { id, isLive } of tracking.compare(source, item.name, isInPlace && hasJobs ? client : null))
+    for await (const { id, isLive } of tracking.compare(
+      source,
+      item.name,
+      isInPlace && hasJobs ? client : null,
+    ))
       (isLive ? live : restored?.has(id) === true ? spent : missing).add(id);
   } catch (error) {
     // The copy will end at the same gap.
@@ -72,7 +84,11 @@ async function compare(item: Item, { live, spent }: JobChoice, { client, isInPla
 }
 
 /** A report that the cluster has refused counts, too: the job's handler has run to its end. */
-async function markFinished(later: LaterLog, namespace: string, missing: ReadonlyMap<Item, Set<JobId>>): Promise<void> {
+async function markFinished(
+  later: LaterLog,
+  namespace: string,
+  missing: ReadonlyMap<Item, Set<JobId>>,
+): Promise<void> {
   const items = [...missing.keys()];
   const byOp = new Map(items.flatMap((item) => item.copy.jobs!.finishing.map((op) => [op, item] as const)));
   const byName = new Map(items.map((item) => [`${item.kind} ${item.name}`, item]));
@@ -93,6 +109,7 @@ async function markFinished(later: LaterLog, namespace: string, missing: Readonl
 
 function withAdvice(error: unknown): never {
   if (!CordwoodError.is(error) || error.code !== 'BACKUP_DAMAGED') throw error;
-  const advice = 'So it is not known which jobs have finished, and nothing was changed: --repeat-jobs restores them all';
+  const advice =
+    'So it is not known which jobs have finished, and nothing was changed: --repeat-jobs restores them all';
   throw new CordwoodError(error.code, `${error.message}. ${advice}`, { cause: error });
 }

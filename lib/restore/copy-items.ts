@@ -101,4 +101,3 @@ export async function copyAll(
     shown.end();
   }
 }
-

@@ -56,7 +56,8 @@ export class CopyProgress {
   async begin(): Promise<void> {
     // Of two commands that both added 1, each would take the other's for a step that is done.
     const answer = await this.#client.command(this.transactionOf(-1, 0, []));
-    if (answer.status === Status.conflict) throw new CordwoodError('CONFLICT', 'another command is restoring the same data');
+    if (answer.status === Status.conflict)
+      throw new CordwoodError('CONFLICT', 'another command is restoring the same data');
     if (answer.status !== Status.ok) resultOf(Counters.add, { name: this.name }, answer);
   }
 

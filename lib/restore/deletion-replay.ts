@@ -57,7 +57,8 @@ export class DeletionReplay implements ReplayWatcher {
     for (const change of changes) {
       const op = opIn(change);
       const mayBePiece = op === opIn(deletion.change);
-      if (mayBePiece && this.#isNext !== null && readChange(change, this.#isNext) === true) this.#piece(change, timeMs, run);
+      if (mayBePiece && this.#isNext !== null && readChange(change, this.#isNext) === true)
+        this.#piece(change, timeMs, run);
       else if (later?.ops.includes(op) === true && run().status === Status.ok)
         for (const what of later.supersede(elementsOf(change))) this.#deps.onLeft(what);
     }
@@ -87,7 +88,8 @@ function stashIn(source: CopySource): Stash {
     source,
     put: (key, value) => void runOn(source, Maps.put, { name, key, value: encodeValue(value) }),
     *values() {
-      for (const { value } of itemsIn(source, Maps.list, { name, withValues: true })) yield decodeValue(value as Uint8Array);
+      for (const { value } of itemsIn(source, Maps.list, { name, withValues: true }))
+        yield decodeValue(value as Uint8Array);
     },
   };
 }

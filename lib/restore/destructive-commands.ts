@@ -55,7 +55,10 @@ export class DestructiveCommands {
 
   static async load(): Promise<DestructiveCommands> {
     const readers = new Map<number, Reader>();
-    readers.set(NamespaceOp.drop, [undefined, ([, name]) => ({ text: `namespace drop ${String(name)}`, name: String(name) })]);
+    readers.set(NamespaceOp.drop, [
+      undefined,
+      ([, name]) => ({ text: `namespace drop ${String(name)}`, name: String(name) }),
+    ]);
     for (const [kind, load] of Object.entries(COPY_IMPORTS)) {
       const { copy } = await load();
       for (const op of copy.destructive) readers.set(op, [kind, copy.deletionOf]);
@@ -63,7 +66,8 @@ export class DestructiveCommands {
     const deciders = await Promise.all(DECISION_IMPORTS.map((load) => load()));
     return new DestructiveCommands(
       readers,
-      (decision) => deciders.map(({ droppedBy }) => droppedBy(decision)).find((name) => name !== null) ?? null,
+      (decision) =>
+        deciders.map(({ droppedBy }) => droppedBy(decision)).find((name) => name !== null) ?? null,
     );
   }
 
@@ -114,7 +118,8 @@ export class DestructiveCommands {
         const reader = change.length > MAX_COMMAND_BYTES ? undefined : this.#readerOf(command, opIn(change));
         const deletion = reader && readChange(change, reader[1]);
         // Workers clear the steps of each run that they remove.
-        if (!deletion || (opIn(change) === MapOp.clearAtOnce && deletion.name.startsWith(storeName('')))) continue;
+        if (!deletion || (opIn(change) === MapOp.clearAtOnce && deletion.name.startsWith(storeName(''))))
+          continue;
         deletions.push({ ...deletion, kind: reader[0], namespace: command.namespace, body, change });
       }
     }
@@ -131,8 +136,13 @@ export class DestructiveCommands {
   #readBatch(records: Uint8Array, at: number, index: Index, timeMs: number): void {
     for (const frame of framesOf(records, at)) {
       if (frame[4] !== DISCARD_KIND) continue;
-      const { namespace = DEFAULT_NAMESPACE, onlyPauses, part } = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
-      if (onlyPauses !== true) this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
+      const {
+        namespace = DEFAULT_NAMESPACE,
+        onlyPauses,
+        part,
+      } = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
+      if (onlyPauses !== true)
+        this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
     }
     const deletions = this.deletionsAt(records, at);
     for (const [i, { hasLikePieces, namespace, text: command }] of deletions.entries()) {

@@ -11,7 +11,7 @@ export class DownloadCache {
   #count = 0;
   #forget: (() => void) | undefined;
   readonly remove = (): void => {
- this.#forget?.();
+    this.#forget?.();
     if (this.#directory !== null) rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 });
     this.#directory = null;
   };

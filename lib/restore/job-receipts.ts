@@ -14,7 +14,13 @@ const IDS_IN_NOTE = 2000;
 /** Yields the entries of the notes in the client's namespace whose keys begin with `prefix`. */
 export async function* notesOn(client: Client, prefix: string): AsyncGenerator<Result> {
   for (let after: unknown; ;) {
-    const page = await tryOn(client, Maps.list, { name: NOTES_MAP, prefix, after, limit: 100, withValues: true });
+    const page = await tryOn(client, Maps.list, {
+      name: NOTES_MAP,
+      prefix,
+      after,
+      limit: 100,
+      withValues: true,
+    });
     const entries = (page?.['entries'] ?? []) as Result[];
     if (entries.length === 0) return;
     yield* entries;
@@ -39,7 +45,8 @@ export class JobReceipts {
   async read(item: Item): Promise<Set<JobId>> {
     const ids = new Set<JobId>();
     for await (const { revision, value } of notesOn(this.#client, this.#prefixOf(item)))
-      if ((revision as number) > this.#afterRevision) for (const id of decodeValue(value as Uint8Array) as JobId[]) ids.add(id);
+      if ((revision as number) > this.#afterRevision)
+        for (const id of decodeValue(value as Uint8Array) as JobId[]) ids.add(id);
     return ids;
   }
 
@@ -48,7 +55,12 @@ export class JobReceipts {
       const ids = item.jobs?.copied ?? [];
       for (let at = 0; at < ids.length; at += IDS_IN_NOTE) {
         const value = encodeValue(ids.slice(at, at + IDS_IN_NOTE));
-        await tryOn(this.#client, Maps.put, { name: NOTES_MAP, key: this.#prefixOf(item) + randomUUID(), value, ttlMs: KEEP_MS });
+        await tryOn(this.#client, Maps.put, {
+          name: NOTES_MAP,
+          key: this.#prefixOf(item) + randomUUID(),
+          value,
+          ttlMs: KEEP_MS,
+        });
       }
     }
   }

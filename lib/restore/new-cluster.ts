@@ -47,12 +47,19 @@ export interface NewCluster extends Successor {
 export function planCluster(options: NewClusterOptions, source: readonly string[]): NewCluster {
   const { cluster, voters } = options;
   if ((cluster ?? voters) === undefined || options.data === undefined)
-    throw new UsageError('--cluster (the new nodes) and --data (where to write) are required; for an app with autopilot, --voters and --data');
+    throw new UsageError(
+      '--cluster (the new nodes) and --data (where to write) are required; for an app with autopilot, --voters and --data',
+    );
   if (voters !== undefined && (cluster ?? options.id) !== undefined)
-    throw new UsageError('--voters is for replicas that share a dataDir and have no list: give neither --cluster nor --id');
+    throw new UsageError(
+      '--voters is for replicas that share a dataDir and have no list: give neither --cluster nor --id',
+    );
   // Replicas without a list know each other by names, which no other cluster may have.
   const random = [randomUUID()];
-  const addresses = voters === undefined ? peerList(cluster!) : Array.from({ length: voters }, (_, i) => nameOfSlot(i + 1, random));
+  const addresses =
+    voters === undefined
+      ? peerList(cluster!)
+      : Array.from({ length: voters }, (_, i) => nameOfSlot(i + 1, random));
   if (new Set(addresses).size !== addresses.length)
     throw new UsageError('--cluster contains the same address twice');
   if (options.id !== undefined && options.id > addresses.length)
@@ -157,22 +164,22 @@ export async function writeCluster(
   const { clusterId, members, places } = cluster;
   const written: { id: number; directory: string; incarnation: string }[] = [];
   const writeAll = async (draftOf = (directory: string) => directory): Promise<void> => {
-  for (const { id, directory } of places) {
-    const whose = {
-      clusterId,
-      nodeId: id,
-      members,
-      origin,
-      parent,
-      ...(parentHistory === undefined ? {} : { parentHistory }),
-      ...(machine === undefined ? {} : { machine }),
-      ...(features === undefined ? {} : { features }),
-    };
-    const { incarnation } = await disk.during(`writing ${directory}`, bytes, () =>
-      writeLocked(draftOf(directory), whose, write),
-    );
-    written.push({ id, directory, incarnation });
-  }
+    for (const { id, directory } of places) {
+      const whose = {
+        clusterId,
+        nodeId: id,
+        members,
+        origin,
+        parent,
+        ...(parentHistory === undefined ? {} : { parentHistory }),
+        ...(machine === undefined ? {} : { machine }),
+        ...(features === undefined ? {} : { features }),
+      };
+      const { incarnation } = await disk.during(`writing ${directory}`, bytes, () =>
+        writeLocked(draftOf(directory), whose, write),
+      );
+      written.push({ id, directory, incarnation });
+    }
   };
   if (options.voters !== undefined) await replaceSlots(options.data!, clusterId, places, writeAll);
   else {
@@ -188,7 +195,9 @@ export async function writeCluster(
   const list = members.map(({ peerAddress }) => peerAddress).join(',');
   const ports = clientPorts(members.map(({ peerAddress }) => peerAddress));
   if (options.voters !== undefined)
-    printLine(`Start the replicas of your app as usual, with the dataDir ${oneLine(path.resolve(options.data!))}.`);
+    printLine(
+      `Start the replicas of your app as usual, with the dataDir ${oneLine(path.resolve(options.data!))}.`,
+    );
   for (const { id, directory } of options.voters === undefined ? written : []) {
     printLine(`node ${id}: ${oneLine(directory)}`);
     // The `start` command runs stacks, and refuses the data of any other state machine.
@@ -202,7 +211,9 @@ export async function writeCluster(
     printLine('The other nodes: the same command there, each with its own --id.');
   if (options.paused === true)
     printLine(
-      engineLevelIn(features ?? []) >= PAUSE_NOTES_LEVEL ? 'Its queues start paused, in every namespace: cordwood resume lets them run.' : 'Its queues start paused, in every namespace, also the two of each workflow: cordwood queue list --details shows them, and cordwood queue resume NAME lets one run.',
+      engineLevelIn(features ?? []) >= PAUSE_NOTES_LEVEL
+        ? 'Its queues start paused, in every namespace: cordwood resume lets them run.'
+        : 'Its queues start paused, in every namespace, also the two of each workflow: cordwood queue list --details shows them, and cordwood queue resume NAME lets one run.',
     );
   printLine('Clients of the old cluster must be restarted: their sessions mean nothing to this one.');
 }

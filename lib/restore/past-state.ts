@@ -66,7 +66,10 @@ function watch(machine: StateMachine, watcher: ReplayWatcher): () => void {
     if (meta.index < watcher.index) return apply(bytes, start, end, out, meta);
     const at = out.position;
     let status: number | undefined;
-    const run = (): Answer => ({ status: (status ??= apply(bytes, start, end, out, meta)), body: out.buffer.subarray(at, out.position) });
+    const run = (): Answer => ({
+      status: (status ??= apply(bytes, start, end, out, meta)),
+      body: out.buffer.subarray(at, out.position),
+    });
     if (!watcher.isDone) watcher.onCommand(bytes.subarray(start, end), meta, run);
     return watcher.isDone ? (status ?? Status.ok) : run().status;
   };
@@ -77,7 +80,11 @@ function temporaryDirectory(): string {
   try {
     return mkdtempSync(path.join(tmpdir(), 'cordwood-restore-'));
   } catch (cause) {
-    throw new CordwoodError('BAD_OPTION', `${tmpdir()} cannot be written to: set TMPDIR to a directory with room for the data`, { cause });
+    throw new CordwoodError(
+      'BAD_OPTION',
+      `${tmpdir()} cannot be written to: set TMPDIR to a directory with room for the data`,
+      { cause },
+    );
   }
 }
 
@@ -185,7 +192,9 @@ export class PastState {
   }
 
   hasNamespace(namespace: string): boolean {
-    return [...endsOf(this.#state.machine, WORK)].some((part) => (part.namespace ?? DEFAULT_NAMESPACE) === namespace);
+    return [...endsOf(this.#state.machine, WORK)].some(
+      (part) => (part.namespace ?? DEFAULT_NAMESPACE) === namespace,
+    );
   }
 
   /** @throws CordwoodError `NOT_FOUND` */

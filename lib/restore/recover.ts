@@ -268,4 +268,3 @@ function showLostPages({ ranked, config, quorumLeft }: RecoveryPlan, { names, is
         '`cordwood backup FILE` there. `cordwood restore FILE --lost` brings keys of maps into the new cluster, and --as other data.',
     );
 }
-

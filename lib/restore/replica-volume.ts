@@ -53,12 +53,17 @@ export async function replaceSlots(
 /** Moves the slots of other clusters aside, except `spared`, which are the new ones. */
 export function clearOtherSlots(dataDir: string, clusterId: string, spared: readonly Place[]): Promise<void> {
   const files = new SystemVolumeFiles(dataDir);
-  const isOther = (slot: number): boolean => spared.every(({ directory }) => directory !== files.directoryOf(slot));
+  const isOther = (slot: number): boolean =>
+    spared.every(({ directory }) => directory !== files.directoryOf(slot));
   return withOldSlots(files, clusterId, (slots) => moveAside(files, slots.filter(isOther)));
 }
 
 /** Calls `use` while no replica can start in a slot that is not of this cluster. */
-async function withOldSlots(files: SystemVolumeFiles, clusterId: string, use: (slots: readonly number[]) => void): Promise<void> {
+async function withOldSlots(
+  files: SystemVolumeFiles,
+  clusterId: string,
+  use: (slots: readonly number[]) => void,
+): Promise<void> {
   const slots = (await files.slots()).filter((slot) => {
     const content = files.contentOf(slot);
     return CordwoodError.is(content) || content?.clusterId !== clusterId;
@@ -68,12 +73,17 @@ async function withOldSlots(files: SystemVolumeFiles, clusterId: string, use: (s
     for (const slot of slots) {
       locks.push(await files.lock(slot));
       // A node with a fixed id locks only its directory.
-      if (fs.existsSync(files.directoryOf(slot))) await (await lockDirectory(files.directoryOf(slot))).release();
+      if (fs.existsSync(files.directoryOf(slot)))
+        await (await lockDirectory(files.directoryOf(slot))).release();
     }
     use(slots);
   } catch (cause) {
     if (!CordwoodError.is(cause) || cause.code !== 'DIRECTORY_LOCKED') throw cause;
-    throw new CordwoodError(cause.code, `a replica of the old cluster runs in ${files.path}: stop them all, and repeat the command (${cause.message})`, { cause });
+    throw new CordwoodError(
+      cause.code,
+      `a replica of the old cluster runs in ${files.path}: stop them all, and repeat the command (${cause.message})`,
+      { cause },
+    );
   } finally {
     for (const lock of locks) await lock.release();
   }

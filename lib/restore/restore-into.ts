@@ -111,7 +111,9 @@ async function restorePart(
         past.load(content, machine),
       );
       if (origin.clusterId !== client.clusterId)
-        toStderr(`warning: this is the backup of another cluster, ${origin.clusterId}, and not of ${client.clusterId}`);
+        toStderr(
+          `warning: this is the backup of another cluster, ${origin.clusterId}, and not of ${client.clusterId}`,
+        );
       const source = past.source(from, Date.now());
       const lost: string[] = [];
       const items = await itemsOf(source, kind, options, (what) => lost.push(what));
@@ -133,14 +135,24 @@ async function restorePart(
       await warnOfPieces(origin, from, items);
       const receipts = new JobReceipts(client, origin.clusterId, from, past.revision);
       const repeats = options.repeatJobs === true || options.replace === true;
-      await chooseJobs(items, { client, source, namespace: from, receipts, later: origin.later, isInPlace, isBeside, repeats });
+      await chooseJobs(items, {
+        client,
+        source,
+        namespace: from,
+        receipts,
+        later: origin.later,
+        isInPlace,
+        isBeside,
+        repeats,
+      });
       if (done === null) await progress.begin().catch(failed);
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
       const copying = { client, isInPlace, isPaused: options.paused === true, skipsIds };
       await copyAll(source, items, copying, progress, done ?? 0).catch(failed);
       await receipts.write(items).catch(failed);
       if (options.replace === true && !isBeside)
-        for (const { jobs, notes } of items) if (jobs?.copied.length) notes.push('with --replace, jobs that have finished since run again');
+        for (const { jobs, notes } of items)
+          if (jobs?.copied.length) notes.push('with --replace, jobs that have finished since run again');
       if (options.merge === true && to === from) await mergeLostValues(read).catch(failed);
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {
@@ -150,7 +162,9 @@ async function restorePart(
       });
       report(origin.text, to, items, lost, options.json === true);
       if (options.json !== true)
-        printLine(`Not restored: what was written after entry ${origin.index}${kind === undefined ? `; ${NEVER_COPIED}` : ''}.`);
+        printLine(
+          `Not restored: what was written after entry ${origin.index}${kind === undefined ? `; ${NEVER_COPIED}` : ''}.`,
+        );
       if (kind === undefined && options.replace === true && options.json !== true)
         printLine('All other data in the namespace is as it was, also maps that were empty at that time.');
       if (isContinuous(given) && options.to === undefined && items.every(({ written }) => written === 0))
@@ -166,11 +180,19 @@ async function restorePart(
 }
 
 /** No single state has all that a deletion in pieces has removed, because clients write between the pieces. */
-async function warnOfPieces({ index, later }: Read, namespace: string, items: readonly Item[]): Promise<void> {
+async function warnOfPieces(
+  { index, later }: Read,
+  namespace: string,
+  items: readonly Item[],
+): Promise<void> {
   try {
     for await (const { bytes } of later?.entries(index + 1) ?? [])
       for (const next of (await DestructiveCommands.load()).deletionsAt(bytes, 0))
-        if (next.namespace === namespace && next.capture && items.some(({ kind, name }) => kind === next.kind && name === next.name))
+        if (
+          next.namespace === namespace &&
+          next.capture &&
+          items.some(({ kind, name }) => kind === next.kind && name === next.name)
+        )
           toStderr(
             `warning: "${oneLine(next.text)}" may also have removed what was written while it ran, which this state lacks. ` +
               `To bring back exactly what it removed: cordwood undo BACKUP ${index + 1}`,

@@ -43,10 +43,10 @@ const LACKS_DATA =
 export async function restore(given: string, options: RestoreOptions): Promise<number> {
   const cache = new DownloadCache();
   try {
-  await (isContinuous(given) ? restoreContinuous(given, options, cache) : restoreFile(given, options));
-} finally {
-cache.remove();
-}
+    await (isContinuous(given) ? restoreContinuous(given, options, cache) : restoreFile(given, options));
+  } finally {
+    cache.remove();
+  }
   return ExitCode.ok;
 }
 
@@ -116,7 +116,9 @@ function beginningWithTail(backup: BackupFile, successor: Successor, stateMs: nu
 async function restoreContinuous(url: string, options: RestoreOptions, cache: DownloadCache): Promise<void> {
   const target = targetOf(options);
   const { places } = checkPlan(options);
-  const repository = openRepository(url, options, (store) => places.length > 1 ? cache.around(store, options.data!) : store);
+  const repository = openRepository(url, options, (store) =>
+    places.length > 1 ? cache.around(store, options.data!) : store,
+  );
   const point = await findRestorePoint(repository, target);
   checkOthers(point, repository.shown);
   const shortfall = shortfallOf(point, target);

@@ -28,7 +28,8 @@ export async function resume(options: ClusterOptions): Promise<void> {
           await jobs.resume(client, name);
           await tryOn(client, Maps.delete, { name: NOTES_MAP, key });
           resumed.push({ namespace, kind, name });
-          if (options.json !== true) printLine(`resumed the ${noun} ${oneLine(name)} in the namespace ${namespace}`);
+          if (options.json !== true)
+            printLine(`resumed the ${noun} ${oneLine(name)} in the namespace ${namespace}`);
         }
       }
     });

@@ -56,29 +56,47 @@ const UNDONE = 'undone/';
 /** `cordwood undo BACKUP ENTRY`. Resolves to the exit status. */
 export async function undo(url: string, entry: string, options: UndoOptions): Promise<number> {
   const mistake = await findMistake(url, entry, options);
-  return whileConnected({ ...options, namespace: mistake.namespace }, (client) => new Undo(client, mistake, options).run());
+  return whileConnected({ ...options, namespace: mistake.namespace }, (client) =>
+    new Undo(client, mistake, options).run(),
+  );
 }
 
 async function findMistake(url: string, entry: string, options: UndoOptions): Promise<Mistake> {
   if (!/^[1-9]\d{0,14}(\.[1-9]\d*)?$/.test(entry))
-    throw new UsageError(`"${entry}" is not the index of an entry: cordwood inspect prints the command for each deletion`);
-  if (!isContinuous(url)) throw new UsageError(`undo needs a continuous backup (--backup-to), and ${url} is not one`);
+    throw new UsageError(
+      `"${entry}" is not the index of an entry: cordwood inspect prints the command for each deletion`,
+    );
+  if (!isContinuous(url))
+    throw new UsageError(`undo needs a continuous backup (--backup-to), and ${url} is not one`);
   const [index, number] = entry.split('.').map(Number) as [number, number?];
   const repository = openRepository(url, options);
-  const before = await findRestorePoint(repository, { index: index - 1, history: options.history, skipsJournal: true });
-  if (before.passedOver.length > 0) throw severalHistories(repository.shown, [before.extent, ...before.passedOver]);
+  const before = await findRestorePoint(repository, {
+    index: index - 1,
+    history: options.history,
+    skipsJournal: true,
+  });
+  if (before.passedOver.length > 0)
+    throw severalHistories(repository.shown, [before.extent, ...before.passedOver]);
   const { value: slice } = await before.laterEntries(index).next();
   const deletions = slice === undefined ? [] : (await DestructiveCommands.load()).deletionsAt(slice.bytes, 0);
   if (number === undefined && deletions.length > 1) {
     const choices = deletions.map(({ text }, i) => `${index}.${i + 1} (${text})`);
-    throw new CordwoodError('CONFLICT', `entry ${index} has several deletions. Name one: ${choices.join(', ')}`);
+    throw new CordwoodError(
+      'CONFLICT',
+      `entry ${index} has several deletions. Name one: ${choices.join(', ')}`,
+    );
   }
   const deletion = deletions[(number ?? 1) - 1];
   if (deletion === undefined)
-    throw new CordwoodError('NOT_FOUND', `no deletion that can be undone begins at entry ${entry}: cordwood inspect lists them`);
+    throw new CordwoodError(
+      'NOT_FOUND',
+      `no deletion that can be undone begins at entry ${entry}: cordwood inspect lists them`,
+    );
   const namespace = deletion.kind === undefined ? deletion.name : deletion.namespace;
   // Equal commands in one entry share a note, because a replay finds the first of them.
-  const first = deletions.findIndex((each) => each.text === deletion.text && Buffer.compare(each.body, deletion.body) === 0);
+  const first = deletions.findIndex(
+    (each) => each.text === deletion.text && Buffer.compare(each.body, deletion.body) === 0,
+  );
   const key = `${UNDONE}${before.history.name}/${index}.${first + 1}`;
   return { repository, before, deletion, index, timeMs: recordTimeMs(slice!.bytes, 0), namespace, key };
 }
@@ -100,19 +118,28 @@ class Undo {
   async run(): Promise<number> {
     const { before, deletion, index, namespace, timeMs } = this.#mistake;
     this.#checkCluster();
-    this.#say('undo', `${deletion.text}, of ${wallText(before.extent, timeMs)}, in the namespace ${namespace}`);
+    this.#say(
+      'undo',
+      `${deletion.text}, of ${wallText(before.extent, timeMs)}, in the namespace ${namespace}`,
+    );
     if (await this.#isUndone()) return this.#end('undoneBefore', 'it has been undone before');
     const [past, scratch] = [new PastState(), new PastState()];
     const forget = removeOnSignal(() => [past, scratch].forEach(({ remove }) => remove()));
     try {
       scratch.beginEmpty(timeMs);
-      const replay = new DeletionReplay(deletion, index, { past, scratch, onLeft: (what) => this.#leave(what) });
+      const replay = new DeletionReplay(deletion, index, {
+        past,
+        scratch,
+        onLeft: (what) => this.#leave(what),
+      });
       const source = await this.#plan(past, replay);
       if (this.#items.length === 0) return this.#end('nothing', 'it has removed nothing that can come back');
-      for (const { copy, name, removed } of this.#items) this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
+      for (const { copy, name, removed } of this.#items)
+        this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
       if (deletion.kind === undefined) this.#say('but not', NEVER_COPIED);
       if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
-      if (this.#options.yes !== true && !(await confirm('Bring it back?'))) return this.#end('declined', 'the answer was not yes');
+      if (this.#options.yes !== true && !(await confirm('Bring it back?')))
+        return this.#end('declined', 'the answer was not yes');
       return await this.#copy(source, replay.revision!).catch(partly);
     } finally {
       forget();
@@ -125,7 +152,10 @@ class Undo {
     if (base.about.clusterId === this.#client.clusterId) return;
     const text = `this is the backup of another cluster, ${base.about.clusterId}, and not of ${this.#client.clusterId}`;
     if (this.#options.history === undefined)
-      throw new CordwoodError('CONFLICT', `${text}. Check --addr. If the cluster was restored from it after the deletion, add --history ${history.name}`);
+      throw new CordwoodError(
+        'CONFLICT',
+        `${text}. Check --addr. If the cluster was restored from it after the deletion, add --history ${history.name}`,
+      );
     toStderr(`warning: ${text}`);
   }
 
@@ -135,24 +165,58 @@ class Undo {
     const { history = before.history.name, machine, timeout } = this.#options;
     const { capture, stash } = replay;
     if (capture !== undefined && !(await awaitShipped(this.#client, repository, before.history, timeout)))
-      toStderr('warning: the backup does not reach the present, so it may lack pieces of the deletion, and later writes');
-    const point = await findRestorePoint(repository, { index: index - 1, history, skipsJournal: true, continues: true });
-    await past.load(contentOf(point), machine === undefined ? undefined : await importMachine(machine), replay);
+      toStderr(
+        'warning: the backup does not reach the present, so it may lack pieces of the deletion, and later writes',
+      );
+    const point = await findRestorePoint(repository, {
+      index: index - 1,
+      history,
+      skipsJournal: true,
+      continues: true,
+    });
+    await past.load(
+      contentOf(point),
+      machine === undefined ? undefined : await importMachine(machine),
+      replay,
+    );
     const { kind, name } = deletion;
-    if (replay.revision === null || (capture === undefined ? !past.hasNamespace(namespace) : capture.count === 0)) return stash;
+    if (
+      replay.revision === null ||
+      (capture === undefined ? !past.hasNamespace(namespace) : capture.count === 0)
+    )
+      return stash;
     if (capture !== undefined) {
       const plain = workflowCopy(kind!, name) ?? (await COPY_IMPORTS[kind!]!()).copy;
-      const steps: DataCopy['steps'] = (source, _, options) => capture.steps?.(options) ?? plain.steps(source, name, options);
+      const steps: DataCopy['steps'] = (source, _, options) =>
+        capture.steps?.(options) ?? plain.steps(source, name, options);
       const copy = { ...plain, steps, item: capture.item ?? plain.item };
-      this.#items = [{ kind: kind!, copy, name, as: name, removed: capture.count, written: 0, kept: 0, lost: [], notes: [] }];
+      this.#items = [
+        {
+          kind: kind!,
+          copy,
+          name,
+          as: name,
+          removed: capture.count,
+          written: 0,
+          kept: 0,
+          lost: [],
+          notes: [],
+        },
+      ];
       return stash;
     }
     const source = past.source(namespace, Date.now());
     const onGap = (what: string): void => this.#leave(`what the backup lacks: ${what}`);
-    for (const item of await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(noneIfAbsent)) {
+    for (const item of await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(
+      noneIfAbsent,
+    )) {
       const obstacle = await item.copy.obstacle?.(source, item.name, this.#client, item.as);
-      if (typeof obstacle !== 'string') this.#items.push({ ...item, removed: item.copy.count(source, item.name) });
-      else this.#leave(`the ${item.copy.noun} ${item.name}, which ${obstacle}: cordwood restore --as brings it back beside that`);
+      if (typeof obstacle !== 'string')
+        this.#items.push({ ...item, removed: item.copy.count(source, item.name) });
+      else
+        this.#leave(
+          `the ${item.copy.noun} ${item.name}, which ${obstacle}: cordwood restore --as brings it back beside that`,
+        );
     }
     return source;
   }
@@ -171,13 +235,21 @@ class Undo {
     }
     const receipts = new JobReceipts(client, clusterId, namespace, revision);
     for (const item of items)
-      if (item.copy.jobs !== undefined) item.jobs = { live: new Set(), spent: await receipts.read(item), copied: [] };
+      if (item.copy.jobs !== undefined)
+        item.jobs = { live: new Set(), spent: await receipts.read(item), copied: [] };
     const isNamespace = deletion.kind === undefined;
-    await copyAll(source, items, { client, isInPlace: false, isPaused: false, skipsIds: isNamespace }, progress, done ?? 0, ({ copy, name }, what) =>
-      this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
+    await copyAll(
+      source,
+      items,
+      { client, isInPlace: false, isPaused: false, skipsIds: isNamespace },
+      progress,
+      done ?? 0,
+      ({ copy, name }, what) => this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
     );
     // Without the notes of a dropped namespace, its earlier mistakes could be undone a second time.
-    for (const { key: earlier, value } of isNamespace ? itemsIn(source, Maps.list, { name: NOTES_MAP, prefix: UNDONE, withValues: true }) : [])
+    for (const { key: earlier, value } of isNamespace
+      ? itemsIn(source, Maps.list, { name: NOTES_MAP, prefix: UNDONE, withValues: true })
+      : [])
       await tryOn(client, Maps.put, { name: NOTES_MAP, key: earlier, value });
     await receipts.write(items);
     await tryOn(client, Maps.put, { name: NOTES_MAP, key, value: encodeValue(deletion.text) });
@@ -203,12 +275,31 @@ class Undo {
     if (this.#options.json !== true) printLine(label.padEnd(12) + oneLine(text));
   }
 
-  #end(outcome: 'undone' | 'undoneBefore' | 'nothing' | 'dryRun' | 'declined', whyUnchanged?: string): number {
+  #end(
+    outcome: 'undone' | 'undoneBefore' | 'nothing' | 'dryRun' | 'declined',
+    whyUnchanged?: string,
+  ): number {
     if (whyUnchanged !== undefined) this.#say('no change', whyUnchanged);
     const { deletion, index, namespace } = this.#mistake;
-    const items = this.#items.map(({ kind, name, removed, written, notes }) => ({ kind, name, removed, written, notes }));
+    const items = this.#items.map(({ kind, name, removed, written, notes }) => ({
+      kind,
+      name,
+      removed,
+      written,
+      notes,
+    }));
     if (this.#options.json === true)
-      printLine(JSON.stringify({ outcome, command: deletion.text, index, namespace, items, left: this.#left, leftCount: this.#leftCount }));
+      printLine(
+        JSON.stringify({
+          outcome,
+          command: deletion.text,
+          index,
+          namespace,
+          items,
+          left: this.#left,
+          leftCount: this.#leftCount,
+        }),
+      );
     return outcome === 'declined' ? ExitCode.negative : ExitCode.ok;
   }
 }
@@ -220,5 +311,8 @@ function noneIfAbsent(error: unknown): Item[] {
 
 function partly(cause: unknown): never {
   const message = `${messageOf(cause).replace(/\.$/, '')}. A part may be back: repeat the command, which continues, and adds nothing twice`;
-  throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, { outcome: 'unknown', cause });
+  throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, {
+    outcome: 'unknown',
+    cause,
+  });
 }

@@ -30,6 +30,7 @@ import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts'
 import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { root } from '../support/root.ts';
 import { KEY, MemoryStore, OTHER_KEY } from './support/memory-store.ts';
+import { recordOrigins } from '../../lib/node/backup/lineage.ts';
 
 const START_MS = Date.UTC(2030, 0, 1);
 const DAY_MS = 86_400_000;
@@ -246,6 +247,27 @@ await t.test('which history is meant', async (t) => {
   t.equal((await listHistories(repository)).length, 4);
   store.objects.set('histories/later.v2/x', new Uint8Array(0));
   await t.rejects(endOf(repository), { code: 'INCOMPATIBLE_VERSION' });
+});
+
+await t.test('recorded descent decides, whatever ids and times say', async (t) => {
+  const repository = new MemoryStore().repository();
+  const begin = async (days: number, after: Author | null, index: number): Promise<Author> => {
+    const author = new Author(repository, { startMs: START_MS + days * DAY_MS, after });
+    await recordOrigins(repository, author.history, {
+      parent: after?.history ?? null,
+      isChosen: after !== null,
+    });
+    await author.base(index);
+    return author;
+  };
+  const real = await begin(0, null, 50);
+  const empty = await begin(5, null, 2);
+  t.match(await findRestorePoint(repository, {}), {
+    history: real.history,
+    passedOver: [{ history: empty.history }],
+  });
+  const restored = await begin(-3, real, 52);
+  t.match(await findRestorePoint(repository, {}), { history: restored.history, passedOver: { length: 0 } });
 });
 
 await t.test('what version 0.3.0 has written can be restored', async (t) => {

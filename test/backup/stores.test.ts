@@ -1,18 +1,21 @@
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
 import { Repository } from '../../lib/backup/repository.ts';
 import type { BackupStore } from '../../lib/backup/stores/backup-store.ts';
 import { deviceOf, DirectoryStore } from '../../lib/backup/stores/directory-store.ts';
-import { openStore } from '../../lib/backup/stores/open-store.ts';
+import { looksLikeAddress, openStore } from '../../lib/backup/stores/open-store.ts';
 import { s3AddressOf } from '../../lib/backup/stores/s3-address.ts';
 import { S3Store } from '../../lib/backup/stores/s3-store.ts';
 import { systemRuntime } from '../../lib/util/runtime.ts';
 import { testDir } from '../support/test-dir.ts';
 import { MemoryStore } from './support/memory-store.ts';
 import { checkStore } from './support/store-contract.ts';
+import { resolveBackup } from '../../lib/backup/backup-settings.ts';
 
 const { signal } = new AbortController();
 
@@ -27,6 +30,41 @@ await t.test('a directory', async (t) => {
   t.strictSame([...(await opened.store.get('claims/1', signal))!], [created.indexOf(true) + 1]);
   t.equal(created.filter(Boolean).length, 1);
   t.strictSame(readdirSync(`${directory}/unfinished`), []);
+});
+
+await t.test(
+  "a node's directory that hangs takes no thread of the pool",
+  { skip: process.platform === 'win32' },
+  async (t) => {
+    const dir = testDir(t);
+    const opened = resolveBackup(`${dir}/backup`, `${dir}/data`);
+    await checkStore(t, opened);
+    // Opening a pipe blocks until it has a writer.
+    const pipes = Array.from({ length: 8 }, (_, i) => `pipe${i}`);
+    execFileSync('mkfifo', pipes, { cwd: opened.directory });
+    const reads = Promise.all(pipes.map((name) => opened.store.get(name, signal)));
+    t.ok((await stat(dir)).isDirectory());
+    for (const name of pipes) writeFileSync(`${dir}/backup/${name}`, name);
+    t.strictSame(
+      (await reads).map((bytes) => Buffer.from(bytes!).toString()),
+      pipes,
+    );
+  },
+);
+
+await t.test('an address that a slip has made a path', async (t) => {
+  for (const slip of [
+    's3//shop/a',
+    '/app/s3/shop',
+    ' s3://shop',
+    'gs:shop',
+    '$BACKUP',
+    'undefined',
+    'shop.s3.amazonaws.com/a',
+  ])
+    t.ok(looksLikeAddress(slip), slip);
+  for (const directory of ['/mnt/backup', 'D:/backup', '../s3-copy'])
+    t.notOk(looksLikeAddress(directory), directory);
 });
 
 await t.test('the address of a bucket', async (t) => {

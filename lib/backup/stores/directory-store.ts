@@ -93,7 +93,9 @@ export class DirectoryStore implements BackupStore {
   async #isOnAnotherVolume(): Promise<boolean> {
     if (this.#device !== null) return this.#device !== (await deviceOf(this.#root, this.#fs));
     if (this.#noteFile === undefined) return false;
-    const noted = Buffer.from(await this.#fs('readFile', this.#noteFile).catch(ignoring(['ENOENT'], new Uint8Array(0)))).toString();
+    const noted = Buffer.from(
+      await this.#fs('readFile', this.#noteFile).catch(ignoring(['ENOENT'], new Uint8Array(0))),
+    ).toString();
     return noted.startsWith(`${this.#root}\n`) && noted !== (await this.#note());
   }
 

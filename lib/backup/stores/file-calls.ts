@@ -12,7 +12,16 @@ interface Results {
   readdir: string[];
   stat: Pick<fs.Stats, 'dev' | 'mtimeMs'>;
 }
-type Name = keyof Results | 'close' | 'fdatasync' | 'fsync' | 'link' | 'rename' | 'rm' | 'rmdir' | 'writeFile';
+type Name =
+  | keyof Results
+  | 'close'
+  | 'fdatasync'
+  | 'fsync'
+  | 'link'
+  | 'rename'
+  | 'rm'
+  | 'rmdir'
+  | 'writeFile';
 
 /** Calls the function of `node:fs` with this name. */
 export type FileCalls = <N extends Name>(

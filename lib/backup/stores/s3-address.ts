@@ -62,10 +62,12 @@ export function s3AddressOf(url: string, variables: Variables): S3Address {
 function encryptionHeaders(given: string | undefined, keyId: string | undefined): Record<string, string> {
   const kind = given ?? (keyId && 'aws:kms');
   if (kind === undefined) return {};
-  if (!['AES256', 'aws:kms', 'aws:kms:dsse'].includes(kind)) throw bad('needs sse=AES256, sse=aws:kms or sse=aws:kms:dsse');
+  if (!['AES256', 'aws:kms', 'aws:kms:dsse'].includes(kind))
+    throw bad('needs sse=AES256, sse=aws:kms or sse=aws:kms:dsse');
   const header = 'x-amz-server-side-encryption';
   if (keyId === undefined) return { [header]: kind };
-  if (kind === 'AES256' || !/^[!-~]+$/.test(keyId)) throw bad('needs the id or ARN of a key in sse-kms-key-id, and sse=aws:kms');
+  if (kind === 'AES256' || !/^[!-~]+$/.test(keyId))
+    throw bad('needs the id or ARN of a key in sse-kms-key-id, and sse=aws:kms');
   return { [header]: kind, [`${header}-aws-kms-key-id`]: keyId };
 }
 

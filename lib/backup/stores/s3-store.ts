@@ -31,7 +31,8 @@ const NOTHING = new Uint8Array(0);
 /** The time limit of a download allows for a slow line, and is far too long for a dead one. */
 const STALL_MS = 15_000;
 const ADVICE: Readonly<Record<string, string>> = {
-  AccessDenied: 'the credentials need the rights to list, get, put and delete objects there. If the bucket demands encryption, add ?sse=AES256 or ?sse=aws:kms to its URL',
+  AccessDenied:
+    'the credentials need the rights to list, get, put and delete objects there. If the bucket demands encryption, add ?sse=AES256 or ?sse=aws:kms to its URL',
   InvalidAccessKeyId: 'check AWS_ACCESS_KEY_ID',
   SignatureDoesNotMatch: 'check AWS_SECRET_ACCESS_KEY',
   ExpiredToken: 'renew AWS_SESSION_TOKEN',
@@ -133,7 +134,9 @@ export class S3Store implements BackupStore {
   async #send(request: S3Request, signal: AbortSignal): Promise<S3Answer> {
     const { url } = request;
     const ofUpload = request.body && { ...this.#address.uploadHeaders, ...(await checksumOf(request.body)) };
-    const headers = Object.fromEntries(await this.#sign({ ...request, headers: { ...request.headers, ...ofUpload } }));
+    const headers = Object.fromEntries(
+      await this.#sign({ ...request, headers: { ...request.headers, ...ofUpload } }),
+    );
     try {
       const answer = await exchange({ ...request, headers }, this.#stallMs, signal);
       this.#hasAnswered = true;
@@ -142,7 +145,9 @@ export class S3Store implements BackupStore {
       return { ...answer, body: Buffer.from(answer.body.toString().replaceAll(token, '…')) };
     } catch (error) {
       const reason = (error as NodeJS.ErrnoException).code ?? messageOf(error);
-      throw new (this.#hasAnswered ? TransientFailure : Error)(`${new URL(url).host} ${faultOf(reason)}`, { cause: error });
+      throw new (this.#hasAnswered ? TransientFailure : Error)(`${new URL(url).host} ${faultOf(reason)}`, {
+        cause: error,
+      });
     }
   }
 
@@ -177,7 +182,9 @@ export class S3Store implements BackupStore {
     const [message = code] = elements(body.toString('utf8', 0, 8192), 'Message');
     const said = message === code ? '' : ` (${message.replace(/[\s\p{Cc}]+/gu, ' ').slice(0, 600)})`;
     const isTransient = [408, 429, 500, 502, 503, 504].includes(status);
-    throw new (isTransient ? TransientFailure : Error)(`it answers ${`${status} ${code}`.trim()}${said}${advice === undefined ? '' : `: ${advice}`}`);
+    throw new (isTransient ? TransientFailure : Error)(
+      `it answers ${`${status} ${code}`.trim()}${said}${advice === undefined ? '' : `: ${advice}`}`,
+    );
   }
 }
 

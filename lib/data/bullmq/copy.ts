@@ -2,7 +2,21 @@ import { skippedAhead } from '../../machine/sessions/restoration.ts';
 import type { CopySource, DataCopy } from '../../operations/data-copy.ts';
 import { pauseNote } from '../../operations/restore-notes.ts';
 import { oneLine } from '../../util/text.ts';
-import { answerOf, call, jobOn, jobSteps, LISTS, PAGE, partOf, PAUSED_BY_RESTORE, type PendingLink, schedulerSteps, settingsOn, settlingSteps, setup } from './import-steps.ts';
+import {
+  answerOf,
+  call,
+  jobOn,
+  jobSteps,
+  LISTS,
+  PAGE,
+  partOf,
+  PAUSED_BY_RESTORE,
+  type PendingLink,
+  schedulerSteps,
+  settingsOn,
+  settlingSteps,
+  setup,
+} from './import-steps.ts';
 import type { Commands } from './state/bull-part.ts';
 import { BULL_OP, List, type StoredJob } from './state/calls.ts';
 import type { JobRecord } from './state/records.ts';
@@ -97,11 +111,21 @@ export const copy: DataCopy = {
   },
   destructive: [BULL_OP],
   deletionOf,
-  count: (source, name) => partOf(source).look(name, (_, queue) => LISTS.reduce<number>((sum, list) => sum + queue.count(list), 0)),
+  count: (source, name) =>
+    partOf(source).look(name, (_, queue) => LISTS.reduce<number>((sum, list) => sum + queue.count(list), 0)),
   jobs: {
     async *compare(source, name, client) {
-      for (const jobs of pagesIn(source, name, LISTS.filter((list) => list !== List.completed)))
-        yield* await Promise.all(jobs.map(async ([id]) => ({ id, isLive: client !== null && (await jobOn(client, name, id)) !== null })));
+      for (const jobs of pagesIn(
+        source,
+        name,
+        LISTS.filter((list) => list !== List.completed),
+      ))
+        yield* await Promise.all(
+          jobs.map(async ([id]) => ({
+            id,
+            isLive: client !== null && (await jobOn(client, name, id)) !== null,
+          })),
+        );
     },
     isThere: async (client, name) => (await settingsOn(client, name)).size > 0,
     finishing: [BULL_OP],

@@ -16,7 +16,7 @@ import { firstOf, type Store } from './state/store.ts';
 /* The commands that bring jobs of a backup into a running queue, for `restore` and `undo`. */
 
 /** Active jobs become waiting ones, and were ahead of those. */
-export const LISTS = [
+export const LISTS: readonly List[] = [
   List.active,
   List.wait,
   List.prioritized,

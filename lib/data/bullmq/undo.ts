@@ -1,7 +1,19 @@
 import { skippedAhead } from '../../machine/sessions/restoration.ts';
 import type { CopyOptions, CopyStep } from '../../operations/data-copy.ts';
 import type { Capture, Deletion, Elements, Stash } from '../../operations/deletion.ts';
-import { jobOn, jobSteps, LISTS, PAGE, partOf, PAUSED_BY_RESTORE, type PendingLink, schedulerSteps, settingsOn, settlingSteps, setup } from './import-steps.ts';
+import {
+  jobOn,
+  jobSteps,
+  LISTS,
+  PAGE,
+  partOf,
+  PAUSED_BY_RESTORE,
+  type PendingLink,
+  schedulerSteps,
+  settingsOn,
+  settlingSteps,
+  setup,
+} from './import-steps.ts';
 import { List, PAGE_JOBS } from './state/calls.ts';
 import type { JobRecord, QueueRecord } from './state/records.ts';
 import type { Store } from './state/store.ts';
@@ -17,10 +29,16 @@ interface Kept {
 }
 
 export function deletionOf([, command, inputs]: Elements): Deletion | null {
-  if (typeof command !== 'string' || !['obliterate', 'drain', 'clean', 'evictJobs'].includes(command)) return null;
+  if (typeof command !== 'string' || !['obliterate', 'drain', 'clean', 'evictJobs'].includes(command))
+    return null;
   const name = String((inputs as Elements)[0]);
   if (cursorOf(command, inputs as Elements) !== undefined) return null;
-  return { text: `BullMQ ${command} ${name}`, name, hasLikePieces: command !== 'clean', capture: (stash) => capture(stash, command, name) };
+  return {
+    text: `BullMQ ${command} ${name}`,
+    name,
+    hasLikePieces: command !== 'clean',
+    capture: (stash) => capture(stash, command, name),
+  };
 }
 
 function cursorOf(command: string, inputs: Elements): string | undefined {
@@ -50,8 +68,11 @@ function candidatesOf(store: Store, queue: QueueRecord, command: string, inputs:
 function capture(stash: Stash, command: string, name: string): Capture {
   /** Keys of the stash, which sort as the jobs did. */
   const removed = new Set<string>();
-  const drained = new Set<unknown>();
-  let whole: { lastId: number; settings: readonly (readonly [string, string])[]; schedulers: CopyStep[] } | undefined;
+  /** Where each list goes on. The pieces of a drain alternate between its lists. */
+  const cursors = new Map<unknown, string | undefined>();
+  let whole:
+    | { lastId: number; settings: readonly (readonly [string, string])[]; schedulers: CopyStep[] }
+    | undefined;
 
   function keep(store: Store, job: JobRecord): Pick<Kept, 'id' | 'key'> {
     const { id, timestamp } = job;
@@ -70,7 +91,11 @@ function capture(stash: Stash, command: string, name: string): Capture {
       const [part, inputs] = [partOf(state), given as Elements];
       const kept = part.look(name, (store, queue) => {
         if (command === 'obliterate')
-          whole ??= { lastId: queue.lastId, settings: store.tables.settings.get(name) ?? [], schedulers: schedulerSteps(store, queue, name) };
+          whole ??= {
+            lastId: queue.lastId,
+            settings: store.tables.settings.get(name) ?? [],
+            schedulers: schedulerSteps(store, queue, name),
+          };
         return Array.from(candidatesOf(store, queue, command, inputs), (job) => keep(store, job));
       });
       const answer = run();
@@ -78,24 +103,31 @@ function capture(stash: Stash, command: string, name: string): Capture {
         for (const { id, key } of kept) if (store.job(queue, id) === undefined) removed.add(key);
       });
       const cursor = (answer as { after?: string | null } | undefined)?.after ?? undefined;
-      drained.add(inputs[1]);
-      const goesOn = answer === 'more' || (command === 'evictJobs' && (answer as Elements | undefined)?.[1] === true);
+      cursors.set(inputs[1], cursor);
+      const goesOn =
+        answer === 'more' || (command === 'evictJobs' && (answer as Elements | undefined)?.[1] === true);
       if (!goesOn && cursor === undefined && command !== 'drain') return null;
       return ([, next, fields]) => {
         const others = fields as Elements;
         if (next !== command || others[0] !== name) return false;
-        if (goesOn || (cursor !== undefined && cursorOf(command, others) === cursor)) return true;
+        const after = cursorOf(command, others);
+        if (goesOn || after !== undefined) return goesOn || after === cursors.get(others[1]);
         if (command !== 'drain') return false;
-        // One drain goes through each list once. When a list comes again, another drain has begun.
-        if (drained.has(others[1])) for (const list of LISTS) drained.add(list);
-        return !drained.has(others[1]);
+        // One drain begins each list once. When a list begins again, all that follows belongs to another drain.
+        if (cursors.has(others[1])) for (const list of LISTS) cursors.set(list, undefined);
+        return !cursors.has(others[1]);
       };
     },
     async *steps(options) {
       const live = await settingsOn(options.client, name);
       const resumes = !live.has('paused') || live.has(PAUSED_BY_RESTORE);
       // An obliterated queue has forgotten the ids that it gave.
-      if (whole !== undefined) yield setup('reserveIds', name, Math.max(whole.lastId, skippedAhead(0, 0, stash.source.nowMs).idFloor));
+      if (whole !== undefined)
+        yield setup(
+          'reserveIds',
+          name,
+          Math.max(whole.lastId, skippedAhead(0, 0, stash.source.nowMs).idFloor),
+        );
       const unset = (whole?.settings ?? []).filter(([key]) => !live.has(key));
       yield setup('configure', name, [...unset, [PAUSED_BY_RESTORE, resumes ? '1' : null]]);
       // A job must not end before its log and its links are there.
@@ -103,7 +135,8 @@ function capture(stash: Stash, command: string, name: string): Capture {
       yield* whole?.schedulers ?? [];
       const [page, awaited]: [Kept[], PendingLink[]] = [[], []];
       for (const job of stash.values() as Iterable<Kept>)
-        if (removed.has(job.key) && page.push(job) === PAGE) yield* importSteps(page.splice(0), options, awaited);
+        if (removed.has(job.key) && page.push(job) === PAGE)
+          yield* importSteps(page.splice(0), options, awaited);
       yield* importSteps(page, options, awaited);
       yield* settlingSteps(name, awaited, options.onNote);
       if (!resumes) return;
@@ -113,7 +146,11 @@ function capture(stash: Stash, command: string, name: string): Capture {
   };
 }
 
-async function* importSteps(page: readonly Kept[], { as, client, jobs, onLeft }: CopyOptions, awaited: PendingLink[]): AsyncGenerator<CopyStep> {
+async function* importSteps(
+  page: readonly Kept[],
+  { as, client, jobs, onLeft }: CopyOptions,
+  awaited: PendingLink[],
+): AsyncGenerator<CopyStep> {
   const others = await Promise.all(page.map(({ id }) => jobOn(client, as, id)));
   for (const [i, { id, timestamp, bodies, awaited: links }] of page.entries()) {
     if (jobs?.spent.has(id) === true) onLeft(`the job ${id}, which has been brought back before`);

@@ -37,5 +37,7 @@ export const copy: DataCopy = {
   destructive: [CounterOp.delete],
   count: () => 1,
   deletionOf: ([, name]) =>
-    String(name).startsWith(PROGRESS_PREFIX) ? null : { text: `counter delete ${String(name)}`, name: String(name) },
+    String(name).startsWith(PROGRESS_PREFIX)
+      ? null
+      : { text: `counter delete ${String(name)}`, name: String(name) },
 };

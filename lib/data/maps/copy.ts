@@ -25,10 +25,14 @@ export const copy: DataCopy = {
         continue;
       }
       const body = encoded(Maps.put, { name: as, key, value, ifRevision: 0, ttlMs });
-      yield { body, items: 1, kept: ({ status }) => Number(status === Status.conflict),
- onAnswer({ status }) {
- if (status === Status.conflict) leave('the map has again');
-} };
+      yield {
+        body,
+        items: 1,
+        kept: ({ status }) => Number(status === Status.conflict),
+        onAnswer({ status }) {
+          if (status === Status.conflict) leave('the map has again');
+        },
+      };
     }
   },
   exists: async (client, name) => (await tryOn(client, Maps.count, { name }))!['count'] !== 0,

@@ -8,7 +8,11 @@ import { ENDED_AT_ONCE } from './state/map-part.ts';
 export function deletionOf([, name, given, after]: Elements): Deletion | null {
   if (typeof name !== 'string' || typeof after === 'string') return null;
   const prefix = typeof given === 'string' ? given : '';
-  return { text: `map clear ${name} ${prefix}`.trim(), name, capture: ({ source }) => captureClear(source, name, prefix) };
+  return {
+    text: `map clear ${name} ${prefix}`.trim(),
+    name,
+    capture: ({ source }) => captureClear(source, name, prefix),
+  };
 }
 
 /** Puts an entry of a list into the stash, with the same end. */
@@ -31,14 +35,20 @@ function captureClear(stash: CopySource, name: string, prefix: string): Capture 
     },
     piece([op, , , after], state, run) {
       const keys: string[] = [];
-      for (const entry of itemsIn(state, Maps.list, { name, prefix, after: after ?? undefined, withValues: true })) {
+      for (const entry of itemsIn(state, Maps.list, {
+        name,
+        prefix,
+        after: after ?? undefined,
+        withValues: true,
+      })) {
         stashEntry(stash, name, entry);
         count++;
         if (keys.push(entry['key'] as string) === ENDED_AT_ONCE && op === MapOp.clear) break;
       }
       const answer = run();
       const last = op === MapOp.clear ? ((answer as [number, string | null] | undefined)?.[1] ?? null) : null;
-      const isBeyond = (key: string): boolean => last !== null && Buffer.from(key).compare(Buffer.from(last)) > 0;
+      const isBeyond = (key: string): boolean =>
+        last !== null && Buffer.from(key).compare(Buffer.from(last)) > 0;
       for (const key of keys) if (answer === undefined || isBeyond(key)) unstash(key);
       if (last === null) return null;
       return (next) => next[1] === name && (next[2] ?? '') === prefix && next[3] === last;
@@ -49,7 +59,8 @@ function captureClear(stash: CopySource, name: string, prefix: string): Capture 
       *supersede(command) {
         const changes = command[0] === MapOp.put ? [command.slice(1)] : (command[2] as Elements[]);
         for (const [map, key] of changes)
-          if (map === name && unstash(key)) yield `the key ${JSON.stringify(key)}, which has been written since`;
+          if (map === name && unstash(key))
+            yield `the key ${JSON.stringify(key)}, which has been written since`;
       },
     },
   };

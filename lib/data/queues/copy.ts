@@ -66,7 +66,8 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
 
     if (isPaused || details!['paused'] === true) {
-      if (details!['paused'] !== true && !(await isPausedOn(client, as))) yield { body: pauseNote('queue', as), items: 0 };
+      if (details!['paused'] !== true && !(await isPausedOn(client, as)))
+        yield { body: pauseNote('queue', as), items: 0 };
       yield setup(Queues.pause, { name: as });
       onNote(`it is paused${isPaused ? '' : ', as it was then'}: cordwood queue resume lets it run`);
     } else if (live !== undefined && (await isPausedOn(client, as)))
@@ -91,7 +92,12 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     async function* jobs(): AsyncGenerator<PastJob> {
       // They come last: one that found its key free would take it, and the job that has it now would be dropped.
       const waitingForKeys: { id: number; isLive: boolean }[] = [];
-      for await (const job of compared(source, name, allIds(source, name, onGap), mayHaveThem ? client : null)) {
+      for await (const job of compared(
+        source,
+        name,
+        allIds(source, name, onGap),
+        mayHaveThem ? client : null,
+      )) {
         const push = unlessLost(() => part.pushOf(name, job.id));
         if (push instanceof UnreadablePage) onGap(`the job ${job.id}`);
         else if (push?.['waitsForKey'] === true) waitingForKeys.push(job);
@@ -126,7 +132,13 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
 export const copy: DataCopy = {
   ...queueCopy((push) => push),
   jobs: {
-    compare: (source, name, client) => compared(source, name, allIds(source, name, () => undefined), client),
+    compare: (source, name, client) =>
+      compared(
+        source,
+        name,
+        allIds(source, name, () => undefined),
+        client,
+      ),
     isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
     finishing: [QueueOp.ack, QueueOp.ackMany],
     finishedBy([op, name, which, ofFailed]) {
@@ -134,7 +146,8 @@ export const copy: DataCopy = {
       // Each id is followed by its token.
       return { name: String(name), ids: ofFailed ? [] : (which as number[]).filter((_, i) => i % 2 === 0) };
     },
-    resume: async (client, name) => (await isPausedOn(client, name)) && tryOn(client, Queues.resume, { name }),
+    resume: async (client, name) =>
+      (await isPausedOn(client, name)) && tryOn(client, Queues.resume, { name }),
   },
 };
 

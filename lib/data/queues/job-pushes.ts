@@ -28,7 +28,12 @@ export async function* pushSteps(
     }
     const hasLevel = client.partCalls.level('queue') >= QueueLevel.attempts;
     // The push would be dropped without a word, or, if it is debounced, replace the newer job.
-    if (mayHaveKeys && hasLevel && push['waitsForKey'] !== true && (await isHeld(client, name, push['key']))) {
+    if (
+      mayHaveKeys &&
+      hasLevel &&
+      push['waitsForKey'] !== true &&
+      (await isHeld(client, name, push['key']))
+    ) {
       onLeft(`the job ${id}, whose key ${JSON.stringify(push['key'])} a newer job has`);
       return without(1);
     }

@@ -13,7 +13,11 @@ export function deletionOf(command: Elements): Deletion | null {
   if (typeof name !== 'string') return null;
   if (op === QueueOp.drop) return { text: `queue drop ${name}`, name };
   if (op === QueueOp.unschedule)
-    return { text: `queue unschedule ${name} ${String(which)}`, name, capture: () => captureSchedule(name, which) };
+    return {
+      text: `queue unschedule ${name} ${String(which)}`,
+      name,
+      capture: () => captureSchedule(name, which),
+    };
   const { id, from } = fieldsOf(command);
   if (typeof from === 'number' && from > 1) return null;
   return {

@@ -69,10 +69,15 @@ const runs: DataCopy = {
       const listed = isHead({ key }) ? listingOf(as, key as string, value as Uint8Array) : [];
       const body = putUnlessLive(as, key as string, value as Uint8Array, ttlMs, listed);
       const items = 1 + listed.length;
-      yield { body, items, kept: ({ status }) => (status === Status.conflict ? items : 0),
- onAnswer({ status }) {
- if (status === Status.conflict && isHead({ key })) onLeft(`the run ${JSON.stringify(idOf(key as string))}, whose id a newer run has`);
-} };
+      yield {
+        body,
+        items,
+        kept: ({ status }) => (status === Status.conflict ? items : 0),
+        onAnswer({ status }) {
+          if (status === Status.conflict && isHead({ key }))
+            onLeft(`the run ${JSON.stringify(idOf(key as string))}, whose id a newer run has`);
+        },
+      };
     }
     const all = entries((what) => onGap(`${what}, and with that the whole run`));
     let hasParents = false;

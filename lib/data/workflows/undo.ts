@@ -13,7 +13,11 @@ export function runDeletionOf([, name, key, head]: Elements): Deletion | null {
   const id = idOf(String(key));
   if (id === undefined || key !== new RunKeys(id).head || (head as Head).isRemoved !== true) return null;
   const workflow = name.slice(storeName('').length);
-  return { text: `workflow delete ${workflow} ${id}`, name, capture: ({ source }) => captureRun(source, workflow, id) };
+  return {
+    text: `workflow delete ${workflow} ${id}`,
+    name,
+    capture: ({ source }) => captureRun(source, workflow, id),
+  };
 }
 
 /** Nothing is added to a run once it is marked as removed, so the first piece sees all that the later ones delete. */
@@ -26,7 +30,9 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
       return count;
     },
     piece(_, state, run) {
-      const entries = [range, seen].flatMap((prefix) => [...itemsIn(state, Maps.list, { name, prefix, withValues: false })]);
+      const entries = [range, seen].flatMap((prefix) => [
+        ...itemsIn(state, Maps.list, { name, prefix, withValues: false }),
+      ]);
       // Events are received in the order of their revisions.
       for (const { key } of entries.sort((a, b) => (a['revision'] as number) - (b['revision'] as number)))
         stashEntry(stash, name, { ...runOn(state, Maps.get, { name, key }), key });
@@ -38,7 +44,9 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
       // The deletion has cancelled the run's jobs, and this lets a worker add them again.
       const value = encodeValue({ task: 'mend' } satisfies UpkeepJob);
       yield { body: encoded(Queues.push, { name: upkeepName(workflow), value }), items: 0, isLast: true };
-      options.onNote('if the deletion has cancelled children of the run, or has told its parent, that stays so');
+      options.onNote(
+        'if the deletion has cancelled children of the run, or has told its parent, that stays so',
+      );
     },
   };
 }

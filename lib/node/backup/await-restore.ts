@@ -18,7 +18,10 @@ import { describeRestore } from './lineage.ts';
 const POLL_MS = 500;
 const LONGEST_PAUSE_MS = 60_000;
 
-export interface EmptyStart extends Pick<NodeOptions, 'backupTo' | 'dataDir' | 'joinSignal' | 'peerAddress' | 'tls'> {
+export interface EmptyStart extends Pick<
+  NodeOptions,
+  'backupTo' | 'dataDir' | 'joinSignal' | 'peerAddress' | 'tls'
+> {
   readonly cluster?: readonly string[] | undefined;
   readonly voters?: number | undefined;
   /** Set for a node with a fixed id, which can be a member of no other cluster. */
@@ -45,7 +48,11 @@ export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<v
     const why = await whyWait(repository, cluster === undefined ? start.voters : undefined);
     // Other replicas of a new cluster may have begun, and shipped, meanwhile.
     if (why === null || (told === '' && hasData(dataDir))) return;
-    if (why !== told) logger.warn({ needsOperator: true }, `this node waits, because ${path.resolve(dataDir)} is empty and ${why}`);
+    if (why !== told)
+      logger.warn(
+        { needsOperator: true },
+        `this node waits, because ${path.resolve(dataDir)} is empty and ${why}`,
+      );
     told = why;
     pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS);
     lookMs = systemRuntime.now() + pauseMs;
@@ -72,14 +79,23 @@ function hasData(dataDir: string): boolean {
   return ['', ...slots].some((name) => existsSync(path.join(dataDir, name, IDENTITY_FILE)));
 }
 
-async function isRunning({ cluster = [], clusterId, peerAddress = cluster[0], tls }: EmptyStart): Promise<boolean> {
+async function isRunning({
+  cluster = [],
+  clusterId,
+  peerAddress = cluster[0],
+  tls,
+}: EmptyStart): Promise<boolean> {
   if (peerAddress === undefined) return false;
   const network = await systemHost.openNetwork({ peerAddress, tls });
   try {
     const answers = await Promise.all(
-      cluster.map((address) => network.introduce(address, ASK_TIMEOUT_MS, new AbortController().signal).catch(() => null)),
+      cluster.map((address) =>
+        network.introduce(address, ASK_TIMEOUT_MS, new AbortController().signal).catch(() => null),
+      ),
     );
-    const members = answers.filter((answer) => answer !== null).filter((answer) => isFromMember(answer) && answer.clusterId === (clusterId ?? answer.clusterId));
+    const members = answers
+      .filter((answer) => answer !== null)
+      .filter((answer) => isFromMember(answer) && answer.clusterId === (clusterId ?? answer.clusterId));
     if (members.length === 0) return false;
     // The list may name only some of the members.
     return 2 * members.length > Math.min(cluster.length, newestOf(members).config.voters.length);

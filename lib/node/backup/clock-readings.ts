@@ -8,7 +8,12 @@ const LOOK_MS = 1_000;
 const RETRY_MS = 5_000;
 
 /** Records each change of the difference between the cluster's clock and the wall clocks, until `ended` aborts. */
-export async function shipClockReadings(leader: LeaderTerm, history: History, signal: AbortSignal, ended: AbortSignal): Promise<void> {
+export async function shipClockReadings(
+  leader: LeaderTerm,
+  history: History,
+  signal: AbortSignal,
+  ended: AbortSignal,
+): Promise<void> {
   const { clock, runtime, wallClocks } = leader.node;
   const repository = leader.repository.with({ signal });
   let timeMs = clock.read();
@@ -18,7 +23,9 @@ export async function shipClockReadings(leader: LeaderTerm, history: History, si
     const reading = { timeMs, wallMs: Math.max(0, Math.round(timeMs - wallClocks.offsets().clusterMs)) };
     timeMs = clock.read();
     if (Math.abs(reading.wallMs - wallTimeOf({ clocks }, reading.timeMs)) >= CLOCK_STEP_MS) {
-      await leader.persist(TASK, RETRY_MS, signal, () => repository.put(Clocks.nameOf(history, reading), new Uint8Array(0)));
+      await leader.persist(TASK, RETRY_MS, signal, () =>
+        repository.put(Clocks.nameOf(history, reading), new Uint8Array(0)),
+      );
       clocks = [reading];
     }
     if (ended.aborted) return;

@@ -74,7 +74,9 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
   // A cluster that has started empty at the same addresses has the parent's id, too, so the id counts only if one line has it.
   const namesakes = all.filter(({ cluster }) => parent !== undefined && cluster === clusterTagOf(parent));
   const only = namesakes.every(({ line }) => line === namesakes[0]!.line) ? namesakes.at(-1) : undefined;
-  if (isChosen) earlier = (parentHistory === undefined ? only : all.find(({ name }) => name === parentHistory)) ?? earlier;
+  if (isChosen)
+    earlier =
+      (parentHistory === undefined ? only : all.find(({ name }) => name === parentHistory)) ?? earlier;
   await leader.confirm();
   return beginHistory(
     leader,

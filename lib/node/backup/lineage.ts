@@ -1,4 +1,12 @@
-import { beganEmpty, currentOf, type Extent, isSuccession, listExtents, listText, originIn } from '../../backup/choose-history.ts';
+import {
+  beganEmpty,
+  currentOf,
+  type Extent,
+  isSuccession,
+  listExtents,
+  listText,
+  originIn,
+} from '../../backup/choose-history.ts';
 import { type History, listHistories, numberOf, Origins, Relation } from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 import { shellCommand } from '../../util/text.ts';
@@ -12,7 +20,11 @@ export interface Descent {
 }
 
 /** Records what a new history is to each of the others. It has no base before that is complete. */
-export async function recordOrigins(repository: Repository, history: History, { parent, isChosen }: Descent): Promise<void> {
+export async function recordOrigins(
+  repository: Repository,
+  history: History,
+  { parent, isChosen }: Descent,
+): Promise<void> {
   const extents = await listExtents(repository);
   const ownLine = extents.filter((extent) => extent.history.line === history.line);
   const relationTo = (other: Extent): number => {
@@ -31,7 +43,11 @@ export async function recordOrigins(repository: Repository, history: History, { 
 }
 
 /** Resolves to what an operator must know of the other lines beside `history`; to null if there is nothing. */
-export async function describeOthers(repository: Repository, history: History, voters: number | undefined): Promise<string | null> {
+export async function describeOthers(
+  repository: Repository,
+  history: History,
+  voters: number | undefined,
+): Promise<string | null> {
   if ((await listHistories(repository)).every(({ line }) => line === history.line)) return null;
   const extents = await listExtents(repository);
   const own = extents.find((extent) => extent.history.name === history.name);
@@ -52,7 +68,12 @@ export async function describeOthers(repository: Repository, history: History, v
 }
 
 /** Names the data in `extents`, and the command that restores it. `voters` is set for replicas that share a volume. */
-export function describeRestore({ shown }: Repository, extents: readonly Extent[], voters: number | undefined, verb = 'run'): string {
+export function describeRestore(
+  { shown }: Repository,
+  extents: readonly Extent[],
+  voters: number | undefined,
+  verb = 'run',
+): string {
   const current = currentOf(extents);
   const name = current.length === 1 ? current[0]!.history.name : 'NAME';
   const nodes = voters === undefined ? ['--cluster', 'LIST', '--id', 'N'] : ['--voters', voters];

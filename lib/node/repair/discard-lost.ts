@@ -23,6 +23,8 @@ export interface DiscardResult {
   readonly discarded: readonly string[];
   /** The lost data that stays, each with what to do about it. */
   readonly left: readonly string[];
+  /** The names of the parts of the machine that `discarded` is of, such as `map`. Absent if there are none, or the node is older. */
+  readonly parts?: readonly string[];
 }
 
 export interface DiscardDeps extends Pick<
@@ -77,10 +79,12 @@ export async function discardLost(
   let lost = pageRepair.lost();
   const left = new Set(undecidedOf(deps));
   const discarded = new Set<string>();
+  const parts = new Set<string>();
   const tried = new Set<Place>();
   for (let repeats = 0; lost.length > 0; repeats++) {
     const result = await discardPages(deps, lost, dryRun, limits);
     for (const name of result.discarded) discarded.add(name);
+    for (const name of result.parts) parts.add(name);
     for (const text of result.left) left.add(text);
     if (dryRun || result.discarded.length === 0 || !lost.some(isOfJob)) break;
     // An entry just before the discard may have moved a job to another map, for example to set it aside.
@@ -98,7 +102,7 @@ export async function discardLost(
     lost = pageRepair.lost().filter((page) => isOfJob(page) && !tried.has(page.place));
   }
   if (!dryRun && discarded.size > 0) await settle(deps, left.size === 0, limits.deadlineMs);
-  return { discarded: [...discarded], left: [...left] };
+  return { discarded: [...discarded], left: [...left], ...(parts.size > 0 && { parts: [...parts] }) };
 }
 
 /**
@@ -127,7 +131,8 @@ async function discardPages(
   lost: readonly LostPage[],
   dryRun: boolean,
   limits: WaitLimits,
-): Promise<DiscardResult> {
+): Promise<Required<DiscardResult>> {
+  const parts: string[] = [];
   const discarded: string[] = [];
   const left: string[] = [];
   const byStore = new Map<string, { readonly store: Store; readonly places: Place[] }>();
@@ -161,13 +166,14 @@ async function discardPages(
       deps.logger.warn({ discarding: [...names] }, 'lost keys are being given up');
       objection = await propose(deps, store, ranges, limits);
     }
+    if (objection === null) parts.push(store.part.machine.name!);
     for (const name of names)
       if (objection === null) discarded.push(name);
       else left.push(`${name}: ${objection}`);
   }
   if (!dryRun && discarded.length > 0)
     deps.logger.warn({ count: discarded.length }, 'lost keys have been given up');
-  return { discarded, left };
+  return { discarded, left, parts };
 }
 
 /** Returns the keys of a page, or the one key of a value. */

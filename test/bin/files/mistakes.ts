@@ -31,7 +31,14 @@ export async function mistakes(t: Test): Promise<Mistakes> {
   });
   const url = `${dir}/backup`;
   const host = kept(new CommandHost());
-  const node = kept(await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: `${dir}/node`, backupTo: { url, intervalMs: 50 } }));
+  const node = kept(
+    await RaftNode.start({
+      id: 1,
+      cluster: ['127.0.0.1:0'],
+      dataDir: `${dir}/node`,
+      backupTo: { url, intervalMs: 50 },
+    }),
+  );
   const { address } = kept(await startServer({ node, listen: { port: 0 } }));
   await until('the first base', () => node.metrics().backup!.shippedIndex > 0);
   const cordwood: Mistakes['cordwood'] = (...args) => host.run(args, { CORDWOOD_ADDR: address });
@@ -41,15 +48,22 @@ export async function mistakes(t: Test): Promise<Mistakes> {
     return JSON.parse(stdout);
   };
   return {
-    node, address, url, kept, cordwood,
+    node,
+    address,
+    url,
+    kept,
+    cordwood,
     clientOf: (namespace) => kept(Client.local(node, { namespace })),
     async deletions(namespace) {
       const { commitIndex } = node.status();
       await until('the backup', () => node.metrics().backup!.shippedIndex >= commitIndex);
-      const { histories } = (await json('inspect', url)) as { histories: [{ destructive: DestructiveCommand[] }] };
+      const { histories } = (await json('inspect', url)) as {
+        histories: [{ destructive: DestructiveCommand[] }];
+      };
       return histories[0].destructive.filter((each) => each.namespace === namespace).map(({ undo }) => undo!);
     },
     undo: (entry, ...flags) => json('undo', url, entry, '--yes', ...flags),
-    restore: (to, namespace, ...flags) => cordwood('restore', url, '--to', String(to), '--namespace', namespace, ...flags),
+    restore: (to, namespace, ...flags) =>
+      cordwood('restore', url, '--to', String(to), '--namespace', namespace, ...flags),
   };
 }

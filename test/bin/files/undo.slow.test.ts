@@ -19,22 +19,35 @@ await t.test('a clear comes back with all its pieces, once, and nothing newer is
   const [entry] = await deletions('clear');
   const before = await orders.count();
   t.match(await undo(entry!, '--dry-run'), { outcome: 'dryRun', left: [/"a1"/, /"a2"/] });
-  t.match(await cordwood('undo', url, entry!), { code: 2, stdout: /brings back map orders/, stderr: /--yes/ });
+  t.match(await cordwood('undo', url, entry!), {
+    code: 2,
+    stdout: /brings back map orders/,
+    stderr: /--yes/,
+  });
   t.equal(await orders.count(), before);
   t.match(await undo(entry!), { outcome: /^undone$/, leftCount: 2 });
   t.equal(await orders.count(), 5030 - 2);
-  t.strictSame(await Promise.all(numbers(4).map((n) => orders.get(`a${n}`))), [undefined, 'newer', undefined, 3]);
+  t.strictSame(await Promise.all(numbers(4).map((n) => orders.get(`a${n}`))), [
+    undefined,
+    'newer',
+    undefined,
+    3,
+  ]);
   await orders.delete('a3');
   t.match(await undo(entry!), { outcome: 'undoneBefore' });
   t.equal(await orders.get('a3'), undefined);
-  t.match(await restore(parseInt(entry!) - 1, 'clear', '--map', 'orders', '--as', 'old'), { stderr: /warning: .*cordwood undo/ });
+  t.match(await restore(parseInt(entry!) - 1, 'clear', '--map', 'orders', '--as', 'old'), {
+    stderr: /warning: .*cordwood undo/,
+  });
 });
 
 await t.test('each discard brings back its own jobs, as failed ones', async (t) => {
   const queue = clientOf('discard').queue('pay');
   await queue.push('old', { key: 'k' });
   await queue.pushMany(numbers(2100));
-  await Promise.all(numbers(2101).map(async (n) => (await queue.take())!.fail(n % 2 ? 'odd' : 'even', { final: true })));
+  await Promise.all(
+    numbers(2101).map(async (n) => (await queue.take())!.fail(n % 2 ? 'odd' : 'even', { final: true })),
+  );
   const id = await queue.push('single');
   await queue.push('paid');
   await queue.discard(id);
@@ -59,16 +72,27 @@ await t.test('deletions in one entry are told apart, and see the commands before
   await job.ack();
   await Promise.all([
     ...[queue.push('before'), queue.drop(), queue.push('after')],
-    ...[client.push('pile', 1), client.drop('pile'), client.counter('n').add(5), client.counter('n').delete()],
+    ...[
+      client.push('pile', 1),
+      client.drop('pile'),
+      client.counter('n').add(5),
+      client.counter('n').delete(),
+    ],
     client.queue('cron').unschedule('daily'),
   ]);
   await client.map('m').put('a', 1);
   await client.transaction((tx) => tx.map('m').clear());
   const entries = await deletions('drops');
-  t.match(await cordwood('undo', url, String(parseInt(entries[0]!))), { code: 1, stderr: /several deletions/ });
+  t.match(await cordwood('undo', url, String(parseInt(entries[0]!))), {
+    code: 1,
+    stderr: /several deletions/,
+  });
   for (const entry of [...entries, ...entries]) await undo(entry);
   t.match(await queue.status(), { waiting: 2 });
-  t.strictSame([await client.popMany('pile', 9), await client.counter('n').get(), await client.map('m').get('a')], [[1], 5, 1]);
+  t.strictSame(
+    [await client.popMany('pile', 9), await client.counter('n').get(), await client.map('m').get('a')],
+    [[1], 5, 1],
+  );
   t.match(await client.queue('cron').schedules(), [{ name: 'daily' }]);
 
   await cordwood('namespace', 'drop', 'drops');
@@ -92,7 +116,10 @@ await t.test('an undo that was interrupted adds nothing twice', async (t) => {
 
 await t.test('a deleted run goes on where it was', async (t) => {
   let charges = 0;
-  const workflow = clientOf('runs').workflow('order', async (run) => [await run.step('charge', () => ++charges), await run.waitFor('go')]);
+  const workflow = clientOf('runs').workflow('order', async (run) => [
+    await run.step('charge', () => ++charges),
+    await run.waitFor('go'),
+  ]);
   const stop = new AbortController();
   const working = workflow.work({ signal: stop.signal });
   t.teardown(() => (stop.abort(), working));
@@ -121,8 +148,13 @@ await t.test('a restore runs no finished job again, unless it is told to', async
   t.equal(back.value, 'dropped');
   await back.ack();
   t.match(await restore(to, 'part', '--queue', 'pay'), { code: 0, stdout: /: 0 jobs/ });
-  t.match(await undo((await deletions('part'))[0]!), { items: [{ written: 0 }], left: [/brought back before/] });
-  t.match(await restore(to, 'part', '--queue', 'pay', '--repeat-jobs', '--paused'), { stdout: /pay: 3 jobs/ });
+  t.match(await undo((await deletions('part'))[0]!), {
+    items: [{ written: 0 }],
+    left: [/brought back before/],
+  });
+  t.match(await restore(to, 'part', '--queue', 'pay', '--repeat-jobs', '--paused'), {
+    stdout: /pay: 3 jobs/,
+  });
   t.equal(await queue.take(), undefined);
   await cordwood('resume');
   t.equal((await queue.take())!.value, 'acked');

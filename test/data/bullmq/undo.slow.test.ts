@@ -7,7 +7,9 @@ import { mistakes } from '../../bin/files/mistakes.ts';
 
 setDefaultBackendFactory(createCordwoodBackend);
 const { address, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
-const optionsOf = (namespace: string, at = address) => ({ connection: { addresses: [at], namespace } as never });
+const optionsOf = (namespace: string, at = address) => ({
+  connection: { addresses: [at], namespace } as never,
+});
 
 const REMOVALS: Record<string, (queue: Queue) => Promise<unknown>> = {
   drain: (queue) => queue.drain(true),
@@ -22,7 +24,11 @@ for (const [name, remove] of Object.entries(REMOVALS))
     await queue.add('later', 0, { delay: 3_600_000 });
     await queue.add('urgent', 0, { priority: 1 });
     const look = (): Promise<unknown> =>
-      Promise.all([queue.getRanges(['waiting', 'delayed', 'prioritized'], 0, -1), queue.getJobLogs(first!.id!), queue.isPaused()]);
+      Promise.all([
+        queue.getRanges(['waiting', 'delayed', 'prioritized'], 0, -1),
+        queue.getJobLogs(first!.id!),
+        queue.isPaused(),
+      ]);
     const before = await look();
     await remove(queue);
     t.equal(await queue.getWaitingCount(), 0);
@@ -35,12 +41,16 @@ await t.test('a restore leaves out the jobs that have completed and were removed
   for (const name of ['done', 'drained']) await queue.add(name, 0, { removeOnComplete: true });
   const to = node.status().commitIndex;
   const worker = kept(new Worker('mail', null, optionsOf('part')));
-  const finish = async (): Promise<unknown> => (await worker.getNextJob('token')).moveToCompleted(1, 'token', false);
+  const finish = async (): Promise<unknown> =>
+    (await worker.getNextJob('token')).moveToCompleted(1, 'token', false);
   await finish();
   await queue.drain();
   await deletions('part');
   await restore(to, 'part', '--bullmq', 'mail');
-  t.strictSame((await queue.getWaiting()).map(({ name }) => name), ['drained']);
+  t.strictSame(
+    (await queue.getWaiting()).map(({ name }) => name),
+    ['drained'],
+  );
   await finish();
   t.match(await restore(to, 'part', '--bullmq', 'mail'), { code: 0, stdout: /: 0 jobs/ });
 });
@@ -52,10 +62,15 @@ await t.test('resume ends the pauses of a restore, and no others', async (t) => 
   await cordwood('restore', url, '--voters', '1', '--data', dataDir, '--paused');
   const restored = kept(await RaftNode.start({ autopilot: true, voters: 1, dataDir }));
   const server = kept(await startServer({ node: restored, listen: { port: 0 } }));
-  const queues = ['drain', 'clean'].map((namespace) => kept(new Queue('mail', optionsOf(namespace, server.address))));
+  const queues = ['drain', 'clean'].map((namespace) =>
+    kept(new Queue('mail', optionsOf(namespace, server.address))),
+  );
   const pauses = (): Promise<boolean[]> => Promise.all(queues.map((queue) => queue.isPaused()));
   t.strictSame(await pauses(), [true, true]);
   await cordwood('resume', '--addr', server.address);
   t.strictSame(await pauses(), [false, true]);
-  t.match(await cordwood('undo', url, entry!, '--addr', server.address), { code: 1, stderr: /another cluster/ });
+  t.match(await cordwood('undo', url, entry!, '--addr', server.address), {
+    code: 1,
+    stderr: /another cluster/,
+  });
 });

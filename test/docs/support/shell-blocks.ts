@@ -34,16 +34,15 @@ export const NOT_RUN: ReadonlyMap<string, string> = new Map([
     'needs Redis: test/data/bullmq/documented',
   ],
   ...[
-    'start --id 1 --cluster 127.0.0.1:12379 --port 12380 --backup-to s3://backups/shop',
-    'inspect s3://backups/shop',
-    'restore s3://backups/shop --to 8811302 --map orders --merge',
-    'restore s3://backups/shop --to 8811302 --cluster 10.0.1.1:12379,10.0.1.2:12379,10.0.1.3:12379 --data restored --paused',
+    'map clear orders',
+    'inspect "$BACKUP"',
+    'undo "$BACKUP" 8811303 --yes',
+    'restore "$BACKUP" --voters 3 --data app-data --paused',
+    'resume',
+    'restore "$BACKUP" --to 8811302 --map orders --as orders-before',
   ].map(
     (command) =>
-      [
-        `docs/backup.md: cordwood ${command}`,
-        'needs a bucket with a past: test/bin/files/point-in-time, test/backup/s3',
-      ] as const,
+      [`docs/backup.md: cordwood ${command}`, 'needs an app with a backup: test/docs/backup-drills'] as const,
   ),
   ['CONTRIBUTING.md: npm ci', 'this test would run itself: .ci/run'],
 ]);

@@ -177,6 +177,7 @@ t.test('a discard removes a job that is set aside at the same moment', async (t)
   t.strictSame(await cluster.one(client.admin.discardLost()), {
     discarded: ['job 1 in the queue "q"'],
     left: [],
+    parts: ['queue'],
   });
   t.equal(cluster.leader.raft!.state.setAside, 1);
   t.match(await cluster.one(queue.status()), { waiting: 0, delayed: 0 });

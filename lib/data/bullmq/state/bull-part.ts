@@ -276,7 +276,10 @@ export class RulesPart extends CollectionPart {
   [PAUSE_COMMANDS](withNotes: boolean): Uint8Array[] {
     const names = this.read((tables) => [...(tables as unknown as Tables).queues.keys()]);
     const running = names.filter((name) => withNotes && !this.look(name, (_, queue) => queue.isPaused));
-    return [...names.map((name) => encodeValue([BULL_OP, 'pause', [name, true]])), ...running.map((name) => pauseNote('bullmq', name))];
+    return [
+      ...names.map((name) => encodeValue([BULL_OP, 'pause', [name, true]])),
+      ...running.map((name) => pauseNote('bullmq', name)),
+    ];
   }
 
   /** @internal It is the name of the queue. */

@@ -1,0 +1,135 @@
+// A bucket as teams set it up on AWS, and the service that hands out the keys of a role. Both are mocks on loopback.
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import { readdirSync, writeFileSync } from 'node:fs';
+import { createServer, type IncomingMessage } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { buffer } from 'node:stream/consumers';
+import t from 'tap';
+import { Repository } from '../../lib/backup/repository.ts';
+import { openStore } from '../../lib/backup/stores/open-store.ts';
+import { Client, RaftNode } from '../../lib/index.ts';
+import { systemRuntime } from '../../lib/util/runtime.ts';
+import { run } from '../bin/support/run-command.ts';
+import { testDir } from '../support/test-dir.ts';
+import { until } from '../support/until.ts';
+
+const objects = new Map<string, Buffer>();
+const downloads: string[] = [];
+let [throttled, signer] = [0, ''];
+
+function answer({ headers, method, url }: IncomingMessage, body: Buffer): [number, string | Buffer] {
+  const { pathname, searchParams: query } = new URL(url!, 'http://127.0.0.1');
+  const error = (code: string, message = code): string =>
+    `<Error><Code>${code}</Code><Message>${message}</Message></Error>`;
+  if (pathname === '/keys')
+    return [
+      200,
+      JSON.stringify({
+        AccessKeyId: 'ROLE',
+        SecretAccessKey: 'secret',
+        Token: 'token-9f3a',
+        Expiration: new Date(Date.now() + 3_600_000),
+      }),
+    ];
+  signer = /Credential=(\w+)/.exec(headers.authorization!)![1]!;
+  if (throttled-- > 0) return [503, error('SlowDown')];
+  const key = pathname.slice('/shop/'.length);
+  if (query.has('list-type')) {
+    const keys = [...objects.keys()].filter(
+      (each) => each.startsWith(query.get('prefix')!) && each > (query.get('start-after') ?? ''),
+    );
+    return [
+      200,
+      `<ListBucketResult>${keys
+        .sort()
+        .map((each) => `<Key>${each}</Key>`)
+        .join('')}</ListBucketResult>`,
+    ];
+  }
+  if (method === 'GET') downloads.push(key);
+  if (method !== 'PUT') return objects.has(key) ? [200, objects.get(key)!] : [404, error('NoSuchKey')];
+  if (headers['content-md5'] !== createHash('md5').update(body).digest('base64'))
+    return [400, error('InvalidRequest')];
+  if (headers['x-amz-server-side-encryption'] !== 'aws:kms')
+    return [403, error('AccessDenied', 'explicit deny for token-9f3a')];
+  objects.set(key, body);
+  return [200, ''];
+}
+
+const server = createServer((request, response) => {
+  buffer(request).then(
+    (body) => {
+      const [status, content] = answer(request, body);
+      response.writeHead(status).end(content);
+    },
+    () => undefined,
+  );
+}).listen(0, '127.0.0.1');
+await once(server, 'listening');
+t.teardown(() => server.close().closeAllConnections());
+const dir = testDir(t);
+const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+for (const name of Object.keys(process.env))
+  if (name.startsWith('AWS_')) Reflect.deleteProperty(process.env, name);
+Object.assign(process.env, {
+  AWS_EC2_METADATA_DISABLED: 'true',
+  AWS_ENDPOINT_URL: endpoint,
+  AWS_CONTAINER_CREDENTIALS_FULL_URI: `${endpoint}/keys`,
+  AWS_CONFIG_FILE: `${dir}/config`,
+  AWS_SHARED_CREDENTIALS_FILE: `${dir}/credentials`,
+});
+writeFileSync(`${dir}/credentials`, '[ops]\naws_access_key_id=PROFILE\naws_secret_access_key=secret\n');
+const url = 's3://shop?sse=aws:kms';
+
+await t.test('a role ships, and a profile restores with one download', async (t) => {
+  {
+    await using node = await RaftNode.start({
+      autopilot: true,
+      voters: 1,
+      dataDir: `${dir}/old`,
+      backupTo: url,
+    });
+    await using client = Client.local(node);
+    await until('the base', () => node.metrics().backup!.shippedIndex > 0);
+    await client.map('orders').put('a', 1);
+  }
+  t.equal(signer, 'ROLE');
+  downloads.length = 0;
+  t.match(
+    await run(['restore', url, '--voters', '3', '--data', `${dir}/new`], { env: { AWS_PROFILE: 'ops' } }),
+    { code: 0 },
+  );
+  t.equal(signer, 'PROFILE');
+  t.ok(downloads.length > 1);
+  t.strictSame(downloads, [...new Set(downloads)]);
+  t.strictSame(readdirSync(`${dir}/new`).sort(), ['1', '2', '3']);
+});
+
+await t.test('the check fails once shipping has stopped', async (t) => {
+  t.match(await run(['inspect', url, '--max-age', '1h']), { code: 0 });
+  const { stdout } = await until('the failure', () =>
+    run(['inspect', url, '--max-age', '1s']).then((result) => result.code === 1 && result),
+  );
+  t.match(stdout, /^STOPPED/m);
+});
+
+await t.test('throttling is outlasted, and a refusal has the words of the store', async (t) => {
+  let nowMs = 0;
+  // Pauses take no time. The time limit of a list is longer than any of them.
+  const timer: typeof systemRuntime.timer = (ms, callback) =>
+    ms > 10_000 ? systemRuntime.timer(ms, callback) : ((nowMs += ms), systemRuntime.timer(0, callback));
+  const runtime = { ...systemRuntime, now: () => nowMs, timer };
+  const repository = new Repository({
+    ...openStore('s3://shop'),
+    keys: [],
+    runtime,
+    outlasts: { ms: 600_000, onWait: () => undefined },
+  });
+  throttled = 40;
+  await t.resolves(repository.names('').next());
+  throttled = 100;
+  await t.rejects(repository.names('').next(), /SlowDown/);
+  throttled = 0;
+  await t.rejects(repository.put('x', new Uint8Array(1)), /403 AccessDenied \(explicit deny for …\).*\?sse=/);
+});

@@ -1,0 +1,162 @@
+// The drills of docs/backup.md, with its app and its commands, on three replicas under load.
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { promisify } from 'node:util';
+import t, { type Test } from 'tap';
+import { Client } from '../../lib/index.ts';
+import { PROGRAM } from '../support/run-program.ts';
+import { testDir } from '../support/test-dir.ts';
+import { pause, until } from '../support/until.ts';
+import { fences, savedAs } from './support/fences.ts';
+
+const cwd = testDir(t);
+const env = { ...process.env, BACKUP: `${cwd}/backup`, PORT: '0', CORDWOOD_ADDR: '' };
+const blocks = fences('docs/backup.md');
+const urlOf = (file: string): string => JSON.stringify(new URL(`../../lib/${file}`, import.meta.url).href);
+const app = `${blocks.find((block) => savedAs(block) === 'shop.mjs')!.code}
+  const { Client } = await import('cordwood');
+  console.log('at', server.address);
+  await Client.local(node).queue('payments').work(({ value }) => {
+    console.log('ran', value);
+    if (value < 0) throw new Error('declined');
+  }, { onError() {} });`
+  .replaceAll("'cordwood'", urlOf('index.js'))
+  .replace("'cordwood/server'", urlOf('server/index.js'));
+
+let replicas: ChildProcess[] = [];
+let [output, warnings] = ['', ''];
+let client: Client | undefined;
+const acknowledged: number[] = [];
+const runs = (): number[] => Array.from(output.matchAll(/^ran (\S+)$/gm), ([, value]) => Number(value));
+
+function start(code = app): void {
+  writeFileSync(`${cwd}/shop.mjs`, code);
+  [output, warnings] = [output.replaceAll(/^at .*$/gm, ''), ''];
+  replicas = [1, 2, 3].map(() => spawn(process.execPath, ['shop.mjs'], { cwd, env }));
+  for (const { stdout, stderr } of replicas) {
+    stdout!.on('data', (text) => (output += String(text)));
+    stderr!.on('data', (text) => (warnings += String(text)));
+  }
+}
+
+async function connect(): Promise<void> {
+  const addresses = (): string[] => output.match(/(?<=^at )\S+/gm) ?? [];
+  await until(
+    () => `the replicas: ${warnings}`,
+    () => addresses().length === 3,
+  );
+  env.CORDWOOD_ADDR = addresses().join();
+  client = await Client.connect({ addresses: addresses(), timeoutMs: 60_000 });
+}
+
+async function kill(): Promise<void> {
+  await client?.close();
+  await Promise.all(replicas.filter((each) => each.kill('SIGKILL')).map((each) => once(each, 'close')));
+}
+t.teardown(kill);
+
+async function shell(code: string): Promise<string> {
+  const script = `cordwood() { "${process.execPath}" "${PROGRAM}" "$@"; }\n${code}`;
+  return (await promisify(execFile)('sh', ['-ec', script], { cwd, env })).stdout;
+}
+const block = (words: string): string =>
+  blocks.find(({ code }) => code.startsWith(`cordwood ${words}`))!.code;
+
+async function buy(): Promise<void> {
+  const n = acknowledged.length;
+  await client!.transaction((tx) => {
+    tx.map('orders').put(`order-${n}`, n);
+    tx.queue('payments').push(n);
+  });
+  acknowledged.push(n);
+}
+
+async function shipped(): Promise<void> {
+  await client!.map('orders').count();
+  const { commitIndex } = await client!.status();
+  const names = (): string[] => readdirSync(`${env.BACKUP}/histories`, { recursive: true, encoding: 'utf8' });
+  await until('the backup', () =>
+    names().some((name) => Number(/(?:log|bases)\b.*\b(\d{16})-/.exec(name)?.[1]) >= commitIndex),
+  );
+}
+
+const OLD_ORDERS = 3000;
+async function checkLedger(t: Test): Promise<void> {
+  const status = await until('the payments', async () => {
+    const now = (await client!.queue('payments').status())!;
+    return now.waiting + now.taken === 0 && runs().length >= acknowledged.length + 3 && now;
+  });
+  t.equal(status.failed, 3);
+  t.equal(await client!.map('orders').count(), OLD_ORDERS + acknowledged.length, 'the ledger is whole');
+  t.strictSame(
+    runs().sort((a, b) => a - b),
+    [-3, -2, -1, ...acknowledged],
+    'each job has run once',
+  );
+}
+
+async function loseAllDisks(): Promise<void> {
+  await shipped();
+  await kill();
+  rmSync(`${cwd}/app-data`, { recursive: true });
+}
+
+async function lookAndResume(t: Test): Promise<void> {
+  await connect();
+  await buy();
+  t.equal(await client!.queue('payments').take(), undefined, 'the queue is paused');
+  t.match(await shell(block('resume')), /resumed the queue payments/);
+  await checkLedger(t);
+  t.notMatch(warnings, /BACKUP_SHARED/);
+}
+
+await t.test('a clear and a discard are undone', async (t) => {
+  start();
+  await connect();
+  await Promise.all(Array.from({ length: OLD_ORDERS }, (_, n) => client!.map('orders').put(`old-${n}`, n)));
+  await client!.queue('payments').pushMany([-1, -2, -3], { maxTries: 1 });
+  await until('the failures', async () => (await client!.queue('payments').status())!.failed === 3);
+  await shipped();
+  const closed = new AbortController();
+  const buying = (async () => {
+    while (!closed.signal.aborted) await buy().then(() => pause(20));
+  })();
+  await shell(block('map clear'));
+  await shipped();
+  const [clear, discard] = (await shell(block('inspect "'))).match(/(?<=cordwood undo \S+ )\S+/g)!;
+  await shell(block('undo').replace('8811303', clear).replace('8811950', discard!));
+  t.match(
+    await shell(block('restore "$BACKUP" --to').replace('8811302', String(Number(clear) - 1))),
+    /map orders-before: 3\d{3} keys/,
+  );
+  closed.abort();
+  await buying;
+  await checkLedger(t);
+});
+
+const restore = block('restore "$BACKUP" --voters').trim();
+
+await t.test('a disaster, after which the app begins empty', async (t) => {
+  await loseAllDisks();
+  start(app.replace('waitForRestore: true', 'waitForRestore: false'));
+  const [, history] = await until('the warning', () =>
+    /began empty.*cordwood restore \S+ (--history \S+) --voters 3/.exec(warnings),
+  );
+  await t.rejects(shell(`${restore} ${history}`), /stop them all/);
+  await connect();
+  await kill();
+  await t.rejects(shell(restore), /Choose with --history.*began without/);
+  await shell(`${restore} ${history}`);
+  t.match(readdirSync(`${cwd}/app-data`).sort(), ['1', '2', '3', /^before-restore/, 'places']);
+  start();
+  await lookAndResume(t);
+});
+
+await t.test('the next disaster, after which the app waits', async (t) => {
+  await loseAllDisks();
+  start();
+  await until('the warnings', () => warnings.match(/waits, because .*cordwood restore/g)?.length === 3);
+  await shell(restore);
+  await lookAndResume(t);
+});
