@@ -99,6 +99,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     await server.close();
     // The last answers to clients may have taken so long that leadership has come back to this node.
     await node.close({ transfer: cause.transfer });
+    if (opened.failure !== null) throw opened.failure;
     logger.info({ id: options.id }, 'stopped');
     return ExitCode.ok;
   } catch (error) {

@@ -62,6 +62,12 @@ export interface LogStore {
    */
   setQuarantine(reason: string | null): Promise<void>;
 
+  /**
+   * Looks for the files that the next start needs, and for some of the page files unless `allPages` is set. If the current
+   * segment is gone, the log continues in a new one. `committedIndex` is recorded in `pages/`.
+   */
+  checkFiles(committedIndex: Index, allPages: boolean): Promise<CheckedFiles>;
+
   /** Returns what the files have of these entries, for the repair of a log. It also works while this one is damaged. */
   offer(range: EntryRange): Promise<EntriesOffer>;
 
@@ -280,6 +286,8 @@ export interface Recovery {
   readonly lastTimeMs: number;
   /** @internal Page files that a snapshot may name which is unreadable or missing. They are kept until there is a new one. */
   readonly doubtfulPages?: readonly number[];
+  /** @internal The page files up to this number are missing and no longer needed. They may come back, so no new file takes their names. */
+  readonly lastMissingPage?: number;
   /** @internal */
   readonly shortPages?: ShortPages;
 }
@@ -290,6 +298,8 @@ export interface ShortPages {
   /** Whether they are half of its files or more. */
   readonly areMost: boolean;
   readonly areAllMissing: boolean;
+  /** An empty file is how an operator gives up a missing one. */
+  readonly areAllEmpty: boolean;
   readonly reason: string;
 }
 
@@ -299,6 +309,26 @@ export interface LogDamage {
   readonly reason: string;
   /** A snapshot that holds this entry makes the file superfluous. Absent: any new snapshot does, or none is needed. */
   readonly coveredBy?: Index;
+}
+
+/** What a check looks for, besides the log's own files. */
+export interface NeededFiles {
+  readonly committedIndex: Index;
+  readonly snapshot: (EntryId & { readonly digest: string }) | null;
+  readonly pages: readonly NamedPageFile[];
+}
+
+export interface CheckedFiles {
+  /** The files that are missing, cut short or replaced. Each check reports them, for as long as they belong to the log. */
+  readonly gone: readonly LogDamage[];
+  /** Such files that have been written again. */
+  readonly rewritten: readonly string[];
+  readonly lacksParity: boolean;
+}
+
+/** Whether a start would miss a damaged file, because no snapshot covers it yet. */
+export function isNeeded({ coveredBy = Infinity }: LogDamage, { snapshots }: Pick<LogStore, 'snapshots'>): boolean {
+  return coveredBy > (snapshots.latest?.meta.index ?? 0);
 }
 
 export interface LogStats {
@@ -345,6 +375,8 @@ export interface SnapshotParity {
 export interface PagedSnapshotStore extends SnapshotStore, SnapshotParity {
   /** Whether a snapshot that has been replaced is still on the disk, because it is being read. */
   readonly keepsOlder: boolean;
+  /** How often a snapshot has begun to replace the newest one. */
+  readonly commits: number;
   /** From now on, pins the page files of every snapshot that is being read or written, or that a start might choose. */
   pinWith(pin: (numbers: readonly number[]) => () => void): void;
   /** Pins page files until the next snapshot is complete. */

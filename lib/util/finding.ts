@@ -35,6 +35,7 @@ export const FindingCodes = [
   'DISK_STALLED',
   'DISK_TOO_SMALL',
   'DISK_ERRORS',
+  'FILES_MISSING',
   'PARITY_MISSING',
   'LAST_COPY',
   'PAGES_DAMAGED',

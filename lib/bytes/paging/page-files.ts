@@ -314,10 +314,15 @@ export class PageFiles {
     return ++this.#lastNumber;
   }
 
+  /** Gives no new file a number up to `last`. */
+  skipNumbers(last: number): void {
+    this.#lastNumber = Math.max(this.#lastNumber, last);
+  }
+
   /** Takes over a file of a snapshot, under a slot that is free here. Call `endLoading` once its records are claimed. */
   adopt({ number, seed, bytes }: NamedPageFile): PageFile {
     // The file may be missing, and no new one may take its name.
-    this.#lastNumber = Math.max(this.#lastNumber, number);
+    this.skipNumbers(number);
     // The node's own snapshot shares its files with the state that it replaces.
     const file = this.byNumber.get(number) ?? this.#add(number, seed, bytes, 'loading');
     if (file.seed !== seed || file.syncedBytes < bytes) throw new Error(`page file ${number} is another one`);

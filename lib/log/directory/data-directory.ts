@@ -7,7 +7,7 @@ import type { Member, NodeId } from '../../core/types.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
 import { type DirectoryLock, lockDirectory, type LockRemark } from '../directory-lock/directory-lock.ts';
 import { refillReserve } from '../disk/descriptor-reserve.ts';
-import { attempt, diskError, diskErrorCode, PATH_FAULTS } from '../disk/disk-error.ts';
+import { attempt, diskError, diskErrorCode, isOutOfReach, PATH_FAULTS } from '../disk/disk-error.ts';
 import { type Disk, untilRoom } from '../disk/disk.ts';
 import { LogEngine } from '../engine/log-engine.ts';
 import { Reserve } from '../engine/preallocation.ts';
@@ -16,10 +16,11 @@ import { makeDirectory, NodeDisk } from '../disk/node-disk.ts';
 import { ownerOfSegments, segmentsIn } from '../segments/segment-reader.ts';
 import { VoteFile } from '../recovery/vote-file.ts';
 import { pageFilesIn } from '../pages/page-directory.ts';
-import { PARITY_SUFFIX, reinstate, removeParity } from '../parity/parity-file.ts';
-import { repairCheckedFile } from './checked-file.ts';
+import { PARITY_SUFFIX, removeParity } from '../parity/parity-file.ts';
+import { repairCheckedFile } from '../parity/checked-file.ts';
 import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
-import { PEER_FILE, PeerFile } from './peer-file.ts';
+import { PEER_FILE, type PeerFile } from './peer-file.ts';
+import { SmallFiles } from './small-files.ts';
 import { waitingDisk } from './waiting-disk.ts';
 import { UNFINISHED } from './new-directory.ts';
 import { hasJournal, LOG_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
@@ -61,7 +62,7 @@ export interface DataDirectoryOptions {
 export class DataDirectory {
   /** Absolute path. */
   readonly path: string;
-  #identity: Identity;
+  readonly files: SmallFiles;
   /** The checksum stored in every segment and snapshot, see `ownerOf`. */
   readonly owner: number;
   /** Which data directory the node has met under each other node id. */
@@ -76,6 +77,7 @@ export class DataDirectory {
   onParityFault: (file: string, fault: string) => void = () => undefined;
   readonly #lock: DirectoryLock;
   #nextCheck: NodeJS.Timeout | undefined;
+  #lockCheck: Promise<CordwoodError | null> | null = null;
   #checks = 0;
   #isClosed = false;
 
@@ -90,35 +92,25 @@ export class DataDirectory {
       const isNew =
         !disk.exists(`${directory}/${IDENTITY_FILE}`) ||
         (options.join === undefined && forgetUnused(disk, directory, options.clusterId));
-      const identity = isNew
-        ? createDirectory(disk, directory, options, await options.join?.())
-        : readIdentity(disk, directory);
-      check(identity, options, directory);
-      reinstate(disk, `${directory}/${PEER_FILE}`);
-      const peers = new PeerFile(disk, directory);
+      if (isNew) createDirectory(disk, directory, options, await options.join?.());
+      const files = new SmallFiles(disk, directory, (identity) => checkIdentity(identity, options, directory));
       disk.faults = null;
-      return new DataDirectory(directory, identity, peers, isNew, lock);
+      return new DataDirectory(directory, files, isNew, lock);
     });
   }
 
-  private constructor(
-    directory: string,
-    identity: Identity,
-    peers: PeerFile,
-    isNew: boolean,
-    lock: DirectoryLock,
-  ) {
-    this.peers = peers;
+  private constructor(directory: string, files: SmallFiles, isNew: boolean, lock: DirectoryLock) {
+    this.files = files;
+    this.peers = files.peers;
     this.path = directory;
-    this.#identity = identity;
-    this.owner = ownerOf(identity);
+    this.owner = ownerOf(files.identity);
     this.isNew = isNew;
     this.lockRemark = lock.remark;
     this.#lock = lock;
   }
 
   get identity(): Identity {
-    return this.#identity;
+    return this.files.identity;
   }
 
   /**
@@ -126,19 +118,18 @@ export class DataDirectory {
    * lacks one of them then refuses the directory with an explanation. Throws `DISK_FULL` or `LOG_FAILED`.
    */
   useFeatures(features: readonly string[], disk: Disk = new NodeDisk()): void {
-    const { features: before = [], ...identity } = this.#identity;
+    const { features: before = [], ...identity } = this.identity;
     if (before.join() === features.join()) return;
     const next = features.length === 0 ? identity : { ...identity, features };
     try {
       // A node with a full disk goes on, and so must learn what the others activate.
       untilRoom(
-        () => writeIdentity(disk, this.path, next),
+        () => this.files.setIdentity(disk, next),
         () => new Reserve(disk, `${this.path}/${LOG_DIRECTORY}`, 0).release(),
       );
     } catch (error) {
       throw diskError(error);
     }
-    this.#identity = next;
   }
 
   /**
@@ -161,6 +152,21 @@ export class DataDirectory {
       else onLost(lost);
     };
     this.#nextCheck = setTimeout(() => void check(), WATCH_MS).unref();
+  }
+
+  /** See `SmallFiles.restore`. Rejects if the directory is lost. It blocks this thread only if a file has changed. */
+  async check(): Promise<ReturnType<SmallFiles['restore']>> {
+    const areInPlace = await Promise.all(
+      this.files.contents.map(([name, bytes]) =>
+        readFile(`${this.path}/${name}`).then(
+          (found) => found.equals(bytes),
+          (error: unknown) => !isOutOfReach(error),
+        ),
+      ),
+    );
+    const lost = await this.#whyLost();
+    if (lost !== null) throw lost;
+    return this.#isClosed || areInPlace.every(Boolean) ? { rewritten: [], gone: [] } : this.files.restore(new NodeDisk());
   }
 
   /** Repairs `identity` and `peers` from their parity, or the other way round. Returns the files that were damaged. */
@@ -187,10 +193,15 @@ export class DataDirectory {
   }
 
   /** Null if the directory is not lost, or if the disk cannot tell. */
-  async #whyLost(): Promise<CordwoodError | null> {
+  #whyLost(): Promise<CordwoodError | null> {
+    // Two renewals of the lock at once would take each other for another process.
+    return (this.#lockCheck ??= this.#checkLock().finally(() => (this.#lockCheck = null)));
+  }
+
+  async #checkLock(): Promise<CordwoodError | null> {
     try {
-      if (await this.#lock.isVisible()) return null;
-      if ((await incarnationAt(this.path)) !== this.#identity.incarnation) {
+      if (this.#isClosed || await this.#lock.isVisible()) return null;
+      if ((await incarnationAt(this.path)) !== this.identity.incarnation) {
         const message = `${this.path} was moved, removed or replaced while its node ran; start the node where its data is`;
         return new CordwoodError('LOG_FAILED', message);
       }
@@ -304,7 +315,7 @@ export function refuseForeign(disk: Disk, directory: string): void {
   }
   const remedy = disk.exists(`${directory}/${IDENTITY_FILE}${PARITY_SUFFIX}`)
     ? ': create it as an empty file, and the next start rebuilds it from its parity'
-    : '';
+    : ': put it back, or save the data with `cordwood recover`';
   throw new CordwoodError(
     'LOG_DAMAGED',
     `${directory} holds a log, but its file 'identity' is missing${remedy}`,
@@ -335,7 +346,8 @@ function isPristine(disk: Disk, logDirectory: string, owner = ownerOfSegments(di
   return log?.damage === null && log.image.lastIndex === 0 && log.hardState.term === 0;
 }
 
-function check(identity: Identity, options: DataDirectoryOptions, directory: string): void {
+/** Refuses the directory of another node, or of another state machine. */
+export function checkIdentity(identity: Identity, options: Pick<DataDirectoryOptions, 'nodeId' | 'machine'>, directory: string): void {
   if (identity.nodeId !== options.nodeId) {
     const message = `${directory} belongs to node ${identity.nodeId}, not to node ${options.nodeId}`;
     throw new CordwoodError('WRONG_NODE', message);

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
-import { decodeCheckedLine, encodeCheckedLine, readCheckedFile, writeCheckedFile } from './checked-file.ts';
+import { decodeCheckedLine, encodeCheckedLine, readCheckedFile, writeCheckedFile } from '../parity/checked-file.ts';
 
 /**
  * The node and cluster a directory belongs to. Written when the directory is created, and again when the cluster
@@ -27,6 +27,8 @@ export interface Identity {
   readonly parentHistory?: string;
   /** Features that the cluster uses, in the log or the snapshots of this directory. Absent: none. */
   readonly features?: readonly string[];
+  /** Set once the directory has a journal, so that a start notices if that is missing. */
+  readonly hasJournal?: boolean;
 }
 
 export const IDENTITY_FILE = 'identity';
@@ -69,6 +71,7 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
     ...(typeof parent === 'string' ? { parent } : {}),
     ...(typeof value.parentHistory === 'string' ? { parentHistory: value.parentHistory } : {}),
     ...(Array.isArray(features) ? { features } : {}),
+    ...(value.hasJournal === true ? { hasJournal: true } : {}),
   };
 }
 

@@ -36,7 +36,7 @@ import {
   SegmentReader,
   segmentsIn,
 } from '../segments/segment-reader.ts';
-import { needsParity } from './checked-file.ts';
+import { needsParity } from '../parity/checked-file.ts';
 import { type Identity, IDENTITY_FILE, readIdentity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
 import {

@@ -1,7 +1,7 @@
 import type { Index } from '../../core/types.ts';
 import { attempt } from '../disk/disk-error.ts';
 import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
-import { decodeCheckedLine, encodeCheckedLine } from './checked-file.ts';
+import { decodeCheckedLine, encodeCheckedLine } from '../parity/checked-file.ts';
 
 const LAG_FILE = 'unshipped';
 const VERSION = 1;

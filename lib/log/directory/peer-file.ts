@@ -2,7 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
-import { decodeCheckedLine, encodeCheckedLine, readCheckedFile, writeCheckedFile } from './checked-file.ts';
+import { decodeCheckedLine, encodeCheckedLine, readCheckedFile, writeCheckedFile } from '../parity/checked-file.ts';
 
 export const PEER_FILE = 'peers';
 const VERSION = 1;
@@ -13,6 +13,7 @@ interface Remembered {
   readonly peers: ReadonlyMap<NodeId, string>;
   /** Numbers that were assigned to new nodes, with the directory that each is for. */
   readonly given: ReadonlyMap<NodeId, string>;
+  readonly bytes?: Uint8Array;
 }
 
 interface Stored {
@@ -49,6 +50,11 @@ export class PeerFile {
     const found = read(disk, directory);
     this.damage = typeof found === 'string' ? found : null;
     this.#known = typeof found === 'string' ? NOTHING : found;
+  }
+
+  /** What the file should hold; null if there is none, or it is damaged. */
+  get bytes(): Uint8Array | null {
+    return this.#known.bytes ?? null;
   }
 
   /** Every peer met, in order of id. */
@@ -91,7 +97,7 @@ export class PeerFile {
     const given = next.given.size === 0 ? {} : { given: sorted(next.given) };
     const bytes = encodeCheckedLine({ format: VERSION, peers: sorted(next.peers), ...given });
     writeCheckedFile(this.#disk, this.#directory, PEER_FILE, bytes);
-    this.#known = next;
+    this.#known = { ...next, bytes };
   }
 }
 
@@ -115,5 +121,5 @@ function read(disk: Disk, directory: string): Remembered | string {
   const { format, peers, given = [] } = stored;
   if (format !== VERSION)
     throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);
-  return { peers: new Map(peers), given: new Map(given) };
+  return { peers: new Map(peers), given: new Map(given), bytes };
 }

@@ -53,6 +53,12 @@ export function mayOpenLater(error: unknown): boolean {
   );
 }
 
+/** Whether a file has been deleted, or may not be opened. Unlike a fault of the disk, that does not pass by itself. */
+export function isOutOfReach(error: unknown): boolean {
+  const code = diskErrorCode(error);
+  return code === 'ENOENT' || code === 'EACCES';
+}
+
 /** Like `isOutOfFiles`, for an error of a thread or of its start, which has the system's code only in its message. */
 export function lackedDescriptors(error: unknown): boolean {
   return /\bE[MN]FILE\b/.test(messageOf(error));
@@ -74,6 +80,7 @@ export function unreadable(error: unknown): string {
 
 /** Same as `diskError`, for an error while reading `what`: `LOG_DAMAGED` if the disk cannot read it. */
 export function readError(error: unknown, what: string): CordwoodError {
+  if (isOutOfReach(error)) return new CordwoodError('LOG_DAMAGED', `${what}: ${messageOf(error)}`, { cause: error });
   if (diskErrorCode(error) !== 'EIO') return diskError(error);
   return new CordwoodError('LOG_DAMAGED', `${what}: ${UNREADABLE}`, { cause: error });
 }

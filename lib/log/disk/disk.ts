@@ -1,4 +1,4 @@
-import { isDiskFull, systemError } from './disk-error.ts';
+import { diskErrorCode, isDiskFull, systemError } from './disk-error.ts';
 
 export type OpenMode = 'read' | 'write' | 'create';
 
@@ -89,6 +89,7 @@ export function removeForRoom(disk: Disk, path: string): boolean {
     disk.unlink(path);
     return true;
   } catch (error) {
+    if (diskErrorCode(error) === 'ENOENT') return true;
     if (!isDiskFull(error)) throw error;
     return false;
   }

@@ -1,13 +1,15 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
-import type { Index } from '../../core/types.ts';
+import type { Index, NodeId } from '../../core/types.ts';
 import type { Disk, DiskSpace } from '../disk/disk.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
+import { FileCheck } from './file-check.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { LogMender } from './log-mender.ts';
 import { type OnResult, LogScheduler, type LogStep } from './log-scheduler.ts';
 import { Scrubber } from './scrubber.ts';
 import {
+  type CheckedFiles,
   defaultLogSizes,
   type LogDamage,
   type LogEvents,
@@ -51,6 +53,10 @@ export interface DirectLogOptions {
   readonly owner?: number;
   /** Whether to create an empty log in a directory that has none; default true. */
   readonly create?: boolean;
+  /** See `OpenOptions.peers`. */
+  readonly peers?: readonly NodeId[] | undefined;
+  /** Called before each step of the log. Work that has arrived since it was scheduled may have taken its turn. */
+  readonly onStep?: (step: LogStep | null) => void;
 }
 
 /**
@@ -65,6 +71,7 @@ export class DirectLogStore implements LogStore {
   readonly #scheduler: LogScheduler;
   readonly #files: SnapshotFiles;
   readonly #scrubber: Scrubber;
+  readonly #fileCheck: FileCheck;
   #announces = true;
   /** The last ticket that is durable but not reported yet; 0: none. */
   #unreported = 0;
@@ -80,7 +87,7 @@ export class DirectLogStore implements LogStore {
     const sizes = { ...defaultLogSizes, reserveBytes: 0, ...options.sizes };
     const owner = options.owner ?? 0;
     const { disk, path, random, events } = options;
-    const opened = openLogFiles(disk, path, { sizes, owner, random }, options.create ?? true);
+    const opened = openLogFiles(disk, path, { sizes, owner, random, peers: options.peers }, options.create ?? true);
     this.recovery = opened.recovery;
     this.#engine = opened.engine;
     this.#mender = opened.mender;
@@ -92,6 +99,7 @@ export class DirectLogStore implements LogStore {
     );
     this.snapshots.adopt(opened.latest);
     this.#scrubber = new Scrubber(disk, opened.engine, snapshotDirectory, (damage) => this.#damaged(damage));
+    this.#fileCheck = new FileCheck(disk, opened.engine, path, owner);
     this.#scheduler = new LogScheduler(
       opened.engine,
       {
@@ -155,6 +163,14 @@ export class DirectLogStore implements LogStore {
     return this.#request<undefined>((answer) => this.#scheduler.setQuarantine(reason, answer));
   }
 
+  checkFiles(committedIndex: Index, allPages: boolean): Promise<CheckedFiles> {
+    return this.snapshots.checkWith(
+      (needed) =>
+        this.#request((answer) => this.#scheduler.repair(() => this.#fileCheck.run({ ...needed, committedIndex }), answer)),
+      allPages,
+    );
+  }
+
   offer(range: EntryRange): Promise<EntriesOffer> {
     return this.#request((answer) => this.#scheduler.repair(() => this.#mender.offer(range), answer));
   }
@@ -198,6 +214,7 @@ export class DirectLogStore implements LogStore {
     this.#options.schedule(next, this.#scheduler.nextBytes, () => {
       this.#scheduled = false;
       if (this.#closed) return;
+      this.#options.onStep?.(this.#scheduler.next);
       this.#scheduler.step();
       this.#kick();
     });

@@ -133,6 +133,10 @@ export class LogEngine {
     return this.#state.quarantine;
   }
 
+  get votes(): VoteFile | null {
+    return this.#state.votes;
+  }
+
   /** Number of the last block written. */
   get lastBlock(): number {
     return this.#tail.lastBlock;
@@ -280,7 +284,7 @@ export class LogEngine {
       this.#run(() => {
         this.#preallocation.check();
         // On a full disk, a new file would have to wait for space, and so would votes that still fit into the old one.
-        if (!this.#preallocation.isScarce) this.#tail.roll({ index: lastIndex, term: lastTerm }, false, null);
+        if (!this.#preallocation.isScarce || segments[at]!.isGone) this.#tail.roll({ index: lastIndex, term: lastTerm }, false, null);
       });
     } catch {
       // The next call on the log reports the error.

@@ -131,11 +131,11 @@ export class LogTail {
     writer.start(segment, parts, this.#builder.blockBytes, () =>
       preallocation.spares.openSpare(header.capacityBytes),
     );
-    this.#nextBlock++;
+    segment.lastBlock = this.#nextBlock++;
     this.#builder.clear();
     this.#sealed = false;
     this.#rollFirst = false;
-    if (old === undefined || reset) return;
+    if (old === undefined || old.isGone || reset) return;
     const mark = this.#builder.seal(old.header.nonce, header.firstBlock, image.lastIndex, END_MAGIC);
     writer.markEnd(old, mark);
     this.#builder.clear();
@@ -176,7 +176,7 @@ export class LogTail {
     const { image, writer } = this.#deps;
     const parts = this.#builder.seal(image.current.header.nonce, this.#nextBlock, image.lastIndex);
     writer.put(image.current, parts, this.#builder.blockBytes);
-    this.#nextBlock++;
+    image.current.lastBlock = this.#nextBlock++;
     this.#builder.clear();
     this.#sealed = false;
   }

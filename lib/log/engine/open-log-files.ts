@@ -1,7 +1,11 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { NodeId } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import type { LogDamage, Recovery, StoredSnapshot } from '../log-store.ts';
 import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
+import { describeForeignPages, pageOwnerPath, type PageOwner, readPageOwner } from '../pages/page-owner.ts';
+import { checkPageAge, hasNoPeers, whyNotAlone } from '../recovery/mixed-files.ts';
 import { removeParity } from '../parity/parity-file.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
 import { type RecoveredLog, recoverFromSnapshot, recoverLog, recoverTail } from '../recovery/log-recovery.ts';
@@ -11,7 +15,12 @@ import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
 import { readSegmentHeader, segmentsIn } from '../segments/segment-reader.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
 import { LogMender } from './log-mender.ts';
-import { DAMAGE_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { DAMAGE_FILE, LOG_DIRECTORY, PAGES_GONE_FILE, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+
+export interface OpenOptions extends EngineOptions {
+  /** The other nodes that this one began with, or has met. Absent if they are not known. */
+  readonly peers?: readonly NodeId[] | undefined;
+}
 
 export interface OpenedLogFiles {
   readonly engine: LogEngine;
@@ -24,51 +33,59 @@ export interface OpenedLogFiles {
  * Recovers the log, snapshots and vote file of `path` together, because each of them can be whole and still be
  * inconsistent with the others. With `create`, a directory without a log gets an empty one; otherwise that is an error.
  * `onSnapshots` is called before the log is read: the newest whole snapshot stays the same whatever the log contains.
+ *
+ * @throws CordwoodError `LOG_DAMAGED` if the files do not belong together and no peer can help. None has been deleted then.
  */
 export function openLogFiles(
   disk: Disk,
   path: string,
-  options: EngineOptions,
+  options: OpenOptions,
   create: boolean,
   onSnapshots: (found: RecoveredSnapshots) => void = () => undefined,
 ): OpenedLogFiles {
   const snapshotDirectory = `${path}/${SNAPSHOT_DIRECTORY}`;
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
+  const pageOwner = ownPageOwner(disk, path, options.owner);
+  const isLossKnown = [PAGES_GONE_FILE, DAMAGE_FILE].some((name) => disk.exists(`${path}/${name}`));
   disk.mkdir(path);
   disk.mkdir(snapshotDirectory);
   const snapshots = recoverSnapshots(disk, snapshotDirectory, options.owner, (index) => {
     const log = reachesBack(disk, logDirectory, null) ? recoverLog(disk, logDirectory, options.owner) : null;
     return log?.damage === null && log.image.lastIndex >= index;
   });
-  const { shortPages } = snapshots;
+  const { replaceablePages, shortPages } = snapshots;
+  const votes = VoteFile.open(disk, path, options.owner);
+  const files = { path, snapshots, votes, pageOwner };
   // The directory may have been put together from copies of different ages.
-  const keepsUnnamed = shortPages?.areAllMissing === true;
+  const keepsUnnamed = shortPages !== undefined && (shortPages.areAllMissing || !(isLossKnown || shortPages.areAllEmpty));
+  const mayBeMixed = keepsUnnamed || typeof votes === 'string' || checkPageAge(files) !== null;
+  const lastMissingPage = Math.max(0, ...(replaceablePages?.numbers ?? []));
   const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
   const unnamed = pageFilesIn(disk, path).filter((number) => !named.has(number));
   // They take the space that the restore may need. But a snapshot that is unreadable or missing now may name them.
   if (
     unnamed.length > 0 &&
-    !keepsUnnamed &&
+    !mayBeMixed &&
     snapshots.unreadable.length === 0 &&
     reachesBack(disk, logDirectory, snapshots.latest)
   )
     removePageFiles(disk, path, unnamed.splice(0));
   onSnapshots(snapshots);
-  const votes = VoteFile.open(disk, path, options.owner);
   const { latest } = snapshots;
   const ifWhole = (rest: RecoveredLog | null): RecoveredLog | null =>
-    rest !== null && isWhole(rest, snapshots, votes) ? rest : null;
+    rest !== null && isWhole(rest, snapshots, votes) && checkPageAge(files, rest) === null ? rest : null;
   const readLog = (): ReturnType<typeof LogEngine.recover> =>
     LogEngine.recover(
       disk,
       logDirectory,
       options,
-      create,
+      // A vote file shows that there was a log.
+      create && typeof votes === 'string',
       (damaged) =>
         ifWhole(recoverFromSnapshot(disk, logDirectory, options.owner, latest?.meta ?? null, damaged)),
       // Only a node with page files keeps a long log behind its snapshot. After a loss, a member with a copy may need it.
       () =>
-        latest?.pages === undefined || disk.exists(`${path}/${DAMAGE_FILE}`)
+        latest?.pages === undefined || mayBeMixed || disk.exists(`${path}/${DAMAGE_FILE}`)
           ? null
           : ifWhole(recoverTail(disk, logDirectory, options.owner, latest.meta)),
     );
@@ -89,10 +106,18 @@ export function openLogFiles(
   if (typeof votes !== 'string' && votes.isCorrected)
     corrected.push({ file: votes.path, offset: 0, reason: 'a bit has flipped in both copies' });
   const { engine, recovered } = read;
+  if (options.peers !== undefined && hasNoPeers(options.peers, files, recovered)) {
+    // Earlier versions did not record the age of `pages/`. Other files in the place of the missing ones suggest a later one.
+    const isSwapped = pageOwner === null && !isLossKnown && unnamed.some((number) => number > lastMissingPage);
+    const absent = keepsUnnamed ? shortPages : isSwapped ? replaceablePages : undefined;
+    const refusal = whyNotAlone(files, recovered, absent?.reason ?? null);
+    if (refusal !== null) throw new CordwoodError('LOG_DAMAGED', refusal);
+  }
+  const newerPages = checkPageAge(files, recovered);
   // If nothing was ever written to the log, the vote file may be missing: the start that created the log did not get
   // that far.
   const isNew = create && recovered.image.lastIndex === 0 && engine.hardState.term === 0;
-  const damage = damageOf(read) ?? remains?.doubtfulEnd ?? null;
+  const damage = newerPages ?? damageOf(read) ?? remains?.doubtfulEnd ?? null;
   if (damage === null) {
     dropUnreadable(disk, snapshotDirectory, snapshots);
     if (!keepsUnnamed) removePageFiles(disk, path, unnamed.splice(0));
@@ -126,6 +151,7 @@ export function openLogFiles(
     ...(corrected.length > 0 ? { mended: corrected } : {}),
     ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
     ...(shortPages && { shortPages }),
+    ...(replaceablePages && { lastMissingPage }),
     hardStateKnown: recovered.damage === null || typeof votes !== 'string',
   };
   const repaired = (log: RecoveredLog): Recovery => ({
@@ -137,9 +163,9 @@ export function openLogFiles(
   });
   const mender = new LogMender(
     { ...options, disk, directory: logDirectory, engine, base, describe: repaired },
-    damage === null ? null : remains,
+    damage === null || newerPages !== null ? null : remains,
   );
-  if (damage === null || remains === null || remains.ending === null)
+  if (damage === null || newerPages !== null || remains === null || remains.ending === null)
     return { engine, mender, recovery: found, latest };
   // Nothing may be missing but records that are not needed any more.
   const needsNoPeer = remains.ending.isSeen && remains.doubtfulEnd === null;
@@ -147,6 +173,15 @@ export function openLogFiles(
   // After an earlier loss, this log is not all that the node has acknowledged.
   const ending = refusal === null && engine.quarantine === null ? { ending: remains.ending } : {};
   return { engine, mender, recovery: recovery ?? { ...found, ...ending }, latest };
+}
+
+/** @throws CordwoodError `LOG_DAMAGED` if the page files are another node's, which may have no other copy of them */
+function ownPageOwner(disk: Disk, path: string, owner: number): PageOwner | null {
+  const found = readPageOwner(disk, path);
+  if (found === null || found.owner === owner) return found;
+  if (pageFilesIn(disk, path).length > 0) throw new CordwoodError('LOG_DAMAGED', describeForeignPages(path));
+  disk.unlink(pageOwnerPath(path));
+  return null;
 }
 
 /** Whether the log begins at `latest` or before. Otherwise there may have been a newer snapshot. */

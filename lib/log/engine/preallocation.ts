@@ -1,4 +1,4 @@
-import { attempt, isDiskFull, mayOpenLater } from '../disk/disk-error.ts';
+import { attempt, isDiskFull, isOutOfReach, mayOpenLater } from '../disk/disk-error.ts';
 import {
   type Disk,
   type DiskSpace,
@@ -73,10 +73,8 @@ export class Preallocation {
     const mark = lowMark(space, this.#sizes.lowSpaceBytes);
     this.#bytesUntilCheck = mark / CHECKS_PER_MARK;
     this.#isScarce = space.freeBytes < mark + this.neededBytes;
-    if (this.#isScarce) {
-      this.spares.giveUp();
-      this.#reserve.recount();
-    }
+    if (this.#isScarce) this.spares.giveUp();
+    attempt(() => this.#reserve.recount());
     return space;
   }
 
@@ -115,6 +113,11 @@ export class Preallocation {
       if (wantedBytes <= 0 || !this.#isEnoughFor(capacityBytes)) return false;
       return this.spares.prepare(wantedBytes, capacityBytes, writer.zeros);
     } catch (error) {
+      // Somebody has deleted files. `FileCheck` deals with those that matter.
+      if (isOutOfReach(error)) {
+        this.spares.giveUp();
+        return false;
+      }
       // Preparing ahead may fail for lack of space, or to open a file. No caller depends on it, and the log itself
       // may still fit.
       if (!isDiskFull(error) && !mayOpenLater(error)) throw error;
@@ -128,7 +131,7 @@ export class Preallocation {
    * false if there is no space to record the removal; then nothing has changed.
    */
   recycle(dropped: Segment, current: Segment, mayKeep = true): boolean {
-    const wantedBytes = this.#isScarce || !mayKeep ? 0 : this.capacityAfter(current);
+    const wantedBytes = this.#isScarce || !mayKeep || dropped.isGone ? 0 : this.capacityAfter(current);
     return this.spares.recycle(dropped.path, dropped.fileBytes, wantedBytes);
   }
 
@@ -179,7 +182,7 @@ export class Reserve {
     return this.#bytes;
   }
 
-  /** Notices if the node has released the reserve, for a file outside the log. */
+  /** Notices if the node has released the reserve, for a file outside the log, or if somebody has deleted it. */
   recount(): void {
     if (this.#bytes > 0 && !this.#disk.exists(this.#path)) this.#bytes = 0;
   }
@@ -248,11 +251,12 @@ class SpareSegments {
    * there is no space to record the removal (see `removeForRoom`); then the file stays what it is.
    */
   recycle(path: string, fileBytes: number, wantedBytes: number): boolean {
+    if (attempt(() => this.#disk.exists(path)) === false) return true;
     const fits = fileBytes <= wantedBytes && fileBytes >= wantedBytes / 2;
     // A spare that is still being filled gives way to one that is ready.
     const worse = this.#spares.findIndex((spare) => spare.fileBytes < fileBytes);
     if (fits && this.#spares.length >= this.#limit && worse >= 0) {
-      this.#disk.unlink(this.#spares[worse]!.path);
+      removeForRoom(this.#disk, this.#spares[worse]!.path);
       this.#spares.splice(worse, 1);
     }
     if (fits && this.#spares.length < this.#limit) {
@@ -272,9 +276,13 @@ class SpareSegments {
     this.#spares.sort((a, b) => a.fileBytes - b.fileBytes);
     while (this.#spares.length > 0) {
       const { path, fileBytes } = this.#spares.pop()!;
-      if (fileBytes <= capacityBytes)
-        return { path, fd: this.#disk.openDirect(path, 'write', true), fileBytes };
-      this.#disk.unlink(path);
+      try {
+        if (fileBytes <= capacityBytes)
+          return { path, fd: this.#disk.openDirect(path, 'write', true), fileBytes };
+      } catch (error) {
+        if (!isOutOfReach(error)) throw error;
+      }
+      removeForRoom(this.#disk, path);
     }
     const path = this.#newPath();
     return { path, fd: this.#disk.openDirect(path, 'create', true), fileBytes: 0 };

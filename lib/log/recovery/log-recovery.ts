@@ -155,9 +155,9 @@ class LogReplay {
           this.#damaged(path, block.offset, refusal);
           return;
         }
-        this.#nextBlock++;
+        segment.lastBlock = this.#nextBlock++;
         segment.writeOffset = reader.position;
-        this.#lastBlockOffset = block.offset;
+        this.#lastBlockOffset = segment.lastBlockOffset = block.offset;
       }
       if (this.#nextBlock < until) this.#judgeTail(reader, path, header, until, isLast);
       if (this.#damage !== null) this.#salvageHardState(reader, this.#nextBlock);

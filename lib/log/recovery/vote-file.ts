@@ -1,8 +1,9 @@
+import { posix } from 'node:path';
 import { crc32, crcOf } from '../../../protocol/crc.ts';
 import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
 import type { EntryId, HardState } from '../../core/types.ts';
 import { diskErrorCode, isDiskFull, unreadable } from '../disk/disk-error.ts';
-import { type Disk, readAt, untilRoom, withFile, writeFully } from '../disk/disk.ts';
+import { type Disk, readAt, replaceSmallFile, untilRoom, withFile, writeFully } from '../disk/disk.ts';
 import { correctHeader } from '../segments/flipped-bit.ts';
 import type { LogImage } from '../segments/log-image.ts';
 
@@ -24,7 +25,7 @@ export interface ReachNote extends EntryId {
   readonly lastBlock: number;
 }
 
-const MISSING = 'the file is missing';
+export const MISSING = 'the file is missing';
 const NO_COPY = 'neither of its copies verifies';
 
 /** Whether this reason for a quarantine is only that the vote file was lost, and nothing is known to be wrong with the log. */
@@ -220,6 +221,25 @@ export class VoteFile {
       (copy) => copy?.generation === this.#generation,
     ).length;
     return whole === 2 ? null : `${2 - whole} of its two copies do not verify any more`;
+  }
+
+  /** Whether the file of this name is the one that is written to. For `disk`, see `check`. */
+  isInPlace(disk: Disk): boolean {
+    const bytes = withFile(disk, disk.open(this.path, 'read'), (fd) => readAt(disk, fd, 0, REACH_OFFSET + REACH_BYTES));
+    if (bytes.length < REACH_OFFSET + REACH_BYTES) return false;
+    const isCurrent = (at: number): boolean => decode(bytes.subarray(at), this.#owner)?.generation === this.#generation;
+    return [0, COPY_DISTANCE].some(isCurrent) && readU64(bytes, REACH_OFFSET + 16) >= this.#reach;
+  }
+
+  /** Replaces whatever has the file's name. */
+  rewrite(end: LogEnd, lastBlock: number): void {
+    const bytes = new Uint8Array(REACH_OFFSET + COPY_BYTES);
+    encode(bytes, this.#state, this.#generation, this.#owner);
+    bytes.copyWithin(COPY_DISTANCE, 0, COPY_BYTES);
+    replaceSmallFile(this.#disk, posix.dirname(this.path), VOTE_FILE, bytes);
+    this.close();
+    this.#reach = 0;
+    this.noteReach(lastBlock, end);
   }
 
   close(): void {

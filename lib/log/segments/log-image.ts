@@ -118,6 +118,11 @@ export class Segment {
   readonly path: string;
   /** Where the next block is written. */
   writeOffset: number = SEGMENT_HEADER_BYTES;
+  /** The number of the last block in it, and where that begins. */
+  lastBlock = 0;
+  lastBlockOffset: number = SEGMENT_HEADER_BYTES;
+  /** Whether its file was deleted or replaced. Whatever has that name now is never written to. */
+  isGone = false;
   /** Length of the file: up to here its blocks are allocated, and overwriting them costs no metadata update. */
   fileBytes = 0;
   /** Index of the first live entry; meaningless while there are none. */

@@ -1,3 +1,4 @@
+import { isOutOfReach } from '../disk/disk-error.ts';
 import { type Disk, untilRoom, withFile, writeFully } from '../disk/disk.ts';
 import type { Segment } from './log-image.ts';
 import { encodeSegmentHeader } from './segment-format.ts';
@@ -36,6 +37,7 @@ export class SegmentWriter {
     const end = segment.writeOffset + blockBytes;
     const fd = this.#open(segment);
     this.#write(segment, fd, this.#withZeros(parts, segment, end), parts, segment.writeOffset);
+    segment.lastBlockOffset = segment.writeOffset;
     segment.writeOffset = end;
     this.#dirty = true;
   }
@@ -81,8 +83,13 @@ export class SegmentWriter {
    * not synced: losing it in a crash does no harm.
    */
   markEnd(segment: Segment, mark: readonly Uint8Array[]): void {
-    const fd = this.#disk.open(segment.path, 'write');
-    withFile(this.#disk, fd, () => this.#write(segment, fd, mark, mark, segment.writeOffset));
+    try {
+      const fd = this.#disk.open(segment.path, 'write');
+      withFile(this.#disk, fd, () => this.#write(segment, fd, mark, mark, segment.writeOffset));
+    } catch (error) {
+      // The node may have the only copy of that segment's entries in its memory, so it must not stop.
+      if (!isOutOfReach(error)) throw error;
+    }
   }
 
   /** Adds one piece of zeros to the current segment. Returns false if there are enough for `aheadBytes` of log. */

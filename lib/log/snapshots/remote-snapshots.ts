@@ -4,17 +4,22 @@ import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 import type {
+  CheckedFiles,
   IncomingPages,
   LogDamage,
+  NeededFiles,
   PagedSnapshotStore,
   SnapshotReader,
   SnapshotWriter,
   StoredSnapshot,
 } from '../log-store.ts';
 import { offsetOfDamage, placeOf } from '../pages/named-pages.ts';
-import { pageFilePath } from '../pages/page-directory.ts';
+import { pageFileNumber, pageFilePath } from '../pages/page-directory.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 import { encodeSnapshotHeader, fileBytesOf } from './snapshot-format.ts';
+
+/** Appends wait for a check, and a snapshot may name 60,000 page files. */
+const PAGES_PER_CHECK = 64;
 
 type Method =
   | 'create'
@@ -49,6 +54,7 @@ export class RemoteSnapshots implements PagedSnapshotStore {
   latest: StoredSnapshot | null = null;
   /** Size of the newest snapshot's file. */
   bytes = 0;
+  commits = 0;
   parityFault: string | null = null;
   onParity: () => void = () => undefined;
   readonly #send: (call: SnapshotCall) => Promise<unknown>;
@@ -59,6 +65,9 @@ export class RemoteSnapshots implements PagedSnapshotStore {
   /** The same for snapshots that do not count, but that a start may choose until one with that index or a later one exists. */
   #inDoubt: { readonly index: number; readonly unpin: () => void }[] = [];
   readonly #reading = new Set<StoredSnapshot>();
+  #endedCommits = 0;
+  /** Where in the list of page files the next check begins; null if the last one has missed a file. */
+  #nextPage: number | null = 0;
 
   constructor(send: (call: SnapshotCall) => Promise<unknown>, onDamage: OnSnapshotDamage) {
     this.#send = send;
@@ -78,6 +87,27 @@ export class RemoteSnapshots implements PagedSnapshotStore {
     unpinOld();
     this.bytes = fileBytesOf(encodeSnapshotHeader(snapshot.meta, 0).length, snapshot.sizeBytes);
     this.#noteParity(snapshot.parityFault ?? null);
+  }
+
+  /** Lets `check` look for the newest snapshot, too, unless that is being replaced. */
+  async checkWith(
+    check: (needed: Omit<NeededFiles, 'committedIndex'>) => Promise<CheckedFiles>,
+    allPages: boolean,
+  ): Promise<CheckedFiles> {
+    const { commits, latest } = this;
+    if (latest === null || commits > this.#endedCommits) return check({ snapshot: null, pages: [] });
+    const { digest, meta, pages = [] } = latest;
+    const first = allPages ? null : this.#nextPage;
+    const end = first === null ? Infinity : first + PAGES_PER_CHECK;
+    const snapshot = { index: meta.index, term: meta.term, digest };
+    const found = await check({ snapshot, pages: pages.slice(first ?? 0, end) });
+    if (this.commits !== commits)
+      return { ...found, gone: found.gone.filter(({ coveredBy }) => coveredBy !== undefined) };
+    // Files are seldom deleted alone, so the next check looks for all.
+    if (found.gone.some(({ file }) => pageFileNumber(file) !== null)) this.#nextPage = null;
+    else this.#nextPage = end < pages.length ? end : 0;
+    if (found.lacksParity && this.parityFault === null) await this.addParity();
+    return found;
   }
 
   async addParity(): Promise<void> {
@@ -106,6 +136,7 @@ export class RemoteSnapshots implements PagedSnapshotStore {
       write: async (content) => await this.#call('write', handle, content),
       commit: async (expectedDigest, pages) => {
         if (pages !== undefined) unpin = this.#pin(pages);
+        this.commits++;
         try {
           const snapshot = await this.#call('commit', handle, expectedDigest, pages);
           this.adopt(snapshot);
@@ -118,6 +149,8 @@ export class RemoteSnapshots implements PagedSnapshotStore {
           else this.#inDoubt.push({ index: meta.index, unpin });
           unpin = () => undefined;
           throw error;
+        } finally {
+          this.#endedCommits++;
         }
       },
       abort: async () => {

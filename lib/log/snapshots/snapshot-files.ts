@@ -30,6 +30,8 @@ export interface RecoveredSnapshots {
   readonly repaired?: string;
   /** Those of `latest`. */
   readonly shortPages?: ShortPages;
+  /** Those of a snapshot that counts as unreadable because of them. */
+  readonly replaceablePages?: ShortPages;
 }
 
 /** One file in `snapshots/`, after it has been read to its end. */
@@ -63,11 +65,13 @@ export function recoverSnapshots(
   const missing = missingSnapshot(disk, directory);
   if (missing !== null) reinstate(disk, missing);
   const reports: SnapshotReport[] = [];
+  let replaceablePages: ShortPages | undefined;
   for (const path of snapshotsIn(disk, directory).reverse()) {
     const { shortPages, ...report } = readSnapshot(disk, path, owner, false);
-    if (shortPages?.areMost === true && logHasAll(report.snapshot!.meta.index))
+    if (shortPages?.areMost === true && logHasAll(report.snapshot!.meta.index)) {
       reports.push({ ...report, snapshot: null, problem: shortPages.reason });
-    else reports.push({ ...report, ...(shortPages && { shortPages }) });
+      replaceablePages ??= shortPages;
+    } else reports.push({ ...report, ...(shortPages && { shortPages }) });
     if (reports.at(-1)!.snapshot !== null) break;
   }
   // A snapshot whose name survived only in the kernel's memory must not be relied on.
@@ -75,6 +79,7 @@ export function recoverSnapshots(
   const last = reports.at(-1);
   return {
     ...summarize(reports),
+    ...(replaceablePages && { replaceablePages }),
     ...(last?.isMended && { repaired: last.file }),
     ...(last?.shortPages && { shortPages: last.shortPages }),
   };

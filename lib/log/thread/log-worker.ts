@@ -4,6 +4,7 @@ import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { faultWaitFor } from '../directory/waiting-disk.ts';
 import { keepDescriptors } from '../disk/descriptor-reserve.ts';
 import { diskError } from '../disk/disk-error.ts';
+import { FileCheck } from '../engine/file-check.ts';
 import { LogScheduler, type LogSchedulerEvents } from '../engine/log-scheduler.ts';
 import type { LogSizes, LogSlice } from '../log-store.ts';
 import { GradualRemoval } from '../disk/gradual-removal.ts';
@@ -40,7 +41,7 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
   disk.onUnsynced = (directory, { message }) =>
     send({ kind: 'unsynced', where: { directory, reason: message } });
   let thread: LogThread | null = null;
-  const options = { sizes: task.sizes, owner: task.owner, waitForRoom: () => thread?.waitForRoom() ?? false };
+  const options = { sizes: task.sizes, owner: task.owner, peers: task.peers, waitForRoom: () => thread?.waitForRoom() ?? false };
   let opened: OpenedLogFiles;
   try {
     opened = openLogFiles(disk, task.path, options, task.create, ({ latest }) =>
@@ -92,6 +93,7 @@ class LogThread {
   readonly #mender: LogMender;
   readonly #scheduler: LogScheduler;
   readonly #scrubber: Scrubber;
+  readonly #fileCheck: FileCheck;
   readonly #removal = new GradualRemoval();
   readonly #done: () => void;
   readonly #shared = new Map<number, SharedArrayBuffer>();
@@ -118,7 +120,7 @@ class LogThread {
 
   /** Begins to work in the next turn, and calls `done` when the log is closed. */
   constructor(
-    { port, ring, path, sizes }: LogThreadTask,
+    { owner, port, ring, path, sizes }: LogThreadTask,
     disk: NodeDisk,
     { engine, mender }: OpenedLogFiles,
     done: () => void,
@@ -138,6 +140,7 @@ class LogThread {
       space: (space) => this.#reportSpace(space),
     };
     this.#scheduler = new LogScheduler(engine, events, sizes.maxGroupBytes);
+    this.#fileCheck = new FileCheck(new NodeDisk(), engine, path, owner);
     this.#scrubber = new Scrubber(new NodeDisk(), engine, `${path}/${SNAPSHOT_DIRECTORY}`, (damage) => {
       this.#send({ kind: 'damage', damage });
     });
@@ -275,6 +278,9 @@ class LogThread {
         this.#reportedBytes = Infinity;
         this.#neededBytes = message.neededBytes;
         this.#isSpaceWanted = true;
+        break;
+      case 'checkFiles':
+        this.#repair(message.id, () => this.#fileCheck.run(message.needed));
         break;
       case 'offer':
         this.#repair(message.id, () => this.#mender.offer(message.range));

@@ -2,10 +2,11 @@ import { clearInterval, setInterval } from 'node:timers';
 import fs from 'node:fs';
 import { copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
 import type { EntriesOffer, EntryRange } from '../../../protocol/peer/peer-log-repair.ts';
-import type { Index } from '../../core/types.ts';
+import type { Index, NodeId } from '../../core/types.ts';
 import { diskError, diskErrorCode, logClosed } from '../disk/disk-error.ts';
 import { outlastFault } from '../disk/fault-wait.ts';
 import {
+  type CheckedFiles,
   defaultLogSizes,
   type LogEvents,
   type LogHelp,
@@ -41,6 +42,8 @@ import { LOG_DIRECTORY, JOURNAL_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directo
 export interface LogStoreOptions {
   /** The node's data directory, which already has an identity. */
   readonly directory: { readonly path: string; readonly owner: number };
+  /** See `OpenOptions.peers`. */
+  readonly peers?: readonly NodeId[] | undefined;
   readonly events: LogEvents;
   readonly sizes?: Partial<LogSizes>;
   /** Called now and then while the directory is being read. */
@@ -135,7 +138,7 @@ class ThreadLogStore implements LogStore {
     const { path, owner } = options.directory;
     const sizes = { ...defaultLogSizes, ...options.sizes };
     const ring = ringMemory();
-    const task: Omit<LogThreadTask, 'port'> = { path, owner, sizes, create, ring, done };
+    const task: Omit<LogThreadTask, 'port'> = { path, owner, sizes, create, ring, done, peers: options.peers };
     this.#path = path;
     this.#events = options.events;
     this.#ring = new RingWriter(ring);
@@ -222,6 +225,14 @@ class ThreadLogStore implements LogStore {
 
   async setQuarantine(reason: string | null): Promise<void> {
     await this.#request((id) => ({ kind: 'quarantine', id, reason }));
+  }
+
+  checkFiles(committedIndex: Index, allPages: boolean): Promise<CheckedFiles> {
+    return this.snapshots.checkWith(
+      (needed) =>
+        this.#request((id) => ({ kind: 'checkFiles', id, needed: { ...needed, committedIndex } })) as Promise<CheckedFiles>,
+      allPages,
+    );
   }
 
   offer(range: EntryRange): Promise<EntriesOffer> {

@@ -11,6 +11,7 @@ import type {
   LogSizes,
   LogSlice,
   LogWrite,
+  NeededFiles,
   Recovery,
   SegmentStats,
   StoredSnapshot,
@@ -32,6 +33,8 @@ export interface LogThreadTask {
   readonly sizes: LogSizes;
   /** Whether a directory without a log gets an empty one; otherwise that is an error. */
   readonly create: boolean;
+  /** See `OpenOptions.peers`. */
+  readonly peers?: readonly number[] | undefined;
 }
 
 /** Tells the thread that has started this one that it has taken its descriptors. See `WorkerThread`. */
@@ -89,6 +92,7 @@ export type ToLogThread =
   | { readonly kind: 'vacuum'; readonly id: number; readonly begins: boolean }
   | { readonly kind: 'checkSpace'; readonly neededBytes: number }
   | { readonly kind: 'quarantine'; readonly id: number; readonly reason: string | null }
+  | { readonly kind: 'checkFiles'; readonly id: number; readonly needed: NeededFiles }
   | { readonly kind: 'offer'; readonly id: number; readonly range: EntryRange }
   | { readonly kind: 'mend'; readonly id: number; readonly help: LogHelp }
   | { readonly kind: 'close' };

@@ -22,6 +22,7 @@ import type { ClusterClock } from '../clock/cluster-clock.ts';
 import { WallClocks } from '../clock/wall-clocks.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { AnswerCheck } from '../answers/answer-check.ts';
+import { FileWatch } from '../health/file-watch.ts';
 import { Health } from '../health/health.ts';
 import { MemoryGuard } from '../shortage/memory-guard.ts';
 import { QuarantineGuard } from '../health/quarantine-guard.ts';
@@ -171,6 +172,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly liveness: Liveness = new Liveness(this);
   readonly quiescence: Quiescence = new Quiescence(this);
   readonly health: Health = new Health(this);
+  readonly fileWatch: FileWatch = new FileWatch(this);
   readonly space: SpaceGuard = new SpaceGuard(this);
   readonly memory: MemoryGuard = new MemoryGuard(this, this.environment.ram);
   readonly effectsExchange: EffectsExchange = new EffectsExchange(this);
@@ -333,14 +335,20 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   /** Stops the node, once, and releases everything. With `transfer`, it first transfers leadership. */
   close(transfer: boolean): Promise<void> {
     this.requests.close();
+    const { fileWatch } = this;
+    const checksFiles = fileWatch.isActive && this.failure === null;
     this.#closing ??= everyStep([
+      ...(transfer && checksFiles ? [() => fileWatch.leave()] : []),
       ...(transfer && this.failure === null ? [() => this.#resign()] : []),
       () => this.#stop(),
       () => this.leaderWatch.stepDown(),
+      // Services are checked, too, and must still be open for that.
+      ...(checksFiles ? [() => fileWatch.checkNow(true)] : []),
       () => this.components.close(),
       () => this.transport.close(),
       // A state that may be wrong must not replace the entries from which the next start could compute the right one.
-      () => (this.failure === null && !this.answers.isInDoubt ? this.snapshots.takeLast() : undefined),
+      () => (this.failure === null && !this.answers.isInDoubt ? this.snapshots.takeLast(fileWatch.needsSnapshot) : undefined),
+      ...(checksFiles ? [() => this.#checkLastFiles()] : []),
       () => this.answerRecorder?.close(),
       // Release the directory only when nothing here can write to it any more.
       () =>
@@ -373,6 +381,15 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     tell(this.#failureListeners, error);
     // Listeners added by the logger have already been called.
     this.#failureListeners.clear();
+  }
+
+  /** The stop does not fail, because programs may delete a directory that they no longer need before they close its node. */
+  async #checkLastFiles(): Promise<void> {
+    await this.fileWatch.checkNow(false);
+    const { loss } = this.fileWatch;
+    if (loss === null || this.failure !== null) return;
+    this.failure = failureOf(loss);
+    this.logger.error({ err: loss }, 'the node has stopped without all of its files');
   }
 
   /** Transfers leadership, if this node has it. Services go first, because they may need a leader. */

@@ -66,6 +66,7 @@ export class Turn implements TurnSteps {
     driver.logRepair.turn(now);
     driver.doubtCheck.turn(now);
     driver.quarantine.turn(now);
+    driver.fileWatch.turn();
     driver.wallTimer.turn(now);
     driver.memory.turn(now);
     if (driver.reportSender.isUrgent) driver.reportSender.send();

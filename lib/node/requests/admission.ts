@@ -51,6 +51,7 @@ export interface AdmissionDeps extends Pick<
   readonly shortage: Pick<NodeShortage, 'current'>;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
+  readonly fileWatch?: { readonly refusal: string | null };
   readonly answers?: { readonly refusesCommands: boolean };
   readonly lostCommands?: LostCommands;
   readonly waiters: Pick<Waiters, 'waitsOf'>;
@@ -185,6 +186,11 @@ export class Admission {
   #lead(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { activation, giveWay, loop, machine, pipeline, replies, shortage } = this.#deps;
     giveWay.end();
+    const unsaved = this.#deps.fileWatch?.refusal ?? null;
+    if (unsaved !== null) {
+      replies.refuseRun(bytes, start, end, sink, Status.busy, unsaved);
+      return;
+    }
     const full = shortage.current;
     const { isGated } = activation;
     const { lostCommands } = this.#deps;

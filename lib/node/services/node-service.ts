@@ -114,6 +114,8 @@ export interface NodeService {
 
   /** Called when the node has caught up: resolves when it may count as ready. Rejects if `limits` end the wait. */
   ready?(limits: WaitLimits): Promise<void>;
+  /** Looks for its own files, and begins to write again those that are gone. `close` waits for that. */
+  checkFiles?(): Promise<void>;
   /** With `onlyCheap`, nobody has asked, so the service must not read data for them. */
   findings?(onlyCheap: boolean): Iterable<Finding>;
   /** For status pages and metrics; null if the service holds no data on this node and can accept none. */

@@ -102,6 +102,10 @@ export class Services {
     for (const service of this.#having('ready')) await service.ready(limits);
   }
 
+  async checkFiles(): Promise<void> {
+    for (const service of this.#having('checkFiles')) await service.checkFiles();
+  }
+
   *findings(onlyCheap = false): Generator<Finding> {
     for (const service of this.#having('findings')) yield* service.findings(onlyCheap);
   }

@@ -48,6 +48,7 @@ export class RestoreOnStart {
   async end({ recovery, snapshots, stats }: LogStore): Promise<void> {
     this.begin(snapshots);
     snapshots.pinUntilNext(recovery.doubtfulPages ?? []);
+    this.state.pager.files?.skipNumbers(recovery.lastMissingPage ?? 0);
     // Both have been read once by now, to check them for damage.
     this.#logBytes = stats.logBytes + stats.snapshotBytes;
     this.#totalBytes = this.#logBytes + stats.snapshotBytes;

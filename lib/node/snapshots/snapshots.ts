@@ -268,14 +268,16 @@ export class Snapshots {
 
   /**
    * Takes a snapshot after `close`, so that the next start has nothing to replay: if a user's code has run since the last
-   * one, because that start may have other code, and if the snapshot is by reference, because that is quicker.
+   * one, because that start may have other code, and if the snapshot is by reference, because that is quicker. With
+   * `replacesFiles`, the state in memory may be the only copy.
    */
-  async takeLast(): Promise<void> {
+  async takeLast(replacesFiles = false): Promise<void> {
     const { applier, core, log, options, state } = this.#deps;
     const { appliedIndex: index, effects } = state;
-    if ((state.savesByReference ? index : (effects?.changedIndex ?? 0)) <= this.#storedIndex) return;
+    const hasNews = (state.savesByReference ? index : (effects?.changedIndex ?? 0)) > this.#storedIndex;
+    if (replacesFiles ? index === 0 : !hasNews) return;
     if (core.installing || index !== applier.applied || this.#deps.pageRepair.holdsSnapshots) return;
-    if (this.#preventsRollback || this.#schedule.isWasteful) return;
+    if (!replacesFiles && (this.#preventsRollback || this.#schedule.isWasteful)) return;
     const { electionTimeoutMs, runtime } = options;
     const untilMs = runtime.now() + electionTimeoutMs;
     // See `maybeTake` for why the log must have the entries first.

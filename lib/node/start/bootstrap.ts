@@ -1,4 +1,5 @@
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { PageDevice } from '../../bytes/paging/page-device.ts';
 import type { PageFileSizes } from '../../bytes/paging/page-files.ts';
@@ -20,6 +21,7 @@ import { JoiningNodes, type IdMemory } from '../auto-id/joining-nodes.ts';
 import { ClusterClock } from '../clock/cluster-clock.ts';
 import { firstCacheBytes } from '../shortage/memory-gauge.ts';
 import type { ProcessMemory } from '../shortage/memory-guard.ts';
+import type { CheckDirectory } from '../health/file-watch.ts';
 import { isAlone, newestConfig, quarantineReason } from '../health/quarantine-guard.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import type { ResolvedOptions } from '../options/options.ts';
@@ -35,6 +37,8 @@ import { startFailure } from './start-failure.ts';
 
 export const REPAIRED_FROM_PARITY =
   'damage at rest: a file has been repaired from its parity, and nothing is lost';
+
+const NO_JOURNAL = 'the folder merged, which holds the CRDT data, is missing from the data directory';
 
 /** The environment in which a node runs: files and a network, real or simulated. */
 export interface Environment {
@@ -59,6 +63,10 @@ export interface Environment {
   connect(events: TransportEvents, policy: PeerPolicy): Promise<Transport>;
   /** Returns the findings of the node's surroundings, such as a certificate that expires soon. */
   findings?(): readonly Finding[];
+  /** Absent if nobody can touch the files, so that they are not watched. */
+  readonly checkDirectory?: CheckDirectory;
+  /** See `SmallFiles.lacksJournal`. */
+  readonly lacksJournal?: boolean;
   /** How often one of the directory's small files has been repaired. */
   repairedFiles?(): number;
   /** The certificates for connections with other nodes. Absent if there are none. */
@@ -173,6 +181,10 @@ async function assemble(
   const bootstrap = environment.bootstrap ?? resolved.bootstrap;
   const known = newestConfig(log.recovery, bootstrap);
   const alone = isAlone(id, known, memory);
+  if (environment.lacksJournal === true) {
+    if (alone) throw new CordwoodError('LOG_DAMAGED', `${NO_JOURNAL}: put it back, or create it empty to go on without that data`);
+    logger.error({ code: 'MERGED_DAMAGED' }, NO_JOURNAL);
+  }
   const { ending } = log.recovery;
   // If the end is only a lower bound, an operator must be told that more may be lost.
   if (alone && (ending?.isExact === true || ending?.isSeen === true))
@@ -180,6 +192,7 @@ async function assemble(
   for (const damage of log.recovery.mended ?? [])
     logger.error({ ...damage }, 'damage at rest: the log has been repaired');
   const lost = quarantineReason(log.recovery, alone, logger);
+  if (alone && log.recovery.lacksOnlyVotes === true) await log.setQuarantine(null);
   // Its mark must be on the disk in any case: the list of peers is soon written again.
   const forgot = await forgotten(memory, log, id, bootstrap);
   const quarantine = lost ?? forgot;

@@ -88,7 +88,7 @@ export async function openSystemEnvironment(
       events.onSnapshots?.(snapshots);
     };
     const log = await outlastFault(
-      () => openLog({ directory, events: { ...events, onSnapshots }, sizes, onProgress }),
+      () => openLog({ directory, peers: directory.files.peerIds, events: { ...events, onSnapshots }, sizes, onProgress }),
       signal,
       () => !isRestoring,
     );
@@ -120,6 +120,12 @@ export async function openSystemEnvironment(
       place: crc32(String(ino)),
       bootstrap: identity.joined === true ? nobody : bootstrapOf(identity.members),
       memory: directory.peers,
+      lacksJournal: directory.files.lacksJournal,
+      checkDirectory: async () => {
+        const outcome = await directory.check();
+        repairedFiles += outcome.rewritten.length;
+        return outcome;
+      },
       useFeatures: (features) => directory.useFeatures(features, disk),
       log,
       introduce,
@@ -136,7 +142,11 @@ export async function openSystemEnvironment(
       ram,
       journal: {
         exists: () => hasJournal(disk, directory.path),
-        open: (events) => openJournalStore({ directory, events, sizes: { lowSpaceBytes } }),
+        open: async (events) => {
+          const store = await openJournalStore({ directory, events, sizes: { lowSpaceBytes } });
+          directory.files.noteJournal(disk);
+          return store;
+        },
         inherited: () => inheritedJournal(disk, directory.path, identity.clusterId),
       },
       answers: new AnswerFiles(disk, `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),

@@ -3,6 +3,7 @@ import type { Finding } from '../../util/finding.ts';
 import type { JoiningNodes } from '../auto-id/joining-nodes.ts';
 import type { WallClocks } from '../clock/wall-clocks.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { FileWatch } from '../health/file-watch.ts';
 import type { Health } from '../health/health.ts';
 import type { MemoryGuard } from '../shortage/memory-guard.ts';
 import type { QuarantineGuard } from '../health/quarantine-guard.ts';
@@ -53,6 +54,7 @@ export interface DescribedNode extends CommonDeps {
   readonly joiningNodes: Pick<JoiningNodes, 'waiting'>;
   readonly activation: Reporter;
 
+  readonly fileWatch: Pick<FileWatch, 'findings'>;
   readonly health: Health;
   readonly space: SpaceGuard;
   readonly memory: MemoryGuard;

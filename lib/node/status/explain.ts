@@ -51,6 +51,7 @@ function aboutAll(node: DescribedNode, onlyCheap: boolean): Finding[] {
     leader,
     ...(leader.severity === 'problem' ? aboutUnverifiedPages(node) : []),
     ...aboutMissingVoters(node),
+    ...node.fileWatch.findings(),
     ...aboutDiskAndProcess(node),
     ...node.memory.findings(),
     ...aboutWrites(node),

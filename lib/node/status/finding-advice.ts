@@ -100,6 +100,10 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   LAST_COPY: ({ node }) => [
     `Keep the data directory of node ${node} until you have restored the lost data, or given it up.`,
   ],
+  FILES_MISSING: ({ node }) => [
+    `Keep node ${node} running until it has saved its data again.`,
+    'Find out what deletes or replaces its files, such as a job that cleans up *.log.',
+  ],
   PARITY_MISSING: ({ node }) => [`Free up space on the disk of node ${node}, or check that disk.`],
   PAGES_DAMAGED: ({ node }) => [`Start all members, and check the disk of node ${node}.`],
   PAGES_UNVERIFIED: () => [

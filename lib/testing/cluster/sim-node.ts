@@ -21,6 +21,9 @@ import { decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
+import { checkIdentity, createDirectory } from '../../log/directory/data-directory.ts';
+import { IDENTITY_FILE } from '../../log/directory/identity.ts';
+import { SmallFiles } from '../../log/directory/small-files.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import { SavedStates } from '../../log/directory/saved-states.ts';
@@ -30,7 +33,7 @@ import type { PeerIdentity } from '../../transport/transport.ts';
 import { formatMessage } from '../cores/packet.ts';
 import { below } from '../scenario.ts';
 import { clientAddressOf, memberOf, peerOf, type SimNetwork } from './sim-network.ts';
-import { hasJournal, JOURNAL_DIRECTORY } from '../../log/directory-layout.ts';
+import { hasJournal, JOURNAL_DIRECTORY, ownerOf } from '../../log/directory-layout.ts';
 import type { World } from '../world.ts';
 
 /** How often a node checks its disk: the free space, and one piece of the data at rest. */
@@ -53,6 +56,7 @@ export interface SimWorld extends World<SimNode> {
   processAt(id: NodeId): SimNode | undefined;
   readonly clusterId: string;
   readonly memoryBytes: number | undefined;
+  readonly hasWholeDirectories: boolean;
   readonly onDiverged: ((node: NodeId, error: Error) => void) | undefined;
   makeMachine(id: NodeId): Pick<NodeOptions, 'machine' | 'observer'>;
   /** Returns the features of the release that a node starts with; undefined for this one. */
@@ -89,6 +93,8 @@ export class SimNode {
   #damagesAtStart = 0;
   /** Why the node refused to start on its data, in which case only an operator can help; null: it has not refused. */
   refused: Error | null = null;
+  /** @internal Why the last process has ended by itself; null if it has not. */
+  stoppedWith: Error | null = null;
   /** Protocol versions that the installed program speaks. A change takes effect at the next start. */
   versions: VersionRange = spokenVersions;
 
@@ -183,6 +189,7 @@ export class SimNode {
     runtime.wallOffsetMs = this.#wallOffsetMs;
     this.#runtime = runtime;
     this.#raft = null;
+    this.stoppedWith = null;
     this.#watch = null;
     this.#transport = null;
     simulation.trace(`${this.id} starts`);
@@ -285,6 +292,7 @@ export class SimNode {
   #stopped(error: Error): void {
     const simulation = this.#simulation;
     simulation.trace(`${this.id} stopped: ${error.message}`);
+    this.stoppedWith = error;
     const { storage } = this;
     const code = CordwoodError.is(error) ? error.code : '';
     // A snapshot can be whole when the start checks it and damaged by the time its state is read.
@@ -309,7 +317,10 @@ export class SimNode {
     const { id, storage } = this;
     const { stranger, join, leaseReads, electionTimeoutMs } = this.#options;
     const before = this.#simLog;
-    const log = new SimLog(this.#logOptions(runtime, disk, DATA_PATH, events), {
+    const files = simulation.hasWholeDirectories ? this.#openSmallFiles(disk) : null;
+    const owner = files === null ? 0 : ownerOf(files.identity);
+    const own = { owner, create: files === null, peers: files?.peerIds };
+    const log = new SimLog({ ...this.#logOptions(runtime, disk, DATA_PATH, events), ...own }, {
       onEntry: (entry, prevTerm) => this.#checker.entryAppended(this, entry, prevTerm),
       idOf: (index, term) => this.#checker.idOf(index, term),
     });
@@ -341,8 +352,9 @@ export class SimNode {
       incarnation: identity.incarnation,
       // Only for a node that is waiting to be added.
       ...(join === true ? { bootstrap: nobody } : {}),
-      memory: new PeerFile(disk, DATA_PATH),
-      savedStates: new SavedStates(disk, DATA_PATH),
+      memory: files?.peers ?? new PeerFile(disk, DATA_PATH),
+      ...(files && { checkDirectory: () => Promise.resolve(files.restore(disk)) }),
+      savedStates: new SavedStates(disk, DATA_PATH, owner),
       lagFile: new LagFile(disk, DATA_PATH),
       log,
       ram: this.memory,
@@ -353,10 +365,19 @@ export class SimNode {
         // The disk is checked from outside, so that the check does not count as one of the calls that can fail.
         exists: () => hasJournal(storage.disk, DATA_PATH),
         open: (events) =>
-          Promise.resolve(new DirectLogStore(this.#logOptions(runtime, disk, journalPath, events))),
+          Promise.resolve(new DirectLogStore({ ...this.#logOptions(runtime, disk, journalPath, events), owner })),
       },
       release: () => Promise.resolve(),
     };
+  }
+
+  /** What `DataDirectory` does, without its lock. */
+  #openSmallFiles(disk: Disk): SmallFiles {
+    const { clusterId, nodes, random } = this.#simulation;
+    const wanted = { clusterId, nodeId: this.id, members: nodes.map(({ id }) => memberOf(id)), sizes: SIZES };
+    disk.mkdir(DATA_PATH);
+    if (!disk.exists(`${DATA_PATH}/${IDENTITY_FILE}`)) createDirectory(disk, DATA_PATH, wanted, undefined, `${random.next()}`);
+    return new SmallFiles(disk, DATA_PATH, (identity) => checkIdentity(identity, wanted, DATA_PATH));
   }
 
   #pageDevice(runtime: SimRuntime, disk: Disk): DirectPageDevice {
@@ -389,6 +410,7 @@ export class SimNode {
           }
         });
       },
+      onStep: (step) => void (this.storage.step = step),
       random: (bytes) => bytes.set(bytes.map(() => below(simulation.random, 256))),
       sizes: { ...SIZES, lowSpaceBytes: this.#options.minFreeBytes ?? 0 },
     };

@@ -32,6 +32,8 @@ export interface SimulationOptions extends WorldOptions {
   readonly features?: ((node: NodeId) => readonly string[] | undefined) | undefined;
   /** @internal The memory of each host. Default: a node's own data never fills it. */
   readonly memoryBytes?: number | undefined;
+  /** @internal Whether directories have an identity, and nodes watch their files. Those calls would shift the faults of older seeds. */
+  readonly hasWholeDirectories?: boolean | undefined;
   /** @internal Awaited after each event; it must let the real event loop turn. Default: until short chains of promises have run. */
   readonly settle?: (() => Promise<void>) | undefined;
 }
@@ -237,6 +239,11 @@ export class Simulation extends World<SimNode> {
   /** @internal */
   get memoryBytes(): number | undefined {
     return this.#options.memoryBytes;
+  }
+
+  /** @internal */
+  get hasWholeDirectories(): boolean {
+    return this.#options.hasWholeDirectories === true;
   }
 
   /** @internal */

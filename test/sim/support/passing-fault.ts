@@ -8,15 +8,11 @@ export type FaultCode = 'EIO' | 'EMFILE';
 
 /** Returns the function that ends the fault. */
 export function beginFault(nodes: readonly SimNode[], code: FaultCode): () => void {
-  const ends = nodes.flatMap(({ raft, storage }) =>
+  const ends = nodes.flatMap(({ storage }) =>
     [storage.disk, storage.answers].map((disk) => {
       const before = disk.onCall;
       disk.onCall = (call) => {
-        // A write that arrives meanwhile takes the turn of that step.
-        const mayWrite =
-          storage.step === 'prepare' && raft !== null && raft.core.durableIndex < raft.core.lastIndex;
-        if (!isHit(call, code) || isWaitedOut(call, code, mayWrite ? 'write' : storage.step))
-          return undefined;
+        if (!isHit(call, code) || isWaitedOut(call, code, storage.step)) return undefined;
         const { operation: syscall, path } = call;
         throw Object.assign(systemError(code, `${code}: for a moment, ${syscall} '${path}'`), { syscall });
       };

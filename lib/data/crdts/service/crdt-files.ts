@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { ChunkReader, damaged } from '../../../bytes/chunk-reader.ts';
 import type { Index } from '../../../core/types.ts';
 import { JOURNAL_TERM, journalSnapshotMeta } from '../../../log/journal-format.ts';
-import type { LogStore } from '../../../log/log-store.ts';
+import { isNeeded, type LogStore } from '../../../log/log-store.ts';
 import { CrdtData, type CrdtView, replicaId } from '../state/index.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
 import { describeDamage } from '../../../node/health/quarantine-guard.ts';
@@ -152,6 +152,7 @@ export class JournalCompaction {
   /** `journal.writtenBytes` when the last snapshot was begun. At first it is negative, by the bytes of earlier runs. */
   #coveredBytes = 0;
   #running: Promise<void> | null = null;
+  #lacksFiles = false;
   #isClosed = false;
 
   constructor(stored: StoredCrdts, deps: Pick<CommonDeps, 'runtime' | 'logger'>) {
@@ -184,6 +185,17 @@ export class JournalCompaction {
     return this.#running;
   }
 
+  /** Rejects if files are gone and the last snapshot has failed to replace them: no further change may be acknowledged. */
+  async replaceGoneFiles(): Promise<void> {
+    const { store } = this.#stored;
+    const gone = (await store.checkFiles(0, false)).gone.find((damage) => isNeeded(damage, store));
+    if (gone !== undefined && this.#lacksFiles && this.failure !== null) throw this.failure;
+    if (gone !== undefined && !this.#lacksFiles)
+      this.#deps.logger.error({ code: 'FILES_MISSING', ...gone }, 'CRDT data is being written again');
+    this.#lacksFiles = gone !== undefined;
+    if (this.#lacksFiles) void this.compact();
+  }
+
   /** Replaces all files of the journal. */
   async vacuum(): Promise<void> {
     const { journal, store } = this.#stored;
@@ -200,6 +212,8 @@ export class JournalCompaction {
   }
 
   async close(): Promise<void> {
+    // The snapshot that is running may have begun before the files went.
+    if (this.#lacksFiles) await this.compact().then(() => this.compact());
     this.#isClosed = true;
     await this.#running;
   }

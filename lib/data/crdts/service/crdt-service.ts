@@ -256,6 +256,10 @@ class CrdtService implements NodeService {
   }
 
   /** Waits until everything is on the disk, unless that is full, and closes the files. */
+  async checkFiles(): Promise<void> {
+    await this.#open?.compaction.replaceGoneFiles();
+  }
+
   async close(): Promise<void> {
     const { runtime, space } = this.#deps;
     this.#closed.abort();

@@ -1,8 +1,8 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import { attempt, diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readAt, readSmallFile, replaceSmallFile, withFile } from '../disk/disk.ts';
-import { MendedFile } from '../parity/mended-file.ts';
-import { removeParity, renewParity, writeParity } from '../parity/parity-file.ts';
+import { MendedFile } from './mended-file.ts';
+import { removeParity, renewParity, writeParity } from './parity-file.ts';
 
 const MAX_BYTES = 8 << 20;
 

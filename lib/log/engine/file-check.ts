@@ -1,0 +1,121 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Index } from '../../core/types.ts';
+import { LOG_DIRECTORY, PAGE_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { attempt, diskErrorCode, isOutOfReach } from '../disk/disk-error.ts';
+import { type Disk, readAt, sizeOfFile, withFile } from '../disk/disk.ts';
+import type { CheckedFiles, LogDamage, NeededFiles } from '../log-store.ts';
+import { pageFilePath } from '../pages/page-directory.ts';
+import { describeForeignPages, readPageOwner, writePageOwner } from '../pages/page-owner.ts';
+import { PARITY_SUFFIX } from '../parity/parity-file.ts';
+import type { Segment } from '../segments/log-image.ts';
+import {
+  BLOCK_HEADER_BYTES,
+  encodeSegmentHeader,
+  readBlockHeader,
+  SEGMENT_HEADER_BYTES,
+} from '../segments/segment-format.ts';
+import { SnapshotFileReader } from '../snapshots/snapshot-file.ts';
+import { snapshotName } from '../snapshots/snapshot-format.ts';
+import type { LogEngine } from './log-engine.ts';
+
+const CHANGED = 'the file has been cut short, replaced or damaged';
+
+type BlockPlace = Pick<Segment, 'lastBlock' | 'lastBlockOffset'>;
+
+/**
+ * Checks that the next start would find the files of an open log. Writes to a file that was deleted or replaced still
+ * succeed, so only a look by its name can tell. It reads a few bytes of each file; the scrubber verifies the rest.
+ */
+export class FileCheck {
+  readonly #disk: Disk;
+  readonly #engine: LogEngine;
+  readonly #path: string;
+  readonly #owner: number;
+  /** The last block of each segment at the previous check. If an older copy overwrites the file, later blocks still arrive in it. */
+  readonly #seen = new WeakMap<Segment, BlockPlace>();
+
+  /** `disk` must not wait for descriptors, because appends wait for the check. */
+  constructor(disk: Disk, engine: LogEngine, path: string, owner: number) {
+    this.#disk = disk;
+    this.#engine = engine;
+    this.#path = path;
+    this.#owner = owner;
+  }
+
+  /** See `LogStore.checkFiles`. Throws if the log cannot go on. */
+  run({ committedIndex, pages, snapshot }: NeededFiles): CheckedFiles {
+    const [disk, engine, path] = [this.#disk, this.#engine, this.#path];
+    // The node is in quarantine, and an operator may be putting files back.
+    if (engine.damage !== null) return { gone: [], rewritten: [], lacksParity: false };
+    this.#markPages(committedIndex);
+    for (const directory of [path, `${path}/${LOG_DIRECTORY}`, `${path}/${SNAPSHOT_DIRECTORY}`])
+      attempt(() => disk.exists(directory) || disk.mkdir(directory));
+    const gone: LogDamage[] = [];
+    const rewritten: string[] = [];
+    const { votes } = engine;
+    for (const damage of votes === null ? [] : probe(votes.path, () => votes.isInPlace(disk))) {
+      if (attempt(() => votes!.rewrite(engine.image, engine.lastBlock)) === null) gone.push(damage);
+      else rewritten.push(damage.file);
+    }
+    for (const segment of [...engine.image.segments])
+      for (const damage of probe(segment.path, () => this.#isInPlace(segment) && !segment.isGone)) {
+        segment.isGone = true;
+        gone.push(engine.leave(damage));
+      }
+    if (snapshot === null) return { gone, rewritten, lacksParity: false };
+    const file = `${path}/${SNAPSHOT_DIRECTORY}/${snapshotName(snapshot.index, snapshot.term)}`;
+    gone.push(...probe(file, () => this.#hasDigest(file, snapshot.digest)));
+    const lacksParity = gone.length === 0 && attempt(() => disk.exists(file + PARITY_SUFFIX)) === false;
+    for (const { number, bytes } of pages) {
+      const page = pageFilePath(path, number);
+      gone.push(...probe(page, () => sizeOfFile(disk, page) >= bytes));
+    }
+    return { gone, rewritten, lacksParity };
+  }
+
+  #isInPlace(segment: Segment): boolean {
+    const disk = this.#disk;
+    return withFile(disk, disk.open(segment.path, 'read'), (fd) => {
+      const has = ({ lastBlock, lastBlockOffset }: BlockPlace): boolean =>
+        readBlockHeader(readAt(disk, fd, lastBlockOffset, BLOCK_HEADER_BYTES), 0).sequence === lastBlock;
+      const isInPlace =
+        disk.size(fd) >= segment.writeOffset &&
+        Buffer.compare(readAt(disk, fd, 0, SEGMENT_HEADER_BYTES), encodeSegmentHeader(segment.header)) === 0 &&
+        has(segment) &&
+        has(this.#seen.get(segment) ?? segment);
+      this.#seen.set(segment, { lastBlock: segment.lastBlock, lastBlockOffset: segment.lastBlockOffset });
+      return isInPlace;
+    });
+  }
+
+  #hasDigest(file: string, digest: string): boolean {
+    const reader = new SnapshotFileReader(this.#disk, file);
+    reader.close();
+    return reader.owner === this.#owner && reader.snapshot.digest === digest;
+  }
+
+  #markPages(committedIndex: Index): void {
+    const [disk, path, owner] = [this.#disk, this.#path, this.#owner];
+    if (attempt(() => disk.exists(`${path}/${PAGE_DIRECTORY}`)) !== true) return;
+    const found = attempt(() => readPageOwner(disk, path));
+    // This node would overwrite and delete the other one's files.
+    if (found !== null && found.owner !== owner) throw new CordwoodError('LOG_FAILED', describeForeignPages(path));
+    const { hardState, image } = this.#engine;
+    // After a start, the node does not know yet what was committed. After a quarantine, its log may be shorter than it was.
+    const index = Math.min(image.lastIndex, Math.max(committedIndex, found?.index ?? 0));
+    if (found?.term !== hardState.term || found.index !== index)
+      attempt(() => writePageOwner(disk, path, { owner, term: hardState.term, index }));
+  }
+}
+
+/** Returns what is wrong with a file. An error that may pass says nothing, and is left to the scrubber. */
+function probe(file: string, isInPlace: () => boolean): LogDamage[] {
+  try {
+    return isInPlace() ? [] : [{ file, offset: 0, reason: CHANGED }];
+  } catch (error) {
+    const code = diskErrorCode(error);
+    if (code === 'SNAPSHOT_DAMAGED') return [{ file, offset: 0, reason: CHANGED }];
+    const reason = code === 'ENOENT' ? 'the file is missing' : `the file cannot be opened (${code})`;
+    return isOutOfReach(error) ? [{ file, offset: 0, reason }] : [];
+  }
+}

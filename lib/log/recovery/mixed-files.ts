@@ -1,0 +1,76 @@
+import type { NodeId } from '../../core/types.ts';
+import { LOG_DIRECTORY, PAGE_DIRECTORY, PAGES_GONE_FILE } from '../directory-layout.ts';
+import type { LogDamage } from '../log-store.ts';
+import { type PageOwner, pageOwnerPath } from '../pages/page-owner.ts';
+import type { RecoveredSnapshots } from '../snapshots/snapshot-files.ts';
+import type { RecoveredLog } from './log-recovery.ts';
+import { isLossOfVotes, MISSING, VOTE_FILE, type VoteFile } from './vote-file.ts';
+
+/*
+ * Signs that a directory was half copied, or put together from copies of different ages. Each of its files may be whole.
+ */
+
+export interface FoundFiles {
+  readonly path: string;
+  readonly snapshots: RecoveredSnapshots;
+  /** A text if the file cannot be read. */
+  readonly votes: VoteFile | string;
+  readonly pageOwner: PageOwner | null;
+}
+
+const PUT_BACK = 'Put back the files that belong together, and start the node again';
+
+/** Checks that the other files have come as far as `pages/` says. Without `log`, null is certain, and damage is not. */
+export function checkPageAge(
+  { pageOwner, path, snapshots, votes }: FoundFiles,
+  log?: Pick<RecoveredLog, 'hardState' | 'image'>,
+): LogDamage | null {
+  const { note = null, state = null } = typeof votes === 'string' ? {} : votes;
+  // A node in quarantine knows that it lacks entries, and is fetching them.
+  const isHealing = state !== null && state.quarantine !== null && !isLossOfVotes(state.quarantine);
+  if (pageOwner === null || isHealing) return null;
+  const term = Math.max(state?.hardState.term ?? 0, log?.hardState.term ?? 0);
+  const index = Math.max(note?.index ?? 0, snapshots.latest?.meta.index ?? 0, log?.image.lastIndex ?? 0);
+  if (pageOwner.term <= term && pageOwner.index <= index) return null;
+  const file = `${path}/${PAGE_DIRECTORY}`;
+  const reason =
+    `${file} is newer than the rest of the directory: it has seen entry ${pageOwner.index} and term ${pageOwner.term}, ` +
+    `and the log ends with entry ${index} in term ${term}. ${PUT_BACK}. To give up the later writes, delete ${pageOwnerPath(path)}`;
+  return { file, offset: 0, reason };
+}
+
+/** Whether no other node can have this one's data. `peers` are those that it began with, or has met. */
+export function hasNoPeers(peers: readonly NodeId[], { snapshots }: FoundFiles, log: RecoveredLog): boolean {
+  const [inLog, meta] = [log.configs.at(-1), snapshots.latest?.meta];
+  const config = inLog !== undefined && inLog.index > (meta?.configIndex ?? 0) ? inLog.config : meta?.config;
+  return (config?.members.length ?? 1) === 1 && peers.every((id) => config?.retired?.includes(id) === true);
+}
+
+/**
+ * Returns why a node without peers must not start; null if it may. A member goes on after the same signs, because the others
+ * supply what it lacks. `absentPages` describes page files that are missing or cut short, and have not been given up.
+ */
+export function whyNotAlone(found: FoundFiles, log: RecoveredLog, absentPages: string | null): string | null {
+  const { path, snapshots, votes } = found;
+  const newerPages = checkPageAge(found, log);
+  if (newerPages !== null) return newerPages.reason;
+  if (absentPages !== null)
+    return (
+      `the snapshot cannot be used: ${absentPages}. Check that the whole directory is mounted or copied, and start the node again. ` +
+      `If page files are gone for good, restore a backup, or create the empty file ${path}/${PAGES_GONE_FILE} to go on without their data`
+    );
+  if (log.damage !== null) return null;
+  const logIndex = Math.max(log.image.lastIndex, typeof votes === 'string' ? 0 : (votes.note?.index ?? 0));
+  // Only a leader's snapshot can be ahead of the log.
+  if ((snapshots.latest?.meta.index ?? 0) > logIndex)
+    return (
+      `${path}/${LOG_DIRECTORY} is older than the snapshot: it ends with entry ${logIndex}, and the snapshot with ` +
+      `${snapshots.latest!.meta.index}. ${PUT_BACK}. To go on from the snapshot, use \`cordwood recover --force\``
+    );
+  if (votes === MISSING && !log.clean)
+    return (
+      `${path}/${VOTE_FILE} is missing, and nothing else shows that the log is complete. Check that the whole directory is ` +
+      'copied, and start the node again. If only that file is gone, `cordwood recover` saves the whole log'
+    );
+  return null;
+}

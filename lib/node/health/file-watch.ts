@@ -1,0 +1,169 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { isNeeded, type LogDamage, type StoredSnapshot } from '../../log/log-store.ts';
+import { pageFileNumber } from '../../log/pages/page-directory.ts';
+import { type Finding, problem } from '../../util/finding.ts';
+import { pause } from '../../util/runtime.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import { waitUntil } from '../loop/turn-loop.ts';
+
+/** In election timeouts: the pause between two checks, and how long a stop waits for one. */
+const CHECK_EVERY = 2;
+const MAX_PAUSE_MS = 2_000;
+/** While nothing is written, so many pauses pass between two checks. */
+const IDLE_PAUSES = 3;
+
+/** Checks the directory itself and its small files. Rejects if it is no longer this node's. See `SmallFiles.restore`. */
+export type CheckDirectory = () => Promise<{ readonly rewritten: string[]; readonly gone: string[] }>;
+
+export interface FileWatchDeps extends Pick<
+  CommonDeps,
+  'core' | 'electionTimeoutMs' | 'failed' | 'log' | 'logger' | 'loop' | 'runtime' | 'wake'
+> {
+  readonly environment: { readonly checkDirectory?: CheckDirectory };
+  readonly services: { checkFiles(): Promise<void> };
+  onDamage(damage: LogDamage): void;
+}
+
+/**
+ * Notices that a file which the next start needs is gone. Small files are written again at once, and a snapshot replaces the
+ * others. Until it has, the node takes no writes as a leader.
+ */
+export class FileWatch {
+  readonly #deps: FileWatchDeps;
+  /** What the last check has found, and the facts with which it began. */
+  #gone: readonly LogDamage[] = [];
+  #checked = { term: -1, index: -1, snapshot: null as StoredSnapshot | null };
+  /** The findings for which a snapshot has been requested. */
+  #reported = new Set<string>();
+  #running: { readonly sinceMs: number; readonly done: Promise<void> } | null = null;
+  #lost: Error | null = null;
+  #pauses = 0;
+  #cancel: (() => void) | null = null;
+  #isLeaving = false;
+
+  constructor(deps: FileWatchDeps) {
+    this.#deps = deps;
+  }
+
+  get isActive(): boolean {
+    return this.#deps.environment.checkDirectory !== undefined;
+  }
+
+  /** Whether a snapshot is needed to replace files. */
+  get needsSnapshot(): boolean {
+    return this.#gone.some((damage) => isNeeded(damage, this.#deps.log));
+  }
+
+  /** Why this node takes no writes; null if it does. */
+  get refusal(): string | null {
+    if (this.#gone.length === 0) return null;
+    const missed = this.#missed();
+    // Entries of such a segment have been replaced, and no snapshot can cover it until the log is as long again.
+    if (missed.length === 0 || missed.some(({ coveredBy = 0 }) => coveredBy > this.#deps.core.lastIndex)) return null;
+    return `${describe(missed)}, and this node has not saved its data again yet`;
+  }
+
+  /** After the last check: why the next start will not find all data; null if it will. */
+  get loss(): Error | null {
+    const missed = this.#missed();
+    if (this.#lost !== null || missed.length === 0) return this.#lost;
+    const advice = 'Put the files back before the next start. Otherwise it needs the other nodes, or `cordwood recover`';
+    return new CordwoodError('LOG_FAILED', `${describe(missed)}, and could not be replaced. ${advice}`);
+  }
+
+  findings(): Finding[] {
+    const missed = this.#missed();
+    const text = 'Keep the node running: it takes no writes as a leader until it has saved its data again';
+    return missed.length === 0 ? [] : [problem('disk', 'FILES_MISSING', `${describe(missed)}. ${text}`)];
+  }
+
+  /** A new term or snapshot is checked at once, because the check also records them in `pages/`. */
+  turn(): void {
+    const { core, log } = this.#deps;
+    if (core.term === this.#checked.term && log.snapshots.latest === this.#checked.snapshot) return;
+    if (!this.isActive || this.#running !== null || !core.hardStateDurable) return;
+    if (this.#cancel === null) this.#checkLater();
+    this.#begin(false);
+  }
+
+  /** Called when a stop begins. The other nodes may be stopping, too, and a snapshot needs the last entries committed. */
+  async leave(): Promise<void> {
+    const { electionTimeoutMs, loop } = this.#deps;
+    this.#isLeaving = true;
+    await this.checkNow(false, electionTimeoutMs / 4);
+    if (this.#missed().length === 0) return;
+    const limits = { deadlineMs: loop.now + CHECK_EVERY * electionTimeoutMs };
+    await waitUntil(loop, () => this.#missed().length === 0, limits, '').catch(() => undefined);
+  }
+
+  /** Resolves after a check that began after this call, or when one has taken `limitMs`: the disk may hang, or be full. */
+  async checkNow(allPages: boolean, limitMs: number = CHECK_EVERY * this.#deps.electionTimeoutMs): Promise<void> {
+    await this.#awaitRunning(limitMs);
+    this.#begin(allPages);
+    await this.#awaitRunning(limitMs);
+  }
+
+  close(): void {
+    this.#cancel?.();
+  }
+
+  /** Page files do not count: a start opens the others without them, and `PageRepair` reports what they held. */
+  #missed(): LogDamage[] {
+    return this.#gone.filter((damage) => pageFileNumber(damage.file) === null && isNeeded(damage, this.#deps.log));
+  }
+
+  async #awaitRunning(limitMs: number): Promise<void> {
+    if (this.#running === null) return;
+    const { runtime } = this.#deps;
+    const ended = new AbortController();
+    void this.#running.done.then(() => ended.abort());
+    await pause(runtime, Math.max(0, this.#running.sinceMs + limitMs - runtime.now()), ended.signal);
+  }
+
+  #checkLater(): void {
+    const { core, electionTimeoutMs, runtime } = this.#deps;
+    const check = (): void => {
+      this.#checkLater();
+      if (core.lastIndex !== this.#checked.index || ++this.#pauses >= IDLE_PAUSES) this.#begin(false);
+    };
+    this.#cancel = runtime.timer(Math.min(CHECK_EVERY * electionTimeoutMs, MAX_PAUSE_MS), check, true);
+  }
+
+  #begin(allPages: boolean): void {
+    if (this.#running !== null || this.#lost !== null) return;
+    const { core, failed, log, runtime, wake } = this.#deps;
+    this.#pauses = 0;
+    this.#checked = { term: core.term, index: core.lastIndex, snapshot: log.snapshots.latest };
+    const hadLoss = this.#gone.length > 0;
+    const done = this.#check(allPages)
+      .catch((error: unknown) => {
+        [this.#lost, this.#gone] = [error as Error, []];
+        if (!this.#isLeaving) failed(this.#lost);
+      })
+      .then(() => {
+        this.#running = null;
+        if (hadLoss || core.term !== this.#checked.term || log.snapshots.latest !== this.#checked.snapshot) wake();
+      });
+    this.#running = { sinceMs: runtime.now(), done };
+  }
+
+  async #check(allPages: boolean): Promise<void> {
+    const { core, environment, log, logger, services } = this.#deps;
+    // This comes first, or the log would create its files in whatever is at the path now.
+    const small = await environment.checkDirectory!();
+    const { gone, rewritten } = await log.checkFiles(Math.min(core.commitIndex, core.durableIndex), allPages);
+    for (const file of [...small.rewritten, ...rewritten])
+      logger.error({ code: 'FILES_MISSING', file }, 'a file was gone or damaged, and has been written again');
+    this.#gone = [...gone, ...small.gone.map((file) => ({ file, offset: 0, reason: 'it cannot be written' }))];
+    // A snapshot may have the name of the one that it has replaced, and be deleted in its turn.
+    const keyOf = ({ file }: LogDamage): string => (file.endsWith('.snap') ? `${file} ${log.snapshots.commits}` : file);
+    const news = gone.filter((damage) => !this.#reported.has(keyOf(damage)));
+    this.#reported = new Set(gone.map(keyOf));
+    for (const damage of news) this.#deps.onDamage(damage);
+    await services.checkFiles();
+  }
+}
+
+function describe(missed: readonly LogDamage[]): string {
+  return `${missed[0]!.file} is gone or damaged${missed.length > 1 ? `, like ${missed.length - 1} more` : ''}`;
+}
