@@ -79,6 +79,8 @@ export const Kind = {
   leader: 0x91,
   /** Sent without a request when the terms of the connection have changed; body: msgpack {limited?, revoked?}. */
   notice: 0x92,
+  /** Follows answers, for a client that has asked for it; body: pairs of u64 index and u64 time. */
+  position: 0x93,
   /** An error of the whole connection, which closes after it; body: msgpack {code, message}. */
   error: 0x9f,
 } as const;
@@ -88,7 +90,7 @@ export type Kind = (typeof Kind)[keyof typeof Kind];
 export const Rights = ['metrics', 'read', 'write', 'backup', 'admin'] as const;
 export type Right = (typeof Rights)[number];
 
-type AnswerName = 'welcome' | 'response' | 'leader' | 'notice' | 'error';
+type AnswerName = 'welcome' | 'response' | 'leader' | 'notice' | 'position' | 'error';
 
 /**
  * The permissions that allow a client to send each kind of frame; any of them is enough, and an empty list means that

@@ -64,7 +64,7 @@ export interface LogStore {
 
   /**
    * Looks for the files that the next start needs, and for some of the page files unless `allPages` is set. If the current
-   * segment is gone, the log continues in a new one. `committedIndex` is recorded in `pages/`.
+   * segment is gone, the log continues in a new one. `committedIndex` is recorded in the `AgeMark`.
    */
   checkFiles(committedIndex: Index, allPages: boolean): Promise<CheckedFiles>;
 
@@ -264,6 +264,8 @@ export interface Recovery {
   readonly doubt: LogDamage | null;
   /** Set if the only reason for `doubt` is that the vote file was lost. */
   readonly lacksOnlyVotes?: boolean;
+  /** The same for the file `peers`. */
+  readonly lacksOnlyPeers?: boolean;
   /**
    * Whether `hardState` is at least what the node last acted on. If the log is damaged and this is false, the node must
    * not start.

@@ -55,7 +55,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       // read.
       locks.push(await lockDirectory(directory, true));
       const survivor = await disk.during(`checking ${directory}`, inspectedBytes(directory), () =>
-        tryRead(disk, directory),
+        tryRead(disk, directory, given),
       );
       if (survivor === null) leftOut.push(inspectDirectory(disk, directory));
       else survivors.push(survivor);
@@ -109,9 +109,9 @@ function clusterOf(plan: RecoveryPlan, options: RecoverOptions): NewCluster | nu
 }
 
 /** Reads a directory. One that cannot be used is reported and left out. */
-function tryRead(disk: NodeDisk, directory: string): SalvagedLog | null {
+function tryRead(disk: NodeDisk, directory: string, all: readonly string[]): SalvagedLog | null {
   try {
-    return new SalvagedLog(disk, directory);
+    return new SalvagedLog(disk, directory, all);
   } catch (error) {
     if (!CordwoodError.is(error) || error.code !== 'LOG_DAMAGED') throw error;
     printError(`left out: ${error.message}`);

@@ -51,6 +51,8 @@ export interface Welcome {
   readonly levels?: Levels | null | undefined;
   /** Set if a rate applies to the connection. The client should then ask for an `allowance` before it sends requests. */
   readonly limited?: true | undefined;
+  /** Set if the node sends `position` frames to a client that asks for them. */
+  readonly positions?: true | undefined;
 }
 
 /** The result of a successful `login`: the identity under which the node knows the client. */
@@ -100,6 +102,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.has('auth') ? { auth: fields.string('auth') === 'required' ? 'required' : 'optional' } : {}),
     ...levelsOf(fields),
     ...(fields.flag('limited') ? { limited: true } : {}),
+    ...(fields.flag('positions') ? { positions: true } : {}),
   };
 }
 

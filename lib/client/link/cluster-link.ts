@@ -1,4 +1,5 @@
 import type { LeaderHint, Welcome } from '../../../protocol/client/client-codec.ts';
+import type { Position } from '../../../protocol/client/position.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
@@ -10,6 +11,7 @@ import type { OpenChannel } from './channel.ts';
 import type { AnswerListener, NodeConnection, ConnectionEvents } from './node-connection.ts';
 import { Dialler, type DialState } from './dialler.ts';
 import { lasting, whyEnded } from './end-of-connection.ts';
+import { RollbackWatch } from './rollback-watch.ts';
 
 /** How long a node may know no leader, or be unable to reach it, before the client asks another node. */
 const LEADERLESS_MS = 200;
@@ -75,6 +77,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   readonly #events: LinkEvents;
   readonly #dialler: Dialler;
   readonly #retiring = new Set<NodeConnection>();
+  readonly #rollbacks = new RollbackWatch();
   #leaderlessSince: number;
   /** Since the client was last connected: when it lost its login, and when a node first refused a new one. */
   #revokedSince = Infinity;
@@ -213,6 +216,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (connection === this.active) this.#events.onLevels(connection.welcome!.clusterId, levels);
   }
 
+  onPosition(connection: NodeConnection, position: Position): void {
+    this.#rollbacks.hear(connection.welcome!.clusterId, position);
+  }
+
   onRevoked(connection: NodeConnection): void {
     if (connection.revoked) return;
     connection.revoked = true;
@@ -318,6 +325,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
       }
       this.settle(old);
     }
+    if (welcome.positions === true) connection.askForPositions();
     this.onLevels(connection, welcome.levels);
     this.#setLeader(welcome.leader);
     // A listener may have closed the client.

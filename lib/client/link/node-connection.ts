@@ -16,6 +16,7 @@ import {
   setSession,
   type Welcome,
 } from '../../../protocol/client/client-codec.ts';
+import { decodePositions, encodePositionRequest, type Position } from '../../../protocol/client/position.ts';
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { FrameSplitter, nextFrameEnd } from '../../../protocol/frame-splitter.ts';
@@ -47,6 +48,7 @@ export interface ConnectionEvents {
   onTooLarge(connection: NodeConnection, call: Call, bytes: number, place: number): void;
   onLeader(connection: NodeConnection, leader: LeaderHint | null): void;
   onLevels(connection: NodeConnection, levels: Welcome['levels']): void;
+  onPosition?(connection: NodeConnection, position: Position): void;
   onDrain(connection: NodeConnection): void;
   /** The node no longer accepts the token of this connection. Answers that are due still arrive. */
   onRevoked(connection: NodeConnection): void;
@@ -184,6 +186,12 @@ export class NodeConnection {
     this.writeNow(out.take());
   }
 
+  askForPositions(): void {
+    const out = new ByteWriter(FRAME_HEADER_BYTES);
+    encodePositionRequest(out);
+    this.writeNow(out.take());
+  }
+
   /** Sends a frame that belongs to no call. */
   writeNow(frame: Uint8Array): void {
     if (this.closed) return;
@@ -310,6 +318,8 @@ export class NodeConnection {
     } else if (kind === Kind.leader) {
       this.#events.onLevels(this, decodeLevels(bytes, at, end));
       this.#events.onLeader(this, decodeLeader(bytes, at, end));
+    } else if (kind === Kind.position) {
+      for (const position of decodePositions(bytes, at, end)) this.#events.onPosition?.(this, position);
     } else if (kind === Kind.notice) {
       const { limited, revoked } = decodeNotice(bytes, at, end);
       if (limited === true) this.isLimited = true;

@@ -27,8 +27,8 @@ export interface Identity {
   readonly parentHistory?: string;
   /** Features that the cluster uses, in the log or the snapshots of this directory. Absent: none. */
   readonly features?: readonly string[];
-  /** Set once the directory has a journal, so that a start notices if that is missing. */
-  readonly hasJournal?: boolean;
+  /** Set only if the identity was worked out from the log. Then `ownerOf` may not follow from the other fields. */
+  readonly owner?: number;
 }
 
 export const IDENTITY_FILE = 'identity';
@@ -71,7 +71,6 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
     ...(typeof parent === 'string' ? { parent } : {}),
     ...(typeof value.parentHistory === 'string' ? { parentHistory: value.parentHistory } : {}),
     ...(Array.isArray(features) ? { features } : {}),
-    ...(value.hasJournal === true ? { hasJournal: true } : {}),
   };
 }
 

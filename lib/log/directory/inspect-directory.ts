@@ -21,6 +21,8 @@ import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import { offsetOfDamage } from '../pages/named-pages.ts';
+import { describeForeignPages, ageMarkPath, readAgeMark } from '../recovery/age-mark.ts';
+import { checkAge } from '../recovery/mixed-files.ts';
 import { hasDamagedParity, PARITY_SUFFIX } from '../parity/parity-file.ts';
 import type { LogDamage, LogEnding } from '../log-store.ts';
 import { LogRemains } from '../repair/log-remains.ts';
@@ -113,9 +115,9 @@ export function inspectDirectory(
   const owner =
     identity === null ? ((hasLog ? ownerOfSegments(disk, logDirectory) : undefined) ?? 0) : ownerOf(identity);
 
-  const files = inspectFiles(disk, path, owner, problems, visit);
+  const files = inspectFiles(disk, path, owner, problems, false, visit);
   const merged = hasJournal(disk, path)
-    ? inspectFiles(disk, `${path}/${JOURNAL_DIRECTORY}`, owner, problems)
+    ? inspectFiles(disk, `${path}/${JOURNAL_DIRECTORY}`, owner, problems, true)
     : null;
   const met = readOrReport(problems, `${path}/${PEER_FILE}`, () => new PeerFile(disk, path));
   if (met?.damage) problems.push({ file: `${path}/${PEER_FILE}`, offset: 0, reason: met.damage });
@@ -140,6 +142,7 @@ function inspectFiles(
   path: string,
   owner: number,
   problems: LogDamage[],
+  isJournal: boolean,
   visit?: (record: RecordReport) => void,
 ): FileReport {
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
@@ -161,6 +164,12 @@ function inspectFiles(
   // One flipped bit makes the last block look like a torn write.
   const damage = log ?? remains?.files.corrections[0] ?? remains?.doubtfulEnd ?? null;
   if (damage !== null) problems.push(damage);
+  const mark = attempt(() => readAgeMark(disk, ageMarkPath(path, isJournal)));
+  const mixedUp =
+    mark !== null && mark.owner !== owner && !isJournal
+      ? { file: ageMarkPath(path), offset: 0, reason: describeForeignPages(path) }
+      : checkAge({ path, snapshots: { latest, unreadable }, votes, mark, isJournal }, recovered);
+  if (mixedUp !== null) problems.push(mixedUp);
   const ending = damage === null ? null : remains!.ending;
   const base = latest?.meta ?? { index: 0, term: 0 };
   const repair = ending && { ending, missing: missingOf(salvageEntries(remains!.copies, base, ending)) };

@@ -14,12 +14,15 @@ interface Remembered {
   /** Numbers that were assigned to new nodes, with the directory that each is for. */
   readonly given: ReadonlyMap<NodeId, string>;
   readonly bytes?: Uint8Array;
+  /** Set if the file has replaced a damaged one. */
+  readonly isPartial?: true | undefined;
 }
 
 interface Stored {
   readonly format: unknown;
   readonly peers: [NodeId, string][];
   readonly given?: [NodeId, string][];
+  readonly isPartial?: true;
 }
 
 const NOTHING: Remembered = { peers: new Map(), given: new Map() };
@@ -49,12 +52,17 @@ export class PeerFile {
     this.#directory = directory;
     const found = read(disk, directory);
     this.damage = typeof found === 'string' ? found : null;
-    this.#known = typeof found === 'string' ? NOTHING : found;
+    this.#known = typeof found === 'string' ? { ...NOTHING, isPartial: true } : found;
   }
 
   /** What the file should hold; null if there is none, or it is damaged. */
   get bytes(): Uint8Array | null {
     return this.#known.bytes ?? null;
+  }
+
+  /** Whether the file exists, and has never been begun anew after damage. */
+  get isComplete(): boolean {
+    return this.bytes !== null && this.#known.isPartial !== true;
   }
 
   /** Every peer met, in order of id. */
@@ -95,7 +103,7 @@ export class PeerFile {
 
   #replace(next: Remembered): void {
     const given = next.given.size === 0 ? {} : { given: sorted(next.given) };
-    const bytes = encodeCheckedLine({ format: VERSION, peers: sorted(next.peers), ...given });
+    const bytes = encodeCheckedLine({ format: VERSION, peers: sorted(next.peers), ...given, isPartial: next.isPartial });
     writeCheckedFile(this.#disk, this.#directory, PEER_FILE, bytes);
     this.#known = { ...next, bytes };
   }
@@ -121,5 +129,5 @@ function read(disk: Disk, directory: string): Remembered | string {
   const { format, peers, given = [] } = stored;
   if (format !== VERSION)
     throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);
-  return { peers: new Map(peers), given: new Map(given), bytes };
+  return { peers: new Map(peers), given: new Map(given), bytes, isPartial: stored.isPartial };
 }

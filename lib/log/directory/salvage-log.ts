@@ -29,6 +29,7 @@ import { contentOfFile } from '../snapshots/snapshot-file.ts';
 import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
 import type { Identity } from './identity.ts';
 import { type DirectoryReport, inspectDirectory } from './inspect-directory.ts';
+import { identityFromLog, storedIdentity } from './lost-identity.ts';
 import type { Beginning } from './new-directory.ts';
 import {
   hasJournal,
@@ -78,9 +79,12 @@ export class SalvagedLog {
   #entries: readonly EntryCopy[] | null = null;
 
   /** @throws CordwoodError `LOG_DAMAGED` if nothing in `path` is usable, `BAD_OPTION` if it is not a data directory */
-  constructor(disk: Disk, path: string) {
-    this.report = inspectDirectory(disk, path);
-    const { identity, snapshots, hardState } = this.report;
+  constructor(disk: Disk, path: string, otherPaths: readonly string[] = []) {
+    const report = inspectDirectory(disk, path);
+    const others = (): Identity[] => otherPaths.flatMap((other) => storedIdentity(disk, other) ?? []);
+    const identity = report.identity ?? storedIdentity(disk, path) ?? identityFromLog(disk, report, others());
+    this.report = { ...report, identity };
+    const { snapshots, hardState } = report;
     if (identity === null)
       throw new CordwoodError(
         'LOG_DAMAGED',

@@ -1,5 +1,4 @@
 import type { NodeId } from '../../core/types.ts';
-import { hasJournal } from '../directory-layout.ts';
 import { attempt, isOutOfReach } from '../disk/disk-error.ts';
 import { type Disk, readAt, withFile } from '../disk/disk.ts';
 import { readCheckedFile, writeCheckedFile } from '../parity/checked-file.ts';
@@ -11,8 +10,6 @@ import { PEER_FILE, PeerFile } from './peer-file.ts';
 export class SmallFiles {
   identity: Identity;
   readonly peers: PeerFile;
-  /** Whether the directory once had a journal, and had none when it was opened. */
-  readonly lacksJournal: boolean;
   readonly #path: string;
   #identityBytes: Uint8Array;
 
@@ -24,7 +21,6 @@ export class SmallFiles {
     accept(this.identity);
     reinstate(disk, `${path}/${PEER_FILE}`);
     this.peers = new PeerFile(disk, path);
-    this.lacksJournal = this.identity.hasJournal === true && !hasJournal(disk, path);
   }
 
   /** See `OpenOptions.peers`. */
@@ -45,11 +41,6 @@ export class SmallFiles {
     writeIdentity(disk, this.#path, identity);
     this.identity = identity;
     this.#identityBytes = encodeIdentity(identity);
-  }
-
-  /** Called when the journal is open. If the disk is full, the next start records it. */
-  noteJournal(disk: Disk): void {
-    if (this.identity.hasJournal !== true) attempt(() => this.setIdentity(disk, { ...this.identity, hasJournal: true }));
   }
 
   /** Writes again those that are missing or hold something else. Returns their paths: `gone` has those that the disk did not take. */

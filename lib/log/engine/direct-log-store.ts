@@ -55,6 +55,7 @@ export interface DirectLogOptions {
   readonly create?: boolean;
   /** See `OpenOptions.peers`. */
   readonly peers?: readonly NodeId[] | undefined;
+  readonly isJournal?: boolean;
   /** Called before each step of the log. Work that has arrived since it was scheduled may have taken its turn. */
   readonly onStep?: (step: LogStep | null) => void;
 }
@@ -87,7 +88,7 @@ export class DirectLogStore implements LogStore {
     const sizes = { ...defaultLogSizes, reserveBytes: 0, ...options.sizes };
     const owner = options.owner ?? 0;
     const { disk, path, random, events } = options;
-    const opened = openLogFiles(disk, path, { sizes, owner, random, peers: options.peers }, options.create ?? true);
+    const opened = openLogFiles(disk, path, { sizes, owner, random, peers: options.peers, isJournal: options.isJournal }, options.create ?? true);
     this.recovery = opened.recovery;
     this.#engine = opened.engine;
     this.#mender = opened.mender;
@@ -99,7 +100,7 @@ export class DirectLogStore implements LogStore {
     );
     this.snapshots.adopt(opened.latest);
     this.#scrubber = new Scrubber(disk, opened.engine, snapshotDirectory, (damage) => this.#damaged(damage));
-    this.#fileCheck = new FileCheck(disk, opened.engine, path, owner);
+    this.#fileCheck = new FileCheck(disk, opened.engine, path, owner, options.isJournal);
     this.#scheduler = new LogScheduler(
       opened.engine,
       {

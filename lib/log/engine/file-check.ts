@@ -1,11 +1,12 @@
+import { posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
-import { LOG_DIRECTORY, PAGE_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 import { attempt, diskErrorCode, isOutOfReach } from '../disk/disk-error.ts';
 import { type Disk, readAt, sizeOfFile, withFile } from '../disk/disk.ts';
 import type { CheckedFiles, LogDamage, NeededFiles } from '../log-store.ts';
 import { pageFilePath } from '../pages/page-directory.ts';
-import { describeForeignPages, readPageOwner, writePageOwner } from '../pages/page-owner.ts';
+import { ageMarkPath, describeForeignPages, readAgeMark, writeAgeMark } from '../recovery/age-mark.ts';
 import { PARITY_SUFFIX } from '../parity/parity-file.ts';
 import type { Segment } from '../segments/log-image.ts';
 import {
@@ -31,11 +32,13 @@ export class FileCheck {
   readonly #engine: LogEngine;
   readonly #path: string;
   readonly #owner: number;
+  readonly #isJournal: boolean;
   /** The last block of each segment at the previous check. If an older copy overwrites the file, later blocks still arrive in it. */
   readonly #seen = new WeakMap<Segment, BlockPlace>();
 
   /** `disk` must not wait for descriptors, because appends wait for the check. */
-  constructor(disk: Disk, engine: LogEngine, path: string, owner: number) {
+  constructor(disk: Disk, engine: LogEngine, path: string, owner: number, isJournal = false) {
+    this.#isJournal = isJournal;
     this.#disk = disk;
     this.#engine = engine;
     this.#path = path;
@@ -47,7 +50,7 @@ export class FileCheck {
     const [disk, engine, path] = [this.#disk, this.#engine, this.#path];
     // The node is in quarantine, and an operator may be putting files back.
     if (engine.damage !== null) return { gone: [], rewritten: [], lacksParity: false };
-    this.#markPages(committedIndex);
+    this.#markAge(committedIndex);
     for (const directory of [path, `${path}/${LOG_DIRECTORY}`, `${path}/${SNAPSHOT_DIRECTORY}`])
       attempt(() => disk.exists(directory) || disk.mkdir(directory));
     const gone: LogDamage[] = [];
@@ -94,17 +97,18 @@ export class FileCheck {
     return reader.owner === this.#owner && reader.snapshot.digest === digest;
   }
 
-  #markPages(committedIndex: Index): void {
+  #markAge(committedIndex: Index): void {
     const [disk, path, owner] = [this.#disk, this.#path, this.#owner];
-    if (attempt(() => disk.exists(`${path}/${PAGE_DIRECTORY}`)) !== true) return;
-    const found = attempt(() => readPageOwner(disk, path));
+    const file = ageMarkPath(path, this.#isJournal);
+    if (attempt(() => disk.exists(posix.dirname(file))) !== true) return;
+    const found = attempt(() => readAgeMark(disk, file));
     // This node would overwrite and delete the other one's files.
-    if (found !== null && found.owner !== owner) throw new CordwoodError('LOG_FAILED', describeForeignPages(path));
+    if (found !== null && found.owner !== owner && !this.#isJournal) throw new CordwoodError('LOG_FAILED', describeForeignPages(path));
     const { hardState, image } = this.#engine;
     // After a start, the node does not know yet what was committed. After a quarantine, its log may be shorter than it was.
     const index = Math.min(image.lastIndex, Math.max(committedIndex, found?.index ?? 0));
     if (found?.term !== hardState.term || found.index !== index)
-      attempt(() => writePageOwner(disk, path, { owner, term: hardState.term, index }));
+      attempt(() => writeAgeMark(disk, file, { owner, term: hardState.term, index }));
   }
 }
 

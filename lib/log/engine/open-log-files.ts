@@ -4,12 +4,12 @@ import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import type { LogDamage, Recovery, StoredSnapshot } from '../log-store.ts';
 import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
-import { describeForeignPages, pageOwnerPath, type PageOwner, readPageOwner } from '../pages/page-owner.ts';
-import { checkPageAge, hasNoPeers, whyNotAlone } from '../recovery/mixed-files.ts';
+import { describeForeignPages, ageMarkPath, type AgeMark, readAgeMark } from '../recovery/age-mark.ts';
+import { checkAge, hasNoPeers, whyNotAlone } from '../recovery/mixed-files.ts';
 import { removeParity } from '../parity/parity-file.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
 import { type RecoveredLog, recoverFromSnapshot, recoverLog, recoverTail } from '../recovery/log-recovery.ts';
-import { isLossOfVotes, VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
+import { isLossOfVotes, LOSS_OF_PEERS, VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { LogRemains } from '../repair/log-remains.ts';
 import { removeUnfinishedLog } from '../repair/rewrite-log.ts';
 import { readSegmentHeader, segmentsIn } from '../segments/segment-reader.ts';
@@ -20,6 +20,7 @@ import { DAMAGE_FILE, LOG_DIRECTORY, PAGES_GONE_FILE, SNAPSHOT_DIRECTORY } from 
 export interface OpenOptions extends EngineOptions {
   /** The other nodes that this one began with, or has met. Absent if they are not known. */
   readonly peers?: readonly NodeId[] | undefined;
+  readonly isJournal?: boolean | undefined;
 }
 
 export interface OpenedLogFiles {
@@ -45,7 +46,7 @@ export function openLogFiles(
 ): OpenedLogFiles {
   const snapshotDirectory = `${path}/${SNAPSHOT_DIRECTORY}`;
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
-  const pageOwner = ownPageOwner(disk, path, options.owner);
+  const mark = ownAgeMark(disk, path, options);
   const isLossKnown = [PAGES_GONE_FILE, DAMAGE_FILE].some((name) => disk.exists(`${path}/${name}`));
   disk.mkdir(path);
   disk.mkdir(snapshotDirectory);
@@ -55,10 +56,10 @@ export function openLogFiles(
   });
   const { replaceablePages, shortPages } = snapshots;
   const votes = VoteFile.open(disk, path, options.owner);
-  const files = { path, snapshots, votes, pageOwner };
+  const files = { path, snapshots, votes, mark, isJournal: options.isJournal === true };
   // The directory may have been put together from copies of different ages.
   const keepsUnnamed = shortPages !== undefined && (shortPages.areAllMissing || !(isLossKnown || shortPages.areAllEmpty));
-  const mayBeMixed = keepsUnnamed || typeof votes === 'string' || checkPageAge(files) !== null;
+  const mayBeMixed = keepsUnnamed || typeof votes === 'string' || checkAge(files) !== null;
   const lastMissingPage = Math.max(0, ...(replaceablePages?.numbers ?? []));
   const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
   const unnamed = pageFilesIn(disk, path).filter((number) => !named.has(number));
@@ -73,7 +74,7 @@ export function openLogFiles(
   onSnapshots(snapshots);
   const { latest } = snapshots;
   const ifWhole = (rest: RecoveredLog | null): RecoveredLog | null =>
-    rest !== null && isWhole(rest, snapshots, votes) && checkPageAge(files, rest) === null ? rest : null;
+    rest !== null && isWhole(rest, snapshots, votes) && checkAge(files, rest) === null ? rest : null;
   const readLog = (): ReturnType<typeof LogEngine.recover> =>
     LogEngine.recover(
       disk,
@@ -108,16 +109,16 @@ export function openLogFiles(
   const { engine, recovered } = read;
   if (options.peers !== undefined && hasNoPeers(options.peers, files, recovered)) {
     // Earlier versions did not record the age of `pages/`. Other files in the place of the missing ones suggest a later one.
-    const isSwapped = pageOwner === null && !isLossKnown && unnamed.some((number) => number > lastMissingPage);
+    const isSwapped = mark === null && !isLossKnown && unnamed.some((number) => number > lastMissingPage);
     const absent = keepsUnnamed ? shortPages : isSwapped ? replaceablePages : undefined;
     const refusal = whyNotAlone(files, recovered, absent?.reason ?? null);
     if (refusal !== null) throw new CordwoodError('LOG_DAMAGED', refusal);
   }
-  const newerPages = checkPageAge(files, recovered);
+  const outdated = checkAge(files, recovered);
   // If nothing was ever written to the log, the vote file may be missing: the start that created the log did not get
   // that far.
   const isNew = create && recovered.image.lastIndex === 0 && engine.hardState.term === 0;
-  const damage = newerPages ?? damageOf(read) ?? remains?.doubtfulEnd ?? null;
+  const damage = outdated ?? damageOf(read) ?? remains?.doubtfulEnd ?? null;
   if (damage === null) {
     dropUnreadable(disk, snapshotDirectory, snapshots);
     if (!keepsUnnamed) removePageFiles(disk, path, unnamed.splice(0));
@@ -147,6 +148,7 @@ export function openLogFiles(
     damage,
     doubt,
     ...(doubt !== null && isLossOfVotes(engine.quarantine) ? { lacksOnlyVotes: true } : {}),
+    ...(doubt !== null && engine.quarantine === LOSS_OF_PEERS ? { lacksOnlyPeers: true } : {}),
     ...(snapshots.repaired === undefined ? {} : { repaired: [snapshots.repaired] }),
     ...(corrected.length > 0 ? { mended: corrected } : {}),
     ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
@@ -163,9 +165,9 @@ export function openLogFiles(
   });
   const mender = new LogMender(
     { ...options, disk, directory: logDirectory, engine, base, describe: repaired },
-    damage === null || newerPages !== null ? null : remains,
+    damage === null || outdated !== null ? null : remains,
   );
-  if (damage === null || newerPages !== null || remains === null || remains.ending === null)
+  if (damage === null || outdated !== null || remains === null || remains.ending === null)
     return { engine, mender, recovery: found, latest };
   // Nothing may be missing but records that are not needed any more.
   const needsNoPeer = remains.ending.isSeen && remains.doubtfulEnd === null;
@@ -176,11 +178,11 @@ export function openLogFiles(
 }
 
 /** @throws CordwoodError `LOG_DAMAGED` if the page files are another node's, which may have no other copy of them */
-function ownPageOwner(disk: Disk, path: string, owner: number): PageOwner | null {
-  const found = readPageOwner(disk, path);
+function ownAgeMark(disk: Disk, path: string, { isJournal, owner }: OpenOptions): AgeMark | null {
+  const found = readAgeMark(disk, ageMarkPath(path, isJournal));
   if (found === null || found.owner === owner) return found;
   if (pageFilesIn(disk, path).length > 0) throw new CordwoodError('LOG_DAMAGED', describeForeignPages(path));
-  disk.unlink(pageOwnerPath(path));
+  disk.unlink(ageMarkPath(path, isJournal));
   return null;
 }
 

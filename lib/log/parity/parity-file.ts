@@ -152,6 +152,14 @@ export function reinstate(disk: Disk, path: string): void {
   if (!disk.exists(path) && disk.exists(path + PARITY_SUFFIX)) disk.close(disk.open(path, 'create'));
 }
 
+/** Returns a file of a single row, whose parity is a copy; null if that does not verify. Changes nothing. */
+export function copyInParity(disk: Disk, path: string): Uint8Array | null {
+  if (!disk.exists(path + PARITY_SUFFIX) || hasDamagedParity(disk, path)) return null;
+  const layout = layoutIn(readParity(disk, path, 0, HEADER_BYTES))!;
+  const [stripe] = layout.fileBytes <= ROW_BYTES ? stripesOf(layout) : [];
+  return stripe === undefined ? null : readParity(disk, path, stripe.recordAt + stripe.parityAt, stripe.bytes);
+}
+
 function parityBytesOf(layout: Layout): number {
   return [...stripesOf(layout)].reduce((sum, { recordBytes }) => sum + recordBytes, HEADER_BYTES);
 }

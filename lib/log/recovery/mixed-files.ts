@@ -1,7 +1,7 @@
 import type { NodeId } from '../../core/types.ts';
-import { LOG_DIRECTORY, PAGE_DIRECTORY, PAGES_GONE_FILE } from '../directory-layout.ts';
+import { LOG_DIRECTORY, PAGES_GONE_FILE } from '../directory-layout.ts';
 import type { LogDamage } from '../log-store.ts';
-import { type PageOwner, pageOwnerPath } from '../pages/page-owner.ts';
+import { type AgeMark, ageMarkPath } from './age-mark.ts';
 import type { RecoveredSnapshots } from '../snapshots/snapshot-files.ts';
 import type { RecoveredLog } from './log-recovery.ts';
 import { isLossOfVotes, MISSING, VOTE_FILE, type VoteFile } from './vote-file.ts';
@@ -15,27 +15,28 @@ export interface FoundFiles {
   readonly snapshots: RecoveredSnapshots;
   /** A text if the file cannot be read. */
   readonly votes: VoteFile | string;
-  readonly pageOwner: PageOwner | null;
+  readonly isJournal: boolean;
+  readonly mark: AgeMark | null;
 }
 
 const PUT_BACK = 'Put back the files that belong together, and start the node again';
 
-/** Checks that the other files have come as far as `pages/` says. Without `log`, null is certain, and damage is not. */
-export function checkPageAge(
-  { pageOwner, path, snapshots, votes }: FoundFiles,
+/** Checks that the other files have come as far as their mark says. Without `log`, null is certain, and damage is not. */
+export function checkAge(
+  { isJournal, mark, path, snapshots, votes }: FoundFiles,
   log?: Pick<RecoveredLog, 'hardState' | 'image'>,
 ): LogDamage | null {
   const { note = null, state = null } = typeof votes === 'string' ? {} : votes;
   // A node in quarantine knows that it lacks entries, and is fetching them.
   const isHealing = state !== null && state.quarantine !== null && !isLossOfVotes(state.quarantine);
-  if (pageOwner === null || isHealing) return null;
+  if (mark === null || isHealing) return null;
   const term = Math.max(state?.hardState.term ?? 0, log?.hardState.term ?? 0);
   const index = Math.max(note?.index ?? 0, snapshots.latest?.meta.index ?? 0, log?.image.lastIndex ?? 0);
-  if (pageOwner.term <= term && pageOwner.index <= index) return null;
-  const file = `${path}/${PAGE_DIRECTORY}`;
+  if (mark.term <= term && mark.index <= index) return null;
+  const file = ageMarkPath(path, isJournal);
   const reason =
-    `${file} is newer than the rest of the directory: it has seen entry ${pageOwner.index} and term ${pageOwner.term}, ` +
-    `and the log ends with entry ${index} in term ${term}. ${PUT_BACK}. To give up the later writes, delete ${pageOwnerPath(path)}`;
+    `${file} is newer than ${path}/${LOG_DIRECTORY}: it has seen entry ${mark.index} and term ${mark.term}, and the log ends ` +
+    `with entry ${index} in term ${term}. ${PUT_BACK}. To give up the later writes, delete ${file}`;
   return { file, offset: 0, reason };
 }
 
@@ -52,8 +53,8 @@ export function hasNoPeers(peers: readonly NodeId[], { snapshots }: FoundFiles, 
  */
 export function whyNotAlone(found: FoundFiles, log: RecoveredLog, absentPages: string | null): string | null {
   const { path, snapshots, votes } = found;
-  const newerPages = checkPageAge(found, log);
-  if (newerPages !== null) return newerPages.reason;
+  const outdated = checkAge(found, log);
+  if (outdated !== null) return outdated.reason;
   if (absentPages !== null)
     return (
       `the snapshot cannot be used: ${absentPages}. Check that the whole directory is mounted or copied, and start the node again. ` +

@@ -28,6 +28,9 @@ export interface ReachNote extends EntryId {
 export const MISSING = 'the file is missing';
 const NO_COPY = 'neither of its copies verifies';
 
+/** The reason for a quarantine that ends when the file `peers` is put back. */
+export const LOSS_OF_PEERS = 'the file peers was damaged';
+
 /** Whether this reason for a quarantine is only that the vote file was lost, and nothing is known to be wrong with the log. */
 export function isLossOfVotes(reason: string | null): boolean {
   return reason === MISSING || reason === NO_COPY;
@@ -377,7 +380,7 @@ export class NodeState {
 
   /** Called when the log is about to look whole although the lost entries have not been restored yet. */
   doubt(reason: string): void {
-    if (this.#quarantine === null || isLossOfVotes(this.#quarantine)) this.#quarantine = reason;
+    if (this.#quarantine === null || this.#quarantine === LOSS_OF_PEERS || isLossOfVotes(this.#quarantine)) this.#quarantine = reason;
     this.store(null);
   }
 

@@ -41,7 +41,7 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
   disk.onUnsynced = (directory, { message }) =>
     send({ kind: 'unsynced', where: { directory, reason: message } });
   let thread: LogThread | null = null;
-  const options = { sizes: task.sizes, owner: task.owner, peers: task.peers, waitForRoom: () => thread?.waitForRoom() ?? false };
+  const options = { sizes: task.sizes, owner: task.owner, peers: task.peers, isJournal: task.create, waitForRoom: () => thread?.waitForRoom() ?? false };
   let opened: OpenedLogFiles;
   try {
     opened = openLogFiles(disk, task.path, options, task.create, ({ latest }) =>
@@ -120,7 +120,7 @@ class LogThread {
 
   /** Begins to work in the next turn, and calls `done` when the log is closed. */
   constructor(
-    { owner, port, ring, path, sizes }: LogThreadTask,
+    { create, owner, port, ring, path, sizes }: LogThreadTask,
     disk: NodeDisk,
     { engine, mender }: OpenedLogFiles,
     done: () => void,
@@ -140,7 +140,7 @@ class LogThread {
       space: (space) => this.#reportSpace(space),
     };
     this.#scheduler = new LogScheduler(engine, events, sizes.maxGroupBytes);
-    this.#fileCheck = new FileCheck(new NodeDisk(), engine, path, owner);
+    this.#fileCheck = new FileCheck(new NodeDisk(), engine, path, owner, create);
     this.#scrubber = new Scrubber(new NodeDisk(), engine, `${path}/${SNAPSHOT_DIRECTORY}`, (damage) => {
       this.#send({ kind: 'damage', damage });
     });

@@ -31,7 +31,7 @@ export interface LogThreadTask {
   readonly path: string;
   readonly owner: number;
   readonly sizes: LogSizes;
-  /** Whether a directory without a log gets an empty one; otherwise that is an error. */
+  /** Set for a journal: a directory without a log gets an empty one. Otherwise that is an error. */
   readonly create: boolean;
   /** See `OpenOptions.peers`. */
   readonly peers?: readonly number[] | undefined;

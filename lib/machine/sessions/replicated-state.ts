@@ -91,6 +91,8 @@ export class ReplicatedState {
   /** What is refused of the entry that is being applied; null if nothing is. */
   #refusedNow: readonly LoggedCommand[] | null = null;
   readonly #runner: CommandRunner;
+  /** @internal The last entry with which a leader began, as far as this process has applied one. It is in no snapshot. */
+  termStart: { readonly index: number; readonly timeMs: number } = { index: 0, timeMs: 0 };
   #appliedIndex = 0;
   readonly #failure = new StateFailure();
   readonly #changes: MachineChanges;
@@ -277,6 +279,7 @@ export class ReplicatedState {
   /** Applies an entry that carries no commands: the first of a new leader, if `newLeader` is set. */
   applyEmpty(meta: ApplyMeta, newLeader = false): void {
     this.#enter(meta, newLeader && this.engineLevel >= SESSION_GRACE_LEVEL);
+    if (newLeader) this.termStart = { index: meta.index, timeMs: this.timeMs };
     this.#tick(meta, newLeader);
     this.#leave(false);
   }

@@ -8,6 +8,8 @@ import type { Runtime } from '../../util/runtime.ts';
 
 /** Remembers which data directory this node has met under each id. Survives restarts. */
 export interface PeerMemory {
+  /** See `PeerFile.isComplete`. */
+  readonly isComplete?: boolean;
   /** Describes damage to the memory, which has forgotten the nodes met before. Null or absent if there is none. */
   readonly damage?: string | null;
   /** All nodes met, by id. */

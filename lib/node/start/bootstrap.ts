@@ -11,6 +11,7 @@ import type { JournalFiles } from '../../log/directory/journal-files.ts';
 import type { LagFile } from '../../log/directory/lag-file.ts';
 import type { SavedStates } from '../../log/directory/saved-states.ts';
 import type { LogEvents, LogStore, Recovery } from '../../log/log-store.ts';
+import { LOSS_OF_PEERS } from '../../log/recovery/vote-file.ts';
 import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { CertificateStore } from '../../transport/certificates/certificate-store.ts';
@@ -65,7 +66,7 @@ export interface Environment {
   findings?(): readonly Finding[];
   /** Absent if nobody can touch the files, so that they are not watched. */
   readonly checkDirectory?: CheckDirectory;
-  /** See `SmallFiles.lacksJournal`. */
+  /** Whether the directory once had a journal, and has none now. */
   readonly lacksJournal?: boolean;
   /** How often one of the directory's small files has been repaired. */
   repairedFiles?(): number;
@@ -182,7 +183,7 @@ async function assemble(
   const known = newestConfig(log.recovery, bootstrap);
   const alone = isAlone(id, known, memory);
   if (environment.lacksJournal === true) {
-    if (alone) throw new CordwoodError('LOG_DAMAGED', `${NO_JOURNAL}: put it back, or create it empty to go on without that data`);
+    if (alone) throw new CordwoodError('LOG_DAMAGED', `${NO_JOURNAL}: put it back, or delete the file journal-mark to go on without that data`);
     logger.error({ code: 'MERGED_DAMAGED' }, NO_JOURNAL);
   }
   const { ending } = log.recovery;
@@ -191,8 +192,9 @@ async function assemble(
     logGuesses(logger, (await log.mend({ end: ending, lastResortFrom: 0 })).guessed);
   for (const damage of log.recovery.mended ?? [])
     logger.error({ ...damage }, 'damage at rest: the log has been repaired');
-  const lost = quarantineReason(log.recovery, alone, logger);
-  if (alone && log.recovery.lacksOnlyVotes === true) await log.setQuarantine(null);
+  const isPutRight = log.recovery.lacksOnlyPeers === true && memory.isComplete === true;
+  const lost = quarantineReason(isPutRight ? { ...log.recovery, doubt: null } : log.recovery, alone, logger);
+  if (isPutRight || (alone && log.recovery.lacksOnlyVotes === true)) await log.setQuarantine(null);
   // Its mark must be on the disk in any case: the list of peers is soon written again.
   const forgot = await forgotten(memory, log, id, bootstrap);
   const quarantine = lost ?? forgot;
@@ -297,7 +299,8 @@ async function forgotten(
   const reason = memory.damage ?? null;
   if (reason === null || possible.every(namesVoters)) return null;
   // The file is written again when the first peer is met, and a crash after that must not end the quarantine.
-  await log.setQuarantine(reason);
+  const { damage, doubt, lacksOnlyPeers = false } = log.recovery;
+  await log.setQuarantine(lacksOnlyPeers || (damage ?? doubt) === null ? LOSS_OF_PEERS : reason);
   return reason;
 }
 

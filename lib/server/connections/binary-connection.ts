@@ -9,6 +9,7 @@ import {
   negotiateVersion,
   type Welcome,
 } from '../../../protocol/client/client-codec.ts';
+import { encodePositions } from '../../../protocol/client/position.ts';
 import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { welcomeOf } from '../../client/link/local-channel.ts';
@@ -20,9 +21,13 @@ import { Hold } from './flow.ts';
 /** Questions about the node and the cluster, which no rate limits. */
 const FREE_KINDS: ReadonlySet<number> = new Set([Kind.ping, Kind.status, Kind.admin, Kind.login]);
 
+/** A busy connection is told its position once in so much of the cluster's time. */
+const POSITION_MS = 10;
+
 /** A client of the binary protocol: preamble, welcome, then frames in both directions, which need no translation. */
 export class BinaryConnection extends Connection {
   readonly protocol = 'binary';
+  #nextPositionMs = 0;
 
   /** @param head has the whole preamble, unless the client did not send it in time */
   override start(head: Buffer): void {
@@ -63,6 +68,11 @@ export class BinaryConnection extends Connection {
   }
 
   protected sendAnswers(frames: ByteWriter): void {
+    const state = this.intake.wantsPositions ? this.server.node.replica : undefined;
+    if (state !== undefined && state.timeMs >= this.#nextPositionMs && this.auth?.needsLogin !== true) {
+      this.#nextPositionMs = state.timeMs + POSITION_MS;
+      encodePositions(frames, [state.termStart, { index: state.appliedIndex, timeMs: state.timeMs }]);
+    }
     this.flow.send(frames);
   }
 
@@ -79,7 +89,8 @@ export class BinaryConnection extends Connection {
 
   #welcome(version: number): Welcome {
     const { auth } = this;
-    const welcome = { ...welcomeOf(this.server.node, version), limited: this.flow.meter.announce() };
+    const { node } = this.server;
+    const welcome: Welcome = { ...welcomeOf(node, version), limited: this.flow.meter.announce(), positions: node.replica && true };
     // The address of another node is only for clients that may use the cluster.
     if (auth?.needsLogin === true)
       return { ...welcome, leader: null, levels: welcome.levels && null, auth: 'required' };

@@ -22,6 +22,7 @@ import type { Sink } from '../../node/loop/replies.ts';
 import { NamespaceView, type ViewObserver } from '../../operations/namespace-view.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { ANONYMOUS, rightsOf } from '../access/caller.ts';
+import { WANTS_POSITIONS } from '../../../protocol/client/position.ts';
 import {
   LAST_ANSWERS_MS,
   type AuthContext,
@@ -83,6 +84,8 @@ export interface IntakeConnection extends Sink {
 export class Intake implements RequestHandler {
   /** Number of writes and queries so far: requests other than questions about the node and the cluster. */
   dataRequests = 0;
+  /** Whether the client has asked for `position` frames. */
+  wantsPositions = false;
   /** The part of the data that the connection reaches; null if nothing holds it back. */
   scope: Scope | null = null;
   readonly #server: ServerState;
@@ -200,6 +203,7 @@ export class Intake implements RequestHandler {
     const kind = frameKind(bytes, start);
     const isData = kind === Kind.query || isMergedKind(kind);
     this.#count(1);
+    if (kind === Kind.ping && frameFlags(bytes, start) === WANTS_POSITIONS) this.wantsPositions = true;
     if (isData) {
       this.dataRequests++;
       connection.flow.meter.note(bytes, start, end);

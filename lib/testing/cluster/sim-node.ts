@@ -365,7 +365,7 @@ export class SimNode {
         // The disk is checked from outside, so that the check does not count as one of the calls that can fail.
         exists: () => hasJournal(storage.disk, DATA_PATH),
         open: (events) =>
-          Promise.resolve(new DirectLogStore({ ...this.#logOptions(runtime, disk, journalPath, events), owner })),
+          Promise.resolve(new DirectLogStore({ ...this.#logOptions(runtime, disk, journalPath, events), owner, isJournal: true })),
       },
       release: () => Promise.resolve(),
     };

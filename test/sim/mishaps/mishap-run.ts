@@ -177,6 +177,8 @@ export async function runMishap(what: Case, seed: number, trace?: ScenarioOption
   simulation.trace('the files are back');
   for (const [i, each] of mishaps.entries()) each.undo(goneOn.has(cluster.victims[i]!));
   await cluster.start();
+  // The nodes exchange the changes of CRDTs that a kill has kept from spreading.
+  await simulation.run(3000);
   for (let i = 0; i < 20 && cluster.complaints().length > 0; i++) await simulation.run(500);
   assert.equal(cluster.complaints().join('; '), '', `with the files back: ${cluster.complaints().join('; ')}`);
   assert.ok((await cluster.check(true)) && (await cluster.work(2)), 'calls fail although the files are back');

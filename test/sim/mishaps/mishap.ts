@@ -16,13 +16,17 @@ export const FILES = {
   'page files': /\.pages$/,
   'pages/': /^data\/pages\//,
   'journal segments': /^data\/merged\/log\/.*\.log$/,
+  'merged/': /^data\/merged\//,
+  'journal mark': /^data\/journal-mark$/,
   'journal vote': /^data\/merged\/vote$/,
 } as const;
 export type FileKind = keyof typeof FILES;
 
-/** `newer` keeps these files, and replaces all others with older ones. */
+/** `newer` keeps these files, and replaces the others with older ones. The journal stays: it has a history of its own. */
 export const MISHAPS = ['deleted', 'cut', 'older', 'newer', "another node's", 'unreadable'] as const;
 export type MishapKind = (typeof MISHAPS)[number];
+
+const OF_JOURNAL = /^data\/(merged\/|journal-mark)/;
 
 export type Copy = ReadonlyMap<string, Uint8Array>;
 
@@ -43,9 +47,9 @@ export class Mishap {
     const before = (this.#before = copyOf(disk));
     const isCopied = kind === 'older' || kind === 'newer' || kind === "another node's";
     const all = [...new Set([...before.keys(), ...(isCopied ? source.keys() : [])])].filter(
-      (path) => FILES[file].test(path) !== (kind === 'newer'),
+      (path) => (kind === 'newer' ? !FILES[file].test(path) && !OF_JOURNAL.test(path) : FILES[file].test(path)),
     );
-    const hitsAll = kind === 'newer' || file === 'pages/' || random.next() < 0.5;
+    const hitsAll = kind === 'newer' || file.endsWith('/') || random.next() < 0.5;
     this.paths = hitsAll ? all : all.splice(below(random, all.length), 1);
     // `cp` writes into the file that a node has open, and `rsync` puts another in its place.
     const isInPlace = random.next() < 0.5;

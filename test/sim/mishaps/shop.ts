@@ -80,6 +80,6 @@ export class Shop {
 async function openJobs(client: Client): Promise<number[]> {
   const orders: number[] = [];
   for (const state of ['waiting', 'taken'] as const)
-    for await (const { value } of client.queue<number>('mail').list(state)) orders.push(value);
+    for await (const { value } of client.queue<number>('mail').list(state)) orders.push(value!);
   return orders;
 }

@@ -188,7 +188,7 @@ export class JournalCompaction {
   /** Rejects if files are gone and the last snapshot has failed to replace them: no further change may be acknowledged. */
   async replaceGoneFiles(): Promise<void> {
     const { store } = this.#stored;
-    const gone = (await store.checkFiles(0, false)).gone.find((damage) => isNeeded(damage, store));
+    const gone = (await store.checkFiles(Infinity, false)).gone.find((damage) => isNeeded(damage, store));
     if (gone !== undefined && this.#lacksFiles && this.failure !== null) throw this.failure;
     if (gone !== undefined && !this.#lacksFiles)
       this.#deps.logger.error({ code: 'FILES_MISSING', ...gone }, 'CRDT data is being written again');

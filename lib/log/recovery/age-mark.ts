@@ -1,11 +1,15 @@
+import { posix } from 'node:path';
 import type { Index, Term } from '../../core/types.ts';
-import { PAGE_DIRECTORY } from '../directory-layout.ts';
+import { JOURNAL_DIRECTORY, PAGE_DIRECTORY } from '../directory-layout.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
 import { type Disk, readAt, withFile, writeFully } from '../disk/disk.ts';
 import { decodeCheckedLine, encodeCheckedLine } from '../parity/checked-file.ts';
 
-/** Whose page files these are, and how far that node had come. `pages/` may be a volume of its own, and get mixed up. */
-export interface PageOwner {
+/**
+ * How far a log had come, recorded in a place that may be copied or mounted apart from it. The mark of a node's log is in
+ * `pages/`, and also says whose page files these are. That of its journal is in the data directory.
+ */
+export interface AgeMark {
   /** See `ownerOf`. */
   readonly owner: number;
   readonly term: Term;
@@ -17,17 +21,23 @@ const FORMAT = 1;
 /** The file has a fixed size within one sector, so that it can be overwritten in place. */
 const BYTES = 128;
 
-export function pageOwnerPath(dataPath: string): string {
-  return `${dataPath}/${PAGE_DIRECTORY}/owner`;
+/** `path` is the directory that has `log/`. */
+export function ageMarkPath(path: string, isJournal = false): string {
+  return isJournal ? `${posix.dirname(path)}/journal-mark` : `${path}/${PAGE_DIRECTORY}/owner`;
+}
+
+/** Whether a data directory once had a journal, and has none now. */
+export function lacksJournal(disk: Disk, dataPath: string, owner: number): boolean {
+  const path = `${dataPath}/${JOURNAL_DIRECTORY}`;
+  return !disk.exists(path) && readAgeMark(disk, ageMarkPath(path, true))?.owner === owner;
 }
 
 /** Returns null if the file is missing, as earlier versions leave it, or damaged. Then it proves nothing. */
-export function readPageOwner(disk: Disk, dataPath: string): PageOwner | null {
-  const path = pageOwnerPath(dataPath);
+export function readAgeMark(disk: Disk, path: string): AgeMark | null {
   if (!disk.exists(path)) return null;
   try {
     const bytes = withFile(disk, disk.open(path, 'read'), (fd) => readAt(disk, fd, 0, BYTES));
-    const found = decodeCheckedLine(bytes) as (PageOwner & { readonly format: unknown }) | undefined;
+    const found = decodeCheckedLine(bytes) as (AgeMark & { readonly format: unknown }) | undefined;
     return found?.format === FORMAT ? found : null;
   } catch (error) {
     if (diskErrorCode(error) !== 'EIO') throw error;
@@ -36,8 +46,7 @@ export function readPageOwner(disk: Disk, dataPath: string): PageOwner | null {
 }
 
 /** It is not synced, because appends would wait for that. What a power cut leaves is older, and so still true. */
-export function writePageOwner(disk: Disk, dataPath: string, { owner, term, index }: PageOwner): void {
-  const path = pageOwnerPath(dataPath);
+export function writeAgeMark(disk: Disk, path: string, { owner, term, index }: AgeMark): void {
   const bytes = Buffer.alloc(BYTES, '\n');
   bytes.set(encodeCheckedLine({ format: FORMAT, owner, term, index }));
   withFile(disk, disk.open(path, disk.exists(path) ? 'write' : 'create'), (fd) => writeFully(disk, fd, [bytes], 0));
@@ -46,6 +55,6 @@ export function writePageOwner(disk: Disk, dataPath: string, { owner, term, inde
 export function describeForeignPages(dataPath: string): string {
   return (
     `${dataPath}/${PAGE_DIRECTORY} belongs to another node. Mount or copy this node's own, and start it again. ` +
-    `If you are sure that these are its page files, delete ${pageOwnerPath(dataPath)}`
+    `If you are sure that these are its page files, delete ${ageMarkPath(dataPath)}`
   );
 }

@@ -1,0 +1,27 @@
+import type { Position } from '../../../protocol/client/position.ts';
+import { warnOnce } from '../../util/warn-once.ts';
+
+/**
+ * Notices that a cluster has gone back in time. If all of its files are replaced by older ones, no node can tell. But it then
+ * writes entries a second time, at a later time than the client has seen them. A node that only lags never shows that.
+ */
+export class RollbackWatch {
+  #clusterId = '';
+  /** The furthest position that any node has told. */
+  #seen: Position | null = null;
+
+  hear(clusterId: string, position: Position): void {
+    const seen = clusterId === this.#clusterId ? this.#seen : null;
+    if (seen !== null && position.index <= seen.index) {
+      if (position.timeMs <= seen.timeMs) return;
+      warnOnce(
+        'CORDWOOD_WENT_BACK',
+        `the cluster ${clusterId} has gone back in time: this client has seen entry ${seen.index}, and entry ${position.index} ` +
+          'has been written since. Acknowledged writes may be lost, and ids and fencing tokens may repeat. If its disks were ' +
+          'rolled back by mistake, stop the nodes and put the newer data back, or restore a backup',
+      );
+    }
+    this.#clusterId = clusterId;
+    this.#seen = position;
+  }
+}

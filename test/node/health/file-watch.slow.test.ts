@@ -1,0 +1,85 @@
+// What the simulator's mishaps cannot show: real descriptors, whole folders, and clients over TCP.
+import fs from 'node:fs';
+import t, { type Test } from 'tap';
+import { Client } from '../../../lib/built-in/client.ts';
+import { RaftNode } from '../../../lib/built-in/node.ts';
+import { startServer } from '../../../lib/built-in/server.ts';
+import { silent } from '../../../lib/util/logger.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
+
+async function singleNode(t: Test) {
+  const dataDir = `${testDir(t)}/data`;
+  const [peerPort, port] = await freePorts(2);
+  const options = { id: 1, cluster: [`127.0.0.1:${peerPort}`], dataDir, logger: silent };
+  return {
+    dataDir,
+    port: port!,
+    remove: (...names: string[]): void => {
+      for (const name of names) fs.rmSync(`${dataDir}/${name}`, { recursive: true });
+    },
+    use: async <T>(action: (client: Client, node: RaftNode) => Promise<T>): Promise<T> => {
+      const node = await RaftNode.start(options);
+      const client = Client.local(node);
+      return action(client, node).finally(() => client.close().finally(() => node.close()));
+    },
+  };
+}
+
+const add = (client: Client): Promise<unknown[]> => Promise.all([client.counter('c').add(1), client.merged.counter('c').add(1)]);
+
+t.test('a node writes deleted files and folders again: while it runs, and when it stops', async (t) => {
+  const { dataDir, remove, use } = await singleNode(t);
+  const all = ['log', 'snapshots', 'vote', 'identity', 'identity.parity', 'merged'];
+  const hasSnapshot = (folder: string): boolean =>
+    fs.existsSync(folder) && fs.readdirSync(folder).some((name) => name.endsWith('.snap.parity'));
+  await use(async (client) => {
+    await add(client);
+    remove(...all);
+    await until('new files', () => [`${dataDir}/snapshots`, `${dataDir}/merged/snapshots`].every(hasSnapshot));
+    await add(client);
+  });
+  await use(async (client, node) => {
+    t.strictSame(await add(client), [3, 3]);
+    remove(...all);
+    await node.close({ transfer: false });
+    t.equal(node.failure, null);
+  });
+  t.strictSame(await use(add), [4, 4]);
+
+  fs.renameSync(`${dataDir}/merged`, `${dataDir}/aside`);
+  await t.rejects(use(add), { code: 'LOG_DAMAGED', message: /merged.*put it back/ });
+  fs.renameSync(`${dataDir}/aside`, `${dataDir}/merged`);
+  await use(async (client, node) => {
+    t.strictSame(await add(client), [5, 5]);
+    remove('');
+    await node.close();
+    t.match(node.failure, { code: 'LOG_FAILED', message: /moved, removed or replaced/ });
+    t.notOk(fs.existsSync(dataDir));
+  });
+});
+
+t.test('a client warns of a cluster that has gone back in time, and not of a restart', async (t) => {
+  const { dataDir, port, remove, use } = await singleNode(t);
+  const codes: string[] = [];
+  t.capture(process, 'emitWarning', (_: string, { code }: { code: string }) => codes.push(code));
+  let remote: Client | undefined;
+  t.teardown(() => remote?.close());
+  const serve = (writes: number): Promise<unknown> =>
+    use(async (local, node) => {
+      for (let i = 0; i < writes; i++) await local.counter('c').add(1);
+      const server = await startServer({ node, listen: { port } });
+      remote ??= await Client.connect({ addresses: [`127.0.0.1:${port}`] });
+      return remote.counter('c').get().finally(() => server.close());
+    });
+  await serve(1);
+  fs.cpSync(dataDir, `${dataDir}-older`, { recursive: true });
+  t.equal(await serve(1), 2);
+  t.strictSame(codes, []);
+  remove('');
+  fs.renameSync(`${dataDir}-older`, dataDir);
+  // By the time the client is back, the log is longer than it ever was.
+  t.equal(await serve(10), 11);
+  t.strictSame(codes, ['CORDWOOD_WENT_BACK']);
+});
