@@ -288,6 +288,8 @@ export interface Recovery {
   readonly lastTimeMs: number;
   /** @internal Page files that a snapshot may name which is unreadable or missing. They are kept until there is a new one. */
   readonly doubtfulPages?: readonly number[];
+  /** @internal Set if the damage shows that the node once had a newer state, which may need the present page files. */
+  readonly isOutdated?: boolean;
   /** @internal The page files up to this number are missing and no longer needed. They may come back, so no new file takes their names. */
   readonly lastMissingPage?: number;
   /** @internal */

@@ -12,6 +12,8 @@ const INHERITED_FILE = 'inherited';
 /** The place of a node's journal (journal-format.ts). */
 export interface JournalFiles {
   exists(): boolean;
+  /** See `hasJournalMark`. */
+  readonly hadMark?: boolean;
   /** Opens the journal, or creates an empty one if there is none. */
   open(events: LogEvents): Promise<LogStore>;
   /** See `inheritedJournal`. */

@@ -153,6 +153,7 @@ export function openLogFiles(
     ...(corrected.length > 0 ? { mended: corrected } : {}),
     ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
     ...(shortPages && { shortPages }),
+    ...(outdated !== null || engine.image.prevIndex > base.index ? { isOutdated: true } : {}),
     ...(replaceablePages && { lastMissingPage }),
     hardStateKnown: recovered.damage === null || typeof votes !== 'string',
   };

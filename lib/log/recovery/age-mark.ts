@@ -26,10 +26,9 @@ export function ageMarkPath(path: string, isJournal = false): string {
   return isJournal ? `${posix.dirname(path)}/journal-mark` : `${path}/${PAGE_DIRECTORY}/owner`;
 }
 
-/** Whether a data directory once had a journal, and has none now. */
-export function lacksJournal(disk: Disk, dataPath: string, owner: number): boolean {
-  const path = `${dataPath}/${JOURNAL_DIRECTORY}`;
-  return !disk.exists(path) && readAgeMark(disk, ageMarkPath(path, true))?.owner === owner;
+/** Whether a data directory has had a journal, and no operator has given that up. */
+export function hasJournalMark(disk: Disk, dataPath: string, owner: number): boolean {
+  return readAgeMark(disk, ageMarkPath(`${dataPath}/${JOURNAL_DIRECTORY}`, true))?.owner === owner;
 }
 
 /** Returns null if the file is missing, as earlier versions leave it, or damaged. Then it proves nothing. */

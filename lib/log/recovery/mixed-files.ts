@@ -29,7 +29,7 @@ export function checkAge(
   const { note = null, state = null } = typeof votes === 'string' ? {} : votes;
   // A node in quarantine knows that it lacks entries, and is fetching them.
   const isHealing = state !== null && state.quarantine !== null && !isLossOfVotes(state.quarantine);
-  if (mark === null || isHealing) return null;
+  if (mark === null || (isHealing && !isJournal)) return null;
   const term = Math.max(state?.hardState.term ?? 0, log?.hardState.term ?? 0);
   const index = Math.max(note?.index ?? 0, snapshots.latest?.meta.index ?? 0, log?.image.lastIndex ?? 0);
   if (mark.term <= term && mark.index <= index) return null;

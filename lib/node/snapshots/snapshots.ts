@@ -109,7 +109,7 @@ export class Snapshots {
   get isHeld(): boolean {
     const { answers, core, pageRepair, state } = this.#deps;
     return (
-      core.installing || state.pager.failure !== null || pageRepair.holdsSnapshots || answers.holdsSnapshots
+      this.#isOutdated || core.installing || state.pager.failure !== null || pageRepair.holdsSnapshots || answers.holdsSnapshots
     );
   }
 
@@ -297,6 +297,12 @@ export class Snapshots {
         'no snapshot could be taken at the stop, so the next start replays the log',
       );
     }
+  }
+
+  /** A snapshot of an outdated state would free page files that the right one needs, once an operator has put that back. */
+  get #isOutdated(): boolean {
+    const { core, log } = this.#deps;
+    return core.quarantined && log.recovery.isOutdated === true && log.snapshots.commits === 0;
   }
 
   /** Whether the version of the machine that is in force could not read a snapshot of this code. */

@@ -1,5 +1,4 @@
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { PageDevice } from '../../bytes/paging/page-device.ts';
 import type { PageFileSizes } from '../../bytes/paging/page-files.ts';
@@ -39,8 +38,6 @@ import { startFailure } from './start-failure.ts';
 export const REPAIRED_FROM_PARITY =
   'damage at rest: a file has been repaired from its parity, and nothing is lost';
 
-const NO_JOURNAL = 'the folder merged, which holds the CRDT data, is missing from the data directory';
-
 /** The environment in which a node runs: files and a network, real or simulated. */
 export interface Environment {
   readonly clusterId: string;
@@ -66,8 +63,6 @@ export interface Environment {
   findings?(): readonly Finding[];
   /** Absent if nobody can touch the files, so that they are not watched. */
   readonly checkDirectory?: CheckDirectory;
-  /** Whether the directory once had a journal, and has none now. */
-  readonly lacksJournal?: boolean;
   /** How often one of the directory's small files has been repaired. */
   repairedFiles?(): number;
   /** The certificates for connections with other nodes. Absent if there are none. */
@@ -182,10 +177,6 @@ async function assemble(
   const bootstrap = environment.bootstrap ?? resolved.bootstrap;
   const known = newestConfig(log.recovery, bootstrap);
   const alone = isAlone(id, known, memory);
-  if (environment.lacksJournal === true) {
-    if (alone) throw new CordwoodError('LOG_DAMAGED', `${NO_JOURNAL}: put it back, or delete the file journal-mark to go on without that data`);
-    logger.error({ code: 'MERGED_DAMAGED' }, NO_JOURNAL);
-  }
   const { ending } = log.recovery;
   // If the end is only a lower bound, an operator must be told that more may be lost.
   if (alone && (ending?.isExact === true || ending?.isSeen === true))

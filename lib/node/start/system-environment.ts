@@ -9,7 +9,7 @@ import { waitingDisk } from '../../log/directory/waiting-disk.ts';
 import { keepDescriptors } from '../../log/disk/descriptor-reserve.ts';
 import { outlastFault } from '../../log/disk/fault-wait.ts';
 import type { LogEvents } from '../../log/log-store.ts';
-import { lacksJournal } from '../../log/recovery/age-mark.ts';
+import { hasJournalMark } from '../../log/recovery/age-mark.ts';
 import { PageThread } from '../../log/thread/page-thread.ts';
 import { openLogStore, openJournalStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
@@ -121,7 +121,6 @@ export async function openSystemEnvironment(
       place: crc32(String(ino)),
       bootstrap: identity.joined === true ? nobody : bootstrapOf(identity.members),
       memory: directory.peers,
-      lacksJournal: lacksJournal(disk, directory.path, directory.owner),
       checkDirectory: async () => {
         const outcome = await directory.check();
         repairedFiles += outcome.rewritten.length;
@@ -144,6 +143,7 @@ export async function openSystemEnvironment(
       journal: {
         exists: () => hasJournal(disk, directory.path),
         open: (events) => openJournalStore({ directory, events, sizes: { lowSpaceBytes } }),
+        hadMark: hasJournalMark(disk, directory.path, directory.owner),
         inherited: () => inheritedJournal(disk, directory.path, identity.clusterId),
       },
       answers: new AnswerFiles(disk, `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),

@@ -24,6 +24,7 @@ import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { checkIdentity, createDirectory } from '../../log/directory/data-directory.ts';
 import { IDENTITY_FILE } from '../../log/directory/identity.ts';
 import { SmallFiles } from '../../log/directory/small-files.ts';
+import { hasJournalMark } from '../../log/recovery/age-mark.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import { SavedStates } from '../../log/directory/saved-states.ts';
@@ -364,6 +365,7 @@ export class SimNode {
       journal: {
         // The disk is checked from outside, so that the check does not count as one of the calls that can fail.
         exists: () => hasJournal(storage.disk, DATA_PATH),
+        hadMark: hasJournalMark(disk, DATA_PATH, owner),
         open: (events) =>
           Promise.resolve(new DirectLogStore({ ...this.#logOptions(runtime, disk, journalPath, events), owner, isJournal: true })),
       },

@@ -49,7 +49,7 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
   t.strictSame(await use(add), [4, 4]);
 
   fs.renameSync(`${dataDir}/merged`, `${dataDir}/aside`);
-  await t.rejects(use(add), { code: 'LOG_DAMAGED', message: /merged.*put it back/ });
+  await t.rejects(use(add), { code: 'LOG_DAMAGED', message: /merged.*Put the files back/ });
   fs.renameSync(`${dataDir}/aside`, `${dataDir}/merged`);
   await use(async (client, node) => {
     t.strictSame(await add(client), [5, 5]);

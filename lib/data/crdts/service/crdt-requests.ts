@@ -83,7 +83,7 @@ export class CrdtRequests {
   #empty: CrdtState | null = null;
   #isAccepted = false;
   #isClosed = false;
-  #waitsForRoom = false;
+  #obstacle: WriteRefusal | null = null;
   readonly #waiting: { readonly frame: Uint8Array; readonly recipient: Recipient }[] = [];
   #waitingBytes = 0;
   readonly #soon = new HeldAnswers();
@@ -101,13 +101,14 @@ export class CrdtRequests {
     this.replies = new Replies(deps.id);
   }
 
-  get waitsForRoom(): boolean {
-    return this.#waitsForRoom;
+  /** Why the journal cannot be opened now; null if nothing prevents it. */
+  get obstacle(): WriteRefusal | null {
+    return this.#obstacle;
   }
 
   /** Refuses all requests until `open` is called. Reads would miss data that this node has, or knows of. */
-  waitForRoom(): void {
-    this.#waitsForRoom = true;
+  refuseUntilOpen(obstacle: WriteRefusal): void {
+    this.#obstacle = obstacle;
     this.#handleWaiting();
   }
 
@@ -116,7 +117,7 @@ export class CrdtRequests {
     const { space } = this.#deps;
     if (this.#isClosed) return STOPPING;
     if (this.#drain.isClosed) return LEAVING;
-    if (this.#waitsForRoom) return NO_ROOM;
+    if (this.#obstacle !== null) return this.#obstacle;
     return this.#whyNotMember() ?? (space.low ? DISK_LOW : null);
   }
 
@@ -125,7 +126,7 @@ export class CrdtRequests {
     const isRead = frameKind(bytes, start) === Kind.mergedRead;
     const open = this.#open;
     // A read must not create files on every node.
-    const waits = open === null && (!isRead || this.#waiting.length > 0 || this.#waitsForRoom);
+    const waits = open === null && (!isRead || this.#waiting.length > 0 || this.#obstacle !== null);
     // A change that cannot be made may still be the repeat of one that was, so `#write` decides about that.
     const outsider = isRead || open === null ? this.#whyNotMember() : null;
     const refusal = outsider ?? (this.#isClosed ? STOPPING : waits ? this.#whyNoWait() : null);
@@ -143,7 +144,7 @@ export class CrdtRequests {
   open(data: OpenData): void {
     this.#open = data;
     this.#empty = null;
-    this.#waitsForRoom = false;
+    this.#obstacle = null;
     this.#handleWaiting();
   }
 
@@ -187,7 +188,7 @@ export class CrdtRequests {
 
   #whyNoWait(): WriteRefusal | null {
     if (this.#openSoon === null) return NO_FILES;
-    if (this.#waitsForRoom) return NO_ROOM;
+    if (this.#obstacle !== null) return this.#obstacle;
     return this.#waitingBytes > MAX_WAITING_BYTES ? TOO_MANY : null;
   }
 

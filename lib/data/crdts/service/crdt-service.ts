@@ -32,6 +32,7 @@ import type {
 import { Inheritance } from './inheritance.ts';
 import { Journal } from './journal.ts';
 import { MemberDrain, type MemberDrainDeps } from './member-drain.ts';
+import { describeDamage } from '../../../node/health/quarantine-guard.ts';
 import { type CrdtDecisionsDeps, CrdtDecisions } from './crdt-decisions.ts';
 import { emptyCrdts, JournalCompaction, recoverCrdts, saveCrdts, type StoredCrdts } from './crdt-files.ts';
 import { CrdtRequests, type CrdtRequestsDeps, NO_ROOM } from './crdt-requests.ts';
@@ -48,7 +49,7 @@ export const crdtService: ServiceDefinition = {
   create: (node) => new CrdtService(node, node.journalFiles),
 };
 
-type CrdtServiceDeps = MemberDrainDeps & CrdtRequestsDeps & CrdtDecisionsDeps & Pick<CommonDeps, 'failed'>;
+type CrdtServiceDeps = MemberDrainDeps & CrdtRequestsDeps & CrdtDecisionsDeps & Pick<CommonDeps, 'failed' | 'options'>;
 
 /** The data of a node that has some, and the parts that work on it. */
 interface OpenCrdts extends StoredCrdts {
@@ -100,8 +101,10 @@ class CrdtService implements NodeService {
   /** Null as long as this node has never heard of CRDT data. */
   #opening: Promise<OpenCrdts> | null = null;
   #inheritance: Inheritance | null = null;
-  /** Lets the start of the node go on while the journal waits for room. */
-  #onNoRoom: () => void = () => undefined;
+  /** Lets the start of the node go on while the journal waits for room, or for a copy. */
+  #onWaiting: () => void = () => undefined;
+  /** Whether a member has shown that its own journal is open. */
+  #hasMetCopy = false;
   readonly #closed = new AbortController();
 
   /** Without `files`, this node can have no CRDT data. */
@@ -120,9 +123,10 @@ class CrdtService implements NodeService {
   async start(): Promise<void> {
     const files = this.#files;
     const inherited = files?.inherited?.() ?? null;
-    if (files === undefined || (!files.exists() && inherited === null)) return;
+    if (files === undefined || (!files.exists() && files.hadMark !== true && inherited === null)) return;
+    const waiting = new Promise<void>((resolve) => (this.#onWaiting = resolve));
     const opening = (this.#opening = this.#begin(files));
-    await Promise.race([opening, new Promise<void>((resolve) => (this.#onNoRoom = resolve))]);
+    await Promise.race([opening, waiting]);
     opening.catch(this.#failed);
     if (inherited !== null) this.#inheritance = await Inheritance.read(this.#deps, inherited);
   }
@@ -145,17 +149,20 @@ class CrdtService implements NodeService {
       if (question.length > 0) this.#openSoon();
       this.#drain.answered(from, question);
     } else if (sync !== undefined) sync.handle(from, kind, bytes, start, end);
-    // Another node has CRDT data. This one requests it once its journal is open.
-    else this.#openSoon();
+    else {
+      // Another node has CRDT data. This one requests it once its journal is open.
+      this.#hasMetCopy = true;
+      this.#openSoon();
+    }
   }
 
   checkRemoval(leaving: readonly NodeId[]): void {
-    if (leaving.length > 0) this.#checkRoom();
+    if (leaving.length > 0) this.#checkOpens();
     this.#drain.mustReach(leaving);
   }
 
   async prepareRemoval(leaving: readonly NodeId[], limits: WaitLimits): Promise<void> {
-    if (leaving.length > 0) this.#checkRoom();
+    if (leaving.length > 0) this.#checkOpens();
     await this.#drain.collect(leaving, limits);
   }
 
@@ -199,6 +206,8 @@ class CrdtService implements NodeService {
 
   /** Yields the problems with the CRDT data since the start of the node. */
   *findings(): Generator<Finding> {
+    const { obstacle } = this.#requests;
+    if (obstacle !== null && obstacle !== NO_ROOM) yield problem('disk', 'MERGED_DAMAGED', obstacle.message);
     if (this.#open === null) return;
     const { compaction, damage, parity, sync } = this.#open;
     yield* parity.findings();
@@ -220,7 +229,7 @@ class CrdtService implements NodeService {
 
   /** Returns a view of the current data, for a backup; null if there is none. */
   backup(): CrdtView | null {
-    this.#checkRoom();
+    this.#checkOpens();
     const open = this.#open ?? this.#lastOpen;
     return open && saveCrdts(open);
   }
@@ -249,17 +258,17 @@ class CrdtService implements NodeService {
     if (this.#deps.core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node does not lead');
     // Even if this node has no CRDT data, another one may have the name, and would bring it back.
     this.#openSoon();
-    this.#checkRoom();
+    this.#checkOpens();
     await this.#opening;
     if (this.#closed.signal.aborted) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
     await this.#open?.decisions.drop(what, since);
   }
 
-  /** Waits until everything is on the disk, unless that is full, and closes the files. */
   async checkFiles(): Promise<void> {
     await this.#open?.compaction.replaceGoneFiles();
   }
 
+  /** Waits until everything is on the disk, unless that is full, and closes the files. */
   async close(): Promise<void> {
     const { runtime, space } = this.#deps;
     this.#closed.abort();
@@ -299,9 +308,10 @@ class CrdtService implements NodeService {
     if (!this.#closed.signal.aborted) this.#deps.failed(error);
   };
 
-  /** @throws CordwoodError `DISK_FULL` while the journal cannot be opened */
-  #checkRoom(): void {
-    if (this.#requests.waitsForRoom) throw new CordwoodError('DISK_FULL', NO_ROOM.message);
+  /** @throws CordwoodError `DISK_FULL` or `BUSY` while the journal cannot be opened */
+  #checkOpens(): void {
+    const { obstacle } = this.#requests;
+    if (obstacle !== null) throw new CordwoodError(obstacle === NO_ROOM ? 'DISK_FULL' : 'BUSY', obstacle.message);
   }
 
   #openSoon(): void {
@@ -319,9 +329,9 @@ class CrdtService implements NodeService {
         return await files.open(events);
       } catch (error) {
         if (isDiskFull(error)) {
-          if (!this.#requests.waitsForRoom) logger.error({ err: error }, NO_ROOM.message);
-          this.#requests.waitForRoom();
-          this.#onNoRoom();
+          if (this.#requests.obstacle !== NO_ROOM) logger.error({ err: error }, NO_ROOM.message);
+          this.#requests.refuseUntilOpen(NO_ROOM);
+          this.#onWaiting();
         } else if (!lackedDescriptors(error)) throw error;
         else logger.warn({ err: error }, 'CRDTs wait until the process can open files again');
       }
@@ -331,11 +341,29 @@ class CrdtService implements NodeService {
     }
   }
 
+  /**
+   * Resolves when a member has shown that it has a journal. Until then, a missing or damaged one is not replaced: the same
+   * may have happened on all nodes, and the files may come back.
+   */
+  async #awaitCopy(what: string): Promise<void> {
+    const { core, logger, options, runtime } = this.#deps;
+    const advice = 'Put the files back. To go on with what is left, delete the file journal-mark and start the node again';
+    if (core.config.members.length === 1) throw new CordwoodError('LOG_DAMAGED', `${what}. ${advice}`);
+    const message = `${what}. CRDTs wait for a member that has them: start all members. ${advice}`;
+    logger.error({ code: 'MERGED_DAMAGED' }, message);
+    this.#requests.refuseUntilOpen({ status: Status.busy, message });
+    this.#onWaiting();
+    const { signal } = this.#closed;
+    while (!this.#hasMetCopy && !signal.aborted) await pause(runtime, options.heartbeatMs, signal);
+    if (signal.aborted) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
+  }
+
   async #begin(files: JournalFiles): Promise<OpenCrdts> {
     const deps = this.#deps;
     const { id, logger, runtime } = deps;
     const { replies } = this.#requests;
     let open: OpenCrdts | null = null;
+    if (files.hadMark === true && !files.exists()) await this.#awaitCopy('the folder merged, with the CRDT data, is missing');
     const store = await this.#openStore(files, {
       onDurable: (ticket) => open?.journal.durable(ticket),
       onFailure: (error) => {
@@ -350,7 +378,10 @@ class CrdtService implements NodeService {
     // Every start writes as a new replica, so no change number is ever used twice.
     const words = Uint32Array.of(runtime.random(), runtime.random(), runtime.random());
     const state = emptyCrdts(replicaId(id, new Uint8Array(words.buffer)));
-    const { damage, lastIndex } = await recoverCrdts(store, state, deps).catch(async (error: unknown) => {
+    const recover = (): ReturnType<typeof recoverCrdts> => recoverCrdts(store, state, deps);
+    const found = files.hadMark === true && deps.core.config.members.length > 1 ? store.recovery.damage : null;
+    const recovering = found === null || this.#hasMetCopy ? recover() : this.#awaitCopy(describeDamage(found)).then(recover);
+    const { damage, lastIndex } = await recovering.catch(async (error: unknown) => {
       await store.close();
       throw error;
     });
