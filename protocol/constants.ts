@@ -114,6 +114,9 @@ export const RightsOfKind: {
   keyedMergedWrite: ['write'],
 };
 
+/** The flag of a `ping` with which a client asks for `position` frames. */
+export const WANTS_POSITIONS = 0x40;
+
 /** Consistency levels of a query, sent in its `flags`. */
 export const ReadLevel = { linearizable: 0, lease: 1, bounded: 2, local: 3 } as const;
 export type ReadLevel = (typeof ReadLevel)[keyof typeof ReadLevel];

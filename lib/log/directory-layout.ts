@@ -20,7 +20,12 @@ export function hasJournal(disk: Pick<Disk, 'exists'>, path: string): boolean {
 export const ANSWERS_DIRECTORY = 'answers';
 
 /** The checksum stored in every file of a node, so that files of another node are noticed. */
-export function ownerOf(of: { clusterId: string; nodeId: NodeId; incarnation: string; owner?: number }): number {
+export function ownerOf(of: {
+  clusterId: string;
+  nodeId: NodeId;
+  incarnation: string;
+  owner?: number;
+}): number {
   return of.owner ?? crc32(`${of.clusterId}\n${of.nodeId}\n${of.incarnation}`);
 }
 /** With this file, an operator gives up all page files that are missing at the next start. */

@@ -331,7 +331,10 @@ export interface CheckedFiles {
 }
 
 /** Whether a start would miss a damaged file, because no snapshot covers it yet. */
-export function isNeeded({ coveredBy = Infinity }: LogDamage, { snapshots }: Pick<LogStore, 'snapshots'>): boolean {
+export function isNeeded(
+  { coveredBy = Infinity }: LogDamage,
+  { snapshots }: Pick<LogStore, 'snapshots'>,
+): boolean {
   return coveredBy > (snapshots.latest?.meta.index ?? 0);
 }
 

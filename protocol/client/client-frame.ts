@@ -6,6 +6,7 @@ import {
   Limits,
   ReadLevel,
   Status,
+  WANTS_POSITIONS,
   WRITE_HEADER_BYTES,
 } from '../constants.ts';
 
@@ -148,7 +149,9 @@ export function readMistake(bytes: Uint8Array, start: number, end: number): Head
     return malformed('the reserved bytes are not 0, which only a query of level 2 may have');
   if (kind === Kind.query) return flags <= ReadLevel.local ? null : unsupported(`consistency level ${flags}`);
   if (!isReadKind(kind)) return unsupported(`request of kind 0x${kind.toString(16)}`);
-  return flags === 0 ? null : malformed('flags is not 0');
+  return flags === 0 || (kind === Kind.ping && flags === WANTS_POSITIONS)
+    ? null
+    : malformed('flags is not 0');
 }
 
 function malformed(message: string): HeaderMistake {

@@ -1,5 +1,5 @@
 import { type ByteWriter, readU64 } from '../byte-writer.ts';
-import { FRAME_HEADER_BYTES, Kind } from '../constants.ts';
+import { FRAME_HEADER_BYTES, Kind, WANTS_POSITIONS } from '../constants.ts';
 import { CordwoodError } from '../errors.ts';
 import { beginFrame, endFrame } from './client-frame.ts';
 
@@ -9,8 +9,6 @@ export interface Position {
   readonly timeMs: number;
 }
 
-/** The flag of a `ping` with which a client asks for `position` frames. */
-export const WANTS_POSITIONS = 1;
 const POSITION_BYTES = 16;
 
 export function encodePositionRequest(out: ByteWriter): void {

@@ -255,6 +255,16 @@ golden(
     answer('12, possibly without changes of node 3', Status.ok, [12, [3]]),
     answer('logged in', Status.ok, { name: 'ci', rights: ['read', 'write'], leader }),
     { name: 'notice of a rate', fields: { ...read('notice', { requestId: 0 }), body: { limited: true } } },
+    {
+      name: 'position',
+      fields: read('position', {
+        requestId: 0,
+        positions: [
+          { index: 3, timeMs: 1_767_323_045_678 },
+          { index: 9, timeMs: 1_767_323_046_000 },
+        ],
+      }),
+    },
     answer('not known', Status.unauthorized, {
       code: 'UNAUTHENTICATED',
       message: 'the token is not valid',

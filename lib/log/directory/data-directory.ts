@@ -93,7 +93,9 @@ export class DataDirectory {
         !disk.exists(`${directory}/${IDENTITY_FILE}`) ||
         (options.join === undefined && forgetUnused(disk, directory, options.clusterId));
       if (isNew) createDirectory(disk, directory, options, await options.join?.());
-      const files = new SmallFiles(disk, directory, (identity) => checkIdentity(identity, options, directory));
+      const files = new SmallFiles(disk, directory, (identity) =>
+        checkIdentity(identity, options, directory),
+      );
       disk.faults = null;
       return new DataDirectory(directory, files, isNew, lock);
     });
@@ -166,7 +168,9 @@ export class DataDirectory {
     );
     const lost = await this.#whyLost();
     if (lost !== null) throw lost;
-    return this.#isClosed || areInPlace.every(Boolean) ? { rewritten: [], gone: [] } : this.files.restore(new NodeDisk());
+    return this.#isClosed || areInPlace.every(Boolean)
+      ? { rewritten: [], gone: [] }
+      : this.files.restore(new NodeDisk());
   }
 
   /** Repairs `identity` and `peers` from their parity, or the other way round. Returns the files that were damaged. */
@@ -200,7 +204,7 @@ export class DataDirectory {
 
   async #checkLock(): Promise<CordwoodError | null> {
     try {
-      if (this.#isClosed || await this.#lock.isVisible()) return null;
+      if (this.#isClosed || (await this.#lock.isVisible())) return null;
       if ((await incarnationAt(this.path)) !== this.identity.incarnation) {
         const message = `${this.path} was moved, removed or replaced while its node ran; start the node where its data is`;
         return new CordwoodError('LOG_FAILED', message);
@@ -347,7 +351,11 @@ function isPristine(disk: Disk, logDirectory: string, owner = ownerOfSegments(di
 }
 
 /** Refuses the directory of another node, or of another state machine. */
-export function checkIdentity(identity: Identity, options: Pick<DataDirectoryOptions, 'nodeId' | 'machine'>, directory: string): void {
+export function checkIdentity(
+  identity: Identity,
+  options: Pick<DataDirectoryOptions, 'nodeId' | 'machine'>,
+  directory: string,
+): void {
   if (identity.nodeId !== options.nodeId) {
     const message = `${directory} belongs to node ${identity.nodeId}, not to node ${options.nodeId}`;
     throw new CordwoodError('WRONG_NODE', message);

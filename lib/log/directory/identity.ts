@@ -1,7 +1,12 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
-import { decodeCheckedLine, encodeCheckedLine, readCheckedFile, writeCheckedFile } from '../parity/checked-file.ts';
+import {
+  decodeCheckedLine,
+  encodeCheckedLine,
+  readCheckedFile,
+  writeCheckedFile,
+} from '../parity/checked-file.ts';
 
 /**
  * The node and cluster a directory belongs to. Written when the directory is created, and again when the cluster

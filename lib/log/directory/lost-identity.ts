@@ -26,7 +26,11 @@ export function storedIdentity(disk: Disk, path: string): Identity | null {
  * the node and its incarnation, and the log lists the members. `others` are the identities of the directories beside it.
  * Returns null if there is no log, or if it belongs to none of their clusters.
  */
-export function identityFromLog(disk: Disk, report: DirectoryReport, others: readonly Identity[]): Identity | null {
+export function identityFromLog(
+  disk: Disk,
+  report: DirectoryReport,
+  others: readonly Identity[],
+): Identity | null {
   const directory = `${report.path}/${LOG_DIRECTORY}`;
   const owner = disk.exists(directory) ? ownerOfSegments(disk, directory) : undefined;
   if (owner === undefined || report.config === null) return null;
@@ -35,7 +39,8 @@ export function identityFromLog(disk: Disk, report: DirectoryReport, others: rea
   const candidates = members.map(({ id, incarnation = UNKNOWN }) => ({ nodeId: id, incarnation }));
   for (const { clusterId, machine } of others) {
     const own = candidates.find((each) => ownerOf({ clusterId, ...each }) === owner);
-    if (own !== undefined) return { ...rest, ...own, clusterId, ...(machine === undefined ? {} : { machine }) };
+    if (own !== undefined)
+      return { ...rest, ...own, clusterId, ...(machine === undefined ? {} : { machine }) };
   }
   // A node does not meet itself.
   const own = candidates.find(({ nodeId }) => !report.peers.some(([id]) => id === nodeId));

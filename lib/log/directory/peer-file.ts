@@ -2,7 +2,12 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
-import { decodeCheckedLine, encodeCheckedLine, readCheckedFile, writeCheckedFile } from '../parity/checked-file.ts';
+import {
+  decodeCheckedLine,
+  encodeCheckedLine,
+  readCheckedFile,
+  writeCheckedFile,
+} from '../parity/checked-file.ts';
 
 export const PEER_FILE = 'peers';
 const VERSION = 1;
@@ -103,7 +108,12 @@ export class PeerFile {
 
   #replace(next: Remembered): void {
     const given = next.given.size === 0 ? {} : { given: sorted(next.given) };
-    const bytes = encodeCheckedLine({ format: VERSION, peers: sorted(next.peers), ...given, isPartial: next.isPartial });
+    const bytes = encodeCheckedLine({
+      format: VERSION,
+      peers: sorted(next.peers),
+      ...given,
+      isPartial: next.isPartial,
+    });
     writeCheckedFile(this.#disk, this.#directory, PEER_FILE, bytes);
     this.#known = { ...next, bytes };
   }

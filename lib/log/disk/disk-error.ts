@@ -80,7 +80,8 @@ export function unreadable(error: unknown): string {
 
 /** Same as `diskError`, for an error while reading `what`: `LOG_DAMAGED` if the disk cannot read it. */
 export function readError(error: unknown, what: string): CordwoodError {
-  if (isOutOfReach(error)) return new CordwoodError('LOG_DAMAGED', `${what}: ${messageOf(error)}`, { cause: error });
+  if (isOutOfReach(error))
+    return new CordwoodError('LOG_DAMAGED', `${what}: ${messageOf(error)}`, { cause: error });
   if (diskErrorCode(error) !== 'EIO') return diskError(error);
   return new CordwoodError('LOG_DAMAGED', `${what}: ${UNREADABLE}`, { cause: error });
 }

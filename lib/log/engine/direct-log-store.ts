@@ -88,7 +88,12 @@ export class DirectLogStore implements LogStore {
     const sizes = { ...defaultLogSizes, reserveBytes: 0, ...options.sizes };
     const owner = options.owner ?? 0;
     const { disk, path, random, events } = options;
-    const opened = openLogFiles(disk, path, { sizes, owner, random, peers: options.peers, isJournal: options.isJournal }, options.create ?? true);
+    const opened = openLogFiles(
+      disk,
+      path,
+      { sizes, owner, random, peers: options.peers, isJournal: options.isJournal },
+      options.create ?? true,
+    );
     this.recovery = opened.recovery;
     this.#engine = opened.engine;
     this.#mender = opened.mender;
@@ -167,7 +172,9 @@ export class DirectLogStore implements LogStore {
   checkFiles(committedIndex: Index, allPages: boolean): Promise<CheckedFiles> {
     return this.snapshots.checkWith(
       (needed) =>
-        this.#request((answer) => this.#scheduler.repair(() => this.#fileCheck.run({ ...needed, committedIndex }), answer)),
+        this.#request((answer) =>
+          this.#scheduler.repair(() => this.#fileCheck.run({ ...needed, committedIndex }), answer),
+        ),
       allPages,
     );
   }

@@ -83,7 +83,8 @@ export class FileCheck {
         readBlockHeader(readAt(disk, fd, lastBlockOffset, BLOCK_HEADER_BYTES), 0).sequence === lastBlock;
       const isInPlace =
         disk.size(fd) >= segment.writeOffset &&
-        Buffer.compare(readAt(disk, fd, 0, SEGMENT_HEADER_BYTES), encodeSegmentHeader(segment.header)) === 0 &&
+        Buffer.compare(readAt(disk, fd, 0, SEGMENT_HEADER_BYTES), encodeSegmentHeader(segment.header)) ===
+          0 &&
         has(segment) &&
         has(this.#seen.get(segment) ?? segment);
       this.#seen.set(segment, { lastBlock: segment.lastBlock, lastBlockOffset: segment.lastBlockOffset });
@@ -103,7 +104,8 @@ export class FileCheck {
     if (attempt(() => disk.exists(posix.dirname(file))) !== true) return;
     const found = attempt(() => readAgeMark(disk, file));
     // This node would overwrite and delete the other one's files.
-    if (found !== null && found.owner !== owner && !this.#isJournal) throw new CordwoodError('LOG_FAILED', describeForeignPages(path));
+    if (found !== null && found.owner !== owner && !this.#isJournal)
+      throw new CordwoodError('LOG_FAILED', describeForeignPages(path));
     const { hardState, image } = this.#engine;
     // After a start, the node does not know yet what was committed. After a quarantine, its log may be shorter than it was.
     const index = Math.min(image.lastIndex, Math.max(committedIndex, found?.index ?? 0));

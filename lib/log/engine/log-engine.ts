@@ -1,4 +1,5 @@
 import { randomFillSync } from 'node:crypto';
+import { posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { HardState, Index, Term } from '../../core/types.ts';
 import { diskError } from '../disk/disk-error.ts';
@@ -6,7 +7,7 @@ import { type Disk, type DiskSpace, readAt, untilRoom, withFile, writeFully } fr
 import { readEntries } from '../segments/log-reader.ts';
 import { findLog, type RecoveredLog } from '../recovery/log-recovery.ts';
 import { LogImage } from '../segments/log-image.ts';
-import { NodeState, type VoteFile } from '../recovery/vote-file.ts';
+import { NodeState, VoteFile } from '../recovery/vote-file.ts';
 import type { LogDamage, LogSizes, LogSlice, LogWrite, SegmentStats } from '../log-store.ts';
 import { SegmentWriter } from '../segments/segment-writer.ts';
 import { Preallocation, Reserve } from './preallocation.ts';
@@ -32,6 +33,7 @@ export class LogEngine {
   readonly image: LogImage;
   readonly #disk: Disk;
   readonly #directory: string;
+  readonly #owner: number;
   readonly #writer: SegmentWriter;
   readonly #preallocation: Preallocation;
   readonly #state: NodeState;
@@ -78,6 +80,7 @@ export class LogEngine {
   private constructor(disk: Disk, directory: string, options: EngineOptions, recovered: RecoveredLog | null) {
     this.#disk = disk;
     this.#directory = directory;
+    this.#owner = options.owner;
     this.#writer = new SegmentWriter(disk, directory, options.sizes.fillBytes, () =>
       this.#preallocation.make(),
     );
@@ -284,7 +287,8 @@ export class LogEngine {
       this.#run(() => {
         this.#preallocation.check();
         // On a full disk, a new file would have to wait for space, and so would votes that still fit into the old one.
-        if (!this.#preallocation.isScarce || segments[at]!.isGone) this.#tail.roll({ index: lastIndex, term: lastTerm }, false, null);
+        if (!this.#preallocation.isScarce || segments[at]!.isGone)
+          this.#tail.roll({ index: lastIndex, term: lastTerm }, false, null);
       });
     } catch {
       // The next call on the log reports the error.
@@ -338,6 +342,9 @@ export class LogEngine {
     // Includes all segments in the directory, even those that recovery of a damaged log never read.
     this.#obsolete = segmentsIn(this.#disk, this.#directory).map(({ path }) => path);
     if (this.#damage !== null) {
+      // Only a journal is reset without a vote file. If an unreadable one came back, it would describe the old log.
+      if (this.votes === null)
+        this.keepVotes(VoteFile.create(this.#disk, posix.dirname(this.#directory), this.#owner));
       // From here on the log looks whole, but the lost entries have not been restored yet.
       this.#state.doubt(this.#damage.reason);
     }

@@ -58,7 +58,8 @@ export function openLogFiles(
   const votes = VoteFile.open(disk, path, options.owner);
   const files = { path, snapshots, votes, mark, isJournal: options.isJournal === true };
   // The directory may have been put together from copies of different ages.
-  const keepsUnnamed = shortPages !== undefined && (shortPages.areAllMissing || !(isLossKnown || shortPages.areAllEmpty));
+  const keepsUnnamed =
+    shortPages !== undefined && (shortPages.areAllMissing || !(isLossKnown || shortPages.areAllEmpty));
   const mayBeMixed = keepsUnnamed || typeof votes === 'string' || checkAge(files) !== null;
   const lastMissingPage = Math.max(0, ...(replaceablePages?.numbers ?? []));
   const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
@@ -80,8 +81,8 @@ export function openLogFiles(
       disk,
       logDirectory,
       options,
-      // A vote file shows that there was a log.
-      create && typeof votes === 'string',
+      // A vote file or a mark shows that there was a log.
+      create && typeof votes === 'string' && mark === null,
       (damaged) =>
         ifWhole(recoverFromSnapshot(disk, logDirectory, options.owner, latest?.meta ?? null, damaged)),
       // Only a node with page files keeps a long log behind its snapshot. After a loss, a member with a copy may need it.

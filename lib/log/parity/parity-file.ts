@@ -157,7 +157,9 @@ export function copyInParity(disk: Disk, path: string): Uint8Array | null {
   if (!disk.exists(path + PARITY_SUFFIX) || hasDamagedParity(disk, path)) return null;
   const layout = layoutIn(readParity(disk, path, 0, HEADER_BYTES))!;
   const [stripe] = layout.fileBytes <= ROW_BYTES ? stripesOf(layout) : [];
-  return stripe === undefined ? null : readParity(disk, path, stripe.recordAt + stripe.parityAt, stripe.bytes);
+  return stripe === undefined
+    ? null
+    : readParity(disk, path, stripe.recordAt + stripe.parityAt, stripe.bytes);
 }
 
 function parityBytesOf(layout: Layout): number {

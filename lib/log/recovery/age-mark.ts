@@ -48,7 +48,9 @@ export function readAgeMark(disk: Disk, path: string): AgeMark | null {
 export function writeAgeMark(disk: Disk, path: string, { owner, term, index }: AgeMark): void {
   const bytes = Buffer.alloc(BYTES, '\n');
   bytes.set(encodeCheckedLine({ format: FORMAT, owner, term, index }));
-  withFile(disk, disk.open(path, disk.exists(path) ? 'write' : 'create'), (fd) => writeFully(disk, fd, [bytes], 0));
+  withFile(disk, disk.open(path, disk.exists(path) ? 'write' : 'create'), (fd) =>
+    writeFully(disk, fd, [bytes], 0),
+  );
 }
 
 export function describeForeignPages(dataPath: string): string {

@@ -228,9 +228,12 @@ export class VoteFile {
 
   /** Whether the file of this name is the one that is written to. For `disk`, see `check`. */
   isInPlace(disk: Disk): boolean {
-    const bytes = withFile(disk, disk.open(this.path, 'read'), (fd) => readAt(disk, fd, 0, REACH_OFFSET + REACH_BYTES));
+    const bytes = withFile(disk, disk.open(this.path, 'read'), (fd) =>
+      readAt(disk, fd, 0, REACH_OFFSET + REACH_BYTES),
+    );
     if (bytes.length < REACH_OFFSET + REACH_BYTES) return false;
-    const isCurrent = (at: number): boolean => decode(bytes.subarray(at), this.#owner)?.generation === this.#generation;
+    const isCurrent = (at: number): boolean =>
+      decode(bytes.subarray(at), this.#owner)?.generation === this.#generation;
     return [0, COPY_DISTANCE].some(isCurrent) && readU64(bytes, REACH_OFFSET + 16) >= this.#reach;
   }
 
@@ -380,7 +383,8 @@ export class NodeState {
 
   /** Called when the log is about to look whole although the lost entries have not been restored yet. */
   doubt(reason: string): void {
-    if (this.#quarantine === null || this.#quarantine === LOSS_OF_PEERS || isLossOfVotes(this.#quarantine)) this.#quarantine = reason;
+    if (this.#quarantine === null || this.#quarantine === LOSS_OF_PEERS || isLossOfVotes(this.#quarantine))
+      this.#quarantine = reason;
     this.store(null);
   }
 

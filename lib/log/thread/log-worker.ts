@@ -41,7 +41,13 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
   disk.onUnsynced = (directory, { message }) =>
     send({ kind: 'unsynced', where: { directory, reason: message } });
   let thread: LogThread | null = null;
-  const options = { sizes: task.sizes, owner: task.owner, peers: task.peers, isJournal: task.create, waitForRoom: () => thread?.waitForRoom() ?? false };
+  const options = {
+    sizes: task.sizes,
+    owner: task.owner,
+    peers: task.peers,
+    isJournal: task.create,
+    waitForRoom: () => thread?.waitForRoom() ?? false,
+  };
   let opened: OpenedLogFiles;
   try {
     opened = openLogFiles(disk, task.path, options, task.create, ({ latest }) =>

@@ -138,7 +138,15 @@ class ThreadLogStore implements LogStore {
     const { path, owner } = options.directory;
     const sizes = { ...defaultLogSizes, ...options.sizes };
     const ring = ringMemory();
-    const task: Omit<LogThreadTask, 'port'> = { path, owner, sizes, create, ring, done, peers: options.peers };
+    const task: Omit<LogThreadTask, 'port'> = {
+      path,
+      owner,
+      sizes,
+      create,
+      ring,
+      done,
+      peers: options.peers,
+    };
     this.#path = path;
     this.#events = options.events;
     this.#ring = new RingWriter(ring);
@@ -230,7 +238,11 @@ class ThreadLogStore implements LogStore {
   checkFiles(committedIndex: Index, allPages: boolean): Promise<CheckedFiles> {
     return this.snapshots.checkWith(
       (needed) =>
-        this.#request((id) => ({ kind: 'checkFiles', id, needed: { ...needed, committedIndex } })) as Promise<CheckedFiles>,
+        this.#request((id) => ({
+          kind: 'checkFiles',
+          id,
+          needed: { ...needed, committedIndex },
+        })) as Promise<CheckedFiles>,
       allPages,
     );
   }

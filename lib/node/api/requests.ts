@@ -96,7 +96,10 @@ export interface Requests {
   /** See `StateMachine.keeps`. Absent if that is not known. */
   readonly keeps?: readonly string[];
   /** @internal The state of this replica, for reading only. */
-  readonly replica?: Pick<ReplicatedState, 'machine' | 'features' | 'nonceOf' | 'knowsKey' | 'appliedIndex' | 'termStart' | 'timeMs'>;
+  readonly replica?: Pick<
+    ReplicatedState,
+    'machine' | 'features' | 'nonceOf' | 'knowsKey' | 'appliedIndex' | 'termStart' | 'timeMs'
+  >;
   /** @internal The node itself, if this is a view of a part of its data. */
   readonly whole?: Requests;
   readonly clusterId: string;

@@ -347,7 +347,10 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       () => this.components.close(),
       () => this.transport.close(),
       // A state that may be wrong must not replace the entries from which the next start could compute the right one.
-      () => (this.failure === null && !this.answers.isInDoubt ? this.snapshots.takeLast(fileWatch.needsSnapshot) : undefined),
+      () =>
+        this.failure === null && !this.answers.isInDoubt
+          ? this.snapshots.takeLast(fileWatch.needsSnapshot)
+          : undefined,
       ...(checksFiles ? [() => this.#checkLastFiles()] : []),
       () => this.answerRecorder?.close(),
       // Release the directory only when nothing here can write to it any more.

@@ -59,7 +59,8 @@ export class FileWatch {
     if (this.#gone.length === 0) return null;
     const missed = this.#missed();
     // Entries of such a segment have been replaced, and no snapshot can cover it until the log is as long again.
-    if (missed.length === 0 || missed.some(({ coveredBy = 0 }) => coveredBy > this.#deps.core.lastIndex)) return null;
+    if (missed.length === 0 || missed.some(({ coveredBy = 0 }) => coveredBy > this.#deps.core.lastIndex))
+      return null;
     return `${describe(missed)}, and this node has not saved its data again yet`;
   }
 
@@ -67,7 +68,8 @@ export class FileWatch {
   get loss(): Error | null {
     const missed = this.#missed();
     if (this.#lost !== null || missed.length === 0) return this.#lost;
-    const advice = 'Put the files back before the next start. Otherwise it needs the other nodes, or `cordwood recover`';
+    const advice =
+      'Put the files back before the next start. Otherwise it needs the other nodes, or `cordwood recover`';
     return new CordwoodError('LOG_FAILED', `${describe(missed)}, and could not be replaced. ${advice}`);
   }
 
@@ -97,7 +99,10 @@ export class FileWatch {
   }
 
   /** Resolves after a check that began after this call, or when one has taken `limitMs`: the disk may hang, or be full. */
-  async checkNow(allPages: boolean, limitMs: number = CHECK_EVERY * this.#deps.electionTimeoutMs): Promise<void> {
+  async checkNow(
+    allPages: boolean,
+    limitMs: number = CHECK_EVERY * this.#deps.electionTimeoutMs,
+  ): Promise<void> {
     await this.#awaitRunning(limitMs);
     this.#begin(allPages);
     await this.#awaitRunning(limitMs);
@@ -109,7 +114,9 @@ export class FileWatch {
 
   /** Page files do not count: a start opens the others without them, and `PageRepair` reports what they held. */
   #missed(): LogDamage[] {
-    return this.#gone.filter((damage) => pageFileNumber(damage.file) === null && isNeeded(damage, this.#deps.log));
+    return this.#gone.filter(
+      (damage) => pageFileNumber(damage.file) === null && isNeeded(damage, this.#deps.log),
+    );
   }
 
   async #awaitRunning(limitMs: number): Promise<void> {
@@ -142,7 +149,8 @@ export class FileWatch {
       })
       .then(() => {
         this.#running = null;
-        if (hadLoss || core.term !== this.#checked.term || log.snapshots.latest !== this.#checked.snapshot) wake();
+        if (hadLoss || core.term !== this.#checked.term || log.snapshots.latest !== this.#checked.snapshot)
+          wake();
       });
     this.#running = { sinceMs: runtime.now(), done };
   }
@@ -154,9 +162,13 @@ export class FileWatch {
     const { gone, rewritten } = await log.checkFiles(Math.min(core.commitIndex, core.durableIndex), allPages);
     for (const file of [...small.rewritten, ...rewritten])
       logger.error({ code: 'FILES_MISSING', file }, 'a file was gone or damaged, and has been written again');
-    this.#gone = [...gone, ...small.gone.map((file) => ({ file, offset: 0, reason: 'it cannot be written' }))];
+    this.#gone = [
+      ...gone,
+      ...small.gone.map((file) => ({ file, offset: 0, reason: 'it cannot be written' })),
+    ];
     // A snapshot may have the name of the one that it has replaced, and be deleted in its turn.
-    const keyOf = ({ file }: LogDamage): string => (file.endsWith('.snap') ? `${file} ${log.snapshots.commits}` : file);
+    const keyOf = ({ file }: LogDamage): string =>
+      file.endsWith('.snap') ? `${file} ${log.snapshots.commits}` : file;
     const news = gone.filter((damage) => !this.#reported.has(keyOf(damage)));
     this.#reported = new Set(gone.map(keyOf));
     for (const damage of news) this.#deps.onDamage(damage);

@@ -109,7 +109,11 @@ export class Snapshots {
   get isHeld(): boolean {
     const { answers, core, pageRepair, state } = this.#deps;
     return (
-      this.#isOutdated || core.installing || state.pager.failure !== null || pageRepair.holdsSnapshots || answers.holdsSnapshots
+      this.#isOutdated ||
+      core.installing ||
+      state.pager.failure !== null ||
+      pageRepair.holdsSnapshots ||
+      answers.holdsSnapshots
     );
   }
 

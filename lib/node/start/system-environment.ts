@@ -89,7 +89,14 @@ export async function openSystemEnvironment(
       events.onSnapshots?.(snapshots);
     };
     const log = await outlastFault(
-      () => openLog({ directory, peers: directory.files.peerIds, events: { ...events, onSnapshots }, sizes, onProgress }),
+      () =>
+        openLog({
+          directory,
+          peers: directory.files.peerIds,
+          events: { ...events, onSnapshots },
+          sizes,
+          onProgress,
+        }),
       signal,
       () => !isRestoring,
     );

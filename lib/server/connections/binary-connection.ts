@@ -90,7 +90,11 @@ export class BinaryConnection extends Connection {
   #welcome(version: number): Welcome {
     const { auth } = this;
     const { node } = this.server;
-    const welcome: Welcome = { ...welcomeOf(node, version), limited: this.flow.meter.announce(), positions: node.replica && true };
+    const welcome: Welcome = {
+      ...welcomeOf(node, version),
+      limited: this.flow.meter.announce(),
+      positions: node.replica && true,
+    };
     // The address of another node is only for clients that may use the cluster.
     if (auth?.needsLogin === true)
       return { ...welcome, leader: null, levels: welcome.levels && null, auth: 'required' };

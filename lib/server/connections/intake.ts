@@ -13,7 +13,14 @@ import {
   isMergedKind,
 } from '../../../protocol/client/client-codec.ts';
 import { type RequestHandler, RequestReader } from '../../../protocol/client/request-reader.ts';
-import { Kind, type Right, Rights, RightsOfKind, Status } from '../../../protocol/constants.ts';
+import {
+  Kind,
+  type Right,
+  Rights,
+  RightsOfKind,
+  Status,
+  WANTS_POSITIONS,
+} from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { adminOpOf, adminOps } from '../../node/api/admin-ops.ts';
 import type { AdminOp } from '../../node/services/node-service.ts';
@@ -22,7 +29,6 @@ import type { Sink } from '../../node/loop/replies.ts';
 import { NamespaceView, type ViewObserver } from '../../operations/namespace-view.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { ANONYMOUS, rightsOf } from '../access/caller.ts';
-import { WANTS_POSITIONS } from '../../../protocol/client/position.ts';
 import {
   LAST_ANSWERS_MS,
   type AuthContext,

@@ -321,10 +321,13 @@ export class SimNode {
     const files = simulation.hasWholeDirectories ? this.#openSmallFiles(disk) : null;
     const owner = files === null ? 0 : ownerOf(files.identity);
     const own = { owner, create: files === null, peers: files?.peerIds };
-    const log = new SimLog({ ...this.#logOptions(runtime, disk, DATA_PATH, events), ...own }, {
-      onEntry: (entry, prevTerm) => this.#checker.entryAppended(this, entry, prevTerm),
-      idOf: (index, term) => this.#checker.idOf(index, term),
-    });
+    const log = new SimLog(
+      { ...this.#logOptions(runtime, disk, DATA_PATH, events), ...own },
+      {
+        onEntry: (entry, prevTerm) => this.#checker.entryAppended(this, entry, prevTerm),
+        idOf: (index, term) => this.#checker.idOf(index, term),
+      },
+    );
     this.#simLog = log;
     this.#care(runtime, log);
     if (before && !storage.tainted) checkRecovery(this, before, log);
@@ -367,7 +370,13 @@ export class SimNode {
         exists: () => hasJournal(storage.disk, DATA_PATH),
         hadMark: hasJournalMark(disk, DATA_PATH, owner),
         open: (events) =>
-          Promise.resolve(new DirectLogStore({ ...this.#logOptions(runtime, disk, journalPath, events), owner, isJournal: true })),
+          Promise.resolve(
+            new DirectLogStore({
+              ...this.#logOptions(runtime, disk, journalPath, events),
+              owner,
+              isJournal: true,
+            }),
+          ),
       },
       release: () => Promise.resolve(),
     };
@@ -378,7 +387,8 @@ export class SimNode {
     const { clusterId, nodes, random } = this.#simulation;
     const wanted = { clusterId, nodeId: this.id, members: nodes.map(({ id }) => memberOf(id)), sizes: SIZES };
     disk.mkdir(DATA_PATH);
-    if (!disk.exists(`${DATA_PATH}/${IDENTITY_FILE}`)) createDirectory(disk, DATA_PATH, wanted, undefined, `${random.next()}`);
+    if (!disk.exists(`${DATA_PATH}/${IDENTITY_FILE}`))
+      createDirectory(disk, DATA_PATH, wanted, undefined, `${random.next()}`);
     return new SmallFiles(disk, DATA_PATH, (identity) => checkIdentity(identity, wanted, DATA_PATH));
   }
 

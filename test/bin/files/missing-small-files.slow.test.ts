@@ -11,7 +11,10 @@ import { run } from '../support/run-command.ts';
 t.test('recover saves a whole log, whichever small file is missing beside it', async (t) => {
   const dir = testDir(t);
   const cluster = [`127.0.0.1:${(await freePorts(1))[0]}`];
-  const use = async <T>(dataDir: string, action: (client: Client, node: RaftNode) => Promise<T>): Promise<T> => {
+  const use = async <T>(
+    dataDir: string,
+    action: (client: Client, node: RaftNode) => Promise<T>,
+  ): Promise<T> => {
     const node = await RaftNode.start({ id: 1, cluster, dataDir, logger: silent });
     const client = Client.local(node);
     return action(client, node).finally(() => client.close().finally(() => node.close()));
@@ -26,8 +29,23 @@ t.test('recover saves a whole log, whichever small file is missing beside it', a
   for (const [i, missing] of [/\/identity$/, /\/(identity|vote|.*\.parity)$/].entries()) {
     const [old, made] = [`${dir}/old${i}`, `${dir}/new${i}`];
     fs.cpSync(`${dir}/whole`, old, { recursive: true, filter: (file) => !missing.test(file) });
-    const result = await run(['recover', old, '--cluster', cluster[0]!, '--id', '1', '--data', made, '--yes']);
+    const result = await run([
+      'recover',
+      old,
+      '--cluster',
+      cluster[0]!,
+      '--id',
+      '1',
+      '--data',
+      made,
+      '--yes',
+    ]);
     t.equal(result.code, 0, result.stderr);
-    t.strictSame(await use(made, (client) => Promise.all([client.counter('c').get(), client.merged.counter('c').add(1)])), [3, 6]);
+    t.strictSame(
+      await use(made, (client) =>
+        Promise.all([client.counter('c').get(), client.merged.counter('c').add(1)]),
+      ),
+      [3, 6],
+    );
   }
 });

@@ -27,7 +27,8 @@ async function singleNode(t: Test) {
   };
 }
 
-const add = (client: Client): Promise<unknown[]> => Promise.all([client.counter('c').add(1), client.merged.counter('c').add(1)]);
+const add = (client: Client): Promise<unknown[]> =>
+  Promise.all([client.counter('c').add(1), client.merged.counter('c').add(1)]);
 
 t.test('a node writes deleted files and folders again: while it runs, and when it stops', async (t) => {
   const { dataDir, remove, use } = await singleNode(t);
@@ -37,7 +38,9 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
   await use(async (client) => {
     await add(client);
     remove(...all);
-    await until('new files', () => [`${dataDir}/snapshots`, `${dataDir}/merged/snapshots`].every(hasSnapshot));
+    await until('new files', () =>
+      [`${dataDir}/snapshots`, `${dataDir}/merged/snapshots`].every(hasSnapshot),
+    );
     await add(client);
   });
   await use(async (client, node) => {
@@ -71,7 +74,10 @@ t.test('a client warns of a cluster that has gone back in time, and not of a res
       for (let i = 0; i < writes; i++) await local.counter('c').add(1);
       const server = await startServer({ node, listen: { port } });
       remote ??= await Client.connect({ addresses: [`127.0.0.1:${port}`] });
-      return remote.counter('c').get().finally(() => server.close());
+      return remote
+        .counter('c')
+        .get()
+        .finally(() => server.close());
     });
   await serve(1);
   fs.cpSync(dataDir, `${dataDir}-older`, { recursive: true });

@@ -1,6 +1,7 @@
 import type { Append, Message } from '../../../lib/core/types.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import * as client from '../../../protocol/client/client-codec.ts';
+import { decodePositions, encodePositions } from '../../../protocol/client/position.ts';
 import {
   FRAME_HEADER_BYTES,
   Kind,
@@ -54,6 +55,10 @@ const kindNames = new Map(Object.entries(Kind).map(([name, kind]) => [kind as nu
 export function encodeClientFrame(fields: Fields): Uint8Array {
   const { kind, requestId, flags, reserved, window, session, seq, body, key } = fields;
   return written((out) => {
+    if (kind === 'position') {
+      encodePositions(out, fields['positions']);
+      return;
+    }
     const number = Kind[kind as keyof typeof Kind];
     const start = client.isWriteKind(number)
       ? client.beginWrite(out, number, requestId, session, seq, window)
@@ -84,7 +89,8 @@ export function decodeClientFrame(bytes: Uint8Array): Fields {
     fields['key'] = Buffer.from(bytes.subarray(body + 2, end)).toString();
     body = end;
   }
-  if (body < bytes.length) fields['body'] = jsonOf(decodeValue(bytes, body));
+  if (kind === Kind.position) fields['positions'] = decodePositions(bytes, 0, bytes.length);
+  else if (body < bytes.length) fields['body'] = jsonOf(decodeValue(bytes, body));
   return fields;
 }
 

@@ -26,11 +26,17 @@ export interface Case {
  */
 function isRollback({ file, mishap, victims }: Case): boolean {
   if (mishap !== 'newer') return false;
-  return file === 'snapshots' ? victims !== 'a single node' : file !== 'vote' && file !== 'pages/' && file !== 'segments';
+  return file === 'snapshots'
+    ? victims !== 'a single node'
+    : file !== 'vote' && file !== 'pages/' && file !== 'segments';
 }
 
-export const CASES: readonly Case[] = (Object.keys(FILES) as FileKind[])
-  .flatMap((file) => MISHAPS.flatMap((mishap) => STATES.flatMap((state) => VICTIMS.map((victims) => ({ file, mishap, state, victims })))))
+export const CASES: readonly Case[] = Object.keys(FILES)
+  .flatMap((file) =>
+    MISHAPS.flatMap((mishap) =>
+      STATES.flatMap((state) => VICTIMS.map((victims) => ({ file, mishap, state, victims }))),
+    ),
+  )
   .filter((each) => !isRollback(each));
 
 /** Consecutive seeds go through all cases, in steps of a prime, so that a few of them are a fair sample. */
@@ -53,7 +59,14 @@ class ShopCluster {
 
   constructor(seed: number, nodes: number, trace: ScenarioOptions['trace']) {
     const options = { snapshotLogBytes: seed % 2 === 0 ? 64 << 10 : 1 << 20 };
-    this.simulation = new Simulation({ seed, nodes, trace, options, machine: () => builtInMachine(), hasWholeDirectories: true });
+    this.simulation = new Simulation({
+      seed,
+      nodes,
+      trace,
+      options,
+      machine: () => builtInMachine(),
+      hasWholeDirectories: true,
+    });
   }
 
   async use<T>(use: (client: Client) => Promise<T>): Promise<T> {
@@ -83,6 +96,8 @@ class ShopCluster {
 
   async stop(isClean: boolean): Promise<void> {
     const { nodes } = this.simulation;
+    // A change of a CRDT is acknowledged from one disk, and outlasts the loss of that disk only once it has spread.
+    await this.simulation.run(30);
     const close = async (node: SimNode): Promise<void> => {
       if (isClean) await node.raft?.close();
       node.crash(false);
@@ -145,7 +160,8 @@ export async function runMishap(what: Case, seed: number, trace?: ScenarioOption
   await simulation.run(500);
   const isRunning = state === 'running' || state === 'about to stop';
   if (!isRunning) await cluster.stop(state === 'stopped');
-  if (mishap === "another node's") sources = isAlone ? [await stranger(ownSeed, random)] : [...copyAll().slice(1), copyAll()[0]!];
+  if (mishap === "another node's")
+    sources = isAlone ? [await stranger(ownSeed, random)] : [...copyAll().slice(1), copyAll()[0]!];
 
   cluster.victims = victims === 'one of three' ? [nodes[below(random, 3)]!] : nodes;
   cluster.expectDamage();
@@ -158,7 +174,10 @@ export async function runMishap(what: Case, seed: number, trace?: ScenarioOption
   const serve = async (): Promise<boolean> => {
     const isServed = (await cluster.check(isAlone)) && (await cluster.work(3));
     const complaints = cluster.complaints();
-    assert.ok(isServed || complaints.length > 0 || (await cluster.check(isAlone)), 'calls fail, and no node says why');
+    assert.ok(
+      isServed || complaints.length > 0 || (await cluster.check(isAlone)),
+      'calls fail, and no node says why',
+    );
     return isServed;
   };
   if (isRunning) {
@@ -169,18 +188,25 @@ export async function runMishap(what: Case, seed: number, trace?: ScenarioOption
   await cluster.start();
   const isServed = await serve();
   // The others make up for one node, and a running node has all but its page files in memory.
-  const mustServe = victims === 'one of three' || (isRunning && mishap === 'deleted' && !file.startsWith('page'));
+  const mustServe =
+    victims === 'one of three' || (isRunning && mishap === 'deleted' && !file.startsWith('page'));
   assert.ok(isServed || !mustServe, `the cluster does not serve: ${cluster.complaints().join('; ')}`);
   for (const node of nodes) if (node.raft?.status().quarantine === null) goneOn.add(node);
+  // Its new page files may have the names of those that it lacked, so copying them in would be a second mishap.
+  const needsNothing = mishap === 'newer' && isServed && cluster.complaints().length === 0;
   await cluster.stop(random.next() < 0.5);
 
   simulation.trace('the files are back');
-  for (const [i, each] of mishaps.entries()) each.undo(goneOn.has(cluster.victims[i]!));
+  for (const [i, each] of mishaps.entries()) if (!needsNothing) each.undo(goneOn.has(cluster.victims[i]!));
   await cluster.start();
-  // The nodes exchange the changes of CRDTs that a kill has kept from spreading.
+  // The nodes exchange the changes of CRDTs that one of them has missed.
   await simulation.run(3000);
   for (let i = 0; i < 20 && cluster.complaints().length > 0; i++) await simulation.run(500);
-  assert.equal(cluster.complaints().join('; '), '', `with the files back: ${cluster.complaints().join('; ')}`);
+  assert.equal(
+    cluster.complaints().join('; '),
+    '',
+    `with the files back: ${cluster.complaints().join('; ')}`,
+  );
   assert.ok((await cluster.check(true)) && (await cluster.work(2)), 'calls fail although the files are back');
   return simulation.nowMs;
 }

@@ -6,7 +6,7 @@ import { withFile } from '../../../lib/log/disk/disk.ts';
 import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { below } from '../../../lib/testing/scenario.ts';
 
-export const FILES = {
+export const FILES: Readonly<Record<string, RegExp>> = {
   identity: /^data\/identity/,
   peers: /^data\/peers/,
   vote: /^data\/vote$/,
@@ -19,8 +19,9 @@ export const FILES = {
   'merged/': /^data\/merged\//,
   'journal mark': /^data\/journal-mark$/,
   'journal vote': /^data\/merged\/vote$/,
-} as const;
-export type FileKind = keyof typeof FILES;
+};
+/** A key of `FILES`. */
+export type FileKind = string;
 
 /** `newer` keeps these files, and replaces the others with older ones. The journal stays: it has a history of its own. */
 export const MISHAPS = ['deleted', 'cut', 'older', 'newer', "another node's", 'unreadable'] as const;
@@ -46,8 +47,8 @@ export class Mishap {
     this.#disk = disk;
     const before = (this.#before = copyOf(disk));
     const isCopied = kind === 'older' || kind === 'newer' || kind === "another node's";
-    const all = [...new Set([...before.keys(), ...(isCopied ? source.keys() : [])])].filter(
-      (path) => (kind === 'newer' ? !FILES[file].test(path) && !OF_JOURNAL.test(path) : FILES[file].test(path)),
+    const all = [...new Set([...before.keys(), ...(isCopied ? source.keys() : [])])].filter((path) =>
+      kind === 'newer' ? !FILES[file]!.test(path) && !OF_JOURNAL.test(path) : FILES[file]!.test(path),
     );
     const hitsAll = kind === 'newer' || file.endsWith('/') || random.next() < 0.5;
     this.paths = hitsAll ? all : all.splice(below(random, all.length), 1);

@@ -3,7 +3,13 @@ import t from 'tap';
 import { type Case, caseOf, nameOf, runMishap } from './mishap-run.ts';
 
 /** Each needs a rule that none of the others does. */
-const CHOSEN: readonly (readonly [Case['file'], Case['mishap'], Case['victims'], Case['state'], seed: number])[] = [
+const CHOSEN: readonly (readonly [
+  Case['file'],
+  Case['mishap'],
+  Case['victims'],
+  Case['state'],
+  seed: number,
+])[] = [
   ['segments', 'deleted', 'all three', 'running', 1],
   ['segments', 'deleted', 'all three', 'about to stop', 2],
   ['snapshots', 'deleted', 'a single node', 'running', 3],

@@ -40,11 +40,13 @@ export class Shop {
         assert.ok(value === valueOf(n), `order ${n} is missing or wrong`);
         this.#placed.add(n);
       }
-    if (sold !== FAILED && values.includes(FAILED)) assert.ok(Number(sold) >= this.#placed.size, 'the counter is too low');
+    if (sold !== FAILED && values.includes(FAILED))
+      assert.ok(Number(sold) >= this.#placed.size, 'the counter is too low');
     else if (sold !== FAILED) assert.equal(sold, this.#placed.size, 'the counter differs from the orders');
     if (jobs === FAILED) return false;
     assert.equal(new Set(jobs).size, jobs.length, 'a job exists twice');
-    for (const n of this.#placed) assert.ok(this.#taken.has(n) || jobs.includes(n), `the job of order ${n} is lost`);
+    for (const n of this.#placed)
+      assert.ok(this.#taken.has(n) || jobs.includes(n), `the job of order ${n} is lost`);
     for (const n of this.#done) assert.ok(!jobs.includes(n), `the job of order ${n} is back`);
     return ![...values, sold].includes(FAILED);
   }

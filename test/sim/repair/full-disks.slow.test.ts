@@ -137,7 +137,7 @@ t.test('a node that nobody has asked for a snapshot outlasts a failed read', asy
 });
 
 t.test('random faults', async (t) => {
-  for (const seed of [0, 107]) await t.resolves(rotChaos(seed));
+  for (const seed of [0, 107, 881300031]) await t.resolves(rotChaos(seed));
   for (const seed of [0, 179]) await t.resolves(lossChaos(seed));
   await t.resolves(fullDiskChaos(12));
 });

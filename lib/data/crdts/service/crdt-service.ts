@@ -49,7 +49,10 @@ export const crdtService: ServiceDefinition = {
   create: (node) => new CrdtService(node, node.journalFiles),
 };
 
-type CrdtServiceDeps = MemberDrainDeps & CrdtRequestsDeps & CrdtDecisionsDeps & Pick<CommonDeps, 'failed' | 'options'>;
+type CrdtServiceDeps = MemberDrainDeps &
+  CrdtRequestsDeps &
+  CrdtDecisionsDeps &
+  Pick<CommonDeps, 'failed' | 'options'>;
 
 /** The data of a node that has some, and the parts that work on it. */
 interface OpenCrdts extends StoredCrdts {
@@ -311,7 +314,8 @@ class CrdtService implements NodeService {
   /** @throws CordwoodError `DISK_FULL` or `BUSY` while the journal cannot be opened */
   #checkOpens(): void {
     const { obstacle } = this.#requests;
-    if (obstacle !== null) throw new CordwoodError(obstacle === NO_ROOM ? 'DISK_FULL' : 'BUSY', obstacle.message);
+    if (obstacle !== null)
+      throw new CordwoodError(obstacle === NO_ROOM ? 'DISK_FULL' : 'BUSY', obstacle.message);
   }
 
   #openSoon(): void {
@@ -347,7 +351,8 @@ class CrdtService implements NodeService {
    */
   async #awaitCopy(what: string): Promise<void> {
     const { core, logger, options, runtime } = this.#deps;
-    const advice = 'Put the files back. To go on with what is left, delete the file journal-mark and start the node again';
+    const advice =
+      'Put the files back. To go on with what is left, delete the file journal-mark and start the node again';
     if (core.config.members.length === 1) throw new CordwoodError('LOG_DAMAGED', `${what}. ${advice}`);
     const message = `${what}. CRDTs wait for a member that has them: start all members. ${advice}`;
     logger.error({ code: 'MERGED_DAMAGED' }, message);
@@ -363,7 +368,8 @@ class CrdtService implements NodeService {
     const { id, logger, runtime } = deps;
     const { replies } = this.#requests;
     let open: OpenCrdts | null = null;
-    if (files.hadMark === true && !files.exists()) await this.#awaitCopy('the folder merged, with the CRDT data, is missing');
+    if (files.hadMark === true && !files.exists())
+      await this.#awaitCopy('the folder merged, with the CRDT data, is missing');
     const store = await this.#openStore(files, {
       onDurable: (ticket) => open?.journal.durable(ticket),
       onFailure: (error) => {
@@ -379,8 +385,10 @@ class CrdtService implements NodeService {
     const words = Uint32Array.of(runtime.random(), runtime.random(), runtime.random());
     const state = emptyCrdts(replicaId(id, new Uint8Array(words.buffer)));
     const recover = (): ReturnType<typeof recoverCrdts> => recoverCrdts(store, state, deps);
-    const found = files.hadMark === true && deps.core.config.members.length > 1 ? store.recovery.damage : null;
-    const recovering = found === null || this.#hasMetCopy ? recover() : this.#awaitCopy(describeDamage(found)).then(recover);
+    const found =
+      files.hadMark === true && deps.core.config.members.length > 1 ? store.recovery.damage : null;
+    const recovering =
+      found === null || this.#hasMetCopy ? recover() : this.#awaitCopy(describeDamage(found)).then(recover);
     const { damage, lastIndex } = await recovering.catch(async (error: unknown) => {
       await store.close();
       throw error;
