@@ -3,10 +3,11 @@ import { rule } from '../support/rule.ts';
 
 const HOLD_MS = 20;
 
-/** A leader that has committed `count` entries in quick succession, and holds nothing back yet. */
+/** A leader that has committed `count` entries in quick succession, and holds nothing back until node 3 loses one more race. */
 function streaming(count = 300): LoneCore {
   const n = new LoneCore({ spareHoldMs: HOLD_MS, maxInflightBytes: 1 << 20 }).lead();
   for (let i = 0; i < count; i++) n.propose().ack(1).ack(3).flush();
+  for (let i = 0; i < 7; i++) outrun(n);
   return n;
 }
 
@@ -22,6 +23,16 @@ rule('a follower becomes spare', {
   },
   no: {
     'if the commit has needed it': (n) => isHeld(outrun(n), 1),
+    'if it has won a race lately': (n) => isHeld(outrun(n.propose().flush().ack(3).ack(1))),
+    'any longer once a commit needs it': (n) =>
+      isHeld(
+        n
+          .propose()
+          .propose()
+          .flush()
+          .ack(1, n.core.lastIndex - 1)
+          .ack(3),
+      ),
     'in a short burst': () => isHeld(outrun(streaming(10))),
     'after a pause': (n) => isHeld(outrun(n.wait(HOLD_MS))),
     'after a large entry': (n) => isHeld(outrun(n, 100_000)),
