@@ -5,7 +5,7 @@ import type { ChangeResult } from '../node/members/membership-change.ts';
 import type { MembershipTarget } from '../node/members/membership-plan.ts';
 import type { QuorumSettings } from '../node/members/quorum-settings.ts';
 import type { MembersView } from '../node/status/status.ts';
-import type { DiscardResult } from '../node/repair/discard-lost.ts';
+import type { DiscardResult } from '../node/repair/loss/discard-lost.ts';
 import type { VacuumOptions, VacuumResult } from '../node/vacuum/cluster-vacuum.ts';
 import type { CallOptions, CommandOptions } from './options.ts';
 import type { AdminRoute } from './calls/routes.ts';

@@ -5,7 +5,7 @@ import { writeValue } from './quorum.ts';
 import { termCommitted } from './reads.ts';
 import { chooseSpares } from './spare-followers.ts';
 import type { CoreState } from './state.ts';
-import type { EntryId, Index, Term } from './types.ts';
+import type { Index } from './types.ts';
 
 /** Advances the leader's commit index to what a quorum holds durably. */
 export function maybeCommit(s: CoreState): void {
@@ -46,14 +46,6 @@ export function awaitsDisk(s: CoreState): boolean {
  */
 function quorumIndex(s: CoreState, own: Index): Index {
   return writeValue(s.config, (id) => (id === s.id ? own : (s.progress.get(id)?.match ?? 0)));
-}
-
-/** See `RaftCore.learnCommit`. */
-export function learnCommit(s: CoreState, { index, term }: EntryId, peerTerm: Term): void {
-  if (s.leader !== 0 || s.quarantine !== null || s.installing !== null) return;
-  // In an earlier term than the one that has committed the entry, this node might yet follow a leader that lacks it.
-  if (peerTerm > s.durableTerm || index <= s.commitIndex || index > s.durableIndex) return;
-  if (s.log.termAt(index) === term) advanceCommit(s, index);
 }
 
 export function advanceCommit(s: CoreState, index: Index): void {

@@ -1,4 +1,3 @@
-import { learnCommit } from './commit.ts';
 import { CoreView } from './core-view.ts';
 import { receive } from './dispatch.ts';
 import type { CreatedEntry, Effects } from './effects.ts';
@@ -106,11 +105,6 @@ export class RaftCore extends CoreView {
    */
   stalled(): void {
     grantStallGrace(this.state);
-  }
-
-  /** @internal Called when a peer, which is in `peerTerm`, knows an entry to be committed. It counts only without a leader. */
-  learnCommit(entry: { readonly index: Index; readonly term: Term }, peerTerm: Term): void {
-    learnCommit(this.state, entry, peerTerm);
   }
 
   /** Handles a message. For an append, returns the first index whose record the driver must take over, else 0. */

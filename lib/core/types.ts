@@ -85,6 +85,8 @@ export interface Amendment {
   readonly index: Index;
   /** Null while it is being decided. Opaque to the core. */
   readonly outcome: Uint8Array | null;
+  /** Set by `recover`: job ids skip ahead before the entry `index`. Version 0.3.0 refuses such a configuration. */
+  readonly skipsIds?: true;
 }
 
 /** A decision of a service of the nodes. All nodes carry out these decisions in the order of their numbers. */

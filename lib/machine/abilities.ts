@@ -1,11 +1,9 @@
+import type { LossHandling } from './loss-handling.ts';
 import type { PartView } from './read-views.ts';
 import type { ChangeMeta, MachineContext, MachineVersion, SnapshotView } from './state-machine.ts';
 import type { QueueReport } from '../../protocol/client/work-list.ts';
 import type { WorkContext } from './work-context.ts';
 import type { Footprint } from './write-holds.ts';
-import type { BadPage } from '../bytes/paging/bad-pages.ts';
-import type { Place } from '../bytes/paging/pool-content.ts';
-import type { LostRange } from '../bytes/keyed/discard.ts';
 
 /*
  * What the engine can ask of a part besides the members of `StateMachine`. The keys are symbols, because any new name may
@@ -54,38 +52,8 @@ export interface WaitingAbilities {
   [CHANGES_OF]?(bytes: Uint8Array, start: number, end: number): readonly number[];
 }
 
-/** @internal Where a part keeps lost values out of the way of others. Nothing is removed, so a copy can still bring them back. */
-export interface Siding {
-  /** Whether the value with this key in this map of the store is in the way. It may throw for a bad page. */
-  isInTheWay(map: number, key: Uint8Array): boolean;
-  /** Returns up to `most` keys that have been set aside. */
-  keys(most: number): Uint8Array[];
-  /** Reads all that belongs to one of these keys, and so throws for a bad page. */
-  read(key: Uint8Array): void;
-  /** Sets these keys aside, or brings them back. It reads no long value, and skips keys that are elsewhere by now. */
-  move(keys: readonly Uint8Array[], isBack: boolean, nowMs: number): void;
-}
-
-/** @internal Behaves as its part would, but leaves that as it is. It is valid until the part changes. */
-export interface PartDraft {
-  /** Runs a command. If that needs a bad page, it has no effect, and the page is returned. */
-  apply(bytes: Uint8Array, start: number, end: number, meta: ChangeMeta): BadPage | 'unknown' | null;
-  dueMs(): number | null;
-  tick(meta: ChangeMeta): void;
-}
-
-export const DRAFT: unique symbol = Symbol.for('cordwood.draft');
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
-export const NEW_IDS: unique symbol = Symbol.for('cordwood.newIds');
-export const READS: unique symbol = Symbol.for('cordwood.reads');
-export const TAKES_JOB: unique symbol = Symbol.for('cordwood.takesJob');
-export const SKIPS_VALUES: unique symbol = Symbol.for('cordwood.skipsValues');
-export const KEYS_DIFFER: unique symbol = Symbol.for('cordwood.keysDiffer');
-export const DISCARD: unique symbol = Symbol.for('cordwood.discard');
-export const DISCARDS_VALUES: unique symbol = Symbol.for('cordwood.discardsValues');
-export const EFFECT_OF_LOSS: unique symbol = Symbol.for('cordwood.effectOfLoss');
-export const NAME_KEYS: unique symbol = Symbol.for('cordwood.nameKeys');
-export const SET_ASIDE: unique symbol = Symbol.for('cordwood.setAside');
+export const LOSS: unique symbol = Symbol.for('cordwood.loss');
 export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
 export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
 export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRoom');
@@ -109,53 +77,8 @@ export interface StorageAbilities {
    */
   [PREFETCH]?(bytes: Uint8Array, start: number, end: number): void;
 
-  /**
-   * @internal For what `PREFETCH` does not cover: reads what the command would certainly read, and so throws if that is lost. It
-   * must not change anything. The bytes may be anything.
-   *
-   * For a command that is not in the log yet, `damage` has the places of this part that no member has supplied. Then it also
-   * reads those that commands in flight may bring within reach, or returns `alone` if it can tell only while there are none.
-   */
-  [READS]?(bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): unknown;
-
-  /** @internal For a part that can tell what commands read only by running them. Null if it has no drafts after all. */
-  [DRAFT]?(): PartDraft | null;
-
-  /**
-   * @internal For a part whose commands may take a job besides their other work: whether this one takes any. If damage is in
-   * the way, its client is told at once, and sends the rest again.
-   */
-  [TAKES_JOB]?(bytes: Uint8Array, start: number, end: number): boolean;
-
-  /** @internal Whether it can do without the long values of this map (`MachineContext.skipsLostValues`). */
-  [SKIPS_VALUES]?(owner: number): boolean;
-
-  /** @internal Whether its maps may have other keys than those of a replica in the same state. No repair can copy them then. */
-  [KEYS_DIFFER]?(): boolean;
-
-  /**
-   * @internal Gives up these keys of its store with `KeyedStore.discard`, and removes what refers to them. Returns why it
-   * cannot, and then changes nothing; null if it can. Without a `revision`, it only says that.
-   */
-  [DISCARD]?(ranges: readonly LostRange[], revision: number | null): string | null;
-
-  /**
-   * @internal Whether a discard also gives up the keys of lost values, because its own commands read a value before they
-   * remove it. Where a client can overwrite one, a discard that comes a moment later would remove the new value.
-   */
-  readonly [DISCARDS_VALUES]?: boolean;
-
-  /** @internal Tells the operator what else a discard of `all` does about `range`; null if nothing. It must not change anything. */
-  [EFFECT_OF_LOSS]?(range: LostRange, all: readonly LostRange[]): string | null;
-
-  /**
-   * @internal Names a range of keys of its store, or the value with its first key, as users know them; null if they have no
-   * such name. It must not change anything.
-   */
-  [NAME_KEYS]?(range: LostRange, isValue: boolean): string | null;
-
-  /** @internal Offered by a part in which a lost value would hold up others. */
-  readonly [SET_ASIDE]?: Siding;
+  /** @internal All that a part does about pages that no node can read. */
+  readonly [LOSS]?: LossHandling | undefined;
 
   /** @internal Says more than `makesRoom`, and is asked instead. It must not change anything. The bytes may be anything. */
   [CLASSIFY]?(bytes: Uint8Array, start: number, end: number): SpaceUse;
@@ -214,12 +137,6 @@ export interface CountedIds {
 export interface NamespaceAbilities {
   /** @internal Lets a namespace that was dropped continue its ids: a stale id must not mean another job. */
   readonly [IDS]?: CountedIds;
-
-  /**
-   * @internal Returns how many ids of `CountedIds.skip` a command takes; `Infinity` if that depends on the state. It reads no
-   * data, and affects results.
-   */
-  [NEW_IDS]?(bytes: Uint8Array, start: number, end: number): number;
 }
 
 export interface Abilities

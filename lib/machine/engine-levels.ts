@@ -51,9 +51,6 @@ export const EMPTY_LEAVES_LEVEL = 4;
 /** Snapshots list the commands that were refused for lost data. Earlier releases could not read them. */
 export const REFUSALS_LEVEL = 4;
 
-/** A configuration may have an amendment, which refuses commands while members are down. */
-export const AMENDMENTS_LEVEL = 4;
-
 /** A node that is held up by a bad page saves its state before a damaged snapshot replaces it. */
 export const LAST_COPY_LEVEL = 4;
 

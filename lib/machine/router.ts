@@ -1,4 +1,6 @@
-import type { Abilities } from './abilities.ts';
+import type { Place } from '../bytes/paging/pool-content.ts';
+import { type Abilities, LOSS } from './abilities.ts';
+import type { LossHandling } from './loss-handling.ts';
 import type { StateMachine } from './state-machine.ts';
 
 /*
@@ -107,6 +109,22 @@ export function ask<Key extends Ability>(
   const to = descend(machine, key, bytes, start, end);
   const question = to.machine[key] as Question<unknown, AnswerOf<Key>> | undefined;
   return question?.call(to.machine, bytes, to.start, end, further);
+}
+
+/** Like `ask`, for the members of `LOSS` that are about a command. */
+export function askLoss<Key extends 'newIds' | 'reads' | 'takesJob'>(
+  machine: Askable,
+  key: Key,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  damage?: readonly Place[],
+): ReturnType<Required<LossHandling>[Key]> | undefined {
+  const to = descend(machine, LOSS, bytes, start, end);
+  const question = to.machine[LOSS]?.[key] as
+    | Question<unknown, ReturnType<Required<LossHandling>[Key]>>
+    | undefined;
+  return question?.(bytes, to.start, end, damage);
 }
 
 /** Yields each machine at which a search for `key` can end, whether or not it has it. */

@@ -130,7 +130,7 @@ export interface MachineContext {
   readonly pauses?: PartPauses;
   /** @internal The session of the command that is being applied; 0 if it has none. Only for monitoring. */
   readonly sessionId: number;
-  /** @internal The time of the last entry that this process has applied. Only for forecasts (`READS`). */
+  /** @internal The time of the last entry that this process has applied. Only for forecasts (`LossHandling.reads`). */
   readonly lastEntryMs?: number;
   /** @internal Ids that a part counts itself must be higher than this: the cluster has lost its record of some below. */
   readonly idFloor: number;

@@ -29,7 +29,7 @@ export type { LatencyCounts } from './loop/latency.ts';
 export type { InvariantCode } from '../core/invariant.ts';
 export type { NodeFailure } from './node-failure.ts';
 export type { ActivationOptions, ActivationResult } from './members/activation.ts';
-export type { DiscardResult } from './repair/discard-lost.ts';
+export type { DiscardResult } from './repair/loss/discard-lost.ts';
 export type { VacuumOptions, VacuumResult } from './vacuum/cluster-vacuum.ts';
 export type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 export type { MembershipTarget } from './members/membership-plan.ts';

@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream';
+import type { BadPage } from '../bytes/paging/bad-pages.ts';
 import type { PageDevice } from '../bytes/paging/page-device.ts';
 import type { Place } from '../bytes/paging/pool-content.ts';
 import type { DirectoryReport } from '../log/directory/inspect-directory.ts';
@@ -9,7 +10,7 @@ import { DirectPageDevice } from '../log/pages/direct-page-device.ts';
 import { contentOfFile } from '../log/snapshots/snapshot-file.ts';
 import type { SnapshotReport } from '../log/snapshots/snapshot-files.ts';
 import { ReplicatedState } from '../machine/sessions/replicated-state.ts';
-import { describePlace, storesOf } from '../node/repair/stores.ts';
+import { describePlace, type Store, storesOf } from '../node/repair/stores.ts';
 import { ownPartsIn, withStandIns } from './past-machine.ts';
 
 /** A snapshot without page files is loaded into memory. A larger one has gaps only until a restored node takes its first. */
@@ -41,7 +42,9 @@ export async function lostPagesOf(disk: Disk, report: DirectoryReport, index?: n
   // The snapshot of another machine, or of a later version, cannot be loaded. That must not prevent a recovery.
   const names =
     pages.length > 0 || sizeBytes <= MAX_LOADED_BYTES
-      ? await search(state, disk, report.path, chosen).catch(() => null)
+      ? await withSnapshot(state, disk, report.path, chosen, () => [...new Set(namesIn(state))]).catch(
+          () => null,
+        )
       : null;
   if (names !== null && own.length === 0) return { names, isComplete: !state.pager.bad.isFull };
   // The node itself has noted its gaps, as the file 0.
@@ -49,12 +52,14 @@ export async function lostPagesOf(disk: Disk, report: DirectoryReport, index?: n
   return { names: [...(names ?? []), ...(hasGaps ? [UNNAMED] : [])], isComplete: false };
 }
 
-async function search(
+/** Loads a stopped node's snapshot into `state`, finds its bad pages, and calls `use`. No file is changed. */
+export async function withSnapshot<T>(
   state: ReplicatedState,
   disk: Disk,
   path: string,
   { file, snapshot, damagedPages }: SnapshotReport,
-): Promise<string[]> {
+  use: () => T,
+): Promise<T> {
   const { pages = [], sizeBytes } = snapshot!;
   const open = new Set<number>();
   state.startPaging(readOnlyDevice(disk, path, open), Infinity);
@@ -66,26 +71,38 @@ async function search(
     for (const { number, slot } of pages)
       if (damagedPages.some((damaged) => damaged.slot === slot)) bad.check(files.byNumber.get(number)!);
     while (bad.step(files));
-    return [...new Set(namesIn(state))];
+    return use();
   } finally {
     for (const fd of open) disk.close(fd);
   }
 }
 
-function* namesIn({ machine, pager }: ReplicatedState): Generator<string> {
+function* namesIn(state: ReplicatedState): Generator<string> {
+  for (const found of placesIn(state))
+    yield found === null ? 'answers that were kept for retries' : describePlace(found.store, found.place);
+}
+
+/** Yields where the bad pages are, except those below others. Null stands for those that belong to no part. */
+export function* placesIn({
+  machine,
+  pager,
+}: ReplicatedState): Generator<{
+  readonly page: BadPage;
+  readonly store: Store;
+  readonly place: Place;
+} | null> {
   const pages = [...pager.bad.all()];
   const stores = storesOf(machine);
   for (const pool of new Set(pages.map((page) => page.pool))) {
     const store = stores.find((each) => each.pool === pool);
     if (store === undefined) {
-      yield 'answers that were kept for retries';
+      yield null;
       continue;
     }
-    const slabs = pages.filter((page) => page.pool === pool).map(({ slab }) => slab);
-    const places: Place[] = [];
-    Array.from(store.content.search(new Set(slabs), (_, place) => places.push(place), false));
-    // The other slabs are below one of these.
-    for (const place of places) yield describePlace(store, place);
+    const bySlab = new Map(pages.filter((page) => page.pool === pool).map((page) => [page.slab, page]));
+    const places = new Map<number, Place>();
+    Array.from(store.content.search(new Set(bySlab.keys()), (slab, place) => places.set(slab, place), false));
+    for (const [slab, place] of places) yield { page: bySlab.get(slab)!, store, place };
   }
 }
 

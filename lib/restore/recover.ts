@@ -19,6 +19,13 @@ import { namedNodes, oneLine } from '../util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { isoTime, printError, printLine } from '../command-line/print.ts';
+import { builtInMachine } from '../built-in/machine.ts';
+import { ANSWERS_DIRECTORY } from '../log/directory-layout.ts';
+import { SavedStates } from '../log/directory/saved-states.ts';
+import type { StateMachine } from '../machine/state-machine.ts';
+import { amendmentsOf, asJson, listOf, showDropped } from './dropped-commands.ts';
+import { GIVE_MACHINE, importMachine, ownPartsIn } from './past-machine.ts';
+import { type Trial, tryReplay } from './trial-replay.ts';
 import { describeDoubt, describeLost, standInsFor } from './lost-entries.ts';
 import { type LostPages, lostPagesOf } from './lost-pages.ts';
 import {
@@ -34,10 +41,19 @@ export interface RecoverOptions extends NewClusterOptions {
   readonly dryRun?: boolean;
   readonly yes?: boolean;
   readonly force?: boolean;
+  readonly machine?: string;
+}
+
+interface TriedPlan extends RecoveryPlan {
+  /** That of the best directory. */
+  readonly trial: Trial;
+  /** Whether the nodes of all directories would wait at the same entry, so that even a majority needs the recovery. */
+  readonly isBlocked: boolean;
 }
 
 /** `cordwood recover DIR…`. Resolves to the exit status. */
 export async function recover(given: readonly string[], options: RecoverOptions): Promise<number> {
+  if (options.machine !== undefined) await importMachine(options.machine);
   const locks: DirectoryLock[] = [];
   try {
     const disk = new ProgressDisk();
@@ -72,7 +88,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       lacking.set(one, pages);
     }
     combineLogs(survivors);
-    const plan = planRecovery(survivors);
+    const plan = await tryOut(disk, planRecovery(survivors), options);
     // Each node may have changes in its journal that no other one has, whatever has happened to its log.
     const withJournals = [...plan.ranked.map(({ report }) => report), ...leftOut].filter(
       ({ identity, merged }) => merged !== null && identity?.clusterId === plan.clusterId,
@@ -81,9 +97,11 @@ export async function recover(given: readonly string[], options: RecoverOptions)
     if (cluster !== null) checkPausable(cluster, plan.config);
     if (options.json !== true || options.dryRun === true) show(plan, lacking, withJournals, cluster, options);
     const { names: lostData } = lacking.get(plan.ranked[0]!)!;
-    if (plan.quorumLeft && options.force !== true) {
+    if (plan.quorumLeft && !plan.isBlocked && options.force !== true) {
       const isIntact = plan.ranked.every((one) => one.damagedPageFiles + one.lostPlaces === 0);
-      const what = isIntact ? 'an intact majority' : 'a majority, and damaged pages need no recovery';
+      const what = isIntact
+        ? 'an intact majority'
+        : 'a majority, and damaged pages need no recovery unless cordwood explain says so';
       printError(`these directories are ${what}: start their nodes as they are; --force recovers anyway`);
       return ExitCode.negative;
     }
@@ -100,12 +118,44 @@ export async function recover(given: readonly string[], options: RecoverOptions)
   }
 }
 
+async function tryOut(disk: NodeDisk, plan: RecoveryPlan, options: RecoverOptions): Promise<TriedPlan> {
+  const trialOf = (log: SalvagedLog): Promise<Trial> =>
+    tryReplay(disk, log, () => machineOf(disk, log, options));
+  const trial = await trialOf(plan.ranked[0]!);
+  let isBlocked = plan.quorumLeft && trial.blockedAt < Infinity;
+  for (const other of plan.ranked.slice(1))
+    isBlocked &&= (await trialOf(other)).blockedAt === trial.blockedAt;
+  return { ...plan, trial, isBlocked };
+}
+
+async function machineOf(
+  disk: NodeDisk,
+  { config, identity, report }: SalvagedLog,
+  options: RecoverOptions,
+): Promise<StateMachine> {
+  const machine = options.machine === undefined ? builtInMachine() : await importMachine(options.machine);
+  const isOwn =
+    ownPartsIn(config?.features ?? []).length > 0 || disk.exists(`${report.path}/${ANSWERS_DIRECTORY}`);
+  if ((identity.machine ?? machine.name) !== machine.name || (isOwn && options.machine === undefined))
+    throw new CordwoodError('INCOMPATIBLE_VERSION', `it needs your own code. ${GIVE_MACHINE}`);
+  return machine;
+}
+
 /** Returns the new cluster; null for a dry run without the options that describe it. */
-function clusterOf(plan: RecoveryPlan, options: RecoverOptions): NewCluster | null {
+function clusterOf(plan: TriedPlan, options: RecoverOptions): NewCluster | null {
   const { dryRun, cluster, data } = options;
   if (dryRun === true && (cluster === undefined || data === undefined)) return null;
   const { identity, lastTerm, lastIndex } = plan.ranked[0]!;
-  return planCluster(options, ['recover', plan.clusterId, identity.incarnation, `${lastTerm}/${lastIndex}`]);
+  // Hosts that write different first entries, as with and without --machine, must not form one cluster.
+  const { firstLoss, refused } = plan.trial;
+  const losses = firstLoss < Infinity ? [JSON.stringify([firstLoss, refused])] : [];
+  return planCluster(options, [
+    'recover',
+    plan.clusterId,
+    identity.incarnation,
+    `${lastTerm}/${lastIndex}`,
+    ...losses,
+  ]);
 }
 
 /** Reads a directory. One that cannot be used is reported and left out. */
@@ -121,16 +171,21 @@ function tryRead(disk: NodeDisk, directory: string, all: readonly string[]): Sal
 
 async function carryOut(
   disk: ProgressDisk,
-  plan: RecoveryPlan,
+  plan: TriedPlan,
   lostData: readonly string[],
   withJournals: readonly DirectoryReport[],
   cluster: NewCluster,
   options: RecoverOptions,
 ): Promise<void> {
   const best = plan.ranked[0]!;
-  const { term, config } = plan;
-  const restoration = cluster.restoration | (best.lost.length > 0 ? Restoration.lostEntries : 0);
-  const successor = { ...cluster, restoration, dropsUnreadable: best.lostPlaces > 0 };
+  const { term, config, trial } = plan;
+  const restoration = cluster.restoration | (trial.firstLoss < Infinity ? Restoration.lostEntries : 0);
+  const successor = {
+    ...cluster,
+    restoration,
+    amendments: amendmentsOf(trial),
+    dropsUnreadable: trial.obstacle !== null,
+  };
   // Everything in the log is kept, even entries that may not have been committed. These define the members from now on.
   const added = firstEntries(successor, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
   const beginning = {
@@ -139,14 +194,26 @@ async function carryOut(
   };
   await writeCluster(cluster, options, {
     origin: `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`,
-    ...(lostData.length > 0 && { facts: { lostData } }),
+    facts: { ...(lostData.length > 0 && { lostData }), ...factsOf(trial) },
     parent: plan.clusterId,
     machine: best.identity.machine,
     features: firstConfig(successor, config).features,
     disk,
     bytes: 2 * inspectedBytes(best.report.path),
-    write: (directory, whose) => writeNewDirectory(disk, directory, whose, beginning),
+    write(directory, whose) {
+      const identity = writeNewDirectory(disk, directory, whose, beginning);
+      if (trial.dropped.length > 0)
+        new SavedStates(disk, directory).writeUndone(trial.firstLoss, listOf(trial.dropped));
+      return identity;
+    },
   });
+}
+
+function factsOf({ dropped, obstacle }: Trial): object {
+  return {
+    ...(dropped.length > 0 && { droppedCommands: dropped.map(asJson) }),
+    ...(obstacle !== null && { notListed: obstacle }),
+  };
 }
 
 async function salvageJournals(
@@ -161,7 +228,7 @@ async function salvageJournals(
 }
 
 function show(
-  plan: RecoveryPlan,
+  plan: TriedPlan,
   lacking: ReadonlyMap<SalvagedLog, LostPages>,
   withJournals: readonly DirectoryReport[],
   cluster: NewCluster | null,
@@ -190,6 +257,7 @@ function show(
         healsItself: plan.healsItself,
         lostEntries: best.lost,
         doubtfulEntries: best.doubtful,
+        ...factsOf(plan.trial),
         mayLose: plan.mayLose || !isWhole,
       }),
     );
@@ -216,10 +284,11 @@ function show(
   if (best.lost.length > 0)
     printLine(
       'All other entries are kept. Later commands run without the lost ones, so those that depended on them may have ' +
-        'other results than their clients were told. MAY BE LOST: all later acknowledgements of jobs, and transactions that read ' +
-        'later writes. The new nodes list the commands that fail: see `cordwood explain`. A continuous backup may lose less.',
+        'other results than their clients were told. A continuous backup may lose less.',
     );
-  if (plan.healsItself && !plan.quorumLeft) printLine('No recovery is needed: a start repairs these logs.');
+  showDropped(plan.trial);
+  if (plan.healsItself && plan.trial.blockedAt === Infinity && !plan.quorumLeft)
+    printLine('No recovery is needed: a start repairs these logs.');
   if (plan.mayLose || isWhole)
     printLine(
       plan.mayLose
@@ -235,7 +304,7 @@ function show(
       `CRDT data comes from ${nodes}. It needs no majority: changes that are on no intact disk here are lost.`,
     );
   }
-  if (plan.quorumLeft && options.force !== true) return;
+  if (plan.quorumLeft && !plan.isBlocked && options.force !== true) return;
   printLine(
     'May take effect: requests at the end of this log whose clients were told that the outcome is unknown.',
   );
@@ -259,8 +328,8 @@ function showLostPages({ ranked, config, quorumLeft }: RecoveryPlan, { names, is
     );
   if (config.members.length < 2 || quorumLeft) return;
   printLine(
-    'All pages come from that one directory, and another may have this data. So first start all remaining nodes as they are: they repair ' +
-      'each other without a majority. Stop them a minute after `cordwood explain` has ceased to report PAGES_UNVERIFIED on each, and repeat this command.',
+    'All pages come from that one directory, and another may have this data. So first start all remaining nodes as they are: they fetch ' +
+      'what they can from each other, even without a majority. Stop them a minute after `cordwood explain` has ceased to report PAGES_UNVERIFIED on each, and repeat this command.',
   );
   if (ranked.length > 1)
     printLine(

@@ -15,7 +15,7 @@ import { printLine } from '../command-line/print.ts';
 import { whileConnected } from '../command-line/with-client.ts';
 import type { BackupFile } from '../log/snapshots/backup-file.ts';
 import { withRefusals } from '../machine/sessions/state-snapshot.ts';
-import { amendmentsIn, refusedBy } from '../node/repair/amendments.ts';
+import { amendmentsIn, refusedBy } from '../node/repair/loss/amendments.ts';
 import type { CopySource } from '../operations/data-copy.ts';
 import { counted, oneLine } from '../util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';

@@ -13,6 +13,7 @@ export const FindingCodes = [
   'MEMORY_LOW',
   'MEMORY_FULL',
   'CATCHING_UP',
+  'ON_HOLD',
   'SNAPSHOT_FAILED',
   'SNAPSHOT_SLOW',
   'ANSWERS_DIFFER',

@@ -42,7 +42,7 @@ function settingsOf(config: Config): Record<string, unknown> | null {
     outgoingCopies,
     memberZones: memberZones.length === 0 ? undefined : memberZones,
     decisions: decisions?.map(({ number, what }) => [number, what]),
-    amendment: amendment && [amendment.index, amendment.outcome],
+    amendment: amendment && [amendment.index, amendment.outcome, ...(amendment.skipsIds ? [true] : [])],
   };
   // Those that are undefined are not written.
   return Object.values(settings).some((value) => value !== undefined) ? settings : null;
@@ -108,12 +108,14 @@ function readSettings(value: unknown): Settings {
 }
 
 function amendmentOf(value: unknown): Amendment {
-  const [index, outcome] = Array.isArray(value) && value.length === 2 ? (value as unknown[]) : [];
+  const parts = Array.isArray(value) ? (value as unknown[]) : [];
+  const skipsIds = parts.length === 3 && parts[2] === true;
+  const [index, outcome] = parts.length === 2 || skipsIds ? parts : [];
   if (typeof index !== 'number' || !Number.isSafeInteger(index) || index < 1)
     throw bad('an amendment names no entry');
   if (outcome !== null && !(outcome instanceof Uint8Array))
     throw bad('the outcome of an amendment is not bytes');
-  return { index, outcome: outcome && Uint8Array.from(outcome) };
+  return { index, outcome: outcome && Uint8Array.from(outcome), ...(skipsIds && { skipsIds }) };
 }
 
 function decisionsOf(value: unknown): Decision[] {

@@ -1,5 +1,4 @@
 import { ByteWriter, copyOf, readU32, readU64 } from '../byte-writer.ts';
-import { idsOf } from './config-codec.ts';
 import { MAX_PEER_BODY_BYTES, PeerKind } from '../constants.ts';
 import type { DecodedMap } from '../msgpack/msgpack.ts';
 import { decodeMap, mapFrame, oneOf, peerError } from './peer-frame.ts';
@@ -24,20 +23,12 @@ export interface ContentRange {
   readonly span: { readonly offset: number; readonly bytes: number } | null;
 }
 
-/** The last committed entry that a node without a leader knows of, and the term that it is in. */
-export interface KnownCommit {
-  readonly index: number;
-  readonly term: number;
-  readonly currentTerm: number;
-}
-
 export interface RepairQuestion {
   readonly token: number;
   /** The ranges are wanted as they are after any entry from `first` to `last`. Null: any later one will do. */
   readonly first: number;
   readonly last: number | null;
   readonly ranges: readonly (ContentRange & { readonly store: string })[];
-  readonly committed?: KnownCommit;
 }
 
 const STATES = ['ready', 'later', 'unable'] as const;
@@ -49,8 +40,6 @@ export interface RepairPiece {
   readonly end: (typeof ENDS)[number];
   /** What is left of the range, after `limit` and `unreadable`. */
   readonly rest: ContentRange | null;
-  /** After `unreadable`: the page at which the content ends, as it is on the sender's disk. */
-  readonly damaged?: DamagedCopy;
   /** After `unreadable`, if only the value of the entry at `rest` is: what its leaf says about that entry. */
   readonly stub?: EntryStub;
   /** After `unreadable`, if the sender cannot open the page file, so that it may yet come back: its number. */
@@ -62,12 +51,6 @@ export interface EntryStub {
   readonly valueBytes: number;
 }
 
-export interface DamagedCopy {
-  /** Where `bytes` begin in their value or stack; 0 for a page of keys. */
-  readonly offset: number;
-  readonly bytes: Uint8Array;
-}
-
 export interface RepairAnswer {
   readonly token: number;
   /** `later`: ask again. `unable`: the sender cannot get its state to any of those entries. */
@@ -76,7 +59,6 @@ export interface RepairAnswer {
   readonly index: number;
   /** For the first ranges of the question. */
   readonly pieces: readonly RepairPiece[];
-  readonly committed?: KnownCommit;
 }
 
 /** A command in the log: its entry, and the offset of its frame there. */
@@ -99,30 +81,19 @@ export interface RepairNotice {
   readonly canSkip?: boolean;
   /** Set if the sender may have answered the frames of the entry that begin before this offset. */
   readonly answeredBefore?: number | undefined;
-  /** Set if members are down, all others lack the data of a frame, and as far as the sender knows, nobody has run that. */
-  readonly consent?:
-    | {
-        readonly offset: number;
-        /** The members that are down. The sender has neither sent them the entry, nor got it from them. */
-        readonly absent: readonly number[];
-        /** Like `unansweredThrough`. */
-        readonly through: number;
-        /** The last committed entry with an amendment in the sender's log. */
-        readonly after: number;
-      }
-    | undefined;
+  /** Set instead of `lostAt` if no running member has the data, and the command may have been answered or a member is down. */
+  readonly awaitsOperator?: boolean;
   /** The commands of the latest such entry that all members have agreed to refuse. */
   readonly refused: readonly LoggedCommand[];
 }
 
-export function encodeRepairQuestion({ token, first, last, ranges, committed }: RepairQuestion): Uint8Array {
+export function encodeRepairQuestion({ token, first, last, ranges }: RepairQuestion): Uint8Array {
   const listed = ranges.map((range) => ({ store: range.store, ...fieldsOf(range) }));
   return mapFrame(PeerKind.repairQuestion, {
     token,
     first,
     last,
     ranges: listed,
-    ...(committed && { committed }),
   });
 }
 
@@ -136,7 +107,6 @@ export function decodeRepairQuestion(bytes: Uint8Array, start: number, end: numb
     ranges: fields
       .list('ranges', MAX_REPAIR_RANGES)
       .map((range) => ({ store: range.string('store', MAX_STORE_LENGTH), ...rangeOf(range) })),
-    ...committedOf(fields),
   };
 }
 
@@ -152,10 +122,6 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
     const [why, rest] = [oneOf(piece, 'end', ENDS), piece.fields('rest')];
     if ((rest === null) !== (why === 'all' || why === 'absent'))
       throw peerError('repairAnswer: the rest is wrong');
-    const damaged = piece.fields('damaged');
-    const copy = damaged && {
-      damaged: { offset: damaged.integer('offset'), bytes: bytesOf(damaged, 'bytes') },
-    };
     const stub = piece.fields('stub');
     const entry = stub && {
       stub: { head: bytesOf(stub, 'head'), valueBytes: stub.integer('valueBytes', 1 << 30) },
@@ -164,7 +130,6 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
       content: bytesOf(piece, 'content'),
       end: why,
       rest: rest && rangeOf(rest),
-      ...copy,
       ...entry,
       ...(piece.has('awaitedFile') && { awaitedFile: piece.integer('awaitedFile') }),
     };
@@ -174,7 +139,6 @@ export function decodeRepairAnswer(bytes: Uint8Array, start: number, end: number
     state: oneOf(fields, 'state', STATES),
     index: fields.integer('index'),
     pieces,
-    ...committedOf(fields),
   };
 }
 
@@ -185,7 +149,6 @@ export function encodeRepairNotice(notice: RepairNotice): Uint8Array {
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeRepairNotice(bytes: Uint8Array, start: number, end: number): RepairNotice {
   const fields = decodeMap(bytes, start, end, 'repairNotice');
-  const consent = fields.fields('consent');
   return {
     index: fields.integer('index'),
     lostAt: fields.has('lostAt') ? fields.integer('lostAt') : null,
@@ -193,14 +156,7 @@ export function decodeRepairNotice(bytes: Uint8Array, start: number, end: number
     ...(fields.has('termEnd') && { termEnd: fields.integer('termEnd') }),
     ...(fields.get('canSkip') === true && { canSkip: true }),
     ...(fields.has('answeredBefore') && { answeredBefore: fields.integer('answeredBefore') }),
-    ...(consent && {
-      consent: {
-        offset: consent.integer('offset'),
-        absent: idsOf(consent.get('absent'), 'absent'),
-        through: consent.integer('through'),
-        after: consent.integer('after'),
-      },
-    }),
+    ...(fields.get('awaitsOperator') === true && { awaitsOperator: true }),
     refused: fields
       .list('refused', MAX_REFUSED_COMMANDS)
       .map((command) => ({ index: command.integer('index'), offset: command.integer('offset') })),
@@ -234,18 +190,6 @@ function rangeOf(fields: DecodedMap): ContentRange {
     key: bytesOf(fields, 'key'),
     before: fields.has('before') ? bytesOf(fields, 'before') : null,
     span: span && { offset: span.integer('offset'), bytes: span.integer('bytes', 1 << 20) },
-  };
-}
-
-function committedOf(frame: DecodedMap): { committed?: KnownCommit } {
-  const fields = frame.fields('committed');
-  if (fields === null) return {};
-  return {
-    committed: {
-      index: fields.integer('index'),
-      term: fields.integer('term'),
-      currentTerm: fields.integer('currentTerm'),
-    },
   };
 }
 

@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { systemError } from '../../lib/log/disk/disk-error.ts';
-import { all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
+import { asIfLarge, all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { valueOf } from './support/paged-cluster.ts';
 import { isValueOf, rot } from './support/rot.ts';
 
@@ -77,6 +77,7 @@ t.test('commands that need rotten pages on all nodes run once', async (t) => {
 });
 
 t.test('a peer goes back to the entry before a command that took the value', async (t) => {
+  asIfLarge(t);
   const cluster = new DamagedCluster(3);
   await cluster.done(upTo(12).map((n) => cluster.client.push('s', valueOf(n))));
   await cluster.saveAll();

@@ -4,13 +4,13 @@ import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { MapOp } from '../../lib/data/maps/operations.ts';
 import { collection, defineMachine, type StateMachine } from '../../lib/index.ts';
 import { pagedPartsOf } from '../../lib/machine/paged-parts.ts';
-import { RepairNotices, type RepairNoticesDeps } from '../../lib/node/repair/repair-notices.ts';
+import { RepairNotices, type RepairNoticesDeps } from '../../lib/node/repair/loss/repair-notices.ts';
 import { decodeRepairNotice } from '../../protocol/peer/peer-repair.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { namespacePrefix } from '../../protocol/namespaces.ts';
 import { all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';
 import { valueOf } from './support/paged-cluster.ts';
-import { isLeafOf, rot } from './support/rot.ts';
+import { forgetReadAhead, isLeafOf, rot } from './support/rot.ts';
 
 function findingOf({ leader }: DamagedCluster, text: RegExp): string | undefined {
   return leader.raft!.explain().findings.find(({ message }) => text.test(message))?.message;
@@ -170,6 +170,7 @@ for (const nodes of [1, 3])
         rot(node, ({ span }) => span !== null),
         1,
       );
+    cluster.nodes.forEach(forgetReadAhead);
     await simulation.run(12_000);
     t.match(await cluster.one(queue.take({ leaseMs: 1000 })), { value: 'good' });
     t.match(findingOf(cluster, /timers/), 'the timers of the lost keys of "queue" wait');
@@ -217,27 +218,6 @@ t.test('keys that a member may still read are not discarded with an inner page',
   await cluster.healed();
   const { length } = await cluster.one(all(map.list()));
   t.ok(length > 40 && length < 60, `${length} keys`);
-});
-
-t.test('pages that are damaged on all nodes, in different places, are put together', async (t) => {
-  const cluster = new DamagedCluster(3);
-  const { client } = cluster;
-  const map = client.map<string>('v');
-  const textOf = (n: number): string => keyOf(n).padEnd(300, `${n}-`);
-  await cluster.done<unknown>([
-    ...upTo(40).map((n) => client.push('s', textOf(n))),
-    ...upTo(12).map((n) => map.put(keyOf(n), textOf(n))),
-    client.map('long').put('k', valueOf(1)),
-  ]);
-  await cluster.saveAll();
-  for (const node of cluster.nodes) {
-    t.ok(rot(node, ({ owner, span }) => span !== null || owner === 0, 1000 + 650 * node.id, 1) >= 4);
-    node.crash(false);
-  }
-  t.strictSame(await cluster.done(upTo(12).map((n) => map.get(keyOf(n)))), upTo(12).map(textOf));
-  t.ok(valueOf(1).equals((await cluster.one(client.map('long').get('k'))) as Buffer));
-  t.strictSame(await cluster.one(client.popMany('s', 40)), upTo(40).map(textOf).reverse());
-  await cluster.healed();
 });
 
 for (const [nodes, offset] of [
@@ -342,7 +322,7 @@ t.test('removing the member that is down gives up no command that it may have ru
   t.match(findings.find(({ code }) => code === 'QUARANTINED')?.message, `cordwood member remove ${away}`);
   const operator = simulation.client({ timeoutMs: 60_000 });
   t.match(await cluster.one(operator.admin.remove(away)), { done: true });
-  await cluster.halted();
+  await cluster.halted(cluster.nodes.filter(({ id }) => id !== away));
 });
 
 t.test('a removal beside a lost page of keys does not need it', async (t) => {
@@ -370,8 +350,6 @@ t.test('members that stand before different commands of an entry refuse both', (
         config: { members: ids.map((each) => ({ id: each })) },
         configIndex: 1,
         commitIndex: 9,
-        termAt: () => 1,
-        configAt: () => ({ config: {} }),
       },
       options: {
         id,
@@ -384,12 +362,12 @@ t.test('members that stand before different commands of an entry refuse both', (
       transport: { send, flush: () => undefined },
       registry: { supports: () => true },
       connected: new Set(ids),
-      lostCommands: { unansweredThrough: () => 9, termEnd: () => 9, repeatsOf: () => [] },
+      lostCommands: { repeatsOf: () => [] },
       state: { amended: new Map(), refusals: { commands: [], forgottenIndex: 0 } },
     } as unknown as RepairNoticesDeps);
   });
   const turn = (now: number, offsets: (number | null)[]): void =>
-    all.forEach((notices, i) => notices.turn(now, 9, offsets[i]!));
+    all.forEach((notices, i) => notices.turn(now, { index: 9, lostAt: offsets[i]!, unansweredThrough: 9 }));
   for (const now of [0, 1]) turn(now, [0, 64, null]);
   t.strictSame(all[0]!.refused, [], 'one of them may still get the data');
   for (const now of [2, 3]) turn(now, [0, 64, 0]);

@@ -2,7 +2,7 @@ import { type ByteWriter, copyOf, viewOf } from '../../../protocol/byte-writer.t
 import type { ContentRange } from '../../../protocol/peer/peer-repair.ts';
 import { KeyedEntry } from './keyed-entry.ts';
 import { type Branch, childrenOf, copyOfPage, keyAt, type Root, rootOf } from './branch.ts';
-import { cellAt, childAt, countOf, PAGE_BYTES, search, wipePage } from './page.ts';
+import { cellAt, childAt, countOf, search, wipePage } from './page.ts';
 import { baseOf, childIndex } from './page-tree.ts';
 import type { LongValues } from '../long-values.ts';
 import { type BadPage, UnreadablePage } from '../paging/bad-pages.ts';
@@ -120,15 +120,6 @@ export class TreeContent implements PoolContent {
   holds(slab: Slab, { owner, key, span, height }: Place): boolean {
     if (span !== null) return this.#pieceOf(owner, key, slab)?.span?.offset === span.offset;
     return this.#descend(owner, key, height) === slab;
-  }
-
-  leafAt({ owner, key }: ContentRange): Uint8Array | null {
-    try {
-      return copyOf(this.#memory.pool.bytesOf(this.#descend(owner, key, 0), 0, PAGE_BYTES, true));
-    } catch (error) {
-      if (error instanceof UnreadablePage) return null;
-      throw error;
-    }
   }
 
   copy(range: ContentRange, out: ByteWriter, isEnough: () => boolean): Copied {

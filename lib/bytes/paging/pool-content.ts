@@ -50,8 +50,6 @@ export interface PoolContent {
   copy(range: ContentRange, out: ByteWriter, isEnough: () => boolean): Copied;
   /** Gives a slab new memory with this content. Returns false, and changes nothing, if that does not fit the place. */
   refill(slab: Slab, place: Place, content: Uint8Array): boolean;
-  /** Returns a copy of the page of keys at which a range begins; null if that cannot be read. */
-  leafAt?(range: ContentRange): Uint8Array | null;
   /** For a place in a value: all slabs of that value, in order. Throws `UnreadablePage`. */
   partsOf?(place: Place): { readonly slab: Slab; readonly place: Place }[];
   /** For an owner without keys: how a discard names a place. */

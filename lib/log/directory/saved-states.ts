@@ -14,7 +14,6 @@ import { type SalvagedTail, salvageTail } from './salvage-log.ts';
 
 const NAME = /^replaced-\d+-\d+\.backup$/;
 const UNDONE = /^undone-\d+-\d+(-unlisted-\d+)?\.txt(\.tmp)?$/;
-const UNLISTED = /undone-(\d+)-(\d+)-unlisted-(\d+)\.txt$/;
 const UNFINISHED = 'replaced.unfinished';
 const DAMAGE_FORMAT = 'format 1';
 const DAMAGE_SPARE = `${DAMAGE_FILE}.spare`;
@@ -23,19 +22,6 @@ const SPARE_BYTES = 4096;
 const MAX_DAMAGE_BYTES = 1 << 20;
 /** The node's own thread waits for each sync. */
 const SYNC_BYTES = 1 << 20;
-
-/** Undone commands that are in no file: their first and last entry, and their number. */
-export interface Unlisted {
-  readonly first: Index;
-  readonly last: Index;
-  readonly count: number;
-}
-
-/** Returns what one of the `undonePaths` stands for; null if it is a list. */
-export function unlistedIn(path: string): Unlisted | null {
-  const found = UNLISTED.exec(path);
-  return found && { first: Number(found[1]), last: Number(found[2]), count: Number(found[3]) };
-}
 
 /** What a data directory keeps after damage: states that a snapshot has replaced, undone commands, and the list of damaged files. */
 export class SavedStates {
@@ -59,18 +45,9 @@ export class SavedStates {
     return salvageTail(this.#disk, this.#directory, this.#owner, base, term);
   }
 
-  /** Durable when this returns. A replay writes the same file again. */
+  /** Durable when this returns. */
   writeUndone(index: Index, text: string): void {
     this.#writeText(`undone-${index}-${crc32(text)}.txt`, text);
-  }
-
-  /** Durable when this returns. */
-  writeUnlisted(unlisted: Unlisted, text: string): void {
-    this.#writeText(nameOf(unlisted), text);
-  }
-
-  removeUnlisted(unlisted: Unlisted): void {
-    this.#disk.unlink(`${this.#directory}/${nameOf(unlisted)}`);
   }
 
   /** Returns the numbers of page files. They only say where to look, so they need no checksum. */
@@ -183,8 +160,4 @@ export class SavedStates {
       throw error;
     }
   }
-}
-
-function nameOf({ first, last, count }: Unlisted): string {
-  return `undone-${first}-${last}-unlisted-${count}.txt`;
 }

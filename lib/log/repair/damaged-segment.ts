@@ -101,7 +101,7 @@ export class DamagedSegment {
     const changed = correctBody(
       copyOf(bytes, at, at + measureRecord(bytes, at, end)),
       0,
-      CorrectionLimit.lastResort,
+      CorrectionLimit.suspected,
     );
     if (changed?.length !== 1) return false;
     const sector = at + changed[0]! - ((at + changed[0]!) % SECTOR_BYTES);

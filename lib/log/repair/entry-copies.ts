@@ -139,8 +139,7 @@ export class EntryCopies {
     const corrected = (limitBytes: number): Uint8Array | undefined =>
       damaged.find((bytes) => correctBody(bytes, 0, limitBytes) !== null);
     const sure = combineCopies(damaged) ?? corrected(CorrectionLimit.atOnce);
-    const limitBytes = this.isForOperator ? CorrectionLimit.byOperator : CorrectionLimit.lastResort;
-    const record = sure ?? (index >= this.lastResortFrom ? corrected(limitBytes) : undefined);
+    const record = sure ?? (this.isForOperator ? corrected(CorrectionLimit.byOperator) : undefined);
     if (record === undefined) return null;
     const made = copyOfOffer({ index, term, prevTerm: 0, isProven: true, record }, MADE);
     if (!made.isWhole) return null;

@@ -5,11 +5,11 @@ import { verifyBody } from './log-record.ts';
 import { findFlippedBit, flip } from './flipped-bit.ts';
 
 /** The longest bodies in which a flipped bit is corrected. flipped-bit.ts says why there are limits. */
-export const CorrectionLimit: Readonly<Record<'atOnce' | 'lastResort' | 'byOperator', number>> = {
+export const CorrectionLimit: Readonly<Record<'atOnce' | 'suspected' | 'byOperator', number>> = {
   /** No sector fits into such a body, and other damage passes for one bit in one of a million cases. */
   atOnce: 511,
-  /** If no other node has a copy. */
-  lastResort: 64 << 10,
+  /** Such a bit is not corrected, but keeps a last block from being cut off as a torn write. */
+  suspected: 64 << 10,
   /** In `recover`, which lists each correction. */
   byOperator: (4 << 20) + (4 << 10),
 };
@@ -63,7 +63,7 @@ export function combineCopies(copies: readonly Uint8Array[]): Uint8Array | null 
 }
 
 /** Yields the candidates of `combineCopies`, the likeliest first: up to 254 for each pair. Each is valid until the next. */
-export function* combinationsOf(copies: readonly Uint8Array[]): Generator<Uint8Array, void> {
+function* combinationsOf(copies: readonly Uint8Array[]): Generator<Uint8Array, void> {
   if (copies.length < 2) return;
   yield copies[0]!.map((_, at) => likeliestByte(copies, at));
   for (const [i, one] of copies.entries()) {

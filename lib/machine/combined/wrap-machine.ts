@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { CLASSIFY, DISCARD, DRAFT, LACKS_MAKES_ROOM, TOPIC_OF } from '../abilities.ts';
+import { CLASSIFY, LACKS_MAKES_ROOM, TOPIC_OF, LOSS } from '../abilities.ts';
 import { adapt } from '../published/adapt.ts';
 import { having, MEMBER_FORMS } from '../published/member-forms.ts';
 import { INSIDE } from '../published/offered-members.ts';
@@ -49,12 +49,14 @@ export function wrapMachine(inner: StateMachine | MachinePart, own: Askable): As
     wrapper[CLASSIFY] = (...command) => spaceUseByMakesRoom(wrapper, ...command) ?? 'adds';
   }
   if (own.stock !== undefined || own.waitMs !== undefined) wrapper[TOPIC_OF] = () => null;
-  if ((own as Partial<StateMachine>).apply !== undefined || own.tick !== undefined || own.dueMs !== undefined)
-    wrapper[DRAFT] = () => null;
   // Repairs must find the parts inside. They change these past the wrapper, so it must have no state that depends on them.
   if (own.pools !== undefined || own.snapshot !== undefined) return wrapper;
   if (INSIDE in child) Reflect.set(wrapper, INSIDE, { [CONTENTS]: contents });
-  else if (child[DISCARD] !== undefined) wrapper[DISCARD] = child[DISCARD].bind(child);
+  else if (child[LOSS]?.discard !== undefined) {
+    // Version 0.3.0 does none of these through a wrapper, and replicas must agree.
+    const { discardsValues: _values, siding: _siding, skipsValues: _skips, ...loss } = child[LOSS];
+    Reflect.set(wrapper, LOSS, loss);
+  }
   return wrapper;
 }
 

@@ -7,7 +7,8 @@ import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
-import { DISCARD, ATTACH, DRAFT, type PartDraft, PREFETCH } from '../abilities.ts';
+import { ATTACH, PREFETCH, LOSS } from '../abilities.ts';
+import type { LossHandling } from '../loss-handling.ts';
 import {
   type ApplyMeta,
   type ChangeMeta,
@@ -23,7 +24,6 @@ import {
 import { type CollectionAccess, KeyedCollection } from './collection.ts';
 import { CommandError } from './command-error.ts';
 import { DefinedMachine, synchronous } from './defined-machine.ts';
-import { DraftCollections } from './draft-collections.ts';
 import { KeyTemplates } from './key-templates.ts';
 import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import type {
@@ -131,7 +131,6 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   protected commandsInForce: Calls | undefined;
   readonly #commands: CommandFunctions<State>;
   readonly #queries: Calls;
-  readonly #timers: Pick<CollectionDefinition, 'dueMs' | 'tick'>;
   /** The names of the collections, in an order that does not depend on the definition's. */
   readonly #names: readonly string[];
   readonly #isPart: boolean;
@@ -170,7 +169,6 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
     ];
     this.#commands = commands;
     this.#queries = queries;
-    this.#timers = { dueMs, tick };
     this.#names = Object.keys(definition.collections).sort();
     this.#isPart = op !== undefined;
     this.#use(this.#names.map(() => this.#store.map()));
@@ -275,7 +273,10 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   }
 
   /** @internal */
-  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
+  readonly [LOSS]: LossHandling = { discard: (ranges, revision) => this.discardKeys(ranges, revision) };
+
+  /** @internal */
+  protected discardKeys(ranges: readonly LostRange[], revision: number | null): null {
     if (revision !== null) this.#store.discard(ranges);
     return null;
   }
@@ -289,48 +290,6 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       (Object.hasOwn(this.#commands, name) || Object.hasOwn(this.#queries, name))
     )
       this.#templates.prefetch(name, input);
-  }
-
-  /** @internal */
-  [DRAFT](): PartDraft | null {
-    const { pager } = this.#store.pool;
-    // The parts of this package use more than `Collection`, and have forecasts of their own.
-    if (this.isStable || pager === null || this.apply !== CollectionMachine.prototype.apply) return null;
-    const draft = new DraftCollections(this.#state);
-    const { state, store } = draft;
-    const { Facts, hasTimers, version } = this.inForce;
-    const { dueMs, tick } = this.#timers;
-    // The caller wants to know whether the program reads the revision, so its getter is kept.
-    const factsOf = (meta: ChangeMeta) =>
-      Object.defineProperties(new Facts(undefined), Object.getOwnPropertyDescriptors(meta)) as ChangeMeta &
-        CommandMeta;
-    const attempt = (bytes: Uint8Array, start: number, end: number, meta: ChangeMeta): boolean => {
-      try {
-        const [name, input] = this.#callOf(this.readCommand(bytes, start, end));
-        assertCall(this.commandsInForce ?? this.#commands, 'command', name);
-        this.assertActive(name);
-        const run = this.#commands[name]!;
-        encodeResult(synchronous('a command', run(state, input, factsOf(meta))));
-        return true;
-      } catch (error) {
-        draft.isInDoubt ||= isExhaustion(error);
-        return false;
-      }
-    };
-    return {
-      apply: (...command) => {
-        const { changes } = pager.bad;
-        store.begin();
-        const [isDone, page] = this.#with('read', () => pager.bad.watch(() => attempt(...command)));
-        if (isDone && page === null) store.commit();
-        else store.rollback();
-        // The program may have caught the error of a page that can still be repaired.
-        return draft.isInDoubt || pager.bad.changes !== changes ? 'unknown' : page;
-      },
-      dueMs: () => (hasTimers ? (this.#with('read', () => dueMs?.(state, { version })) ?? null) : null),
-      tick: (meta) =>
-        this.#with('read', () => tick?.(state, Object.assign(factsOf(meta), { newLeader: false }))),
-    };
   }
 
   get storedBytes(): number {

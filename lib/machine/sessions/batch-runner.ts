@@ -33,6 +33,8 @@ export class BatchRunner {
   frames = 0;
   /** See `ReplicatedState.failedOffset`. */
   failedOffset = -1;
+  /** For the replay of `recover`: returns whether to refuse a further frame. It is asked only in entries that have a list. */
+  screen: ((frame: Uint8Array, offset: number) => boolean) | null = null;
   readonly #machine: StateMachine;
   readonly #runner: CommandRunner;
   readonly #changes: MachineChanges;
@@ -107,7 +109,9 @@ export class BatchRunner {
         out.ensure(FRAME_HEADER_BYTES);
         out.position = header + FRAME_HEADER_BYTES;
 
-        if (refused !== null) this.#changes.refuses = isListed(refused, at - start);
+        if (refused !== null)
+          this.#changes.refuses =
+            isListed(refused, at - start) || this.screen?.(bytes.subarray(at, frameEnd), at - start) === true;
         let status = runner.run(bytes, view, at, frameEnd, out, meta);
         if (pager.needsMaintenance) pager.maintain();
         const body = header + FRAME_HEADER_BYTES;

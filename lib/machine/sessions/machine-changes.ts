@@ -5,7 +5,7 @@ import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import { PAUSE_NOTES_LEVEL, REFUSALS_LEVEL, UNORDERED_DIGESTS_LEVEL } from '../engine-levels.ts';
 import { attach } from '../questions.ts';
-import { DISCARD, IDS, NEW_IDS, PAUSE_COMMANDS, SET_ASIDE } from '../abilities.ts';
+import { IDS, PAUSE_COMMANDS, LOSS } from '../abilities.ts';
 import { Effects } from '../effects.ts';
 import {
   covers,
@@ -105,11 +105,6 @@ export class MachineChanges implements MachineContext {
     return this.#features;
   }
 
-  /** Whether the present entry follows lost ones in a recovered log. */
-  get followsLostEntries(): boolean {
-    return (this.pendingRestoration & Restoration.lostEntries) !== 0;
-  }
-
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
     if (!this.#hasTimers) return null;
@@ -187,6 +182,11 @@ export class MachineChanges implements MachineContext {
     else for (const { machine } of endsOf(this.#machine, IDS, true)) machine[IDS]?.skip?.(Infinity, timeMs);
   }
 
+  /** See `SKIPS_IDS`. */
+  skipIds(timeMs: number): void {
+    this.idFloor = skippedAhead(this.idFloor, this.revision, timeMs).idFloor;
+  }
+
   withholdAnswer(): void {
     this.#isWithheld = true;
   }
@@ -200,7 +200,8 @@ export class MachineChanges implements MachineContext {
     const part = [...pagedPartsOf(this.#machine)].find(
       (each) => each.namespace === namespace && each.machine.name === name,
     );
-    if (part?.machine[DISCARD] === undefined) return Status.conflict;
+    const loss = part?.machine[LOSS];
+    if (part === undefined || loss?.discard === undefined) return Status.conflict;
     const ranges = rangesIn(discard, poolsOf(part.machine)[0]?.content?.names);
     if (onlyPauses === true && siding === undefined) {
       this.pauses.narrow(part, ranges, timeMs);
@@ -208,12 +209,12 @@ export class MachineChanges implements MachineContext {
     }
     try {
       if (siding !== undefined)
-        part.machine[SET_ASIDE]?.move(
+        loss.siding?.().move(
           ranges.map(({ key }) => key),
           siding === 'back',
           timeMs,
         );
-      else if (part.machine[DISCARD](ranges, revision) !== null) return Status.conflict;
+      else if (loss.discard(ranges, revision) !== null) return Status.conflict;
     } catch (error) {
       throw this.#threw('discard', error);
     }
@@ -273,10 +274,10 @@ export class MachineChanges implements MachineContext {
     if ((this.pendingRestoration & Restoration.afterLoss) === 0) return;
     // It has failed for that reason before the loss, too.
     if (status === Status.badCommand || status === Status.limit) return;
-    const to = route(this.#machine, NEW_IDS, bytes, start, end, true);
+    const to = route(this.#machine, LOSS, bytes, start, end, true);
     if (to === null) return;
     const { namespace } = to;
-    const needed = to.machine[NEW_IDS](bytes, to.start, end);
+    const needed = to.machine[LOSS].newIds?.(bytes, to.start, end) ?? 0;
     if (needed === 0) return;
     // What fails by itself, such as a transaction with a late ack, may have done so before the loss, too.
     const count = status === Status.refused ? needed : Infinity;

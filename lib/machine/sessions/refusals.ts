@@ -24,6 +24,12 @@ export function skipsLostValues({ offset }: LoggedCommand): boolean {
   return offset === SKIPS_LOST_VALUES;
 }
 
+/**
+ * Another such offset, for `Amendment.skipsIds`. From its entry on, jobs get ids that the log cannot name. Without the commands
+ * that `recover` has dropped, the ids would shift, and a later `cancel` would remove the neighbour of its job.
+ */
+export const SKIPS_IDS = 3;
+
 /** It affects the state, so it must never change. */
 const REMEMBERED = 1024;
 

@@ -35,7 +35,14 @@ import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
 import { BatchRunner } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import { PlainBytes } from './plain-bytes.ts';
-import { afterRefusal, NO_REFUSALS, type Refusals, refusedIn, skipsLostValues } from './refusals.ts';
+import {
+  afterRefusal,
+  NO_REFUSALS,
+  type Refusals,
+  refusedIn,
+  SKIPS_IDS,
+  skipsLostValues,
+} from './refusals.ts';
 import { answerRest, type ReplyRun } from './response-frame.ts';
 import { runQuery } from './run-query.ts';
 import { ReadViews } from '../read-views.ts';
@@ -86,8 +93,6 @@ export class ReplicatedState {
   refusals: Refusals = NO_REFUSALS;
   /** @internal Those from before `REFUSALS_LEVEL`, which only this process remembers. */
   unsavedRefusals: Refusals = NO_REFUSALS;
-  /** @internal Where the batch that is being applied begins in its buffer. */
-  batchStart = 0;
   /** What is refused of the entry that is being applied; null if nothing is. */
   #refusedNow: readonly LoggedCommand[] | null = null;
   readonly #runner: CommandRunner;
@@ -120,9 +125,14 @@ export class ReplicatedState {
     this.#changes.onFailed = listener;
   }
 
+  /** @internal See `BatchRunner.screen`. */
+  screenWith(screen: BatchRunner['screen']): void {
+    this.#batches.screen = screen;
+  }
+
   /** @internal About the entry that is being applied, or has failed. */
-  get losses(): Readonly<Pick<MachineChanges, 'followsLostEntries' | 'skipsLostValues'>> {
-    return this.#changes;
+  get skipsLostValues(): boolean {
+    return this.#changes.skipsLostValues;
   }
 
   /** @internal */
@@ -258,7 +268,6 @@ export class ReplicatedState {
     runs: readonly ReplyRun[],
   ): void {
     this.#enter(meta);
-    this.batchStart = start;
     const bytes = this.#plain.of(batch);
     const view = this.#views.of(bytes);
     try {
@@ -565,6 +574,7 @@ export class ReplicatedState {
     if (this.#refusedNow !== null) this.#changes.skipsLostValues = this.#refusedNow.some(skipsLostValues);
     this.#batches.failedOffset = -1;
     this.#runner.enter(meta.timeMs, renewsSessions);
+    if (this.#refusedNow?.some(({ offset }) => offset === SKIPS_IDS)) this.#changes.skipIds(this.timeMs);
     this.effects?.beginEntry(meta.index);
   }
 

@@ -23,7 +23,7 @@ export interface TimedKey {
 /** The earliest and the latest time at which a command is expected to run. */
 export type RunTime = readonly [fromMs: number, untilMs: number];
 
-/** For `READS`. A command that is in the log already may be many entries ahead. */
+/** For `LossHandling.reads`. A command that is in the log already may be many entries ahead. */
 export function runTimeOf(context: Pick<MachineContext, 'lastEntryMs'> | null, isNew: boolean): RunTime {
   const fromMs = context?.lastEntryMs ?? 0;
   return [fromMs, fromMs === 0 ? FAR_MS : fromMs + (isNew ? 0 : AHEAD_MS)];

@@ -168,7 +168,7 @@ export class AnswerCheck {
 
   /** Whether nothing may be applied or read, because the state is being replaced, or may have to be. */
   get holdsState(): boolean {
-    if (this.isWrong || this.#deps.state.pager.lost !== null || this.#takeOver.isWaiting) return true;
+    if (this.isWrong || this.#takeOver.isWaiting) return true;
     if (this.#differing.size === 0) return false;
     // A peer that is slow to answer must not hold up the leader, which is nearly always right.
     const mayWait = this.#isCatchingUp || this.#deps.core.role !== 'leader';

@@ -17,7 +17,7 @@ import type { ChangeOptions } from '../members/membership-change.ts';
 import { checkpointOf, type MembershipCheckpoint, mustNotUndo } from '../members/membership-checkpoint.ts';
 import { badValue, type MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
-import { type DiscardDeps, discardLost } from '../repair/discard-lost.ts';
+import { type DiscardDeps, discardLost } from '../repair/loss/discard-lost.ts';
 import type { BarrierDeps } from '../requests/catch-up.ts';
 import { endOfWait, stopWaiting, type WaitOpsDeps, waitToTake } from '../requests/wait-ops.ts';
 import type { AdminCall, AdminOp } from '../services/node-service.ts';

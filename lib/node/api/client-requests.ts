@@ -13,13 +13,13 @@ import type { WaitingQueries } from '../requests/waiting-queries.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
-import { REPAIRING, type PageRepair } from '../repair/page-repair.ts';
+import type { PageRepair } from '../repair/page-repair.ts';
 
 export interface ClientRequestsDeps extends Pick<
   CommonDeps,
   'core' | 'state' | 'loop' | 'replies' | 'quiescence'
 > {
-  readonly pageRepair: Pick<PageRepair, 'isOutOfService'>;
+  readonly pageRepair: Pick<PageRepair, 'isOutOfService' | 'reason'>;
   readonly admission: Admission;
   readonly levels: ReadLevels;
   readonly reads: PendingReads;
@@ -87,7 +87,15 @@ export class ClientRequests {
         } else if (core.quarantined) {
           replies.refuseRun(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
         } else if (this.#deps.pageRepair.isOutOfService) {
-          replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, REPAIRING, 'BUSY');
+          replies.refuseRun(
+            bytes,
+            start,
+            end,
+            sink,
+            Status.shuttingDown,
+            this.#deps.pageRepair.reason,
+            'BUSY',
+          );
         } else if (!core.installing && this.#deps.waiting.park(bytes, start, end, sink, loop)) {
           // The query is answered when there is something new.
         } else if (this.#deps.levels.tryServe(bytes, start, end, sink)) {

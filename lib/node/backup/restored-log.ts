@@ -3,7 +3,14 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { decodeConfig, encodeConfig } from '../../../protocol/peer/config-codec.ts';
 import { recordBodyBytes, recordKind, recordsIn } from '../../../protocol/record.ts';
 import type { RestorePoint } from '../../backup/restore-point.ts';
-import { type Config, EntryKind, type Index, type Member, type Term } from '../../core/types.ts';
+import {
+  type Amendment,
+  type Config,
+  EntryKind,
+  type Index,
+  type Member,
+  type Term,
+} from '../../core/types.ts';
 import type { StreamedBeginning, WriteContent } from '../../log/directory/new-directory.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import { encodeRecord } from '../../log/segments/log-record.ts';
@@ -20,6 +27,8 @@ export interface Successor {
   readonly restoration: number;
   /** Whether its nodes may drop the old commands that need damaged pages: see `Restoration.isSettled`. */
   readonly dropsUnreadable?: boolean;
+  /** What `recover` has decided about the old entries. */
+  readonly amendments?: readonly Amendment[];
 }
 
 /** Returns the first configuration of a successor. Of the old one, only the features remain: the data needs them. */
@@ -37,9 +46,13 @@ export function firstEntries(
   { index, timeMs }: { readonly index: Index; readonly timeMs: number },
 ): LogSlice {
   const flags = successor.restoration | (successor.dropsUnreadable === true ? 0 : Restoration.isSettled);
+  const first = firstConfig(successor, config);
   const bodies = [
     ...(successor.restoration === 0 ? [] : [[EntryKind.noop, encodeRestoration(flags)] as const]),
-    [EntryKind.config, encodeConfig(firstConfig(successor, config))] as const,
+    ...(successor.amendments ?? []).map(
+      (amendment) => [EntryKind.config, encodeConfig({ ...first, amendment })] as const,
+    ),
+    [EntryKind.config, encodeConfig(first)] as const,
   ];
   const records = bodies.map(([kind, body], i) => encodeRecord(kind, term, index + 1 + i, timeMs, body));
   return { first: index + 1, last: index + records.length, bytes: Buffer.concat(records) };

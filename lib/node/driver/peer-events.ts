@@ -237,7 +237,7 @@ export class PeerEvents implements TransportEvents {
     if (message.kind === 'refetch') log.poll();
     if (message.kind === 'append') {
       catchUp.hearOf(message.commit);
-      this.#driver.amendments.share(from, message.last);
+      this.#driver.answered.share(from, message.last);
     }
     if (message.kind === 'append' && space.refuses(message)) {
       const isProbe = hasDamagedLog(core.state) && message.prevIndex > core.lastIndex;

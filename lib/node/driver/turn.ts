@@ -161,13 +161,13 @@ export class Turn implements TurnSteps {
   /** Applies what is committed, and answers the reads that waited for it. */
   #apply(now: number): Unserved {
     const { core, applier, giveWay, loop, reads, state, waiters, waiting } = this.#driver;
-    const { answers, applyBatching, pageRepair, reclaimer, rounds } = this.#driver;
-    if (core.installing || answers.holdsState) return 'nothing';
+    const { applyBatching, holds } = this.#driver;
+    const { limit } = holds;
     const { applied } = applier;
-    if (!giveWay.pauses(applied, core.commitIndex, now) && !applyBatching.holds(applied, now))
-      applier.advance(Math.min(core.commitIndex, pageRepair.limit, reclaimer.limit, rounds.limit));
+    if (limit > 0 && !giveWay.pauses(applied, core.commitIndex, now) && !applyBatching.holds(applied, now))
+      applier.advance(Math.min(core.commitIndex, limit));
     // The entries just applied may have shown a difference.
-    if ((answers.holdsState as boolean) || pageRepair.isOutOfService) return 'nothing';
+    if (holds.stopsReads) return 'nothing';
     waiting.turn(loop.now);
     waiters.turn(loop.now);
     this.#driver.admission.deferred.review(loop.now);
@@ -192,7 +192,7 @@ export class Turn implements TurnSteps {
     deadConnections.check(now);
     records.trim();
     this.#driver.state.pager.retry();
-    this.#driver.undoneCommands.write();
+    this.#driver.holds.sweep();
     reapSessions(this.#driver);
   }
 

@@ -11,7 +11,7 @@ import type { EntryCache } from './entry-cache.ts';
 export interface PeerSenderDeps {
   readonly log: LogStore;
   readonly transport: Transport;
-  readonly amendments: { share(peer: NodeId, last: Index): void };
+  readonly answered: { share(peer: NodeId, last: Index): void };
   readonly cache: EntryCache;
   readonly applier: Pick<Applier, 'applied'>;
   readonly failed: (error: Error) => void;
@@ -62,9 +62,9 @@ export class AppendOutbox {
     const header = this.#header;
     header.clear();
     encodeAppendHeader(message, bytes, message.last - message.prevIndex, header);
-    const { amendments, transport } = this.#deps;
+    const { answered, transport } = this.#deps;
     if (transport.send(this.#peer, Lane.data, [header.buffer.subarray(0, header.position), ...records]))
-      amendments.share(this.#peer, message.last);
+      answered.share(this.#peer, message.last);
   }
 
   #pump(): void {

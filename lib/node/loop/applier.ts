@@ -42,8 +42,8 @@ export interface ApplierDeps {
   readonly proposals: Proposals;
   /** Learns how long batches take. */
   readonly batchSize: BatchSize;
-  /** Is told of each entry that has been applied. No entry after `limit` is. */
-  readonly answers: { applied(index: Index): void; readonly limit?: Index };
+  /** Is told of each entry that has been applied. */
+  readonly answers: { applied(index: Index): void };
   /** Null if the machine needs none. */
   readonly answerRecorder?: AnswerRecorder | null;
   /** Bytes of log that were applied while the node started. */
@@ -101,7 +101,7 @@ export class Applier {
     const { pager } = this.#deps.state;
     const { reads } = pager;
     try {
-      this.#advance(Math.min(commit, this.#deps.answers.limit ?? commit));
+      this.#advance(commit);
     } catch (error) {
       // `StateRepair` takes over in this turn.
       if (pager.lost === null) throw error;

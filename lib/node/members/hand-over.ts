@@ -37,7 +37,7 @@ export interface HandOverDeps extends Pick<
 > {
   readonly health: Pick<Health, 'diskStalled' | 'readsSlowly' | 'stalls' | 'successors'>;
   readonly space: Pick<SpaceGuard, 'low'>;
-  readonly pageRepair?: { noticeOf(id: NodeId): { readonly index: Index } | undefined };
+  readonly pageRepair?: { readonly notices: { indexOf(id: NodeId): Index } };
   /** What the other nodes say about their connections. */
   readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
 }
@@ -134,7 +134,7 @@ export class HandOver {
     if (!this.#isDue('space', now)) return;
     const target = this.#best(
       // One that has lost its page files has the most space, and would hand the leadership straight back.
-      (id) => this.#hasSpace(id) && (this.#deps.pageRepair?.noticeOf(id)?.index ?? 0) === 0,
+      (id) => this.#hasSpace(id) && (this.#deps.pageRepair?.notices.indexOf(id) ?? 0) === 0,
       (id) => reports.of(id)!.freeBytes,
     );
     if (this.#transfer('space', target, now))

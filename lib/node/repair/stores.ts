@@ -2,7 +2,7 @@ import { type BadPage, unlessLost, UnreadablePage } from '../../bytes/paging/bad
 import type { PagedPool } from '../../bytes/paging/paged-pool.ts';
 import type { Place, PoolContent } from '../../bytes/paging/pool-content.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
-import { NAME_KEYS } from '../../machine/abilities.ts';
+import { LOSS } from '../../machine/abilities.ts';
 import { type PagedPart, pagedPartsOf, wordsFor } from '../../machine/paged-parts.ts';
 import type { Askable } from '../../machine/router.ts';
 
@@ -41,7 +41,7 @@ export function describePlace({ part, content, owner }: Store, place: Place | nu
 
 function nameOf({ machine }: PagedPart, place: Place): string | null {
   // The name may be on a bad page, too.
-  const name = unlessLost(() => machine[NAME_KEYS]?.(place, place.span !== null) ?? null);
+  const name = unlessLost(() => machine[LOSS]?.nameKeys?.(place, place.span !== null) ?? null);
   return name instanceof UnreadablePage ? null : name;
 }
 

@@ -14,7 +14,7 @@ import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { commandStart } from '../loop/command-start.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
-import type { LostCommands } from '../repair/lost-commands.ts';
+import type { LostCommands } from '../repair/loss/lost-commands.ts';
 import { judge } from '../shortage/policy.ts';
 import type { NodeShortage } from '../shortage/shortages.ts';
 import { DeferredWrites } from './deferred-writes.ts';

@@ -13,8 +13,8 @@ import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 const MAX_LAG = 32;
 
 interface CatchUpDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'state' | 'electionTimeoutMs'> {
-  readonly answers: { readonly holdsState: boolean };
-  readonly pageRepair: { readonly isOutOfService: boolean; readonly limit: Index };
+  readonly holds: { readonly stopsReads: boolean; readonly limit: Index };
+  readonly pageRepair: { readonly isOutOfService: boolean };
 }
 
 /**
@@ -48,10 +48,10 @@ export class CatchUp {
    * end within half an election timeout. It does not always ask, because probes would keep an idle cluster awake.
    */
   check(): Promise<boolean> {
-    const { answers, core, electionTimeoutMs, loop, pageRepair } = this.#deps;
+    const { core, electionTimeoutMs, holds, loop, pageRepair } = this.#deps;
     if (loop.stopped || pageRepair.isOutOfService) return Promise.resolve(false);
     // A node that applies nothing answers no read, however few entries it lacks.
-    const isHeld = core.installing || answers.holdsState || pageRepair.limit < core.commitIndex;
+    const isHeld = holds.stopsReads || holds.limit < core.commitIndex;
     // A leader quiesces only while all members have every entry.
     if (!isHeld && this.#lag <= MAX_LAG && (this.#isConfirmed || core.quiescent))
       return Promise.resolve(true);

@@ -6,8 +6,8 @@ import type { Sink } from '../loop/replies.ts';
 import type { PendingReads } from './pending-reads.ts';
 
 export interface ReadLevelsDeps extends Pick<CommonDeps, 'core' | 'state' | 'options' | 'registry'> {
-  readonly answers: { readonly holdsState: boolean };
   readonly reads: Pick<PendingReads, 'freshAsOfMs' | 'cold' | 'refresh'>;
+  readonly holds: { readonly stopsReads: boolean };
 }
 
 /**
@@ -32,7 +32,7 @@ export class ReadLevels {
   /** Answers a query into `sink` if that is possible now. Returns whether it was. */
   tryServe(bytes: Uint8Array, start: number, end: number, sink: Sink): boolean {
     const { core, state, options, reads } = this.#deps;
-    if (core.installing || this.#deps.answers.holdsState || sink.full === true) return false;
+    if (this.#deps.holds.stopsReads || sink.full === true) return false;
     switch (frameFlags(bytes, start)) {
       case ReadLevel.local:
         reads.cold.answer(state, bytes, start, end, sink);

@@ -23,6 +23,7 @@ export interface SnapshotRoundsDeps extends Pick<
 > {
   readonly applier: { readonly applied: Index };
   readonly space: { readonly low: boolean };
+  readonly amendments: { readonly limit: Index };
   readonly pageRepair: { readonly limit: Index };
   readonly snapshots: { readonly isRunning: boolean; readonly isHeld: boolean; readonly mayJoin: boolean };
 }
@@ -216,7 +217,12 @@ export class SnapshotRounds {
 
   #mayAwaitRound(): boolean {
     const { applier, core, pageRepair, space, state } = this.#deps;
-    if (!state.savesByReference || space.low || pageRepair.limit <= applier.applied) return false;
+    if (
+      !state.savesByReference ||
+      space.low ||
+      Math.min(pageRepair.limit, this.#deps.amendments.limit) <= applier.applied
+    )
+      return false;
     if (this.#step === 'applying') return true;
     const hasOldLeader = core.role !== 'leader' && core.leader !== 0 && !this.#knowsRounds(core.leader);
     // A node that has just missed a round would only hold up the next.

@@ -32,7 +32,7 @@ export type SendingDeps = Pick<
 > & {
   readonly pageRepair?: {
     readonly hasGaps: boolean;
-    asksFirst(peer: NodeId): boolean;
+    readonly fetch: { asksFirst(peer: NodeId): boolean };
     filesToSendDamaged(peer: NodeId, hasState: boolean): number[];
   };
   readonly transferNotices?: Pick<TransferNotices, 'isServed' | 'pinned'>;
@@ -207,7 +207,7 @@ export class SnapshotTransfers {
       }
       if (this.#transfers.size >= MAX_TRANSFERS) return;
       if (runtime.now() - (this.#failedMs.get(peer) ?? -Infinity) < electionTimeoutMs) continue;
-      if (!hasState && this.#deps.pageRepair?.asksFirst(peer) === true) continue;
+      if (!hasState && this.#deps.pageRepair?.fetch.asksFirst(peer) === true) continue;
       this.#waiting.delete(peer);
       void this.#start(peer, hasState);
     }

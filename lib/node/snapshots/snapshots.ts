@@ -56,14 +56,14 @@ export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' 
   readonly applier: Applier;
   readonly space: SpaceGuard;
   readonly rounds: SnapshotRounds;
-  readonly answers: { readonly holdsSnapshots: boolean; readonly isInDoubt: boolean };
+  readonly holds: { readonly stopsSnapshots: boolean };
+  readonly answers: { readonly isInDoubt: boolean };
   readonly pageRepair: {
     readonly awaitsCopy: boolean;
     readonly holdsSnapshots: boolean;
     readonly unsavedIndex: Index;
     saved(): void;
   };
-  readonly undoneCommands?: { beforeSnapshot(): void };
 }
 
 /** Takes the snapshots of one node, one at a time. `snapshotReason` says when. */
@@ -107,14 +107,7 @@ export class Snapshots {
 
   /** Whether none may be begun, or committed after it has waited for the peers. */
   get isHeld(): boolean {
-    const { answers, core, pageRepair, state } = this.#deps;
-    return (
-      this.#isOutdated ||
-      core.installing ||
-      state.pager.failure !== null ||
-      pageRepair.holdsSnapshots ||
-      answers.holdsSnapshots
-    );
+    return this.#deps.holds.stopsSnapshots;
   }
 
   /** Whether this node takes a snapshot that only others need. */
@@ -303,12 +296,6 @@ export class Snapshots {
     }
   }
 
-  /** A snapshot of an outdated state would free page files that the right one needs, once an operator has put that back. */
-  get #isOutdated(): boolean {
-    const { core, log } = this.#deps;
-    return core.quarantined && log.recovery.isOutdated === true && log.snapshots.commits === 0;
-  }
-
   /** Whether the version of the machine that is in force could not read a snapshot of this code. */
   get #preventsRollback(): boolean {
     const { features, machine } = this.#deps.state;
@@ -396,7 +383,6 @@ export class Snapshots {
   async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<boolean> {
     const { log, pageRepair, rounds, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
-    this.#deps.undoneCommands?.beforeSnapshot();
     this.#checkRoom();
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
     const checkpoint = state.savesByReference ? this.#checkpoint(false) : undefined;

@@ -2,11 +2,10 @@ import { Lane } from '../../../protocol/constants.ts';
 import { encodeSnapshotWanted } from '../../../protocol/peer/peer-effects.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import { isInMinority } from '../members/minority.ts';
 
 export interface StateRepairDeps extends Pick<
   CommonDeps,
-  'connected' | 'core' | 'log' | 'state' | 'options' | 'transport' | 'failed'
+  'core' | 'log' | 'state' | 'options' | 'transport' | 'failed'
 > {
   readonly snapshots: {
     ask(reason: 'repair of a peer'): void;
@@ -29,7 +28,7 @@ export class StateRepair {
   isForPage = false;
   /** Whether the node can do without. It then takes no snapshot with damage, for which it might give up a last copy. */
   isOptional = false;
-  /** Who has got past this node's bad page but cannot lead: a learner, or any member of a minority. Else 0. */
+  /** A learner that has got past this node's bad page; else 0. */
   source: NodeId = 0;
   readonly #deps: StateRepairDeps;
   #cancel: (() => void) | null = null;
@@ -63,10 +62,7 @@ export class StateRepair {
   beginOptional(): void {
     if (this.isForPage && !this.isOptional) this.end();
     if (this.wantedIndex > 0) return;
-    this.#deps.options.logger.warn(
-      {},
-      "many pages cannot be read, so this node asks for the leader's snapshot",
-    );
+    this.#deps.options.logger.warn({}, "pages cannot be read, so this node asks for the leader's snapshot");
     this.isForPage = this.isOptional = true;
     this.#keepAsking(null, 0);
   }
@@ -99,8 +95,7 @@ export class StateRepair {
   /** Called each time that a follower asks the leader, or a node its `source`. */
   handleWanted(peer: NodeId, index: Index): void {
     const { core, log, snapshots, transfers } = this.#deps;
-    if (core.role !== 'leader' && (peer !== core.leader || core.state.isVoter) && !isInMinority(this.#deps))
-      return;
+    if (core.role !== 'leader' && (peer !== core.leader || core.state.isVoter)) return;
     // One that the log no longer reaches cannot say what it lacks, and would never be offered a damaged snapshot.
     const hasState = core.progressOf(peer)?.state !== 'snapshot';
     if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer, hasState);

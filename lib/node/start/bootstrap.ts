@@ -196,9 +196,8 @@ async function assemble(
   const isRecorded = effects !== null && files !== undefined;
   // Code that lacks a feature would fail in the replay, for a reason that is harder to understand.
   if (isRecorded && log.recovery.damage === null) mustKnowFeatures(known, resolved.features);
-  const hasUndone = (): boolean => (environment.savedStates?.undonePaths().length ?? 0) > 0;
   const { bytes: replayedBytes, ...replayed } = isRecorded
-    ? await replayChecked(state, effects, log, files, runtime, resolved.backup?.restoreIfEmpty, hasUndone)
+    ? await replayChecked(state, effects, log, files, runtime, resolved.backup?.restoreIfEmpty)
     : { bytes: 0, divergence: null };
   const answerRecorder = isRecorded
     ? new AnswerRecorder({ files, effects, log, logger, state, ...replayed })

@@ -10,7 +10,7 @@ import { advice } from '../answers/divergence.ts';
 import type { Unchecked } from '../loop/answer-recorder.ts';
 import { compare, MAX_RECALLED } from '../loop/answer-records.ts';
 import { applyRecord } from '../loop/applier.ts';
-import { refusedBy } from '../repair/amendments.ts';
+import { refusedBy } from '../repair/loss/amendments.ts';
 
 const READ_BYTES = 1 << 18;
 /** Room for the cleaner, and for what the next entry changes. */
@@ -41,7 +41,6 @@ export async function replayChecked(
   files: AnswerFiles,
   runtime: Runtime,
   restoresItself = false,
-  hasUndone: () => boolean = () => false,
 ): Promise<Replayed> {
   const divergence = files.readDivergence();
   if (divergence?.isUndecidable === true)
@@ -52,9 +51,6 @@ export async function replayChecked(
     for (const { index } of files.read()) through = Math.max(through, index);
     return { bytes: 0, divergence, unchecked: { through, nextStep } };
   };
-  // Only a node that has started lists the commands that fail after an undone one.
-  const isAfterRefusal = state.refusals.commands.some(({ index }) => index === state.appliedIndex);
-  if (divergence === null && isAfterRefusal && hasUndone()) return leaveRest();
   // Some may not be committed, but then the node has not applied the entries that they name.
   state.amended = refusedBy(log.recovery.configs);
   const replay = new Replay(state, effects, log, runtime, nextStep);

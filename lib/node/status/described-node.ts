@@ -47,6 +47,7 @@ export interface DescribedNode extends CommonDeps {
   readonly receiver: Pick<SnapshotReceiver, 'refusedBytes'>;
   readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
   readonly logRepair: Pick<LogRepair, 'counts'>;
+  readonly holds: { findings(): Finding[] };
   readonly pageRepair: Pick<PageRepair, 'counts' | 'findings'>;
   readonly services: Pick<Services, 'backupStatus' | 'findings' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;

@@ -67,6 +67,7 @@ function aboutAll(node: DescribedNode, onlyCheap: boolean): Finding[] {
     ...node.wallClocks.findings(),
     ...node.services.findings(onlyCheap),
     ...node.catchUp.findings(),
+    ...node.holds.findings(),
   ];
 }
 

@@ -35,7 +35,7 @@ const START_VOTERS: StepsOf = () => [
 /** The steps that solve each problem, in their order. docs/monitoring.md has the same in full. */
 const STEPS: Readonly<Record<string, StepsOf>> = {
   QUARANTINED: ({ node }) => [
-    `Wait: node ${node} fetches what it lacks from the others, and serves again when it has all of it.`,
+    `Unless the message asks for more, wait: node ${node} fetches what it lacks from the others, and serves again when it has all of it.`,
     'Make sure that all members are running.',
     `Check the disk of node ${node}.`,
   ],

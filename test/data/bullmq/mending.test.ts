@@ -14,7 +14,7 @@ import { until } from '../../support/until.ts';
 import { COMMANDS_BY_RULES, RulesPart } from '../../../lib/data/bullmq/state/bull-part.ts';
 import { BULL_OP, List } from '../../../lib/data/bullmq/state/calls.ts';
 import type { Store } from '../../../lib/data/bullmq/state/store.ts';
-import { DISCARD } from '../../../lib/machine/abilities.ts';
+import { LOSS } from '../../../lib/machine/abilities.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { someRange, withMaps } from '../../machine/support/lost-ranges.ts';
@@ -66,7 +66,7 @@ for (let seed = 0; seed < 15; seed++)
         const isLost = (key: string): boolean =>
           [CONTENTS, JOBS].some((owner) => isInRanges(ranges, owner, Buffer.from(key)));
         const kept = jobs().filter((key) => !isLost(key));
-        part[DISCARD](ranges, at + 1);
+        part[LOSS].discard!(ranges, at + 1);
         const left = new Set(jobs());
         faults.push(...kept.filter((key) => !left.has(key)));
         faults.push(...part.look('', faultsOf));
@@ -92,7 +92,7 @@ t.test('a queue keeps its settings, and a scheduler goes on without its next job
     { every: 50, limit: 3 },
     { name: 'tick', data: 7, opts: { attempts: 4 } },
   );
-  part[DISCARD]([all(JOBS), all(SETTINGS)], 1000);
+  part[LOSS].discard!([all(JOBS), all(SETTINGS)], 1000);
   await queue.setGlobalRateLimit(100, 1000);
   t.strictSame([await queue.isPaused(), await queue.getGlobalConcurrency()], [true, 3]);
   await queue.resume();
@@ -106,7 +106,7 @@ t.test('a queue keeps its settings, and a scheduler goes on without its next job
   await until('three runs', () => runs.length === 3);
   t.strictSame(runs, Array(3).fill(['tick', 7, 4]));
   await worker.close();
-  part[DISCARD]([all(QUEUES), all(SETTINGS)], 2000);
+  part[LOSS].discard!([all(QUEUES), all(SETTINGS)], 2000);
   t.ok(await queue.isPaused());
   await queue.close();
 });
@@ -128,7 +128,7 @@ t.test('a discard does not fill the cache with the jobs that it looks up', async
   const lost = { owner: JOBS, key: Buffer.from('bull:q\u0000220'), before: Buffer.from('bull:q\u0000230') };
   for (const { machine } of [twins.paged, twins.plain])
     for (const part of pagedPartsOf(machine))
-      if (part.machine.name === 'bullmq') part.machine[DISCARD]!([lost], 1);
+      if (part.machine.name === 'bullmq') part.machine[LOSS]!.discard!([lost], 1);
   pager.maintain();
   t.ok(peakBytes < 500_000, `${peakBytes} bytes`);
   t.equal(twins.paged.hash(), twins.plain.hash());

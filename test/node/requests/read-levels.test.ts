@@ -119,7 +119,7 @@ function leaderWithLease(commitIndex: number, readMs: number) {
         out.u32(0);
       },
     },
-    answers: { holdsState: false },
+    holds: { stopsReads: false },
     registry: { factsOf: () => undefined },
   } as unknown as ReadLevelsDeps & PendingReadsDeps;
   const reads = new PendingReads(parts);

@@ -58,10 +58,11 @@ for (const nodes of [1, 3]) {
     const cluster = await filled(nodes);
     harm(cluster, (node, values) => {
       const [body, header, block, last] = [values[node.id]!, values[5]!, values[7]!, values.at(-1)!];
-      flipBit(node, body.file, body.offset + 1000);
+      // A node corrects a bit in a long body only from another copy.
+      if (nodes > 1) flipBit(node, body.file, body.offset + 1000);
       flipBit(node, header.file, header.offset + 1);
       flipBit(node, block.file, block.offset - 16);
-      flipBit(node, last.file, last.offset + 100 * node.id);
+      if (nodes > 1) flipBit(node, last.file, last.offset + 100 * node.id);
       flipBit(node, last.file, 8 + node.id);
       for (const copy of [0, 4096]) flipBit(node, 'data/vote', copy + 24);
     });
@@ -219,15 +220,16 @@ t.test('nodes that have all lost their vote files go on once all have answered',
   await t.resolves(healed(cluster));
 });
 
-t.test('a bit is corrected in an entry that no other node has, once all have been asked', async (t) => {
+t.test('no node guesses a bit in a long entry that no other has', async (t) => {
   const cluster = await filled(3);
   harm(cluster, (node, values) => {
     if (node.id === 1) flipBit(node, values[4]!.file, values[4]!.offset + 99);
     else wipeEntry(node, values[4]!);
   });
-  await start(cluster, cluster.nodes.slice(0, 2));
-  t.equal(cluster.simulation.leader, undefined);
-  await t.resolves(healed(cluster));
+  await start(cluster);
+  await cluster.simulation.run(5000);
+  t.ok(cluster.nodes.every(({ core }) => core.quarantined));
+  t.match(JSON.stringify(cluster.nodes[0]!.raft!.explain()), 'cordwood recover');
 });
 
 t.test('a single node does not take the note of its last block for the end of its log', async (t) => {

@@ -3,7 +3,7 @@ import t from 'tap';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
 import { all, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { valueOf } from '../support/paged-cluster.ts';
-import { isLeafOf, isValueOf, rot } from '../support/rot.ts';
+import { forgetReadAhead, isLeafOf, isValueOf, recordsOf, rot } from '../support/rot.ts';
 
 const lossesIn = ({ nodes }: DamagedCluster): string[] =>
   nodes
@@ -36,13 +36,16 @@ t.test('timers go on as soon as their data is back', async (t) => {
   const queue = cluster.client.queue('q');
   await cluster.one(queue.push(valueOf(1), { delayMs: 6000 }));
   await cluster.saveAll();
-  const [away, ...others] = cluster.nodes;
-  away!.crash(true);
-  for (const node of others) rot(node, ({ span }) => span !== null);
+  const records = cluster.nodes.map((node) => recordsOf(node, ({ span }) => span !== null));
+  for (const node of cluster.nodes) rot(node, ({ span }) => span !== null);
+  cluster.nodes.forEach(forgetReadAhead);
   await cluster.simulation.run(9000);
   t.match(lossesIn(cluster).join(), 'timers');
-  away!.start();
-  await cluster.simulation.run(4000);
+  const mended = cluster.nodes[0]!;
+  mended.crash(false);
+  for (const [path, offset] of records[0]!) mended.storage.disk.corrupt(path, offset + 20, 3);
+  mended.start();
+  await cluster.simulation.run(8000);
   t.strictSame(lossesIn(cluster), []);
   t.ok(await cluster.one(queue.take()));
 });

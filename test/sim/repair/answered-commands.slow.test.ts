@@ -2,9 +2,17 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
-import { crashAndRot, DamagedCluster, keepPageFiles, keyOf, upTo } from '../support/damaged-cluster.ts';
+import {
+  asIfLarge,
+  crashAndRot,
+  DamagedCluster,
+  keepPageFiles,
+  keyOf,
+  upTo,
+} from '../support/damaged-cluster.ts';
 import { caughtUp } from '../support/left-behind.ts';
 import { pageFilesOf } from '../support/paged-cluster.ts';
+import { forgetReadAhead, rot } from '../support/rot.ts';
 
 const OLD = 'in a page of keys';
 
@@ -43,6 +51,7 @@ async function answerThenRot(nodes: number, changes: boolean): Promise<DamagedCl
 
 for (const changes of [true, false])
   t.test(`members that go back for a peer keep its effects, the page was changed: ${changes}`, async (t) => {
+    asIfLarge(t);
     const cluster = await answerThenRot(3, changes);
     const { client, nodes, simulation } = cluster;
     nodes[0]!.start();
@@ -68,6 +77,7 @@ for (const [changes, upMs, downMs] of [
   [true, 666, 78],
 ] as const)
   t.test(`all catch up although the one that is behind crashes after ${upMs} ms`, async (t) => {
+    asIfLarge(t);
     const cluster = await answerThenRot(3, changes);
     const { client, nodes, simulation } = cluster;
     nodes[0]!.start();
@@ -111,9 +121,38 @@ for (const size of [1, 3])
     for (const node of nodes) crashAndRot(node, Buffer.from(OLD.repeat(2)));
     for (const node of nodes) node.start();
     await cluster.halted();
-    await simulation.run(3000);
+    const stored = (): unknown =>
+      nodes.map(({ raft }) => [raft!.metrics().snapshots.taken, raft!.status().snapshotIndex]);
+    const before = stored();
+    for (const node of nodes) node.run(() => node.raft!.snapshot());
+    await t.rejects(cluster.one(client.counter('orders').add(1, { timeoutMs: 500 })), {
+      code: 'BUSY',
+      outcome: 'not_applied',
+    });
+    await simulation.run(8000);
+    t.strictSame(stored(), before, 'no snapshot is taken');
+    t.match(
+      nodes[0]!.raft!.explain().findings.filter(({ code }) => code === 'ON_HOLD'),
+      [{ message: 'needs an operator', data: { hold: 'page repair', stops: 'entries,reads,snapshots' } }],
+    );
     await t.rejects(cluster.one(client.counter('orders').get({ timeoutMs: 500 })), { code: 'BUSY' });
     putBack();
     t.equal(await cluster.one(client.counter('orders').get()), 1);
     t.equal(await cluster.one(client.map('v').get('k')), 'new');
   });
+
+t.test('a bad page on one follower makes no other node rewind', async (t) => {
+  const cluster = await new DamagedCluster(3).withValues(20);
+  const { client, leader, nodes } = cluster;
+  for (const n of upTo(2)) {
+    await cluster.saveAll();
+    t.ok(
+      rot(nodes[leader.id % 3]!, ({ span }, { owner }) => span === null && owner === '"map"', 20, 0x55, 20),
+    );
+    nodes.forEach(forgetReadAhead);
+    await cluster.one(client.map('v').put(keyOf(n), 'new'));
+    await cluster.simulation.run(500);
+    await cluster.healed();
+  }
+  t.strictSame([cluster.count('rewinds'), cluster.count('snapshots installed')], [0, 2]);
+});

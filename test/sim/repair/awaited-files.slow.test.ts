@@ -13,7 +13,7 @@ for (const [size, end] of [
   t.test(`an acknowledged take waits until its file is ${end}, nodes: ${size}`, async (t) => {
     // A cluster at rest does not test its readiness with a read.
     const cluster = new DamagedCluster(size, { options: { snapshotLogBytes: 1 << 30, restMs: 300 } });
-    const { client, nodes, simulation } = cluster;
+    const { client, nodes } = cluster;
     await cluster.one(client.queue('q').push(LOST));
     await cluster.withValues(60);
     const job = (await cluster.one(client.queue('q').take()))!;
@@ -41,8 +41,11 @@ for (const [size, end] of [
           return undefined;
         };
     for (const node of nodes) node.start();
-    await simulation.run(6000);
-    t.match(JSON.stringify(nodes[0]!.raft!.explain().findings), /pages back/);
+    await cluster.halted();
+    t.match(
+      JSON.stringify(nodes[0]!.raft!.explain().findings),
+      end === 'allowed' ? /read and write pages/ : /is missing.*pages back/,
+    );
     for (const { raft } of nodes) t.equal(await cluster.one(raft!.isCaughtUp()), false);
     for (const { disk, path } of files)
       if (end === 'allowed') disk.onCall = () => undefined;

@@ -1,7 +1,7 @@
 // What a node keeps in case it is the last copy must not keep the node from healing.
 import t from 'tap';
 import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
-import { DamagedCluster } from '../support/damaged-cluster.ts';
+import { asIfLarge, DamagedCluster } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, rotValue } from '../support/left-behind.ts';
 import { changeBytes, entriesOnDisk } from '../support/log-rot.ts';
 import { rot } from '../support/rot.ts';
@@ -52,6 +52,7 @@ t.test('a member that has lost its snapshot has nothing to save', async (t) => {
 });
 
 t.test('a kept state makes room for the replay', async (t) => {
+  asIfLarge(t);
   const cluster = new DamagedCluster(3, { options: { snapshotLogBytes: 1 << 30, minFreeBytes: 100_000 } });
   const { client, simulation } = cluster;
   await cluster.one(client.push('s', 'x'.repeat(3000)));

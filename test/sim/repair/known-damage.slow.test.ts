@@ -112,11 +112,8 @@ t.test('pops go down to the damage while a member is down, and no further', asyn
   await restart(cluster, SHORT, 2);
   await cluster.lostInBackup().catch(() => undefined);
   t.equal(await cluster.one(codeOf(client.popMany('s', 60, SOON))), 'DATA_LOST');
-  const codes = await cluster.done(
-    upTo(4).map(() => codeOf(client.popMany('s', 15, SOON))),
-    false,
-  );
-  t.strictSame(codes.toSorted(), ['DATA_LOST', 'DATA_LOST', 'ok', 'ok']);
+  for (const code of ['ok', 'ok', 'DATA_LOST'])
+    t.equal(await cluster.one(codeOf(client.popMany('s', 15, SOON))), code);
   t.ok(await goesOn(cluster));
 });
 

@@ -1,7 +1,6 @@
 // Hundreds of different commands need one lost page. They must not cost a rewind each.
 import t from 'tap';
 import { collection, defineMachine } from '../../../lib/index.ts';
-import { DRAFT } from '../../../lib/machine/abilities.ts';
 import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { rot } from '../support/rot.ts';
 
@@ -29,7 +28,7 @@ t.test('without a forecast, their operation is suspended, and others go on', asy
         fine: ({ whole }, key: string) => void whole.set(key, 1),
       },
     });
-  const cluster = new DamagedCluster(3, { machine: () => Object.assign(machine(), { [DRAFT]: () => null }) });
+  const cluster = new DamagedCluster(3, { machine });
   const shop = cluster.client.for(machine);
   await cluster.one(shop.send('doomed', 'first'));
   await cluster.saveAll();

@@ -1,6 +1,5 @@
 // A command in the log needs a page that only members which are down can read. SEEDS=500 runs more seeds.
 import t from 'tap';
-import type { Amendment } from '../../../lib/core/types.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { caughtUp } from '../support/left-behind.ts';
@@ -9,11 +8,7 @@ import { isLeafOf, isValueOf, rot } from '../support/rot.ts';
 
 const SEEDS = Number(process.env['SEEDS'] ?? 3);
 const STACKS = ['a', 'b', 'c'];
-const WAITING_JOBS = 2;
 const VALUES = 4;
-
-const amendmentsOf = (nodes: readonly SimNode[]): Amendment[] =>
-  nodes.flatMap(({ raft }) => raft?.core.config.amendment ?? []);
 
 async function withStacks(size: number): Promise<DamagedCluster> {
   const cluster = new DamagedCluster(size);
@@ -26,41 +21,30 @@ function rotStacks(nodes: readonly SimNode[]): void {
   for (const node of nodes) rot(node, (_, { content }) => content.layout === 'stacks');
 }
 
-t.test('a push to a lost page fails alone, and the member that returns repairs the page', async (t) => {
-  const cluster = new DamagedCluster(3);
-  const { client, simulation } = cluster;
-  const queue = client.queue('q');
-  await cluster.one(queue.pushMany(upTo(20)));
-  await cluster.saveAll();
-  const [away, ...others] = cluster.nodes;
-  away!.crash(true);
-  await simulation.run(3000);
-  for (const node of others)
-    rot(node, ({ owner }, { part }) => part.machine.name === 'queue' && owner === WAITING_JOBS);
+for (const end of ['started', 'removed'])
+  t.test(`a command that needs a lost page waits until the member is ${end}`, async (t) => {
+    const cluster = await withStacks(3);
+    const { client, simulation } = cluster;
+    const [away, ...others] = cluster.nodes;
+    away!.crash(true);
+    await simulation.run(3000);
+    rotStacks(others);
+    const popped = codeOf(client.pop('a'));
+    await simulation.run(3000);
+    t.match(others[0]!.raft!.explain().summary, 'cordwood member remove 1');
+    if (end === 'started') away!.start();
+    else await cluster.one(simulation.client({ timeoutMs: 60_000 }).admin.remove(1));
+    t.equal(await cluster.one(popped), end === 'started' ? 'ok' : 'DATA_LOST');
+    t.equal(await cluster.one(client.push('other', 1)), 1);
+  });
 
-  const sinceMs = simulation.nowMs;
-  const pushed = queue.push('refused');
-  // These come between the push and the amendment, so that the member gets those in different messages.
-  const puts = upTo(6).map((n) => client.map('v').put(`${n}`, Buffer.alloc(400_000)));
-  await t.rejects(cluster.one(pushed), { code: 'DATA_LOST', outcome: 'not_applied' });
-  await cluster.done(puts, false);
-  t.ok(simulation.nowMs - sinceMs < 2000, `the rest has waited ${simulation.nowMs - sinceMs} simulated ms`);
-
-  // With a later configuration in the snapshot, a start has the amendment only in its log.
-  cluster.leader.run(() => cluster.leader.core.proposeFeatures(cluster.leader.core.config.features!));
-  await cluster.churn(1);
-  for (const node of others) await cluster.save(node);
-  for (const node of others) {
-    node.crash(true);
-    node.start();
-  }
-  t.equal(await cluster.one(client.push('other', 1)), 1, 'the refusal survives a restart');
-  away!.start();
-  await cluster.healed();
-  t.strictSame(
-    (await cluster.one(queue.takeMany(30))).map(({ value }) => value),
-    upTo(20),
-  );
+t.test('a leader closes an amendment that version 0.3.0 has left open', async (t) => {
+  const cluster = await withStacks(3);
+  const { leader } = cluster;
+  leader.run(() => leader.core.proposeAmendment({ index: leader.core.lastIndex + 1, outcome: null }));
+  t.equal(await cluster.one(codeOf(cluster.client.pop('a'))), 'ok');
+  t.equal(leader.core.config.amendment?.outcome?.length, 0);
+  await cluster.verify();
 });
 
 t.test('the log is kept for the last copy through snapshots, rewinds and restarts', async (t) => {
@@ -69,6 +53,7 @@ t.test('the log is kept for the last copy through snapshots, rewinds and restart
   away!.crash(true);
   await cluster.simulation.run(2500);
   rotStacks(others);
+  for (const name of STACKS) await t.rejects(cluster.one(cluster.client.top(name)), { code: 'DATA_LOST' });
   const pop = (): Promise<unknown> => cluster.one(cluster.client.pop('a', { idempotencyKey: 'once' }));
   await t.rejects(pop(), { code: 'DATA_LOST' });
   await cluster.churn(12);
@@ -101,33 +86,28 @@ t.test('a member that needs a snapshot first supplies what has not changed since
   t.strictSame(await cluster.unread(60), []);
 });
 
-for (const isDown of [true, false])
-  t.test(
-    `what the leader has answered is not refused for a follower, a member is down: ${isDown}`,
-    async (t) => {
-      const cluster = new DamagedCluster(3);
-      const map = cluster.client.map('v');
-      await cluster.done(upTo(100).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
-      await cluster.saveAll();
-      const { leader, nodes, simulation } = cluster;
-      const followers = nodes.filter((node) => node !== leader);
-      if (isDown) followers.pop()!.crash(true);
-      await simulation.run(1000);
-      rot(leader, (place, { owner }) => owner === '"map"' && isLeafOf(place, 0, ''));
-      for (const node of followers) rot(node, ({ height }, { owner }) => owner === '"map"' && height > 0);
-      const sinceMs = simulation.nowMs;
-      t.strictSame(
-        await cluster.done(
-          [99, 0].map((n) => codeOf(map.put(keyOf(n), 'new'))),
-          false,
-        ),
-        ['ok', 'DATA_LOST'],
-      );
-      t.equal(await cluster.one(map.get(keyOf(99))), 'new');
-      t.ok(simulation.nowMs - sinceMs < 3000, `after ${simulation.nowMs - sinceMs} simulated ms`);
-      for (const node of followers) await caughtUp(cluster, node);
-    },
+t.test('what the leader has answered is not refused for a follower', async (t) => {
+  const cluster = new DamagedCluster(3);
+  const map = cluster.client.map('v');
+  await cluster.done(upTo(100).map((n) => map.put(keyOf(n), 'x'.repeat(300))));
+  await cluster.saveAll();
+  const { leader, nodes, simulation } = cluster;
+  const followers = nodes.filter((node) => node !== leader);
+  await simulation.run(1000);
+  rot(leader, (place, { owner }) => owner === '"map"' && isLeafOf(place, 0, ''));
+  for (const node of followers) rot(node, ({ height }, { owner }) => owner === '"map"' && height > 0);
+  const sinceMs = simulation.nowMs;
+  t.strictSame(
+    await cluster.done(
+      [99, 0].map((n) => codeOf(map.put(keyOf(n), 'new'))),
+      false,
+    ),
+    ['ok', 'DATA_LOST'],
   );
+  t.equal(await cluster.one(map.get(keyOf(99))), 'new');
+  t.ok(simulation.nowMs - sinceMs < 3000, `after ${simulation.nowMs - sinceMs} simulated ms`);
+  for (const node of followers) await caughtUp(cluster, node);
+});
 
 t.test(
   'a leader that is held up takes a snapshot at once for a member that stands further back',
@@ -168,17 +148,22 @@ for (const role of ['leader', 'follower'])
     while (away.raft!.state.revision === revision) await simulation.run(0.05);
     away.crash(true);
     await simulation.run(6000);
-    t.strictSame(amendmentsOf(nodes), []);
     t.match(
       others[0]!.raft!.explain().findings.find(({ code }) => code === 'QUARANTINED')?.message,
       /start the members that are down/,
     );
+    if (role === 'leader') {
+      await cluster.one(simulation.client({ timeoutMs: 60_000 }).admin.remove(away.id));
+      popped.catch(() => undefined);
+      await cluster.halted(others);
+      return;
+    }
     t.ok(valueOf(VALUES - 1).equals((await cluster.done([popped]))[0] as Buffer));
     await cluster.healed();
   });
 
-for (const seed of new Set([...upTo(SEEDS), 30]))
-  t.test(`members come and go during the decision, seed ${seed}`, async (t) => {
+for (const seed of upTo(SEEDS))
+  t.test(`members come and go while commands wait, seed ${seed}`, async (t) => {
     let state = Math.imul(seed + 1, 0x9e3779b1);
     const below = (count: number): number =>
       Math.floor(((state = (Math.imul(state, 1664525) + 1013904223) >>> 0) / 2 ** 32) * count);
@@ -199,9 +184,7 @@ for (const seed of new Set([...upTo(SEEDS), 30]))
       await simulation.run(below(2) * below(5));
     }
     for (let round = 0; round < 3; round++) {
-      const isOpen = below(2) === 0;
-      const isDue = (): boolean => amendmentsOf(nodes).some(({ outcome }) => (outcome === null) === isOpen);
-      for (let ms = below(4) === 0 ? below(600) : 1500; ms > 0 && !isDue(); ms--) await simulation.run(1);
+      await simulation.run(below(1500));
       const [one, other] = [nodes[below(nodes.length)]!, others[below(others.length)]!];
       const kind = below(5);
       if (kind === 0) other.crash(true);

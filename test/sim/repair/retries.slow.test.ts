@@ -10,7 +10,7 @@ t.test('puts with `ifLock` need a lost page of the locks', async (t) => {
   t.strictSame([rewinds[1], Object.keys(failures), afterDiscard], [0, ['a fenced DATA_LOST'], {}]);
 });
 
-t.test('a command without a forecast is tried ever more rarely, whoever leads', async (t) => {
+t.test('a command without a forecast is paused, whoever leads', async (t) => {
   const machine = () =>
     defineMachine({
       name: 'shop',
@@ -25,16 +25,16 @@ t.test('a command without a forecast is tried ever more rarely, whoever leads', 
   for (const node of cluster.nodes) rot(node, ({ owner }) => owner === 0);
   const rewinds: number[] = [];
   for (const _ of upTo(5)) {
-    await cluster.simulation.run(4500);
+    await cluster.simulation.run(1500);
     t.strictSame([await set('lost'), await set('whole')], ['DATA_LOST', 'ok']);
     rewinds.push(cluster.count('rewinds'));
   }
-  t.equal(rewinds[4], rewinds[1]);
+  t.equal(rewinds[4], rewinds[0]);
   await cluster.one(cluster.client.admin.discardLost());
   t.equal(await set('lost'), 'ok');
 });
 
-t.test('so are timers', async (t) => {
+t.test('timers are tried ever more rarely', async (t) => {
   const cluster = new DamagedCluster(1);
   const map = cluster.client.map('v');
   await cluster.one(map.put('k', 1, { ttlMs: 5000 }));

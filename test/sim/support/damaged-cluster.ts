@@ -6,6 +6,7 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
 import { DISCARD_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { PeerRegistry } from '../../../lib/node/peers/peer-registry.ts';
+import { BulkRepair } from '../../../lib/node/repair/heal/bulk-repair.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import type { SimulationOptions } from '../../../lib/testing/cluster/simulation.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
@@ -33,6 +34,13 @@ export function withoutRounds(t: { teardown(end: () => void): void }): void {
     return feature !== PeerFeature.rounds && supports.call(this, id, feature);
   };
   t.teardown(() => (PeerRegistry.prototype.supports = supports));
+}
+
+/** Lets nodes repair page by page until the test ends, as if their states were too large to fetch whole. */
+export function asIfLarge(t: { teardown(end: () => void): void }): void {
+  const sparePeers = Reflect.get(BulkRepair.prototype, 'sparePeers');
+  BulkRepair.prototype.sparePeers = (): void => undefined;
+  t.teardown(() => (BulkRepair.prototype.sparePeers = sparePeers));
 }
 
 export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
@@ -108,11 +116,11 @@ export class DamagedCluster extends PagedCluster {
     return upTo(count).filter((n) => !valueOf(n).equals(values[n] as Buffer));
   }
 
-  /** Resolves when all running nodes say that they wait for an operator. */
-  async halted(): Promise<void> {
+  /** Resolves when these nodes say that they wait for an operator. */
+  async halted(nodes: readonly SimNode[] = this.nodes): Promise<void> {
     const waits = ({ raft }: SimNode): boolean =>
-      raft?.explain().findings.some(({ message }) => message.includes('may have been acknowledged')) ?? true;
-    for (let i = 0; i === 0 || !this.nodes.every(waits); i++) {
+      raft?.explain().findings.some(({ message }) => message.includes('may have been acknowledged')) ?? false;
+    for (let i = 0; !nodes.every(waits); i++) {
       if (i === 40) throw new Error('the nodes do not wait for an operator');
       await this.simulation.run(500);
     }

@@ -104,5 +104,8 @@ export class PagedCluster {
       );
     await this.simulation.until('all nodes to apply everything', areEqual, 60_000);
     assert.equal(new Set(nodes.map(({ raft }) => raft!.state.hash())).size, 1);
+    const isFree = ({ raft }: SimNode): boolean =>
+      raft?.explain().findings.every(({ code }) => code !== 'ON_HOLD') ?? true;
+    await this.simulation.until('the end of all holds', () => nodes.every(isFree), 5000);
   }
 }

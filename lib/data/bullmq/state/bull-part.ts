@@ -1,25 +1,20 @@
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
   CLASSIFY,
   type CountedIds,
-  DISCARD,
-  DISCARDS_VALUES,
   FOOTPRINT,
   IDS,
-  NAME_KEYS,
   PAUSE_COMMANDS,
   PREFETCH,
-  READS,
-  SKIPS_VALUES,
   type SpaceUse,
   SUPPLIES,
-  TAKES_JOB,
   TOPIC_OF,
   WORK,
+  LOSS,
 } from '../../../machine/abilities.ts';
+import type { LossHandling } from '../../../machine/loss-handling.ts';
 import { type Footprint, NO_FOOTPRINT, RENEWAL_FOOTPRINT } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CollectionPart, commandName } from '../../../machine/combined/define-part.ts';
@@ -34,7 +29,6 @@ import { IdleWorkers, supplies, topicOfQueue } from './idle-workers.ts';
 import * as jobCommands from './job-commands.ts';
 import * as largeCalls from './large-calls.ts';
 import { unlessLost, UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
-import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { CommandError } from '../../../machine/defined/command-error.ts';
 import { callsIn, mayTake, readAhead, readCertain } from './damage/forecast.ts';
 import { nameOfPlace } from './damage/lost-places.ts';
@@ -202,55 +196,42 @@ export class RulesPart extends CollectionPart {
   /** @internal A take says nothing of the jobs that it will get. So `Store.prefetch` follows the list of waiting jobs instead. */
   override [PREFETCH](): void {}
 
-  /** @internal Limits and pauses decide whether a take reads a job, so that is not certain of a command in the log. */
-  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
-    const name = queueIn(bytes, start, end);
-    if (name === null) return;
-    const calls = callsIn(commandName(bytes, start, end), bytes, start, end);
-    try {
-      this.look(name, (store, queue) => {
-        readCertain(store, queue, calls);
-        if (damage !== undefined) readAhead(store, queue, calls, damage, OWNERS);
+  /** @internal */
+  override readonly [LOSS]: LossHandling = {
+    // Limits and pauses decide whether a take reads a job, so that is not certain of a command in the log.
+    reads: (bytes, start, end, damage) => {
+      const name = queueIn(bytes, start, end);
+      if (name === null) return;
+      const calls = callsIn(commandName(bytes, start, end), bytes, start, end);
+      try {
+        this.look(name, (store, queue) => {
+          readCertain(store, queue, calls);
+          if (damage !== undefined) readAhead(store, queue, calls, damage, OWNERS);
+        });
+      } catch (error) {
+        if (!CommandError.is(error)) throw error;
+      }
+    },
+    takesJob: (bytes, start, end) => callsIn(commandName(bytes, start, end), bytes, start, end).some(mayTake),
+    skipsValues: (owner) => OWNERS[owner] === 'contents',
+    nameKeys: (range, isValue) => nameOfPlace(OWNERS[range.owner]!, range, isValue),
+    discardsValues: true,
+    discard: (ranges, revision) => {
+      this.discardKeys(ranges, revision);
+      if (revision === null) return null;
+      this.mend(ranges, (state, loss) => {
+        const tables = state as unknown as Tables;
+        mend(tables, loss, (step) => {
+          const store = new Store(tables, { ...NO_TIME, revision }, this.#level.inForce, this.#node.idFloor);
+          step(store);
+          store.save();
+          this.#idle.notice(store.queues);
+          tables.jobs.pager?.maintain();
+        });
       });
-    } catch (error) {
-      if (!CommandError.is(error)) throw error;
-    }
-  }
-
-  /** @internal */
-  [TAKES_JOB](bytes: Uint8Array, start: number, end: number): boolean {
-    return callsIn(commandName(bytes, start, end), bytes, start, end).some(mayTake);
-  }
-
-  /** @internal */
-  [SKIPS_VALUES](owner: number): boolean {
-    return OWNERS[owner] === 'contents';
-  }
-
-  /** @internal */
-  [NAME_KEYS](range: LostRange, isValue: boolean): string | null {
-    return nameOfPlace(OWNERS[range.owner]!, range, isValue);
-  }
-
-  /** @internal */
-  readonly [DISCARDS_VALUES] = true;
-
-  /** @internal */
-  override [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
-    super[DISCARD](ranges, revision);
-    if (revision === null) return null;
-    this.mend(ranges, (state, loss) => {
-      const tables = state as unknown as Tables;
-      mend(tables, loss, (step) => {
-        const store = new Store(tables, { ...NO_TIME, revision }, this.#level.inForce, this.#node.idFloor);
-        step(store);
-        store.save();
-        this.#idle.notice(store.queues);
-        tables.jobs.pager?.maintain();
-      });
-    });
-    return null;
-  }
+      return null;
+    },
+  };
 
   override readonly makesRoom = (bytes: Uint8Array, start: number, end: number): boolean =>
     this[CLASSIFY](bytes, start, end) !== 'adds';

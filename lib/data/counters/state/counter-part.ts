@@ -10,15 +10,14 @@ import { opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-pla
 import { CommandReader } from '../../../bytes/command-reader.ts';
 import {
   ATTACH,
-  DISCARD,
-  NAME_KEYS,
   CLASSIFY,
   FOOTPRINT,
   OPEN_VIEW,
   PREFETCH,
-  READS,
   type SpaceUse,
+  LOSS,
 } from '../../../machine/abilities.ts';
+import type { LossHandling } from '../../../machine/loss-handling.ts';
 import type { PartView } from '../../../machine/read-views.ts';
 import { type Footprint, footprintOfName } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
@@ -35,7 +34,6 @@ import type {
 } from '../../../machine/state-machine.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import { withFactory } from '../../../machine/factories.ts';
-import type { LostRange } from '../../../bytes/keyed/discard.ts';
 
 /** Below level 3, the limit for the size of all names and values. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -213,51 +211,50 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     this.#context = context;
   }
 
-  /** @internal The times of expiry. */
-  [READS](bytes: Uint8Array, start: number, end: number, damage?: unknown): void {
-    const op = this.#reader.command(bytes, start, end);
-    if (op < 0) return;
-    const { ends, times } = this.#counters;
-    const runTime = runTimeOf(this.#context, damage !== undefined);
-    const endMs = this.#find(ends);
-    const isOver = endMs !== null && (op === CounterOp.delete || endMs <= runTime[0]);
-    if (isOver) times.read(this.#name, endMs);
-    if (op === CounterOp.addExpiring && (endMs === null || isOver))
-      times.readNew(this.#name, runTime, this.#ttl.number);
-  }
-
   /** @internal */
-  [NAME_KEYS]({ owner, key, before }: LostRange): string {
-    const names = `from ${quotedText(key)} ${before === null ? 'on' : `up to ${quotedText(before)}`}`;
-    return (
-      [`the counters ${names}`, `the expiry of the counters ${names}`][owner] ??
-      'a part of the times at which counters expire'
-    );
-  }
-
-  /** @internal */
-  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
-    if (revision === null) return null;
-    const { store, values, ends, times } = this.#counters;
-    const isThere = (name: Uint8Array): boolean => {
-      this.#key.set(name, NUMBER_BYTES);
-      this.#name.end = NUMBER_BYTES + name.length;
-      return this.#find(values) !== null;
-    };
-    store.discard(ranges);
-    // The ends and the times each have what the other has lost.
-    times.review((timer) => {
-      if (!isThere(timer.subarray(NUMBER_BYTES))) return true;
-      if (this.#find(ends) === null) this.#endAt(timer.readDoubleBE(0));
-      return false;
-    });
-    for (const cursor = ends.cursor(); cursor.next();) {
-      const endMs = cursor.entry.page.getFloat64(cursor.entry.headAt, true);
-      if (isThere(cursor.key.buffer.subarray(0, cursor.key.position))) times.add(this.#name, endMs);
-      else this.#delete();
-    }
-    return null;
-  }
+  readonly [LOSS]: LossHandling = {
+    // The times of expiry.
+    reads: (bytes, start, end, damage) => {
+      const op = this.#reader.command(bytes, start, end);
+      if (op < 0) return;
+      const { ends, times } = this.#counters;
+      const runTime = runTimeOf(this.#context, damage !== undefined);
+      const endMs = this.#find(ends);
+      const isOver = endMs !== null && (op === CounterOp.delete || endMs <= runTime[0]);
+      if (isOver) times.read(this.#name, endMs);
+      if (op === CounterOp.addExpiring && (endMs === null || isOver))
+        times.readNew(this.#name, runTime, this.#ttl.number);
+    },
+    nameKeys: ({ owner, key, before }) => {
+      const names = `from ${quotedText(key)} ${before === null ? 'on' : `up to ${quotedText(before)}`}`;
+      return (
+        [`the counters ${names}`, `the expiry of the counters ${names}`][owner] ??
+        'a part of the times at which counters expire'
+      );
+    },
+    discard: (ranges, revision) => {
+      if (revision === null) return null;
+      const { store, values, ends, times } = this.#counters;
+      const isThere = (name: Uint8Array): boolean => {
+        this.#key.set(name, NUMBER_BYTES);
+        this.#name.end = NUMBER_BYTES + name.length;
+        return this.#find(values) !== null;
+      };
+      store.discard(ranges);
+      // The ends and the times each have what the other has lost.
+      times.review((timer) => {
+        if (!isThere(timer.subarray(NUMBER_BYTES))) return true;
+        if (this.#find(ends) === null) this.#endAt(timer.readDoubleBE(0));
+        return false;
+      });
+      for (const cursor = ends.cursor(); cursor.next();) {
+        const endMs = cursor.entry.page.getFloat64(cursor.entry.headAt, true);
+        if (isThere(cursor.key.buffer.subarray(0, cursor.key.position))) times.add(this.#name, endMs);
+        else this.#delete();
+      }
+      return null;
+    },
+  };
 
   readonly #prefetchName = (key: Uint8Array, end: number): void => {
     this.#counters.values.prefetch(key, NUMBER_BYTES, end);

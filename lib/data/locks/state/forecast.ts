@@ -14,7 +14,7 @@ interface Command {
   readonly isNew: boolean;
 }
 
-/** Reads what `LockPart.apply` would read, and changes nothing (`READS`). */
+/** Reads what `LockPart.apply` would read, and changes nothing (`LossHandling.reads`). */
 export function readAhead(table: LockTable, command: Command): void {
   const { key, op, reader } = command;
   const { claim } = table;

@@ -19,20 +19,9 @@ import {
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
-import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { type KeyedCursor, prefixRange } from '../../../bytes/keyed/keyed-cursor.ts';
-import {
-  ATTACH,
-  DISCARD,
-  DISCARDS_VALUES,
-  CLASSIFY,
-  FOOTPRINT,
-  KEYS_DIFFER,
-  NAME_KEYS,
-  READS,
-  type SpaceUse,
-  TOPIC_OF,
-} from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, FOOTPRINT, type SpaceUse, TOPIC_OF, LOSS } from '../../../machine/abilities.ts';
+import type { LossHandling } from '../../../machine/loss-handling.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { FRESH_CLAIMS_LEVEL } from '../../../machine/engine-levels.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
@@ -50,7 +39,6 @@ import { topicOf, type Topics } from '../../../machine/topics.ts';
 import { type Footprint, NO_FOOTPRINT, RENEWAL_FOOTPRINT } from '../../../machine/write-holds.ts';
 import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { ClaimKey, TIME_BYTES, ZERO_IN_NAME } from './claim.ts';
-import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { runTimeOf } from '../../../machine/shared/due-times.ts';
 import { readAhead } from './forecast.ts';
 import { LeaderGaps } from './leader-gaps.ts';
@@ -128,33 +116,23 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   }
 
   /** @internal */
-  readonly [DISCARDS_VALUES] = true;
-
-  /** @internal */
-  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
-    if (revision === null) return null;
-    this.#table.discard(ranges);
-    this.#revision = revision;
-    return null;
-  }
-
-  /** @internal */
-  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
-    const [reader, key, isNew] = [this.#reader, this.#key, damage !== undefined];
-    const op = reader.command(bytes, start, end);
-    if (op >= 0 && key.complete(...this.#slots))
-      readAhead(this.#table, { op, reader, key, isNew, runTime: runTimeOf(this.#context, isNew) });
-  }
-
-  /** @internal */
-  [KEYS_DIFFER](): boolean {
-    return !this.#table.isFreshReplicated;
-  }
-
-  /** @internal */
-  [NAME_KEYS](range: LostRange, isValue: boolean): string {
-    return this.#table.nameOf(range, isValue);
-  }
+  readonly [LOSS]: LossHandling = {
+    discardsValues: true,
+    discard: (ranges, revision) => {
+      if (revision === null) return null;
+      this.#table.discard(ranges);
+      this.#revision = revision;
+      return null;
+    },
+    reads: (bytes, start, end, damage) => {
+      const [reader, key, isNew] = [this.#reader, this.#key, damage !== undefined];
+      const op = reader.command(bytes, start, end);
+      if (op >= 0 && key.complete(...this.#slots))
+        readAhead(this.#table, { op, reader, key, isNew, runTime: runTimeOf(this.#context, isNew) });
+    },
+    keysDiffer: () => !this.#table.isFreshReplicated,
+    nameKeys: (range, isValue) => this.#table.nameOf(range, isValue),
+  };
 
   get storedBytes(): number {
     return this.#table.claimBytes;

@@ -80,7 +80,7 @@ export class LockTable {
     for (const place of this.#fresh.places()) this.#settle(place);
   }
 
-  /** See `NAME_KEYS`. All keys but those of timers begin with the name of a lock, and a zero ends it. */
+  /** See `LossHandling.nameKeys`. All keys but those of timers begin with the name of a lock, and a zero ends it. */
   nameOf({ owner, key, before }: LostRange, isValue: boolean): string {
     if (![this.locks, this.claims, this.#places].includes(this.store.maps[owner]!))
       return 'some timers of locks';
@@ -345,7 +345,7 @@ export class LockTable {
   }
 
   /**
-   * See `DISCARD`. Counts and places follow from the claims. The client of a lost claim may still be at work, so its timer
+   * See `LossHandling.discard`. Counts and places follow from the claims. The client of a lost claim may still be at work, so its timer
    * becomes a claim that keeps the lock until then.
    */
   discard(ranges: readonly LostRange[]): void {

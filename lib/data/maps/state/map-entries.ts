@@ -113,7 +113,7 @@ export class MapEntries {
     this.#count(key, -1);
   }
 
-  /** See `DISCARD`. Times and counts follow from the entries, so none of them is lost. */
+  /** See `LossHandling.discard`. Times and counts follow from the entries, so none of them is lost. */
   discard(ranges: readonly LostRange[]): void {
     const { entries, names, store, times } = this;
     const ownerOf = (map: KeyedMap): number => store.maps.indexOf(map);

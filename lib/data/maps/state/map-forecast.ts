@@ -26,7 +26,7 @@ export function prefetchKeys(
     for (const steps of [command.conditions, command.steps]) command.eachStep(bytes, steps, prefetchKey);
 }
 
-/** Reads the times of expiry and the counts that the command `op`, which has been read, would change (`READS`). */
+/** Reads the times of expiry and the counts that the command `op`, which has been read, would change (`LossHandling.reads`). */
 export function readIndexes(
   maps: MapEntries,
   command: MapCommand,

@@ -20,18 +20,17 @@ import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
 import type { Slot } from '../../../bytes/command-reader.ts';
 import {
-  DISCARD,
-  NAME_KEYS,
   ATTACH,
   CLASSIFY,
   FOOTPRINT,
   GROWTH,
   OPEN_VIEW,
   PREFETCH,
-  READS,
   type SpaceUse,
   TOPIC_OF,
+  LOSS,
 } from '../../../machine/abilities.ts';
+import type { LossHandling } from '../../../machine/loss-handling.ts';
 import type { PartView } from '../../../machine/read-views.ts';
 import type { Footprint } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
@@ -66,7 +65,6 @@ import { growthOfChange, growthOfCommand, makesRoom } from './map-growth.ts';
 import { getEntry, listEntries } from './map-reads.ts';
 import { WatchHistory } from './watch-history.ts';
 import { withFactory } from '../../../machine/factories.ts';
-import type { LostRange } from '../../../bytes/keyed/discard.ts';
 
 /**
  * Below level 3, the limit for the size of all keys and values, plus 16 bytes for each entry. It affects results, so it must never change.
@@ -316,25 +314,23 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  [READS](bytes: Uint8Array, start: number, end: number, damage?: unknown): void {
-    const op = this.#command.reader.command(bytes, start, end);
-    const { ifLock } = this.#command;
-    const lock = op >= 0 && ifLock.isGiven ? readLock(bytes, ifLock) : null;
-    if (lock !== null && this.#locks?.isHeld(bytes, lock.start, lock.end, lock.token) !== true) return;
-    readIndexes(this.#entries, this.#command, op, bytes, runTimeOf(this.#context, damage !== undefined));
-  }
-
-  /** @internal */
-  readonly [NAME_KEYS]: typeof nameOfKeys = nameOfKeys;
-
-  /** @internal */
-  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
-    if (revision === null) return null;
-    this.#entries.discard(ranges);
-    // Nobody knows which keys are gone, so watchers must list their maps again.
-    this.#changes.restart(revision);
-    return null;
-  }
+  readonly [LOSS]: LossHandling = {
+    reads: (bytes, start, end, damage) => {
+      const op = this.#command.reader.command(bytes, start, end);
+      const { ifLock } = this.#command;
+      const lock = op >= 0 && ifLock.isGiven ? readLock(bytes, ifLock) : null;
+      if (lock !== null && this.#locks?.isHeld(bytes, lock.start, lock.end, lock.token) !== true) return;
+      readIndexes(this.#entries, this.#command, op, bytes, runTimeOf(this.#context, damage !== undefined));
+    },
+    nameKeys: nameOfKeys,
+    discard: (ranges, revision) => {
+      if (revision === null) return null;
+      this.#entries.discard(ranges);
+      // Nobody knows which keys are gone, so watchers must list their maps again.
+      this.#changes.restart(revision);
+      return null;
+    },
+  };
 
   waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {
     // This is asked of every query, and most are gets.

@@ -11,15 +11,6 @@ import {
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import {
-  DISCARD,
-  DISCARDS_VALUES,
-  EFFECT_OF_LOSS,
-  NAME_KEYS,
-  NEW_IDS,
-  READS,
-  SET_ASIDE,
-  SKIPS_VALUES,
-  type Siding,
   ATTACH,
   CLASSIFY,
   type CountedIds,
@@ -32,7 +23,9 @@ import {
   SUPPLIES,
   TOPIC_OF,
   WORK,
+  LOSS,
 } from '../../../machine/abilities.ts';
+import type { LossHandling } from '../../../machine/loss-handling.ts';
 import type { PartView } from '../../../machine/read-views.ts';
 import { type Footprint, footprintOfName, RENEWAL_FOOTPRINT } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
@@ -66,9 +59,7 @@ import { workHealth } from '../../../work-health/work-monitor.ts';
 import { reportQueues } from './queries/queue-reports.ts';
 import { growthOf, spaceUseOf } from './space-use.ts';
 import { withFactory } from '../../../machine/factories.ts';
-import type { LostRange } from '../../../bytes/keyed/discard.ts';
 import { nameOfPlace } from './failed/lost-jobs.ts';
-import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { runTimeOf } from '../../../machine/shared/due-times.ts';
 import { QueueForecast } from './mending/queue-forecast.ts';
 import { JobSiding } from './mending/job-siding.ts';
@@ -147,40 +138,29 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
-    const op = this.#command.command(bytes, start, end);
-    const runTime = runTimeOf(this.#context, damage !== undefined);
-    if (op >= 0) new QueueForecast(this.#jobs, runTime).read(op, this.#command, bytes, damage ?? []);
-  }
-
-  /** @internal */
-  [NAME_KEYS](range: LostRange, isValue: boolean): string | null {
-    return nameOfPlace(this.#jobs, range, isValue);
-  }
-
-  /** @internal */
-  [EFFECT_OF_LOSS](range: LostRange): string | null {
-    return effectOfLoss(this.#jobs, range);
-  }
-
-  /** @internal */
-  get [SET_ASIDE](): Siding {
-    return new JobSiding(this.#jobs);
-  }
-
-  /** @internal */
-  [SKIPS_VALUES](): boolean {
-    return true;
-  }
-
-  /** @internal */
-  readonly [DISCARDS_VALUES] = true;
-
-  /** @internal */
-  [DISCARD](ranges: readonly LostRange[], revision: number | null): null {
-    if (revision !== null) discardAndMend(this.#jobs, this.#changes, ranges);
-    return null;
-  }
+  readonly [LOSS]: LossHandling = {
+    reads: (bytes, start, end, damage) => {
+      const op = this.#command.command(bytes, start, end);
+      const runTime = runTimeOf(this.#context, damage !== undefined);
+      if (op >= 0) new QueueForecast(this.#jobs, runTime).read(op, this.#command, bytes, damage ?? []);
+    },
+    nameKeys: (range, isValue) => nameOfPlace(this.#jobs, range, isValue),
+    effectOfDiscard: (range) => effectOfLoss(this.#jobs, range),
+    siding: () => new JobSiding(this.#jobs),
+    skipsValues: () => true,
+    discardsValues: true,
+    discard: (ranges, revision) => {
+      if (revision !== null) discardAndMend(this.#jobs, this.#changes, ranges);
+      return null;
+    },
+    newIds: (bytes, start, end) => {
+      const command = this.#command;
+      const op = command.command(bytes, start, end);
+      if (op === QueueOp.pushMany) return command.values.number;
+      if (op === QueueOp.push) return command.key.isGiven ? Infinity : 1;
+      return op === QueueOp.schedule ? Infinity : 0;
+    },
+  };
 
   override activate(feature: string): void {
     super.activate(feature);
@@ -220,15 +200,6 @@ export class QueuePart extends LeveledMachine implements MachinePart {
       setFloor: (id) => void (moves.idFloor = id),
       skip: (count, timeMs) => moves.skipIds(count, timeMs),
     };
-  }
-
-  /** @internal */
-  [NEW_IDS](bytes: Uint8Array, start: number, end: number): number {
-    const command = this.#command;
-    const op = command.command(bytes, start, end);
-    if (op === QueueOp.pushMany) return command.values.number;
-    if (op === QueueOp.push) return command.key.isGiven ? Infinity : 1;
-    return op === QueueOp.schedule ? Infinity : 0;
   }
 
   /** @internal */

@@ -23,18 +23,16 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf, type Slot } from '../../../bytes/command-reader.ts';
 import {
-  READS,
   ATTACH,
   CLASSIFY,
-  DISCARD,
-  DISCARDS_VALUES,
-  EFFECT_OF_LOSS,
   FOOTPRINT,
   GROWTH,
   OPEN_VIEW,
   type SpaceUse,
   TOPIC_OF,
+  LOSS,
 } from '../../../machine/abilities.ts';
+import type { LossHandling } from '../../../machine/loss-handling.ts';
 import type { PartView } from '../../../machine/read-views.ts';
 import { type Footprint, footprintOfName } from '../../../machine/write-holds.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
@@ -49,8 +47,6 @@ import type {
 } from '../../../machine/state-machine.ts';
 import { topicOfName, type Topics } from '../../../machine/topics.ts';
 import { setNewest } from '../../../util/recently-used.ts';
-import type { LostRange } from '../../../bytes/keyed/discard.ts';
-import type { Place } from '../../../bytes/paging/pool-content.ts';
 import { cutStacks, describeCut, objectionToCuts } from './cut-stack.ts';
 import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
@@ -257,35 +253,30 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   }
 
   /** @internal */
-  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): 'alone' | undefined {
-    const op = this.#reader.command(bytes, start, end);
-    const isPop = op === StackOp.pop || op === StackOp.popMany;
-    const stack =
-      isPop || op === StackOp.push || op === StackOp.pushMany ? this.#find(this.#name) : undefined;
-    if (stack === undefined || stack.size === 0) return undefined;
-    if (!isPop) return void stack.topLength();
-    let left = op === StackOp.pop ? 1 : this.#reader.slot('count').number;
-    let answerBytes = 0;
-    for (const { length } of stack.fromTop())
-      if (--left <= 0 || (answerBytes += length) >= MAX_RESULT_BYTES) break;
-    // New values come on top, so a stack may never get down to its damage, and is not held up for it.
-    return damage?.some(({ owner }) => owner === stack.id) ? 'alone' : undefined;
-  }
-
-  /** @internal */
-  readonly [DISCARDS_VALUES] = true;
-
-  /** @internal */
-  [DISCARD](ranges: readonly LostRange[], revision: number | null): string | null {
-    const objection = objectionToCuts(this.#table, ranges);
-    if (objection === null && revision !== null) cutStacks(this.#table, ranges);
-    return objection;
-  }
-
-  /** @internal */
-  [EFFECT_OF_LOSS](range: LostRange, all: readonly LostRange[]): string | null {
-    return describeCut(this.#table, range, all);
-  }
+  readonly [LOSS]: LossHandling = {
+    reads: (bytes, start, end) => {
+      const op = this.#reader.command(bytes, start, end);
+      const isPop = op === StackOp.pop || op === StackOp.popMany;
+      const stack =
+        isPop || op === StackOp.push || op === StackOp.pushMany ? this.#find(this.#name) : undefined;
+      if (stack === undefined || stack.size === 0) return;
+      if (!isPop) {
+        stack.topLength();
+        return;
+      }
+      let left = op === StackOp.pop ? 1 : this.#reader.slot('count').number;
+      let answerBytes = 0;
+      for (const { length } of stack.fromTop())
+        if (--left <= 0 || (answerBytes += length) >= MAX_RESULT_BYTES) break;
+    },
+    discardsValues: true,
+    discard: (ranges, revision) => {
+      const objection = objectionToCuts(this.#table, ranges);
+      if (objection === null && revision !== null) cutStacks(this.#table, ranges);
+      return objection;
+    },
+    effectOfDiscard: (range, all) => describeCut(this.#table, range, all),
+  };
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
     return this.#reader.makesRoom(bytes, start, end);

@@ -17,13 +17,12 @@ import {
   CHANGES_OF,
   CLASSIFY,
   FOOTPRINT,
-  NEW_IDS,
   PREFETCH,
-  READS,
   type SpaceUse,
+  LOSS,
 } from '../../../machine/abilities.ts';
-import type { Place } from '../../../bytes/paging/pool-content.ts';
-import { ask, type Askable } from '../../../machine/router.ts';
+import type { LossHandling } from '../../../machine/loss-handling.ts';
+import { ask, askLoss, CONTENTS, type Askable } from '../../../machine/router.ts';
 import type { MachinePart, Siblings } from '../../../machine/combined/combine.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
@@ -160,43 +159,46 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     }
   }
 
-  /** @internal Like a commit, it begins with the dry runs. They read what the conditions need, and all that is popped. */
-  [READS](bytes: Uint8Array, start: number, end: number, damage?: readonly Place[]): void {
-    const bounds = this.stepsOf(bytes, start, end);
-    if (bounds.length === 0 || bounds.length > 2 * MAX_STEPS) return;
-    const firstChange = boundsOf(bytes, this.#conditions)?.length ?? 0;
-    const runs = new Map<Askable, DryRun>();
-    const changes: [owner: Askable, start: number, end: number][] = [];
-    for (let i = 0; i < bounds.length; i += 2) {
-      const step = [bounds[i]!, bounds[i + 1]!] as const;
-      const owner = this.#siblings.ownerOf(bytes, ...step);
-      if (owner?.dryRun === undefined) return;
-      if (i >= firstChange) changes.push([owner, ...step]);
-      // Their conditions need only the keys that they prefetch.
-      if (PREFETCH in owner || !(READS in owner)) continue;
-      if (!runs.has(owner)) runs.set(owner, owner.dryRun(NO_TIME));
-      this.#answers.clear();
-      if (
-        runs.get(owner)![i < firstChange ? 'condition' : 'change'](bytes, ...step, this.#answers) !==
-        Status.ok
-      )
-        return;
-    }
-    if (this.#isDryRun.number === 0)
-      for (const [owner, ...step] of changes) ask(owner, READS, bytes, ...step, damage && []);
-  }
-
-  /** @internal Without conditions, it is taken to succeed. */
-  [NEW_IDS](bytes: Uint8Array, start: number, end: number): number {
-    const bounds = this.stepsOf(bytes, start, end);
-    let count = 0;
-    for (let i = 0; i < bounds.length; i += 2) {
-      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
-      if (owner?.dryRun !== undefined) count += ask(owner, NEW_IDS, bytes, bounds[i]!, bounds[i + 1]!) ?? 0;
-    }
-    if (count === 0 || this.#isDryRun.number !== 0) return 0;
-    return arrayLength(bytes, this.#conditions.start, this.#conditions.end) > 0 ? Infinity : count;
-  }
+  /** @internal */
+  readonly [LOSS]: LossHandling = {
+    // Like a commit, it begins with the dry runs. They read what the conditions need, and all that is popped.
+    reads: (bytes, start, end, damage) => {
+      const bounds = this.stepsOf(bytes, start, end);
+      if (bounds.length === 0 || bounds.length > 2 * MAX_STEPS) return;
+      const firstChange = boundsOf(bytes, this.#conditions)?.length ?? 0;
+      const runs = new Map<Askable, DryRun>();
+      const changes: [owner: Askable, start: number, end: number][] = [];
+      for (let i = 0; i < bounds.length; i += 2) {
+        const step = [bounds[i]!, bounds[i + 1]!] as const;
+        const owner = this.#siblings.ownerOf(bytes, ...step);
+        if (owner?.dryRun === undefined) return;
+        if (i >= firstChange) changes.push([owner, ...step]);
+        // Their conditions need only the keys that they prefetch.
+        if (PREFETCH in owner || CONTENTS in owner || (owner as Askable)[LOSS]?.reads === undefined) continue;
+        if (!runs.has(owner)) runs.set(owner, owner.dryRun(NO_TIME));
+        this.#answers.clear();
+        if (
+          runs.get(owner)![i < firstChange ? 'condition' : 'change'](bytes, ...step, this.#answers) !==
+          Status.ok
+        )
+          return;
+      }
+      if (this.#isDryRun.number === 0)
+        for (const [owner, ...step] of changes) askLoss(owner, 'reads', bytes, ...step, damage && []);
+    },
+    // Without conditions, it is taken to succeed.
+    newIds: (bytes, start, end) => {
+      const bounds = this.stepsOf(bytes, start, end);
+      let count = 0;
+      for (let i = 0; i < bounds.length; i += 2) {
+        const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
+        if (owner?.dryRun !== undefined)
+          count += askLoss(owner, 'newIds', bytes, bounds[i]!, bounds[i + 1]!) ?? 0;
+      }
+      if (count === 0 || this.#isDryRun.number !== 0) return 0;
+      return arrayLength(bytes, this.#conditions.start, this.#conditions.end) > 0 ? Infinity : count;
+    },
+  };
 
   /** @internal */
   [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {

@@ -2,7 +2,6 @@ import type { EntriesOffer, EntryRange } from '../../../../protocol/peer/peer-lo
 import type { EntryId, NodeId } from '../../../core/types.ts';
 import type { GuessedEntry, LogEnding, LogHelp, MendingProgress } from '../../../log/log-store.ts';
 import { laterOf } from '../../../log/repair/log-assembly.ts';
-import { describeChance } from '../../../log/segments/correct-record.ts';
 import type { Logger } from '../../../util/logger.ts';
 import { namedNodes } from '../../../util/text.ts';
 import type { CommonDeps } from '../../common-deps.ts';
@@ -25,14 +24,7 @@ export const ENDS_IN_DOUBT =
   'several nodes cannot tell exactly where their logs ended: writes after this entry that only they had may be lost';
 
 export function logGuesses(logger: Logger, guessed: readonly GuessedEntry[]): void {
-  for (const { index, size, doubt } of guessed) {
-    if (doubt === 'unproven') logger.error({ index }, 'took an entry on which two damaged blocks agree');
-    else
-      logger.error(
-        { index, size },
-        `corrected a bit in an entry that has no other copy; ${describeChance(size)}`,
-      );
-  }
+  for (const { index } of guessed) logger.error({ index }, 'took an entry on which two damaged blocks agree');
 }
 
 /** A leader may replace the log once there has been no progress for so many election timeouts. */

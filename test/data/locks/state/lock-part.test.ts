@@ -2,7 +2,7 @@ import { encode } from '@msgpack/msgpack';
 import t from 'tap';
 import { LockPart } from '../../../../lib/data/locks/state/lock-part.ts';
 import { hashSnapshot } from '../../../../lib/machine/shared/snapshot-stream.ts';
-import { DISCARD } from '../../../../lib/machine/abilities.ts';
+import { LOSS } from '../../../../lib/machine/abilities.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { LockLevel, LockOp, MAX_WAITING_LEASE_MS } from '../../../../lib/data/locks/operations.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';
@@ -255,7 +255,7 @@ for (const owner of [0, 1, 2, 3])
       one.acquire('b');
       // A snapshot settles the fresh claims.
       if (one === other) hashSnapshot(one.part.snapshot());
-      one.part[DISCARD]([{ owner, key: Buffer.alloc(0), before: null }], ++one.revision);
+      one.part[LOSS].discard!([{ owner, key: Buffer.alloc(0), before: null }], ++one.revision);
     }
     t.equal(hashSnapshot(locks.part.snapshot()), hashSnapshot(other.part.snapshot()));
     t.strictSame(locks.holders, owner === 1 ? [] : ['a']);

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { isInRanges } from '../../../../lib/bytes/keyed/discard.ts';
 import { QueueOp, Queues as Table } from '../../../../lib/data/queues/operations.ts';
-import { DISCARD, EFFECT_OF_LOSS } from '../../../../lib/machine/abilities.ts';
+import { LOSS } from '../../../../lib/machine/abilities.ts';
 import { someRange, withMaps } from '../../../machine/support/lost-ranges.ts';
 import { randomFrom } from '../../../support/random.ts';
 import { RecordedJobs } from '../support/attempts.ts';
@@ -62,7 +62,7 @@ for (let seed = 0; seed < 31; seed++)
       return ids;
     };
     const left = OF_JOBS.flatMap(idsIn).sort((a, b) => a - b);
-    jobs.part[DISCARD](ranges, ++jobs.revision);
+    jobs.part[LOSS].discard!(ranges, ++jobs.revision);
     if (lacksName && jobs.ask(QueueOp.info, 'lost-1')[0] === 0) {
       t.equal(jobs.part.counts()['queues'], 1);
       jobs.run(QueueOp.drop, 'lost-1');
@@ -98,10 +98,10 @@ t.test('lost notes leave a job in its group, and lost limits name the queues tha
   const jobs = new RecordedJobs();
   const id = jobs.add(1, { group: 'g', delayMs: 100 });
   const key = Buffer.from([0, 0, 0, 1, 0, 0, 0, 0, 0, id]);
-  jobs.part[DISCARD]([{ owner: 12, key, before: Buffer.concat([key, Buffer.of(0)]) }], ++jobs.revision);
+  jobs.part[LOSS].discard!([{ owner: 12, key, before: Buffer.concat([key, Buffer.of(0)]) }], ++jobs.revision);
   t.match(jobs.job(id), { group: 'g' });
   const limits = { owner: 13, key: Buffer.alloc(0), before: null };
-  t.match(jobs.part[EFFECT_OF_LOSS](limits), /paused: "q"$/);
-  jobs.part[DISCARD]([limits], ++jobs.revision);
-  t.match(jobs.part[EFFECT_OF_LOSS](limits), /"q" \(paused already\)$/);
+  t.match(jobs.part[LOSS].effectOfDiscard!(limits, [limits]), /paused: "q"$/);
+  jobs.part[LOSS].discard!([limits], ++jobs.revision);
+  t.match(jobs.part[LOSS].effectOfDiscard!(limits, [limits]), /"q" \(paused already\)$/);
 });

@@ -3,7 +3,7 @@ import type { LostRange } from '../../../../lib/bytes/keyed/discard.ts';
 import { poolsOf } from '../../../../lib/bytes/slab-pool.ts';
 import { StackOp } from '../../../../lib/data/stacks/operations.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
-import { DISCARD, EFFECT_OF_LOSS } from '../../../../lib/machine/abilities.ts';
+import { LOSS } from '../../../../lib/machine/abilities.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';
@@ -46,10 +46,10 @@ t.test(
 
     const [view, lost] = [machine.snapshot(), [ranges[1]!, ranges[3]!]];
     t.match(
-      machine[EFFECT_OF_LOSS](lost[0]!, lost),
+      machine[LOSS].effectOfDiscard!(lost[0]!, lost),
       "from byte 4096 to 16384 go: 12288 of the stack's 300000",
     );
-    for (const revision of [1, 2]) machine[DISCARD](lost, revision);
+    for (const revision of [1, 2]) machine[LOSS].discard!(lost, revision);
     t.ok(Buffer.from(before).equals(collect(view)));
     const left = [...Array(300).keys()].filter((n) => n < 4 || n > 16);
     t.strictSame(run(machine, StackOp.popMany, 's', 300), left.reverse().map(textOf));
@@ -62,7 +62,7 @@ t.test('a cut that would move much is refused', async (t) => {
   const machine = new StackMachine();
   for (let n = 0; n < 34; n++) run(machine, StackOp.push, 's', Buffer.alloc(1 << 20));
   const lost = [rangesOf(machine)[1]!];
-  t.match(machine[DISCARD](lost, 1), /first pop the stack "s"/);
+  t.match(machine[LOSS].discard!(lost, 1), /first pop the stack "s"/);
   for (let n = 0; n < 30; n++) run(machine, StackOp.pop, 's');
-  t.equal(machine[DISCARD](lost, 2), null);
+  t.equal(machine[LOSS].discard!(lost, 2), null);
 });

@@ -8,7 +8,7 @@ import { hasChild, isLinked } from '../flows.ts';
 import { isKeyPart, type JobRow, numberAt, type QueueRecord, sortable, whole } from '../records.ts';
 import { slotKey, type Store, type Tables } from '../store.ts';
 
-/* What a command may read, so that the leader can keep it out of the log (`READS`). */
+/* What a command may read, so that the leader can keep it out of the log (`LossHandling.reads`). */
 
 export type Call = readonly [name: unknown, inputs: readonly unknown[]];
 

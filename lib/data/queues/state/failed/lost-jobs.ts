@@ -46,7 +46,7 @@ const CONTENTS: Readonly<Record<keyof JobTables, string>> = {
   returning: 'the list of jobs that keep coming back',
 };
 
-/** See `NAME_KEYS`. The names of the queues may be lost, too. */
+/** See `LossHandling.nameKeys`. The names of the queues may be lost, too. */
 export function nameOfPlace(jobs: JobStore, range: LostRange, isValue: boolean): string {
   const map = jobs.store.maps[range.owner]!;
   const [, content] = Object.entries(CONTENTS).find(

@@ -1,5 +1,5 @@
 import { copyOf } from '../../../../../protocol/byte-writer.ts';
-import type { Siding } from '../../../../machine/abilities.ts';
+import type { Siding } from '../../../../machine/loss-handling.ts';
 import { set48 } from '../../../../machine/shared/due-times.ts';
 import type { JobCursor } from '../job-cursor.ts';
 import { JOB_AT, JobKey, KEY_END } from '../job-key.ts';

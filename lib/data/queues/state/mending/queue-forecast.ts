@@ -19,7 +19,7 @@ import { readIfWaiting } from './waiting-damage.ts';
 const NEXT_ID = JOB_IDS_END - 1;
 
 /**
- * Reads what a command would certainly read, and changes nothing (`READS`). Of a take it knows only the first job, and it leaves out
+ * Reads what a command would certainly read, and changes nothing (`LossHandling.reads`). Of a take it knows only the first job, and it leaves out
  * the keys that a job frees by failing. Bodies come last, because a command in the log can do without them, but not without a page of keys.
  */
 export class QueueForecast {

@@ -1,0 +1,177 @@
+import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
+import { type BadPage, isGoneForGood } from '../../bytes/paging/bad-pages.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import { REFUSALS_LEVEL } from '../../machine/engine-levels.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { PageFetch } from './heal/page-fetch.ts';
+import type { Rewind } from './heal/rewind.ts';
+import type { AnsweredCommands } from './loss/answered-commands.ts';
+import { InheritedLog, type InheritedLogDeps } from './loss/inherited-log.ts';
+import type { LostCommands } from './loss/lost-commands.ts';
+import { NOT_BLOCKED, type RepairNotices, type OwnNotice } from './loss/repair-notices.ts';
+import { verdictOf } from './loss/verdict.ts';
+
+export interface BlockedEntryDeps
+  extends InheritedLogDeps, Pick<CommonDeps, 'connected' | 'options' | 'state'> {
+  readonly amendments: { readonly limit: Index };
+  readonly answered: AnsweredCommands;
+  readonly applier: { readonly applied: Index };
+  readonly lostCommands: Pick<LostCommands, 'blockedAt'>;
+}
+
+interface RepairParts {
+  readonly fetch: PageFetch;
+  readonly notices: RepairNotices;
+  readonly rewind: Rewind;
+}
+
+/** A command or tick that has met a bad page. See `ReplicatedState.failedOffset` for its offset. */
+export interface Obstacle extends LoggedCommand {
+  readonly page: BadPage;
+  readonly sinceMs: number;
+  /** How often in a row this command has failed although the rewind should have helped. */
+  readonly times: number;
+  /** See `RepairNotice.canSkip`. Undefined until the page's place is known. */
+  canSkip: boolean | undefined;
+  /** Whether the entry skips lost values, and has met the page before it counted as lost. */
+  readonly isEarly: boolean;
+}
+
+/** The entry that this node cannot apply because of a bad page. It waits until the page is repaired, or the members have a verdict. */
+export class BlockedEntry {
+  /** It is remembered until its entry has been applied. */
+  obstacle: Obstacle | null = null;
+  /** The entry that waits; `Infinity` if none does. */
+  index: Index = Infinity;
+  readonly #deps: BlockedEntryDeps;
+  readonly #parts: RepairParts;
+  readonly #inherited: InheritedLog;
+
+  constructor(deps: BlockedEntryDeps, parts: RepairParts) {
+    this.#deps = deps;
+    this.#parts = parts;
+    this.#inherited = new InheritedLog(deps);
+  }
+
+  /** The page that the entry waits for, in the present state; null if it is no longer bad. */
+  get page(): BadPage | null {
+    if (this.index === Infinity) return null;
+    const { address, file } = this.obstacle!.page;
+    const page = this.#deps.state.pager.bad.at(address);
+    return page?.file === file ? page : null;
+  }
+
+  /** Whether peers have been asked for that page, and none has supplied it. */
+  get isStuck(): boolean {
+    return (this.page?.missing ?? null) !== null;
+  }
+
+  /** The page that must not be repaired: this node has called it lost, so the others may be refusing its command. */
+  get frozenPage(): BadPage | null {
+    return this.#notice.lostAt === null ? null : this.page;
+  }
+
+  /** Whether this node can get to a state in which the entry has run. */
+  get isInKeptState(): boolean {
+    const { kept, reach } = this.#parts.rewind;
+    return reach < Infinity && this.index <= Math.max(kept.index, reach);
+  }
+
+  /** Whether the leader is past the entry. One that has yet to reach it would send the same damage in its snapshot. */
+  get isLeftBehind(): boolean {
+    const { amendments, connected, core } = this.#deps;
+    // The leader is the first to learn that an amendment is committed.
+    if (!this.isStuck || this.#mayRun || amendments.limit < this.index) return false;
+    return connected.has(core.leader) && (this.#parts.notices.indexOf(core.leader) || Infinity) > this.index;
+  }
+
+  get membersDown(): NodeId[] {
+    const { connected, core, options } = this.#deps;
+    return core.config.members.map(({ id }) => id).filter((id) => id !== options.id && !connected.has(id));
+  }
+
+  /** Whether no running member has the page, and they may not refuse the command. */
+  get hasNoWayPast(): boolean {
+    if (!this.#isDeniedByRunning || this.#mayRun) return false;
+    return this.membersDown.length > 0 || this.#parts.notices.verdict === 'wait';
+  }
+
+  /** Called while `page` has left the state half changed. Returns whether that is news. */
+  meet(page: BadPage, nowMs: number): boolean {
+    const { answered, applier, state } = this.#deps;
+    const before = this.obstacle;
+    if (before?.page !== page) {
+      const place = { index: applier.applied + 1, offset: state.failedOffset };
+      const isOther = page.file.isRestored && page.address !== before?.page.address;
+      const times =
+        before?.index === place.index && before.offset === place.offset && !isOther ? before.times + 1 : 1;
+      const canSkip = state.skipsLostValues || state.engineLevel < REFUSALS_LEVEL ? false : undefined;
+      const isEarly = state.skipsLostValues && !isGoneForGood(page);
+      this.obstacle = { ...place, page, sinceMs: nowMs, times, canSkip, isEarly };
+      answered.stoppedAt(place);
+    }
+    this.index = this.obstacle!.index;
+    return this.obstacle !== before;
+  }
+
+  /** Called while the state is whole. */
+  forgetIfApplied(): void {
+    if (this.#deps.applier.applied < (this.obstacle?.index ?? Infinity)) return;
+    this.obstacle = null;
+    this.index = Infinity;
+  }
+
+  /** Called after pages have been fetched. Tells the other members where this node is, and lets the entry run if it may. */
+  turn(now: number): void {
+    const { fetch, notices } = this.#parts;
+    const { obstacle, page } = this;
+    // A file that is missing or cut short may come back, with the body.
+    if (page?.missing) obstacle!.canSkip ??= (page.isCorrupt || isGoneForGood(page)) && fetch.isOfJob(page);
+    if (this.#isDeniedBy([])) this.#deps.lostCommands.blockedAt(obstacle!, page!);
+    notices.turn(now, this.#notice);
+    if (this.index === Infinity || !fetch.isDone || (page !== null && !this.#mayRun)) return;
+    this.index = Infinity;
+    notices.turn(now, NOT_BLOCKED);
+  }
+
+  get #notice(): OwnNotice {
+    const { index, obstacle } = this;
+    if (obstacle === null || index === Infinity) return NOT_BLOCKED;
+    const { answered } = this.#deps;
+    const blocked = { index, lostAt: null, answeredBefore: answered.answeredBefore(obstacle) };
+    if (this.#isDeniedByRunning && !this.#isDeniedBy()) return { ...blocked, awaitsOperator: true };
+    const isGivenUp = this.#isDeniedBy() ? this.#inherited.isGivenUp(index, this.page!) : null;
+    if (isGivenUp === null) return blocked;
+    const unansweredThrough = answered.unansweredThrough(obstacle);
+    const known = { canSkip: obstacle.canSkip === true, ...(unansweredThrough > 0 && { unansweredThrough }) };
+    // Without this node's `lostAt`, no member refuses the command, whatever its version.
+    if (obstacle.offset < 0 || verdictOf([known], isGivenUp) === 'wait')
+      return { ...blocked, awaitsOperator: true };
+    return { ...blocked, ...known, lostAt: obstacle.offset, termEnd: answered.termEnd(index), isGivenUp };
+  }
+
+  /** Whether this node is right before the entry, and none of `peers` can read its page. By default, those are all. */
+  #isDeniedBy(peers?: readonly NodeId[]): boolean {
+    const { page } = this;
+    if (page === null || this.isInKeptState || this.#deps.applier.applied !== this.index - 1) return false;
+    return this.#parts.fetch.isLackedBy(page, peers) && !this.#deservesRetry;
+  }
+
+  get #isDeniedByRunning(): boolean {
+    const { connected, core } = this.#deps;
+    return this.#isDeniedBy(core.config.members.map(({ id }) => id).filter((id) => connected.has(id)));
+  }
+
+  /** Whether the entry may run although its page is still bad. */
+  get #mayRun(): boolean {
+    return (
+      this.#parts.notices.isDecided(this.obstacle!) || (this.#deservesRetry && isGoneForGood(this.page!))
+    );
+  }
+
+  /** A job that fails gets a new body, and may give up the old one only once that counts as lost. */
+  get #deservesRetry(): boolean {
+    const { isEarly, page } = this.obstacle!;
+    return isEarly && page.isCorrupt && this.#parts.fetch.isOfJob(this.page!);
+  }
+}

@@ -1,0 +1,116 @@
+import type { Index } from '../../../core/types.ts';
+import { pause } from '../../../util/runtime.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import type { DraftSnapshot } from '../../snapshots/snapshot-content.ts';
+
+export interface KeptStateDeps extends Pick<
+  CommonDeps,
+  'core' | 'log' | 'loop' | 'options' | 'state' | 'wake'
+> {
+  readonly answers: { readonly mayDiffer: boolean; readonly isWrong: boolean };
+  readonly applier: { readonly applied: Index };
+  readonly snapshots: {
+    readonly isRunning: boolean;
+    draft(): Promise<DraftSnapshot | null>;
+  };
+}
+
+const ATTEMPTS = 4;
+const NOT_KEPT =
+  'the state from before the repair cannot be kept, so this node depends on its snapshot and its log';
+
+/**
+ * Keeps the state that a rewind gives up, until the log has led there again. It may not: a page that a command has read may
+ * have rotted since. If that has happened on all members, only this state has the effects of that command, which was answered.
+ */
+export class KeptState {
+  isCommitting = false;
+  readonly #deps: KeptStateDeps;
+  #draft: DraftSnapshot | null = null;
+  #isSaving = false;
+
+  constructor(deps: KeptStateDeps) {
+    this.#deps = deps;
+  }
+
+  /** The last entry of the kept state; 0 if there is none. */
+  get index(): Index {
+    return this.#draft?.index ?? 0;
+  }
+
+  get isBusy(): boolean {
+    return this.#isSaving || this.isCommitting;
+  }
+
+  /** Called before a rewind. It never rejects: without the rewind, a repair that is certainly needed would fail. */
+  async save(): Promise<void> {
+    const { answers, applier, core, log, options, state } = this.#deps;
+    const { meta, pages = [] } = log.snapshots.latest!;
+    const isWhole = state.pager.failure === null && !core.installing && !answers.mayDiffer;
+    if (!isWhole || pages.length === 0 || applier.applied <= Math.max(meta.index, this.index)) return;
+    this.#isSaving = true;
+    try {
+      this.#replace(await this.#write());
+    } catch (err) {
+      options.logger.warn({ err }, NOT_KEPT);
+    }
+    this.#isSaving = false;
+  }
+
+  /** `isRewinding`: the state is about to go back. */
+  turn(isRewinding: boolean): void {
+    if (this.#draft === null || this.isBusy) return;
+    const { answers, applier, options, state } = this.#deps;
+    const { pager } = state;
+    const isBack = applier.applied >= this.index && pager.failure === null && !isRewinding;
+    if (isBack || answers.isWrong) this.#replace(null);
+    // The log writes the same data again, and would wait forever for the space that the kept files take.
+    else if (pager.isBehind && (pager.isFull || pager.room.level === 'full')) {
+      options.logger.warn({ code: 'DISK_FULL' }, NOT_KEPT);
+      this.#replace(null);
+    }
+  }
+
+  /** Makes the kept state the node's snapshot, as soon as that is allowed. Call it until `onDone` is called. */
+  commit(onDone: () => void): void {
+    const { core, options, snapshots, wake } = this.#deps;
+    const { index } = this;
+    if (this.#draft === null || this.isBusy || snapshots.isRunning) return;
+    // See `Snapshots.maybeTake`.
+    if (index > core.durableIndex || !core.hardStateDurable) return;
+    options.logger.warn(
+      { index },
+      'the log cannot be applied again, so this node returns to the state that it had',
+    );
+    this.isCommitting = true;
+    void this.#draft
+      .commit()
+      .then(onDone, (err: unknown) => options.logger.error({ err }, NOT_KEPT))
+      .finally(() => {
+        this.#draft = null;
+        this.isCommitting = false;
+        wake();
+      });
+  }
+
+  /** Damage that is found meanwhile makes an attempt fail. The next one knows of it. */
+  async #write(): Promise<DraftSnapshot | null> {
+    const { core, loop, options, snapshots, state } = this.#deps;
+    const { pager } = state;
+    const isPossible = (): boolean => !loop.stopped && !core.installing && pager.failure === null;
+    for (let attempts = 1; ; attempts++) {
+      while (!pager.bad.isListed && isPossible()) await pause(options.runtime, 1);
+      try {
+        return isPossible() ? await snapshots.draft() : null;
+      } catch (error) {
+        if (attempts === ATTEMPTS) throw error;
+      }
+    }
+  }
+
+  #replace(draft: DraftSnapshot | null): void {
+    // If the disk does not delete the file now, the next start will.
+    this.#draft?.abort().catch(() => undefined);
+    this.#draft = draft;
+  }
+}

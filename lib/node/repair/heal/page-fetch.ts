@@ -1,0 +1,529 @@
+import type { RepairAnswer } from '../../../../protocol/peer/peer-repair.ts';
+import type { BadPage } from '../../../bytes/paging/bad-pages.ts';
+import { RECORD_HEADER_BYTES } from '../../../bytes/paging/page-record.ts';
+import type { Place } from '../../../bytes/paging/pool-content.ts';
+import type { Index, NodeId } from '../../../core/types.ts';
+import { LOSS } from '../../../machine/abilities.ts';
+import { LAST_COPY_LEVEL } from '../../../machine/engine-levels.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import { LossReports } from '../loss/loss-reports.ts';
+import { MAX_CONTENT_BYTES, PageJob } from './page-job.ts';
+import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
+import { holds, type Store, storesOf } from '../stores.ts';
+import type { UnchangedSlabs } from './unchanged-slabs.ts';
+import { isPartOf, refillValue, wholeBytesFor } from './value-parts.ts';
+
+// All times here are counted in election timeouts.
+
+/** An error of the disk counts as damage once it has lasted this long. */
+const PASSING = 2;
+/** For so long, a page is not given up while a member has not answered. Then it is asked for again at this interval. */
+const PATIENCE = 10;
+/** The most pages that are read again in one turn. */
+const REREADS = 32;
+/** How much of what was fetched is kept until a snapshot has it. */
+const MAX_REMEMBERED_BYTES = 32 << 20;
+
+/** With more jobs than a batch, looking at all of them takes at most a third of the time. */
+const BATCH_JOBS = 512;
+const LOOK_FACTOR = 3;
+
+export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'liveness' | 'state'> {
+  readonly applier: { readonly applied: Index };
+  readonly snapshots: { readonly isRunning: boolean; renewPages(through?: Index): void };
+}
+
+export interface LostPage {
+  readonly page: BadPage;
+  readonly store: Store;
+  readonly place: Place;
+  /** Whether other members may be able to read much of what it holds. */
+  readonly mayBePartial: boolean;
+  readonly awaited: PageJob['awaited'];
+}
+
+/** What takes the place of a bad page: its content as peers copy it, or the whole value of which it is a part. */
+interface Replacement {
+  readonly place: Place;
+  readonly content: Uint8Array;
+  readonly kind: 'content' | 'value';
+}
+
+interface Search {
+  readonly steps: Generator<void, boolean, undefined>;
+  readonly jobs: readonly PageJob[];
+}
+
+/** Replaces the bad pages of this node with what its peers have, and finds out which of them none has. */
+export class PageFetch {
+  readonly counts = { pages: 0, bytes: 0 };
+  /** Whether a page has no outcome yet. */
+  isPending = false;
+  /** Whether a page is left that the log may have, and one that a peer may have although it could not be asked. */
+  needsRewind = false;
+  needsTransfer = false;
+  /** Whether peers may have much more than they have supplied. */
+  peersMayHelp = false;
+  readonly #deps: PageFetchDeps;
+  readonly #questions: PageQuestions;
+  readonly #unchanged: Pick<UnchangedSlabs, 'exclude' | 'until'>;
+  readonly #jobs = new Map<BadPage, PageJob>();
+  readonly #hidden = new Set<PageJob>();
+  #search: Search | null = null;
+  /** The stores in which a page has been replaced, so that nothing refers to the slabs that were below it. */
+  readonly #unswept = new Map<Store['pool'], Store>();
+  /** By record. A rewind brings the damaged records back, and two nodes would take turns in undoing each other's repair. */
+  readonly #remembered = new Map<string, Replacement>();
+  #rememberedBytes = 0;
+  readonly #reports: LossReports;
+  /** With very many jobs, only these are looked at until `#batchUntilMs`. */
+  #batch: PageJob[] = [];
+  #queued: PageJob[] = [];
+  #batchUntilMs = 0;
+  readonly #stores = new Map<BadPage['pool'], Store | null>();
+  #awaitedIndex: Index = 0;
+  #dueMs = Infinity;
+  /** `BadPages.changes` at the last look. */
+  #seen = -1;
+
+  constructor(deps: PageFetchDeps, unchanged: Pick<UnchangedSlabs, 'exclude' | 'until'>) {
+    this.#unchanged = unchanged;
+    this.#deps = deps;
+    this.#questions = new PageQuestions(deps);
+    this.#reports = new LossReports(deps);
+  }
+
+  get dueMs(): number {
+    return Math.min(this.#dueMs, this.#questions.dueMs);
+  }
+
+  /** Whether all pages that have been found have an outcome. */
+  get isDone(): boolean {
+    const { bad } = this.#deps.state.pager;
+    return !this.isPending && (bad.isEmpty || (bad.isListed && this.#seen === bad.changes));
+  }
+
+  /** Whether a page gets its outcome only when more entries have been applied. */
+  get awaitsEntries(): boolean {
+    return this.#jobs.size > 0 && this.#deps.applier.applied < this.#awaitedIndex;
+  }
+
+  get isIdle(): boolean {
+    return this.#jobs.size === 0 && this.#search === null && this.#unswept.size === 0;
+  }
+
+  isSettled(page: BadPage): boolean {
+    return page.isCorrupt || this.#ageOf(page) >= PASSING;
+  }
+
+  /** Whether each of `peers` has said that it cannot read what this page holds either, and its own fault has not passed. */
+  isLackedBy(page: BadPage, peers: readonly NodeId[] = this.#questions.peers): boolean {
+    const denials = this.#jobs.get(page)?.denials;
+    const isLasting = page.missing !== null && (page.isCorrupt || this.#ageOf(page) >= PATIENCE);
+    return isLasting && peers.every((peer) => denials?.get(peer) === 'lacks');
+  }
+
+  /** Whether a peer may have what this page holds, but can only send its whole snapshot. */
+  needsSnapshotOf(page: BadPage, peer: NodeId): boolean {
+    return this.#jobs.get(page)?.denials.get(peer) === 'unable';
+  }
+
+  /** Whether a page lies below another bad one. No peer can be asked for it, and what they say of that one counts. */
+  isHidden(page: BadPage): boolean {
+    return this.#jobs.get(page)?.isHidden === true;
+  }
+
+  /** Whether a page holds a value of a part that can do without it. */
+  isOfJob(page: BadPage): boolean {
+    const job = this.#jobs.get(page);
+    if (!job?.place?.span || !job.store) return false;
+    return job.store.part.machine[LOSS]?.skipsValues?.(job.place.owner) === true;
+  }
+
+  /** Returns the pages whose place is known, and that no other member can supply in full. */
+  lost(): LostPage[] {
+    return [...this.#jobs.values()].flatMap(({ awaited, page, place, rest, store }) => {
+      if (place === null || !store || !this.#deps.state.pager.bad.has(page) || !this.isLackedBy(page))
+        return [];
+      const isSupplied =
+        rest !== null &&
+        (Buffer.compare(rest.key, place.key) !== 0 || rest.span?.offset !== place.span?.offset);
+      // Peers are asked no further than the first key that they lack. The gap of a backup is the same on all of them.
+      const isUnasked = place.height > 0 && this.#questions.peers.length > 0 && page.file.number !== 0;
+      return {
+        page,
+        store,
+        place,
+        awaited: awaited.filter(({ peer }) => this.#questions.peers.includes(peer)),
+        mayBePartial: isSupplied || isUnasked,
+      };
+    });
+  }
+
+  /** Returns the pages whose place is known, and that no member has supplied. One that is down may still have them. */
+  missing(): Pick<LostPage, 'place' | 'store'>[] {
+    return [...this.#jobs.values()].flatMap(({ page, place, store }) =>
+      this.isLackedBy(page, []) && place !== null && store ? { store, place } : [],
+    );
+  }
+
+  handle(peer: NodeId, answer: RepairAnswer): void {
+    if (this.#questions.handle(peer, answer)) this.#dueMs = 0;
+  }
+
+  /** Called when a peer has caught up, so that it can answer now. */
+  askAgain(peer: NodeId): void {
+    for (const job of this.#jobs.values())
+      if (job.roundMs < Infinity && job.denials.get(peer) === 'silent') job.roundMs = this.#dueMs = 0;
+  }
+
+  /** Called before a peer's state is replaced by a snapshot. Returns whether that must wait, because it may have the last copy. */
+  asksFirst(peer: NodeId): boolean {
+    const mayHave = ({ denials, outdated, page, rest }: PageJob): boolean =>
+      page.missing !== null &&
+      rest !== null &&
+      (denials.get(peer) ?? 'silent') === 'silent' &&
+      !outdated.has(peer);
+    if (!this.#questions.peers.includes(peer) || !this.#current().some(mayHave)) return false;
+    if (this.#deps.connected.has(peer)) this.askAgain(peer);
+    return true;
+  }
+
+  /** Called when the state has been replaced. */
+  reset(): void {
+    this.#search?.steps.return(false);
+    this.#search = null;
+    this.#reports.tell();
+    this.#batchUntilMs = 0;
+    this.#questions.cancel();
+    this.#jobs.clear();
+    this.#hidden.clear();
+    this.#unswept.clear();
+    this.#dueMs = 0;
+    this.isPending = this.needsRewind = this.needsTransfer = false;
+  }
+
+  /** Called when a snapshot has been taken: it names none of the records that were replaced. */
+  saved(): void {
+    this.#remembered.clear();
+    this.#rememberedBytes = 0;
+  }
+
+  /** `last` is the entry beyond which this node cannot go, if there is one. The page `frozen` is left as it is. */
+  turn(now: number, last: Index | null, frozen: BadPage | null, looksAtAll: boolean): void {
+    const { options, state } = this.#deps;
+    const { bad } = state.pager;
+    if (this.#search !== null) this.#stepSearch(this.#search);
+    if (now < this.dueMs && this.#seen === bad.changes) return;
+    const { peers } = this.#questions;
+    if (now < this.#batchUntilMs && !looksAtAll) {
+      this.#batch.push(...this.#queued.splice(0, BATCH_JOBS - this.#batch.length));
+      for (const job of this.#batch.filter(({ page }) => page !== frozen && bad.has(page)))
+        if (job.isComplete) this.#refill(job, frozen);
+        // An inner page may have thousands of lost values below it, which are skipped one by one.
+        else if (job.isWanting && job.stub !== null && this.#ageOf(job.page) >= PATIENCE)
+          this.#judge(job, now, last !== null);
+      this.#batch = this.#batch.filter(
+        (job) => job.isWanting && bad.has(job.page) && job.asked.size < peers.length,
+      );
+      this.#questions.turn(now, this.#batch, last);
+      this.#dueMs = this.#batchUntilMs;
+      return;
+    }
+    for (const page of bad.all())
+      if (!this.#jobs.has(page)) this.#jobs.set(page, new PageJob(page, now, this.#unchanged.until(page)));
+    this.#reread(now, frozen);
+    // A missing file is no passing fault of the disk, so peers are asked at once.
+    const due = this.#current().filter(
+      ({ page }) => page !== frozen && (page.absence !== null || this.isSettled(page)),
+    );
+    for (const job of due) if (bad.has(job.page)) this.#prepare(job, now, last, frozen);
+    this.#stores.clear();
+    for (const job of due) if (job.isComplete) this.#refill(job, frozen);
+    // A client waits for those that have a key.
+    const wanting = this.#current()
+      .filter((job) => job.isWanting)
+      .sort((a, b) => Number(a.page.key === null) - Number(b.page.key === null));
+    this.#questions.turn(now, wanting, last);
+    this.#judgeAll(due, now, last !== null);
+    [this.#batch, this.#queued] = [[], wanting.filter(({ asked }) => asked.size < peers.length)];
+    if (this.#search === null && bad.isListed) this.#beginSearch();
+
+    const jobs = this.#current();
+    this.isPending = jobs.some(({ page, isMoving }) => page.missing === null || isMoving);
+    this.needsTransfer = jobs.some((job) => job.isLeftToTransfer);
+    this.peersMayHelp = jobs.some((job) => job.mayBeElsewhere);
+    this.#awaitedIndex = jobs.reduce((most, job) => (job.isCheckable(most) ? most : job.readAt), 0);
+    // Pages that were found in this very turn have no job yet.
+    this.#seen = jobs.length === bad.count ? bad.changes : -1;
+    if (this.isDone || bad.isFull) this.#reports.tell();
+    this.needsRewind &&= jobs.length > 0;
+    this.#dueMs = this.isIdle ? Infinity : now + options.heartbeatMs * (this.isPending ? 1 / 4 : 5);
+    if (jobs.length > BATCH_JOBS) this.#batchUntilMs = now + LOOK_FACTOR * (options.runtime.now() - now);
+  }
+
+  #current(): PageJob[] {
+    const { bad } = this.#deps.state.pager;
+    for (const [page, job] of this.#jobs) {
+      if (bad.has(page)) continue;
+      this.#jobs.delete(page);
+      this.#hidden.delete(job);
+      // The last snapshot keeps a damaged file for it.
+      if (page.missing !== null) this.#deps.snapshots.renewPages();
+    }
+    return [...this.#jobs.values()];
+  }
+
+  #ageOf(page: BadPage): number {
+    const { electionTimeoutMs, runtime } = this.#deps.options;
+    return (runtime.now() - (this.#jobs.get(page)?.sinceMs ?? Infinity)) / electionTimeoutMs;
+  }
+
+  #reread(now: number, frozen: BadPage | null): void {
+    const { options, state, wake } = this.#deps;
+    const due = this.#current().filter(
+      ({ page, rereadMs }) => page !== frozen && !page.isCorrupt && now >= rereadMs,
+    );
+    for (const job of due.slice(0, REREADS)) {
+      // A disk may take seconds to give up on a bad sector.
+      const timeouts = this.#ageOf(job.page) < PATIENCE ? 1 : PATIENCE;
+      job.rereadMs =
+        now + (this.isSettled(job.page) ? timeouts * options.electionTimeoutMs : options.heartbeatMs);
+      if (!state.pager.reread(job.page)) return;
+      wake();
+    }
+  }
+
+  #prepare(job: PageJob, now: number, last: Index | null, frozen: BadPage | null): void {
+    const { applier, state } = this.#deps;
+    const { page } = job;
+    if (page.hasMoved === true) {
+      page.hasMoved = false;
+      job.locate(null, 0);
+      job.roundMs = Infinity;
+      job.isMoving = true;
+    }
+    if (last !== null && !job.isCheckable(Math.max(last, applier.applied))) job.locate(null, 0);
+    if (job.store === undefined) {
+      state.pager.markDamaged(page.file.number, page.position);
+      job.store = this.#storeOf(page);
+    }
+    if (job.store === null || this.#recall(job, job.store, frozen)) return;
+    if (now >= job.roundMs) {
+      job.roundMs = Infinity;
+      // Each search would list other pages of keys in place of the known ones.
+      job.isHidden &&= state.pager.bad.isFull;
+      job.rejected.clear();
+      // To answer for an earlier entry, a peer gives up its cache. It should not do so again and again for nothing.
+      for (const [peer, denial] of job.denials)
+        if (last === null || denial !== 'lacks') job.asked.delete(peer);
+    }
+    const place = job.place === null ? job.store.content.find(page) : null;
+    if (place !== null) job.locate(place, applier.applied);
+  }
+
+  #storeOf({ pool }: BadPage): Store | null {
+    if (!this.#stores.has(pool)) {
+      const known = [...this.#jobs.values()].find(({ store }) => store?.pool === pool)?.store;
+      this.#stores.set(
+        pool,
+        known ?? storesOf(this.#deps.state.machine).find((store) => store.pool === pool) ?? null,
+      );
+    }
+    return this.#stores.get(pool) ?? null;
+  }
+
+  /** Repeats a repair that a rewind has undone. Returns whether it did. */
+  #recall({ page }: PageJob, store: Store, frozen: BadPage | null): boolean {
+    const known = this.#remembered.get(recordOf(page));
+    if (known === undefined || this.#deps.snapshots.isRunning) return false;
+    // More of a stack's slab may have been in use at the time of the snapshot. An address without a file may be another slab's now.
+    if ((known.place.span !== null || page.file.number === 0) && holds(store, page, known.place) !== true)
+      return false;
+    if (known.kind === 'value' && isPartOf(store, known.place, frozen)) return false;
+    return this.#replace(store, page, known);
+  }
+
+  #refill(job: PageJob, frozen: BadPage | null): void {
+    const { applier, options, snapshots, state } = this.#deps;
+    const { page, place, store } = job;
+    // A snapshot that is being written has listed its slabs, and would lack those that the new page refers to.
+    if (!job.isCheckable(applier.applied) || snapshots.isRunning || !state.pager.bad.has(page)) return;
+    const isThere = holds(store!, page, place!);
+    if (isThere === false) job.locate(null, 0);
+    if (isThere !== true) return;
+    const wholeBytes = wholeBytesFor(state.pager, job);
+    if (wholeBytes > 0) {
+      job.widen(wholeBytes);
+      return;
+    }
+    const { content } = job;
+    const kind = job.isWidened ? 'value' : 'content';
+    const replacement: Replacement = { place: place!, content, kind };
+    const isFrozen = kind === 'value' && isPartOf(store!, place!, frozen);
+    if (isFrozen || !this.#replace(store!, page, replacement)) {
+      if (kind === 'value') job.reject(isFrozen ? 'lacks' : 'unable');
+      else job.abandon(this.#questions.peers);
+      return;
+    }
+    // The next replay would stop at that command again.
+    const moreBytes = state.pager.bad.isObstacle(page) ? MAX_CONTENT_BYTES : 0;
+    if (this.#rememberedBytes + content.length <= MAX_REMEMBERED_BYTES + moreBytes) {
+      this.#remembered.set(recordOf(page), replacement);
+      this.#rememberedBytes += content.length;
+    }
+    this.counts.pages++;
+    this.counts.bytes += content.length;
+    if (state.pager.bad.count === 0)
+      options.logger.info({ ...this.counts }, 'the damaged pages have been repaired from other nodes');
+  }
+
+  #replace(store: Store, page: BadPage, { place, content, kind }: Replacement): boolean {
+    const { bad, files } = this.#deps.state.pager;
+    const { voids } = files!;
+    if (kind === 'value') {
+      if (!refillValue(store, page, place, content)) return false;
+    } else if (!store.content.refill(page.slab, place, content)) return false;
+    if (files!.voids > voids) bad.check(files!.void);
+    if (place.span === null) {
+      this.#unswept.set(store.pool, store);
+      // After a rewind, the old page may be readable again, and lead to the slabs that were below it.
+      if (!page.isCorrupt) this.#unchanged.exclude(store.pool);
+      // The search would take the new slabs for unknown ones, and has missed the old ones.
+      this.#search?.steps.return(false);
+      this.#search = null;
+      for (const job of this.#hidden) job.isHidden = false;
+      this.#hidden.clear();
+    }
+    this.#deps.snapshots.renewPages();
+    return true;
+  }
+
+  /** Searches one store for the pages without a place. If there are none, it sweeps one. */
+  #beginSearch(): void {
+    const { applier, wake } = this.#deps;
+    const all = this.#current();
+    // Each page of keys that arrives would end the search.
+    if (all.length > BATCH_JOBS && all.some((job) => job.isWanting && job.place!.span === null)) return;
+    const unplaced = all.filter(({ store, place, isHidden }) => store && place === null && !isHidden);
+    const isIdle = all.every(({ page }) => page.missing !== null);
+    const store = unplaced[0]?.store ?? (isIdle ? this.#unswept.values().next().value : undefined);
+    if (store === undefined) return;
+    const jobs = unplaced.filter((job) => job.store!.pool === store.pool);
+    const bySlab = new Map(jobs.map((job) => [job.page.slab, job]));
+    const index = applier.applied;
+    const found = (slab: number, place: Place): void => {
+      if (bySlab.get(slab)!.place === null) bySlab.get(slab)!.locate(place, index);
+      this.#dueMs = 0;
+    };
+    if (jobs.length === 0) this.#unswept.delete(store.pool);
+    this.#search = { steps: store.content.search(new Set(bySlab.keys()), found, jobs.length === 0), jobs };
+    // Its first step must see the state at `index`.
+    this.#stepSearch(this.#search);
+    wake();
+  }
+
+  #stepSearch({ steps, jobs }: Search): void {
+    const { state, wake } = this.#deps;
+    const { bad } = state.pager;
+    const isNeeded = jobs.length === 0 || jobs.some(({ page, place }) => place === null && bad.has(page));
+    const step = isNeeded ? steps.next() : steps.return(false);
+    wake();
+    if (step.done !== true) return;
+    this.#search = null;
+    this.#dueMs = 0;
+    for (const job of jobs)
+      if (job.place !== null) continue;
+      // Only a view still refers to it.
+      else if (step.value) bad.forget(job.page.address, job.page.pool);
+      else {
+        job.isHidden = true;
+        this.#hidden.add(job);
+      }
+  }
+
+  #judgeAll(jobs: readonly PageJob[], now: number, isHeldUp: boolean): void {
+    // A file may be back in a moment, here or on a peer.
+    const isDue = ({ awaited, page, roundMs }: PageJob): boolean =>
+      roundMs === Infinity &&
+      this.#deps.state.pager.bad.has(page) &&
+      ((page.isCorrupt && awaited.length === 0) || this.#ageOf(page) >= PASSING);
+    for (const job of jobs) if (!job.isHidden && isDue(job)) this.#judge(job, now, isHeldUp);
+    // Hidden pages share the outcome of the others.
+    const all = this.#current();
+    if (all.some(({ isHidden, page }) => !isHidden && page.missing === null)) return;
+    this.needsTransfer = all.some((job) => job.isLeftToTransfer);
+    for (const job of jobs) if (job.isHidden && isDue(job)) this.#judge(job, now, isHeldUp);
+    const { pager } = this.#deps.state;
+    // An entry would wait for the end of the search.
+    if (!pager.bad.isPartial || isHeldUp) return;
+    pager.bad.dropHidden(all.flatMap(({ isHidden, page }) => (isHidden && page.missing ? page : [])));
+    if (pager.bad.count < all.length) pager.onWork();
+  }
+
+  /** Ends a round in which no peer has supplied the next piece. */
+  #judge(job: PageJob, now: number, isHeldUp: boolean): void {
+    const { applier, liveness, options } = this.#deps;
+    const { page, place, store, denials } = job;
+    const { peers } = this.#questions;
+    if (store === null) for (const peer of peers) job.deny(peer, 'unable');
+    else if (!job.isHidden) {
+      if (
+        job.rest === null ||
+        !job.isCheckable(applier.applied) ||
+        peers.some((peer) => !job.asked.has(peer))
+      )
+        return;
+      // The peers may have denied it because it has been deleted meanwhile.
+      if (holds(store!, page, place!) === false) {
+        job.locate(null, 0);
+        return;
+      }
+      if (this.#skipValue(job, now)) return;
+    }
+    const silent = peers.filter((peer) => denials.get(peer) === 'silent');
+    // While an entry waits for the page, so do all clients.
+    const patienceMs = (isHeldUp ? PASSING : PATIENCE) * options.electionTimeoutMs;
+    const isExpected = (peer: NodeId): boolean => liveness.downMs(peer) < patienceMs;
+    const mayWait = silent.some(isExpected) && this.#ageOf(page) < PATIENCE;
+    job.roundMs = now + (mayWait ? options.heartbeatMs : PATIENCE * options.electionTimeoutMs);
+    if (!page.file.isRestored) this.needsRewind = true;
+    else if (!mayWait) this.#giveUp(job, silent, now);
+  }
+
+  /**
+   * Lets a page of keys be rebuilt without a value that no peer can read, which becomes a bad page of its own. Returns whether
+   * it does, or is about to. This node may still have that value, and only the old page says where. So that must be gone for good.
+   */
+  #skipValue(job: PageJob, now: number): boolean {
+    const { options, state } = this.#deps;
+    const { bytes, file, isCorrupt, position } = job.page;
+    // Earlier releases cannot read a snapshot with such a value.
+    if (job.stub === null || !file.isRestored || state.engineLevel < LAST_COPY_LEVEL) return false;
+    if (this.#questions.peers.some((peer) => job.denials.get(peer) !== 'lacks')) return false;
+    const record = { file: file.number, position, length: RECORD_HEADER_BYTES + bytes };
+    // A missing file may have been moved by mistake. An operator gives it up with an empty one.
+    if (!isCorrupt && state.pager.files!.device.absenceOf(record) !== 'cut') return false;
+    // The peers may be about to repair that value, and a short file does not count as lost yet.
+    if (this.#ageOf(job.page) < PATIENCE) job.roundMs = now + options.electionTimeoutMs;
+    else job.skipValue();
+    return true;
+  }
+
+  #giveUp(job: PageJob, silent: readonly NodeId[], now: number): void {
+    const { page, isHidden } = job;
+    job.isMoving = false;
+    const { electionTimeoutMs } = this.#deps.options;
+    // Whoever is told that a value is lost will overwrite it.
+    const mayPass = !page.isCorrupt && this.#ageOf(page) < PATIENCE;
+    if (mayPass) job.roundMs = now + (PATIENCE - this.#ageOf(page)) * electionTimeoutMs + 1;
+    const awaitsTransfer = isHidden ? this.needsTransfer : job.wasTold('unable');
+    const isLost = !awaitsTransfer && (isHidden || silent.length === 0 || job.wasTold('lacks'));
+    const others = mayPass ? null : this.#questions.describe(job, silent, isLost);
+    page.missing = { text: this.#reports.note(job, others), isLost: isLost && !mayPass };
+  }
+}
+
+function recordOf({ file, position }: BadPage): string {
+  return `${file.number} ${position}`;
+}

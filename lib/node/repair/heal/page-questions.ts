@@ -1,0 +1,189 @@
+import { Lane } from '../../../../protocol/constants.ts';
+import { PeerFeature } from '../../../../protocol/peer/peer-handshake.ts';
+import {
+  encodeRepairQuestion,
+  MAX_REPAIR_RANGES,
+  type RepairAnswer,
+} from '../../../../protocol/peer/peer-repair.ts';
+import type { Index, NodeId } from '../../../core/types.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import { cannotOpen } from '../../snapshots/absent-files.ts';
+import type { PageJob } from './page-job.ts';
+
+/** In election timeouts: how long a peer may be silent, and how long it may take to get to an earlier entry. */
+const SILENCE = 2;
+const REWINDING = 20;
+
+export type PageQuestionsDeps = Pick<
+  CommonDeps,
+  'core' | 'options' | 'transport' | 'connected' | 'registry' | 'reports' | 'state' | 'wake'
+>;
+
+interface Question {
+  readonly peer: NodeId;
+  readonly jobs: readonly PageJob[];
+  /** What each job wanted. A job that has begun again meanwhile wants something else. */
+  readonly rests: readonly PageJob['rest'][];
+  readonly token: number;
+  readonly last: Index | null;
+  readonly sinceMs: number;
+  heardMs: number;
+  repeatMs: number;
+}
+
+/** Asks peers for what bad pages held, one peer and one question at a time. */
+export class PageQuestions {
+  readonly #deps: PageQuestionsDeps;
+  #open: Question | null = null;
+  /** The answer to a question of an earlier process must not be taken for one of this. */
+  #token: number | undefined;
+  /** The peers that have answered their last question, if only to say that they are behind. */
+  readonly #answering = new Set<NodeId>();
+  /** When each peer has failed to supply anything, unless it has done so since. */
+  readonly #inVain = new Map<NodeId, number>();
+
+  constructor(deps: PageQuestionsDeps) {
+    this.#deps = deps;
+  }
+
+  get dueMs(): number {
+    return this.#open?.repeatMs ?? Infinity;
+  }
+
+  /** All other members. The leader comes last: it serves the clients, and would have to resign for an earlier entry. */
+  get peers(): NodeId[] {
+    const { core, options } = this.#deps;
+    const others = core.config.members.map(({ id }) => id).filter((id) => id !== options.id);
+    return [...others.filter((id) => id !== core.leader), ...others.filter((id) => id === core.leader)];
+  }
+
+  /** Says what has become of the peers' copies of a page. */
+  describe({ awaited: [absent] }: PageJob, silent: readonly NodeId[], isLost: boolean): string {
+    if (silent.length > 0) return this.#describeSilence(silent);
+    if (!isLost) return this.#describeTransfer();
+    return absent ? `Node ${absent.peer} may have a copy, but ${cannotOpen(absent)}` : this.#describeLack();
+  }
+
+  /** Says why these peers, which count as `silent`, have neither supplied a page nor denied it. */
+  #describeSilence(peers: readonly NodeId[]): string {
+    const { connected, reports } = this.#deps;
+    const whyOf = (peer: NodeId): string => {
+      if (!connected.has(peer) || !this.#answering.has(peer)) return 'does not answer';
+      return reports.of(peer)?.quarantined === true ? 'is in quarantine' : 'has not caught up';
+    };
+    return peers.map((peer) => `Node ${peer} may have a copy, but ${whyOf(peer)}`).join('. ');
+  }
+
+  #describeLack(): string {
+    const hint =
+      '. If you have the directory of a removed member, keep it: `cordwood recover` may find one there';
+    return `No other node has a copy${(this.#deps.core.config.retired?.length ?? 0) > 0 ? hint : ''}`;
+  }
+
+  /** Says what a page waits for that peers may have, but cannot send by itself. */
+  #describeTransfer(): string {
+    const old = this.peers.filter((peer) => !this.#deps.registry.supports(peer, PeerFeature.repair));
+    const advice = `. If none comes, upgrade node ${old.join(', ')} without waiting for /readyz: that version cannot repair single pages`;
+    return `It is waiting for the leader's snapshot${old.length > 0 ? advice : ''}`;
+  }
+
+  cancel(): void {
+    this.#open = null;
+  }
+
+  /** `jobs` are those that want something. `last` is the entry beyond which this node cannot go, if there is one. */
+  turn(now: number, jobs: readonly PageJob[], last: Index | null): void {
+    const { connected, options, registry } = this.#deps;
+    const open = this.#open;
+    if (open?.last === last && connected.has(open.peer)) {
+      const timeouts = (sinceMs: number): number => (now - sinceMs) / options.electionTimeoutMs;
+      if (
+        timeouts(open.heardMs) < SILENCE &&
+        timeouts(open.sinceMs) < (last === null ? SILENCE : REWINDING)
+      ) {
+        if (now >= open.repeatMs) this.#send(open, now);
+        return;
+      }
+      if (timeouts(open.heardMs) >= SILENCE) this.#answering.delete(open.peer);
+      this.#inVain.set(open.peer, now);
+      for (const job of open.jobs) job.deny(open.peer, 'silent');
+    }
+    this.#open = null;
+    // A peer that lacks the same files would have to deny thousands of pages before the next one is asked.
+    const rankOf = (peer: NodeId): number =>
+      jobs.length > MAX_REPAIR_RANGES ? (this.#inVain.get(peer) ?? 0) : 0;
+    for (const peer of this.peers.sort((a, b) => rankOf(a) - rankOf(b))) {
+      const unasked = jobs.filter(({ asked }) => !asked.has(peer));
+      if (!connected.has(peer) || !registry.supports(peer, PeerFeature.repair))
+        for (const job of unasked) job.deny(peer, connected.has(peer) ? 'unable' : 'silent');
+      else if (unasked.length > 0) {
+        const lastFor = (job: PageJob): Index | null => last && Math.max(last, job.unchangedUntil);
+        const some = unasked
+          .filter((job) => lastFor(job) === lastFor(unasked[0]!))
+          .slice(0, MAX_REPAIR_RANGES);
+        this.#token = (this.#token ?? options.runtime.random()) + 1;
+        const rests = some.map(({ rest }) => rest);
+        this.#open = {
+          peer,
+          jobs: some,
+          rests,
+          token: this.#token,
+          last,
+          sinceMs: now,
+          heardMs: now,
+          repeatMs: now,
+        };
+        this.#send(this.#open, now);
+        return;
+      }
+    }
+  }
+
+  /** Returns whether the answer has ended the question. */
+  handle(peer: NodeId, { token, state, index, pieces }: RepairAnswer): boolean {
+    const open = this.#open;
+    if (open?.token !== token || open.peer !== peer) return false;
+    const { heartbeatMs, runtime } = this.#deps.options;
+    this.#deps.wake();
+    this.#answering.add(peer);
+    // The log cannot bring such a peer any further, and a snapshot would replace its copy.
+    const isStranded =
+      this.#deps.core.progressOf(peer)?.state === 'snapshot' &&
+      open.jobs.some(({ askedFrom }) => index < askedFrom);
+    if (state === 'later' && !isStranded) {
+      open.heardMs = runtime.now();
+      open.repeatMs = open.heardMs + heartbeatMs / 4;
+      return false;
+    }
+    this.#open = null;
+    if (pieces.some(({ content }) => content.length > 0)) this.#inVain.delete(peer);
+    else this.#inVain.set(peer, runtime.now());
+    for (const [i, job] of open.jobs.entries()) {
+      if (job.rest !== open.rests[i]) continue;
+      // The peer may be held up by a page of its own, and have the last copy of this one. It is asked again.
+      if (index < job.askedFrom && index >= this.#unchangedSince(job)) job.askedFrom = index;
+      // The snapshot of a peer that is behind would not help. Those ahead would keep fetching each other's instead of serving it.
+      else if (index < (state === 'unable' ? job.placedAt : job.askedFrom)) {
+        job.deny(peer, 'silent');
+        job.outdated.add(peer);
+      } else if (state === 'unable') job.deny(peer, 'unable');
+      else if (i < pieces.length && !job.take(peer, index, pieces[i]!)) job.abandon(this.peers);
+    }
+    return true;
+  }
+
+  #unchangedSince({ page }: PageJob): Index {
+    return this.#deps.state.pager.files!.ages.since(page.file, page.position);
+  }
+
+  #send(question: Question, now: number): void {
+    const { options, transport } = this.#deps;
+    const { jobs, peer, rests, token } = question;
+    const last = question.last && Math.max(question.last, jobs[0]!.unchangedUntil);
+    const first = Math.max(...jobs.map(({ askedFrom }) => askedFrom));
+    const ranges = jobs.map(({ store }, i) => ({ ...rests[i]!, store: store!.name }));
+    question.repeatMs = now + options.electionTimeoutMs / 2;
+    transport.send(peer, Lane.data, [encodeRepairQuestion({ token, first, last, ranges })]);
+    transport.flush();
+  }
+}

@@ -1,0 +1,234 @@
+import { CordwoodError, messageOf } from '../../../../protocol/errors.ts';
+import { hasDamagedLog } from '../../../core/quarantine.ts';
+import type { EntryId, Index } from '../../../core/types.ts';
+import type { SavedStates } from '../../../log/directory/saved-states.ts';
+import { attempt } from '../../../log/disk/disk-error.ts';
+import { fullMark } from '../../../log/disk/disk.ts';
+import { pageBytesOf } from '../../../log/pages/named-pages.ts';
+import type { LogTail } from '../../../log/snapshots/backup-file.ts';
+import { type Finding, problem, warning } from '../../../util/finding.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import { AbsentFiles, cannotOpen, GIVE_UP_ALL } from '../../snapshots/absent-files.ts';
+import type { DamagedOffer } from '../../snapshots/snapshot-receiver.ts';
+
+/** In election timeouts: the pause after a failure. Each attempt reads all data. */
+const RETRY = 10;
+const READ_BYTES = 1 << 20;
+/** For one request. A sender with more damage than it can list calls all its files damaged, also each new one. */
+const MAX_SAVES = 4;
+/** How long an operator's empty file counts. It must not give up the last copy after some later damage. */
+const WAIVER_MS = 3_600_000;
+
+const HALF_CHANGED =
+  'this node may have the last copy of damaged data, and a damaged page of its own keeps it from saving that. Its files are ' +
+  'unchanged: restart the node. If this happens again, copy its directory elsewhere for cordwood recover, and replace its disk.';
+
+export interface LastCopyDeps extends Pick<
+  CommonDeps,
+  'core' | 'failed' | 'log' | 'loop' | 'options' | 'state'
+> {
+  readonly environment: { readonly savedStates?: SavedStates };
+  readonly backups: { ofOwnState(tail: LogTail | null): AsyncIterable<Uint8Array> & { close(): void } };
+  readonly repair: { readonly wantedIndex: Index };
+  readonly space: { readonly markBytes: number };
+  readonly pageRepair: { readonly cannotRewind: boolean; readonly blocked: { readonly index: Index } };
+}
+
+/** What has been saved since the node began to ask for a snapshot. */
+interface Request {
+  readonly wantedIndex: Index;
+  /** The damaged files of those offers, each with its sender. */
+  readonly losses: Set<string>;
+  saves: number;
+}
+
+/**
+ * Saves the state of a follower before a snapshot with damaged pages replaces it. It may have the last copy of what they held.
+ * No node can use that for a repair: the log that would tell whether the data has changed since is gone. An operator may know.
+ * The entries that it has not applied are saved as they are: after a restart, it cannot tell which of them are committed.
+ */
+export class LastCopy {
+  readonly #deps: LastCopyDeps;
+  readonly #absent: AbsentFiles;
+  /** Null until the directory has been read. */
+  #paths: string[] | null = null;
+  #failure: { readonly isCurrent: () => boolean; readonly text: string } | null = null;
+  /** `Infinity` during an attempt. */
+  #dueMs = 0;
+  /** Set if the log leads up to the snapshot. */
+  #request: Request | null = null;
+  #waivedUntilMs = -Infinity;
+  /** Whether an attempt has failed at an entry, so that the next one reads past damage. */
+  #hasBadEntry = false;
+  #awaited = { text: '', untilMs: -Infinity };
+
+  constructor(deps: LastCopyDeps) {
+    this.#deps = deps;
+    this.#absent = new AbsentFiles(deps);
+    attempt(() => this.#takeWaiver());
+  }
+
+  /** Returns whether that snapshot may replace the state. If not, it begins to save that. */
+  release(offer: DamagedOffer): boolean {
+    const { core, environment, failed, options, pageRepair, repair, state } = this.#deps;
+    const { damagedFiles, index, isLogCurrent } = offer;
+    const files = environment.savedStates;
+    if (files === undefined || (core.lastIndex === 0 && !hasDamagedLog(core.state))) return true;
+    if (this.#awaitsFile()) return false;
+    // A node that has asked for the snapshot gets damaged files only if it lacks the same data, or is held up before it.
+    // A gap may have been made while it was away.
+    if (isLogCurrent && !damagedFiles.includes(0) && index < pageRepair.blocked.index) return true;
+    if (this.#dueMs === Infinity || core.installing) return false;
+    if (!isLogCurrent) this.#request = null;
+    else if (this.#request?.wantedIndex !== repair.wantedIndex)
+      this.#request = { wantedIndex: repair.wantedIndex, losses: new Set(), saves: 0 };
+    // The sender has applied the entries up to `index`, but may have lost what they wrote.
+    const last = isLogCurrent ? Math.max(index, state.appliedIndex) : core.lastIndex;
+    const path = files.pathOf({ index: last, term: core.termAt(last) });
+    this.#takeWaiver();
+    if (
+      options.runtime.now() < this.#waivedUntilMs ||
+      this.#hasSavedFor(offer) ||
+      files.paths().includes(path)
+    )
+      return true;
+    // A half changed state cannot be saved. A rewind will undo that, or else a start, which applies nothing unasked.
+    if (state.pager.failure !== null) {
+      if (pageRepair.cannotRewind) failed(new CordwoodError('LOG_FAILED', HALF_CHANGED));
+      return false;
+    }
+    if (options.runtime.now() < this.#dueMs) return false;
+    // Without the snapshot that it follows, a log makes no backup. An empty one would only raise hopes.
+    const hasNoTail = (): boolean => files.damagedTail(core.snapshotMetaAt(0), core.term) === null;
+    if (core.lastIndex === 0 && attempt(hasNoTail) === true) return true;
+    void this.#save(files, path, last, offer);
+    return false;
+  }
+
+  findings(): Finding[] {
+    const files = this.#deps.environment.savedStates;
+    if (files === undefined) return [];
+    // An operator may have deleted one.
+    if (this.#paths?.length !== 0) this.#paths = attempt(() => files.savedPaths());
+    const saved = (this.#paths ?? []).map((path) => warning('disk', 'LAST_COPY', adviceFor(path)));
+    if (this.#deps.options.runtime.now() < this.#awaited.untilMs)
+      saved.unshift(problem('disk', 'LAST_COPY', this.#awaited.text));
+    return this.#failure?.isCurrent() === true
+      ? [problem('disk', 'LAST_COPY', this.#failure.text), ...saved]
+      : saved;
+  }
+
+  /** What a file holds that cannot be opened cannot be saved, and is of no use once the rest of the state has gone. */
+  #awaitsFile(): boolean {
+    const { options } = this.#deps;
+    const nowMs = options.runtime.now();
+    const file = this.#absent.find();
+    if (file === 'unknown') return true;
+    if (file !== 'none') {
+      const text = `this node may have the last copy of damaged data, and does not catch up while it ${cannotOpen(file)}. ${GIVE_UP_ALL}`;
+      if (text !== this.#awaited.text) options.logger.error({ code: 'LAST_COPY' }, text);
+      // Once it is back, its pages need time to be read again. The node may then do without the snapshot.
+      this.#awaited = { text, untilMs: nowMs + 2 * RETRY * options.electionTimeoutMs };
+    }
+    return nowMs < this.#awaited.untilMs;
+  }
+
+  /** Any empty file will do: the cluster may have moved on since the node has named one. */
+  #takeWaiver(): void {
+    const { environment, options } = this.#deps;
+    if (environment.savedStates?.removeEmpty() !== true) return;
+    this.#waivedUntilMs = options.runtime.now() + WAIVER_MS;
+    options.logger.warn(
+      { code: 'LAST_COPY' },
+      "as the empty file has asked, for an hour a snapshot may replace this node's data unsaved",
+    );
+  }
+
+  /** Snapshots may follow each other faster than a state is saved. A newer one with the same damage has lost nothing newer. */
+  #hasSavedFor(offer: DamagedOffer): boolean {
+    if (this.#request === null) return false;
+    const { losses, saves } = this.#request;
+    return saves >= MAX_SAVES || (saves > 0 && lossesOf(offer).every((loss) => losses.has(loss)));
+  }
+
+  async #save(files: SavedStates, path: string, last: Index, offer: DamagedOffer): Promise<void> {
+    const { backups, core, log, loop, options, repair, space, state } = this.#deps;
+    const request = this.#request;
+    this.#dueMs = Infinity;
+    try {
+      files.removeUnfinished();
+      const own = log.snapshots.latest;
+      // With less, the node would catch up only to refuse the leader's entries.
+      const spareBytes = offer.bytes + fullMark(space.markBytes);
+      let bytes = own === null ? 0 : own.sizeBytes + pageBytesOf(own);
+      for (let index = state.appliedIndex + 1; index <= last; index++) bytes += core.state.log.sizeAt(index);
+      files.checkRoom(spareBytes + bytes);
+      const backup = backups.ofOwnState(this.#tail(files, last));
+      await files.write(path, backup, spareBytes).finally(() => backup.close());
+      this.#paths = this.#failure = null;
+      this.#dueMs = 0;
+      this.#hasBadEntry = false;
+      if (request !== null) {
+        request.saves++;
+        for (const loss of lossesOf(offer)) request.losses.add(loss);
+      }
+      options.logger.warn({ code: 'LAST_COPY' }, adviceFor(path));
+    } catch (error) {
+      // The directory may belong to another process by now.
+      if (loop.stopped) return;
+      attempt(() => files.removeUnfinished());
+      const text =
+        `this node may have the last copy of damaged data, and does not catch up until it has saved that: ${messageOf(error)}. ` +
+        `Free up space or check its disk. Or stop it, copy its directory elsewhere for cordwood recover, create the empty file ${path}, and start it`;
+      if (text !== this.#failure?.text) options.logger.error({ code: 'LAST_COPY' }, text);
+      const isCurrent = (): boolean =>
+        request === null ? core.lastIndex === last : repair.wantedIndex === request.wantedIndex;
+      this.#failure = { isCurrent, text };
+      this.#dueMs = options.runtime.now() + RETRY * options.electionTimeoutMs;
+    }
+  }
+
+  #tail(files: SavedStates, last: Index): LogTail | null {
+    const { core, options, state } = this.#deps;
+    const base = core.snapshotMetaAt(state.appliedIndex);
+    const isDamaged = this.#hasBadEntry || hasDamagedLog(core.state);
+    const salvaged = isDamaged ? files.damagedTail(base, core.term) : null;
+    if (salvaged === null) {
+      if (last <= base.index) return null;
+      const end = core.snapshotMetaAt(last);
+      return { end, records: this.#records(base.index + 1, end) };
+    }
+    const { lost, slices } = salvaged;
+    if (lost.length > 0)
+      options.logger.error(
+        { code: 'LAST_COPY', lost },
+        "this node's data is saved without these damaged entries of its log",
+      );
+    async function* records(): LogTail['records'] {
+      for (const { bytes } of slices) yield bytes;
+    }
+    return { end: salvaged.end, records: records(), lost };
+  }
+
+  async *#records(first: Index, end: EntryId): LogTail['records'] {
+    const { core, log } = this.#deps;
+    for (let next = first; next <= end.index;) {
+      const { bytes, last } = await log.read(next, end.index, READ_BYTES).catch((error: unknown) => {
+        this.#hasBadEntry = CordwoodError.is(error) && error.code === 'LOG_DAMAGED';
+        throw error;
+      });
+      if (core.termAt(end.index) !== end.term) throw new Error('a leader has replaced the end of its log');
+      yield bytes;
+      next = last + 1;
+    }
+  }
+}
+
+function lossesOf({ damagedFiles, from, index }: DamagedOffer): string[] {
+  // Gaps cannot be told apart.
+  return damagedFiles.map((file) => (file === 0 ? `${from} gaps ${index}` : `${from} ${file}`));
+}
+
+function adviceFor(path: string): string {
+  return `${path} has this node's data from before it caught up, and may have what the others have lost. Get the keys of maps with cordwood restore FILE --lost, and other data with --as. Then delete the file`;
+}

@@ -1,0 +1,108 @@
+import type { BadPage } from '../../../bytes/paging/bad-pages.ts';
+import { PAGE_DIRECTORY } from '../../../log/directory-layout.ts';
+import { wordsFor } from '../../../machine/paged-parts.ts';
+import { type Finding, problem, warning } from '../../../util/finding.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import { ABSENCES } from '../../snapshots/absent-files.ts';
+import type { PageJob } from '../heal/page-job.ts';
+import { describePlace } from '../stores.ts';
+
+const MAX_FINDINGS = 10;
+const TOLD_ONE_BY_ONE = 10;
+const NAMES_IN_A_LINE = 100;
+
+const RESTORE_FIRST = ' Before you overwrite or discard keys of maps, try cordwood restore BACKUP --lost.';
+const CHECK_FILE =
+  'check the disk, and that this is a file which the node may read and write: it is tried again';
+
+/** Puts into words which pages no node has supplied, and why. */
+export class LossReports {
+  readonly #deps: Pick<CommonDeps, 'options'>;
+  /** Pages that have been given up, and are not in the log yet. */
+  readonly #untold: { readonly page: BadPage; readonly what: string; readonly text: string }[] = [];
+
+  constructor(deps: Pick<CommonDeps, 'options'>) {
+    this.#deps = deps;
+  }
+
+  /** Returns the text for a page, and keeps a new one for the log. `others` is about the peers; null while the fault may pass. */
+  note({ isHidden, page, place, store }: PageJob, others: string | null): string {
+    const { id } = this.#deps.options;
+    const what = store ? describePlace(store, place) : 'a page of the machine';
+    const file = `${PAGE_DIRECTORY}/${page.file.number}.pages of node ${id}`;
+    const text =
+      others === null && page.absence === null
+        ? `Cannot read ${what}: the disk of node ${id} does not deliver it. That is tried again: check the disk, and the permissions of ${file}.`
+        : `Cannot read ${what}: ${causeOf(page, file)}. ${others ?? 'That is tried again'}.`;
+    if (text !== page.missing?.text && !isHidden) this.#untold.push({ page, what, text });
+    return text;
+  }
+
+  /** A file that is cut short loses thousands of pages at once. That is one error, with a list. */
+  tell(): void {
+    const { logger } = this.#deps.options;
+    const all = this.#untold.splice(0);
+    for (const { page, text } of all.slice(0, all.length > TOLD_ONE_BY_ONE ? 1 : TOLD_ONE_BY_ONE)) {
+      const more = all.length > TOLD_ONE_BY_ONE ? ` ${all.length - 1} more pages cannot be read.` : '';
+      logger.error({ file: page.file.number, position: page.position }, text + more);
+    }
+    for (let at = 1; all.length > TOLD_ONE_BY_ONE && at < all.length; at += NAMES_IN_A_LINE)
+      logger.warn(
+        {},
+        `Also unreadable: ${all
+          .slice(at, at + NAMES_IN_A_LINE)
+          .map(({ what }) => what)
+          .join('; ')}`,
+      );
+  }
+}
+
+function causeOf({ absence, file, isCorrupt, position }: BadPage, name: string): string {
+  if (file.number === 0) return 'the backup or the node from which its key was restored lacked it';
+  if (isCorrupt) return `${name} is damaged at byte ${position}`;
+  return absence === null
+    ? `${name} cannot be read at byte ${position} (${CHECK_FILE})`
+    : `${name} ${ABSENCES[absence]}`;
+}
+
+/** Returns what `explain` says about bad pages, and about the timers that wait for them. */
+export function damageFindings(state: CommonDeps['state'], isHidden: (page: BadPage) => boolean): Finding[] {
+  // A hidden page is part of the loss above it, or is left over from a page that has been repaired.
+  const pages = [...state.pager.bad.all()].filter((page) => page.missing === null || !isHidden(page));
+  const missing = pages.flatMap((page) => page.missing ?? []);
+  const firstLost = missing.findIndex(({ isLost }) => isLost);
+  const findings = missing
+    .slice(0, MAX_FINDINGS)
+    .map(({ text, isLost }, i) =>
+      isLost
+        ? problem('disk', 'DATA_LOST', i === firstLost ? text + RESTORE_FIRST : text)
+        : warning('disk', 'PAGES_DAMAGED', text),
+    );
+  if (missing.length > MAX_FINDINGS)
+    findings.push(
+      warning(
+        'disk',
+        'DATA_LOST',
+        `${missing.length - MAX_FINDINGS} more pages cannot be read; the log names each${state.pager.bad.isFull ? '. Further ones are not listed' : ''}`,
+      ),
+    );
+  if (pages.length > missing.length)
+    findings.push(
+      warning(
+        'disk',
+        'PAGES_DAMAGED',
+        `${pages.length - missing.length} pages cannot be read, and are being repaired`,
+      ),
+    );
+  const paused = state.timerPauses.owners.slice(0, MAX_FINDINGS).join(', ');
+  if (paused !== '') {
+    const text = `the timers of ${paused} stand still, because one needs data that no node can read. They are tried at growing intervals: remove that data, or run cordwood discard`;
+    findings.unshift(problem('disk', 'DATA_LOST', text));
+  }
+  for (const { part, ranges } of state.timerPauses.ofParts())
+    if (ranges !== undefined && findings.length < 2 * MAX_FINDINGS) {
+      const text = `the timers of the lost keys of ${wordsFor(part)} wait until you remove those keys, or run cordwood discard`;
+      findings.push(warning('disk', 'DATA_LOST', text));
+    }
+  return findings;
+}

@@ -1,0 +1,135 @@
+import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { UnreadablePage } from '../../../bytes/paging/bad-pages.ts';
+import { LOSS } from '../../../machine/abilities.ts';
+import type { Siding } from '../../../machine/loss-handling.ts';
+import { DISCARD_LEVEL } from '../../../machine/engine-levels.ts';
+import { type PagedPart, pagedPartsOf } from '../../../machine/paged-parts.ts';
+import { type Discard, encodeDiscard } from '../../../machine/sessions/discard-frame.ts';
+import type { DiscardDeps } from './discard-lost.ts';
+
+/** The most keys in one entry, which no other work interrupts. */
+const MAX_MOVED = 1000;
+/** As many as a node knows bad pages. */
+const MAX_ASIDE = 1 << 16;
+/** An entry that has been proposed may be lost without a word. */
+const AGAIN_MS = 1000;
+const NEEDS_ACTIVATION =
+  'jobs that cannot be read hold up their queues. They are set aside once the upgrade is finalized, after which the nodes ' +
+  'cannot go back to the version before. When all members are up and upgraded, run: cordwood activate';
+
+/**
+ * On the leader: sets aside the jobs that no member has supplied, so that their queues go on, and brings back those that can be
+ * read again. Replicas know different bad pages, so both go through the log.
+ */
+export class LostJobs {
+  readonly #deps: DiscardDeps;
+  /** What the last look has seen. Nothing is to be done unless one of them changes. */
+  #term = 0;
+  #changes = 0;
+  #setAside = 0;
+  #againMs = Infinity;
+  #hasAdvised = false;
+
+  constructor(deps: DiscardDeps) {
+    this.#deps = deps;
+  }
+
+  nextTurnMs(): number {
+    return this.#deps.core.role === 'leader' ? this.#againMs : Infinity;
+  }
+
+  turn(now: number): void {
+    const { core, pageRepair, state } = this.#deps;
+    const { bad } = state.pager;
+    const isSame =
+      core.term === this.#term && bad.changes === this.#changes && state.setAside === this.#setAside;
+    if ((isSame && now < this.#againMs) || core.role !== 'leader') return;
+    if (now < this.#againMs && this.#againMs < Infinity && state.setAside === this.#setAside) return;
+    // A new leader must have applied what its predecessor has set aside.
+    const isReady = state.appliedIndex >= core.termStartIndex && state.pager.failure === null;
+    if (!isReady || !pageRepair.hasOutcomes) {
+      if (now >= this.#againMs) this.#againMs = now + AGAIN_MS;
+      return;
+    }
+    [this.#term, this.#changes, this.#setAside, this.#againMs] = [
+      core.term,
+      bad.changes,
+      state.setAside,
+      Infinity,
+    ];
+    // An error of the disk counts only once it has lasted, and an upgrade may be finalized.
+    if (
+      bad.count > 0 &&
+      (state.engineLevel < DISCARD_LEVEL || [...bad.all()].some(({ isCorrupt }) => !isCorrupt))
+    )
+      this.#againMs = now + AGAIN_MS;
+    if (state.engineLevel < DISCARD_LEVEL && (this.#hasAdvised || bad.count === 0)) return;
+    const missing = pageRepair.fetch.missing().filter(({ place }) => place.span !== null);
+    for (const part of pagedPartsOf(state.machine)) {
+      const siding = part.machine[LOSS]?.siding?.();
+      if (siding === undefined) continue;
+      const own = missing
+        .filter(({ store }) => store.part.machine === part.machine)
+        .map(({ place }) => place);
+      const inTheWay = own.filter(({ owner, key }) => unlessBad(() => siding.isInTheWay(owner, key)));
+      if (state.engineLevel < DISCARD_LEVEL) {
+        if (inTheWay.length === 0) continue;
+        this.#hasAdvised = true;
+        this.#deps.logger.warn({ jobs: inTheWay.length, namespace: part.namespace }, NEEDS_ACTIVATION);
+        return;
+      }
+      this.#propose(
+        part,
+        'aside',
+        inTheWay.map(({ key }) => key),
+        now,
+      );
+      this.#propose(
+        part,
+        'back',
+        readableOf(
+          siding,
+          own.map(({ key }) => key),
+        ),
+        now,
+      );
+    }
+  }
+
+  #propose(
+    { machine, namespace }: PagedPart,
+    siding: Discard['siding'],
+    keys: readonly Uint8Array[],
+    now: number,
+  ): void {
+    if (keys.length === 0) return;
+    const { logger, loop, pipeline } = this.#deps;
+    const ranges = keys.slice(0, MAX_MOVED).map((key) => ({ owner: 0, key, before: key }));
+    const frame = encodeDiscard({ namespace, part: machine.name ?? '', ranges, siding });
+    pipeline.batcher.add(frame, 0, frame.length, { out: new ByteWriter(), flush: () => undefined });
+    const what = { jobs: ranges.length, namespace };
+    if (siding === 'back') logger.info(what, 'jobs that can be read again return to their queues');
+    else logger.warn(what, 'jobs that cannot be read are set aside, and their queues go on');
+    this.#againMs = now + AGAIN_MS;
+    loop.wake();
+  }
+}
+
+function readableOf(siding: Siding, missing: readonly Uint8Array[]): Uint8Array[] {
+  const textOf = (key: Uint8Array): string => Buffer.from(key).toString('latin1');
+  const known = new Set(missing.map(textOf));
+  const unknown = (unlessBad(() => siding.keys(MAX_ASIDE)) || []).filter((key) => !known.has(textOf(key)));
+  const readable: Uint8Array[] = [];
+  for (const key of unknown.slice(0, MAX_MOVED))
+    if (unlessBad(() => siding.read(key)) !== false) readable.push(key);
+  return readable;
+}
+
+function unlessBad<T>(read: () => T): T | false {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof UnreadablePage) return false;
+    throw error;
+  }
+}

@@ -1,0 +1,255 @@
+import { Lane } from '../../../../protocol/constants.ts';
+import { PeerFeature } from '../../../../protocol/peer/peer-handshake.ts';
+import {
+  encodeRepairNotice,
+  type LoggedCommand,
+  MAX_REFUSED_COMMANDS,
+  type RepairNotice,
+} from '../../../../protocol/peer/peer-repair.ts';
+import type { Index, NodeId } from '../../../core/types.ts';
+import { SKIPS_LOST_VALUES, skipsLostValues, unionOf } from '../../../machine/sessions/refusals.ts';
+import type { CommonDeps } from '../../common-deps.ts';
+import { positionOf } from './answered-commands.ts';
+import type { LostCommands } from './lost-commands.ts';
+import { type Verdict, verdictOf } from './verdict.ts';
+
+/** In election timeouts: for so long a node keeps its snapshot for a peer that cannot apply an entry. */
+const KEEPS_SNAPSHOT = 30;
+/** In heartbeats: and for so long after the peer has gone on, because its next entry may need another bad page. */
+const KEEPS_AFTERWARDS = 2;
+/** The most repeats in one decision: half of what the state remembers for a continuous backup. */
+const MAX_REPEATS = 512;
+
+export type RepairNoticesDeps = Pick<
+  CommonDeps,
+  'core' | 'log' | 'options' | 'state' | 'transport' | 'connected' | 'registry'
+> & {
+  readonly answerRecorder?: { dropFrom(index: Index): void } | null;
+  readonly lostCommands: Pick<LostCommands, 'repeatsOf'>;
+};
+
+/** What a node says of itself. `isGivenUp` is not sent: see `InheritedLog`. */
+export type OwnNotice = Omit<RepairNotice, 'refused'> & { readonly isGivenUp?: boolean };
+
+export const NOT_BLOCKED: OwnNotice = { index: 0, lostAt: null };
+
+/**
+ * Returns which of the `offsets` to refuse, at which these members stand. Their pages end at other keys, so one may have run
+ * and answered the command that another stands before. That other one then needs a snapshot.
+ */
+function refusable(offsets: readonly number[], members: readonly OwnNotice[]): number[] {
+  const first = Math.max(...members.map(({ answeredBefore = 0 }) => answeredBefore));
+  return [...new Set(offsets)].filter((offset) => positionOf(offset) >= first);
+}
+
+/**
+ * Tells the other members which entry this node cannot apply, and hears the same of them. A command whose data no member
+ * can read gets a verdict only if all of them are blocked at it: one that had run it would differ from then on.
+ */
+export class RepairNotices {
+  /** The commands of the latest entry that were refused, and their repeats in later ones. The first is of that entry. */
+  refused: readonly LoggedCommand[] = [];
+  readonly #deps: RepairNoticesDeps;
+  readonly #heard = new Map<
+    NodeId,
+    { readonly notice: RepairNotice; readonly sinceMs: number; readonly atMs: number }
+  >();
+  #own: OwnNotice = NOT_BLOCKED;
+  #repeatMs = 0;
+  /** The end of `KEEPS_AFTERWARDS`; 0 once it has passed. */
+  #keepsUntilMs = 0;
+
+  constructor(deps: RepairNoticesDeps) {
+    this.#deps = deps;
+  }
+
+  get isQuiet(): boolean {
+    return this.#heard.size === 0 && this.#own.index === 0 && this.#keepsUntilMs === 0;
+  }
+
+  /** The entry with refused commands, until a snapshot has it: a restart would not know of the refusal. Else `Infinity`. */
+  get unsavedIndex(): Index {
+    const index = this.refused[0]?.index;
+    return index !== undefined && index > this.#storedIndex ? index : Infinity;
+  }
+
+  /**
+   * Whether a peer may need a state that this node could not get back to after another snapshot. One that stands beyond
+   * `unsavedIndex` waits for this node, which cannot follow it without that snapshot.
+   */
+  get keepsSnapshot(): boolean {
+    if (this.#keepsUntilMs > 0 && this.unsavedIndex === Infinity) return true;
+    if (this.#heard.size === 0) return false;
+    const { electionTimeoutMs, runtime } = this.#deps.options;
+    const heard = [...this.#heard.values()];
+    // All wait for a peer that needs the leader's next snapshot. That still has the state for those who stand where it does.
+    const isAwaited =
+      this.#deps.core.role === 'leader' &&
+      heard.some(({ notice }) => notice.index <= this.#storedIndex || this.#isLeftBehind(notice));
+    return heard.some(
+      ({ notice, sinceMs }) =>
+        !(isAwaited && notice.index === this.#own.index) &&
+        !this.#isLeftBehind(notice) &&
+        notice.index > this.#storedIndex &&
+        notice.index <= this.unsavedIndex &&
+        runtime.now() - sinceMs < KEEPS_SNAPSHOT * electionTimeoutMs,
+    );
+  }
+
+  /** Returns the entry that a peer cannot apply; 0 if there is none. */
+  indexOf(peer: NodeId): Index {
+    return this.#heard.get(peer)?.notice.index ?? 0;
+  }
+
+  /** Returns a peer that is held up at an earlier entry, if there is one. */
+  peerBefore(index: Index): NodeId | undefined {
+    return [...this.#heard.keys()].find((peer) => (this.indexOf(peer) || Infinity) < index);
+  }
+
+  get hasBlockedPeers(): boolean {
+    return this.#heard.size > 0;
+  }
+
+  /** What follows from the members' notices for the entry at which this node is blocked; null while one is missing. */
+  get verdict(): Verdict | null {
+    const notices = this.#noticesOfEntry;
+    if (notices.some((notice) => notice?.awaitsOperator === true)) return 'wait';
+    const lost = notices.flatMap((notice) => (notice === null || notice.lostAt === null ? [] : notice));
+    return lost.length < notices.length ? null : verdictOf(lost, this.#own.isGivenUp === true);
+  }
+
+  /** Whether the members have agreed on a way past this command. */
+  isDecided({ index, offset, canSkip }: LoggedCommand & { readonly canSkip?: boolean | undefined }): boolean {
+    return [...this.refused, ...(this.#deps.state.amended.get(index) ?? [])].some(
+      (listed) =>
+        listed.index === index && (listed.offset === offset || (canSkip && skipsLostValues(listed))),
+    );
+  }
+
+  handle(peer: NodeId, notice: RepairNotice): void {
+    const atMs = this.#deps.options.runtime.now();
+    const before = this.#heard.get(peer);
+    if (notice.index === 0 && (before?.notice.index ?? 0) > this.#storedIndex)
+      this.#keepsUntilMs = atMs + KEEPS_AFTERWARDS * this.#deps.options.heartbeatMs;
+    if (notice.index === 0) this.#heard.delete(peer);
+    else
+      this.#heard.set(peer, {
+        notice,
+        sinceMs: before?.notice.index === notice.index ? before.sinceMs : atMs,
+        atMs,
+      });
+    // No snapshot is due for what the state lists already, and this node may be beyond that entry.
+    if (!this.#areRecorded(notice.refused)) this.#refuse(notice.refused);
+    // The peer may have missed the decision, or have been restarted since.
+    if (this.#own.index === 0 && notice.index === this.refused[0]?.index) this.#send([peer]);
+    else this.#remind(peer, notice.index);
+  }
+
+  turn(now: number, own: OwnNotice): void {
+    const { index, lostAt } = own;
+    const { connected, core, options } = this.#deps;
+    for (const [peer, { atMs }] of this.#heard)
+      if (!connected.has(peer) || now - atMs > options.electionTimeoutMs) this.#heard.delete(peer);
+    if (now >= this.#keepsUntilMs) this.#keepsUntilMs = 0;
+    const isNews =
+      index !== this.#own.index ||
+      lostAt !== this.#own.lostAt ||
+      own.awaitsOperator !== this.#own.awaitsOperator;
+    if (isNews && lostAt !== null) this.#deps.answerRecorder?.dropFrom(index);
+    this.#own = own;
+    const { members } = core.config;
+    const peers = members.map(({ id }) => id).filter((id) => id !== options.id);
+    // A node that is joining knows no members yet, and a member whose removal is not committed may return.
+    const decides = members.length > peers.length && core.configIndex <= core.commitIndex;
+    if (lostAt !== null && decides && peers.every((peer) => peer > options.id)) this.#decide(index);
+    if (!isNews && (index === 0 || now < this.#repeatMs)) return;
+    this.#repeatMs = now + options.heartbeatMs;
+    this.#send(peers);
+  }
+
+  /** Whether this node has run a command whose page it has denied to the sender. Only a newer snapshot helps that one. */
+  #isLeftBehind({ index, lostAt, canSkip, awaitsOperator }: OwnNotice): boolean {
+    if (index > this.#deps.state.appliedIndex) return false;
+    return lostAt === null ? awaitsOperator === true : !this.isDecided({ index, offset: lostAt, canSkip });
+  }
+
+  #areRecorded(commands: readonly LoggedCommand[]): boolean {
+    const recorded = this.#deps.state.refusals.commands;
+    return commands.length === 0 || unionOf(recorded, commands).length === recorded.length;
+  }
+
+  /**
+   * After a restart of all members, only the snapshots of some may have the decision. If these stand before the next lost
+   * command, they wait for the others, who could never decide without them.
+   */
+  #remind(peer: NodeId, index: Index): void {
+    const { commands, forgottenIndex } = this.#deps.state.refusals;
+    if (index <= forgottenIndex || index > this.#storedIndex) return;
+    const refused = commands.filter((command) => command.index >= index);
+    if (refused[0]?.index === index && refused.length <= MAX_REFUSED_COMMANDS) this.#send([peer], refused);
+  }
+
+  /** Those of all members, beginning with this node's. Null for a member that is not blocked at the same entry. */
+  get #noticesOfEntry(): (OwnNotice | null)[] {
+    const { core, options } = this.#deps;
+    const peers = core.config.members.filter(({ id }) => id !== options.id);
+    const heard = peers.map(({ id }) => this.#heard.get(id)?.notice);
+    return [this.#own, ...heard.map((notice) => (notice?.index === this.#own.index ? notice : null))];
+  }
+
+  get #storedIndex(): Index {
+    return this.#deps.log.snapshots.latest?.meta.index ?? 0;
+  }
+
+  /** Only the member with the lowest id decides, or two could do so on different notices of one that has restarted. */
+  #decide(index: Index): void {
+    const { verdict } = this;
+    if (verdict === null || verdict === 'wait') return;
+    const notices = this.#noticesOfEntry as OwnNotice[];
+    // A member for which something has been decided may have gone on since its notice.
+    if (notices.some(({ lostAt, canSkip }) => this.isDecided({ index, offset: lostAt!, canSkip }))) return;
+    if (verdict === 'skip lost values') {
+      const termEnd = Math.min(...notices.map((notice) => notice.termEnd ?? index));
+      const length = Math.min(termEnd - index + 1, MAX_REPEATS);
+      const marks = Array.from({ length }, (_, i) => ({ index: index + i, offset: SKIPS_LOST_VALUES }));
+      this.#refuse(marks.slice(0, 1), marks.slice(1));
+      return;
+    }
+    const offsets = refusable(
+      notices.map(({ lostAt }) => lostAt!),
+      notices,
+    );
+    // Forecasts may be wrong, so they serve only for commands that nobody has answered.
+    const through = Math.min(...notices.map((notice) => notice.unansweredThrough ?? 0));
+    const repeats =
+      through > 0 ? this.#deps.lostCommands.repeatsOf(index, offsets, through, MAX_REPEATS) : [];
+    const commands = offsets.map((offset) => ({ index, offset }));
+    if (repeats !== null) this.#refuse(commands, repeats);
+  }
+
+  #refuse(commands: readonly LoggedCommand[], repeats: readonly LoggedCommand[] = []): void {
+    const { options, state } = this.#deps;
+    const latest = this.refused[0]?.index ?? 0;
+    const index = commands[0]?.index ?? 0;
+    if (index <= this.#storedIndex || index < latest) return;
+    // The state remembers the repeats that were refused with an earlier entry.
+    const before = index === latest ? this.refused : [];
+    const room = Math.max(0, Math.min(MAX_REPEATS, MAX_REFUSED_COMMANDS / 2 - before.length));
+    const refused = unionOf(before, [...commands, ...repeats.slice(0, room)]);
+    if (refused.length === before.length) return;
+    state.refused = this.refused = refused;
+    options.logger.error(
+      { ...commands[0], commands: refused.length },
+      `a command or timer needs data that no node can read, so all of them ${refused.every(skipsLostValues) ? 'run it without that' : 'refuse it'}`,
+    );
+  }
+
+  #send(peers: readonly NodeId[], refused = this.refused): void {
+    const { registry, transport } = this.#deps;
+    const { isGivenUp: _, ...own } = this.#own;
+    const frame = encodeRepairNotice({ ...own, refused });
+    for (const peer of peers)
+      if (registry.supports(peer, PeerFeature.repair)) transport.send(peer, Lane.data, [frame]);
+    transport.flush();
+  }
+}

@@ -1,0 +1,76 @@
+import { isUtf8 } from 'node:buffer';
+import { inspect } from 'node:util';
+import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { encodeCommands } from '../../protocol/peer/peer-repair.ts';
+import { isoTime, printLine } from '../command-line/print.ts';
+import type { Amendment } from '../core/types.ts';
+import { attempt } from '../log/disk/disk-error.ts';
+import { counted, oneLine } from '../util/text.ts';
+import type { DroppedCommand, Trial } from './trial-replay.ts';
+
+const MAX_SHOWN = 100;
+const MAX_LINE_CHARS = 240;
+const MAX_DEPTH = 16;
+/** A configuration also goes into the manifests of snapshots, which must stay small. */
+const COMMANDS_PER_AMENDMENT = 2000;
+
+const LABELS = { 'needs lost data': 'DROPPED', fails: 'FAILS', timers: 'POSTPONED' } as const;
+
+/** Returns the amendments that make the new nodes do what the trial did. Each holds them at the first loss until they have it. */
+export function amendmentsOf({ firstLoss: index, refused }: Trial): Amendment[] {
+  const length = index === Infinity ? 0 : Math.max(1, Math.ceil(refused.length / COMMANDS_PER_AMENDMENT));
+  return Array.from({ length }, (_, i) => ({
+    index,
+    outcome: encodeCommands(refused.slice(i * COMMANDS_PER_AMENDMENT, (i + 1) * COMMANDS_PER_AMENDMENT)),
+    skipsIds: true,
+  }));
+}
+
+export function showDropped({ dropped, firstLoss, obstacle }: Trial): void {
+  if (obstacle !== null)
+    printLine(
+      `NOT LISTED: the log cannot be replayed here: ${oneLine(obstacle)}. If you go on, the new nodes drop each command in it ` +
+        'that needs a damaged page, and log its entry.',
+    );
+  for (const command of dropped.slice(0, MAX_SHOWN))
+    printLine(oneLine(describe(command).slice(0, MAX_LINE_CHARS)));
+  if (dropped.length > 0)
+    printLine(
+      `In all, ${counted(dropped.length, 'command')} will have no effect, not even on undamaged keys. DROPPED ones need lost data. One that FAILS ` +
+        'may have failed the first time, too. --json has all of them in full, and so has the file undone-*.txt in each new directory.',
+    );
+  if (firstLoss < Infinity)
+    printLine(
+      `Jobs that were pushed from entry ${firstLoss} on get new ids. Commands that name them fail, so finished and cancelled ones run again.`,
+    );
+}
+
+/** Returns the content of the file `undone-*.txt`. */
+export function listOf(dropped: readonly DroppedCommand[]): string {
+  return dropped.map((command) => `${describe(command)}\nIn base64: ${asJson(command).base64}\n`).join('\n');
+}
+
+export function asJson({
+  bytes,
+  ...command
+}: DroppedCommand): Omit<DroppedCommand, 'bytes'> & { base64: string } {
+  return { ...command, base64: Buffer.from(bytes).toString('base64') };
+}
+
+function describe({ bytes, index, timeMs, why }: DroppedCommand): string {
+  const what =
+    why === 'timers'
+      ? 'timers that need lost data'
+      : inspect(readable(bytes, 0), { depth: null, breakLength: Infinity, compact: true });
+  return `${LABELS[why]}: entry ${index}, ${isoTime(timeMs)}: ${what}`;
+}
+
+/** Commands have keys, and other commands, as bytes. */
+function readable(value: unknown, depth: number): unknown {
+  if (depth === MAX_DEPTH) return value;
+  if (Array.isArray(value)) return value.map((item) => readable(item, depth + 1));
+  if (!(value instanceof Uint8Array)) return value;
+  return isUtf8(value)
+    ? Buffer.from(value).toString()
+    : (attempt(() => readable(decodeValue(value), depth + 1)) ?? value);
+}
