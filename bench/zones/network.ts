@@ -47,7 +47,7 @@ export function makeZones(directory: string, tripMs: number, syncMs: number): Pl
   ip(`link set ${DEVICE} up`);
   writeFileSync(`/proc/sys/net/ipv4/conf/${DEVICE}/route_localnet`, '1');
   ip(`route add ${FAR_HOST} dev ${DEVICE} src 127.0.0.1`);
-  void new PeerProcess(program, ['link', DEVICE, String(Math.round(tripMs * 500))], directory);
+  new PeerProcess(program, ['link', DEVICE, String(Math.round(tripMs * 500))], directory);
   return { peerHost: FAR_HOST, launcher: [program, 'syncs', String(Math.round(syncMs * 1000))] };
 }
 

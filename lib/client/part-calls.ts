@@ -275,7 +275,7 @@ export function whileWaiting(
 }
 
 /** For `catch` of a wait for news about a job. The node may be out of date, so any answer merely says to ask again. */
-export function askAgain(error: unknown): void {
+export function askAgain(error: unknown): undefined {
   if (!isRetryable(error)) unlessNotFound(error);
 }
 

@@ -10,7 +10,8 @@ async function start(settings: Partial<ClientOptions> = {}) {
   Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 0.7, maxDiskMs: 0.9 });
   await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
   const { core } = simulation.leader!;
-  const client = simulation.client({ lingerMs: 2, ...settings } as object);
+  const lingering: object = { lingerMs: 2, ...settings };
+  const client = simulation.client(lingering);
   const waitsMs: number[] = [];
   const push = async (): Promise<void> => {
     const sentMs = simulation.nowMs;

@@ -134,7 +134,10 @@ function startNode(
     RABBITMQ_CONFIG_FILE: file('rabbitmq.conf', [
       `listeners.tcp.1 = 127.0.0.1:${port}`,
       'cluster_formation.peer_discovery_backend = classic_config',
-      ...NODES.map((other) => `cluster_formation.classic_config.nodes.${other} = node${other}@${peerHost}`),
+      // Version 4 waits for all nodes in this list, so it names only those that have started.
+      ...NODES.slice(0, node).map(
+        (other) => `cluster_formation.classic_config.nodes.${other} = node${other}@${peerHost}`,
+      ),
     ]),
     // With this, the script replaces itself with Erlang, so that its process is the server's.
     RABBITMQ_ALLOW_INPUT: '1',

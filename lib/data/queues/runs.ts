@@ -24,7 +24,7 @@ export async function job(
       Queues.job,
       { ...fields, waitMs: leftMs },
       whileWaiting(leftMs, call.signal),
-    ).catch((error: unknown) => void askAgain(error));
+    ).catch(askAgain);
     // That is final, even if the node is behind.
     if (news?.['state'] === 'done') return news;
   }

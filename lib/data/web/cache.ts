@@ -1,7 +1,14 @@
 import { createHash } from 'node:crypto';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_MAP_KEY_BYTES, MAX_TTL_MS } from '../maps/operations.ts';
-import { checkOptions, filledText, required, type Rules, wholeNumber } from '../../util/check-options.ts';
+import {
+  checkOptions,
+  filledText,
+  givenOf,
+  required,
+  type Rules,
+  wholeNumber,
+} from '../../util/check-options.ts';
 import type { MapCondition } from '../maps/client/map-codec.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
 import type { CommandOptions, QueryOptions } from '../../client/options.ts';
@@ -63,7 +70,10 @@ export class Cache<Value = unknown> {
   /** Resolves to the value of a key, or to undefined if there is none. */
   get(key: string, options?: QueryOptions): Promise<Value | undefined> {
     const isAsGiven = this.#readLevel === undefined || options?.level !== undefined;
-    return this.#map.get(storedKeyOf(key), isAsGiven ? options : { ...this.#readLevel, ...options });
+    return this.#map.get(
+      storedKeyOf(key),
+      isAsGiven ? options : { ...this.#readLevel, ...givenOf(options ?? {}) },
+    );
   }
 
   /** Stores a value, for the cache's time or for `ttlMs`. */

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import t from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { Client } from '../../../lib/index.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
@@ -108,3 +109,35 @@ t.test("without a majority, fetch uses the node's copy, or loads", async (t) => 
   await simulation.run(2500);
   t.strictSame(values, [1, 'loaded', 'loaded']);
 });
+
+t.test(
+  'a follower that is cut off answers for as long as the cache allows a staleness, and no longer',
+  async (t) => {
+    const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine() });
+    await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
+    const { id } = simulation.nodes.find((node) => node !== simulation.leader)!;
+    const own = simulation.client({ addresses: [clientAddressOf(id)], preferLeader: false });
+    const cache = own.cache('c', { ttlMs: 600_000, maxStalenessMs: 150 });
+    const get = async (level?: 'linearizable'): Promise<unknown> => {
+      let answer: unknown = 'no answer';
+      cache.get('a', { level }).then(
+        (value) => (answer = value),
+        () => undefined,
+      );
+      // The call leaves in a microtask, and no virtual time may pass before that.
+      await Promise.resolve();
+      await simulation.run(30);
+      return answer;
+    };
+    void cache.set('a', 1);
+    await simulation.run(200);
+    t.equal(await get(), 1);
+    // The client is at the place 1001.
+    for (const other of simulation.nodes)
+      if (other.id !== id) for (const place of [id, 1001]) simulation.network.cut(place, other.id);
+    t.strictSame([await get(), await get('linearizable'), await get()], [1, 'no answer', 1]);
+    await simulation.run(50);
+    t.equal(await get(), 'no answer');
+    t.throws(() => client.cache('c', { ttlMs: 1, maxStalenessMs: 70_000 }), { code: 'BAD_OPTION' });
+  },
+);

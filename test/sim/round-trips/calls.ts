@@ -91,7 +91,7 @@ export const CALLS: Record<string, Case> = {
     merged: [LOCAL, (client, { name }) => client.merged.counter(name).add(1)],
     'transaction, only writes': [
       WRITE,
-      (client, { name }) => client.transaction((tx) => void tx.map(name).put('a', 1)),
+      (client, { name }) => client.transaction((tx) => tx.map(name).put('a', 1)),
     ],
     'transaction, three reads in a row': [
       [1, 3, 5],

@@ -200,10 +200,11 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     const awaitDone = (seen?: number): Promise<Found | undefined> =>
       this.#call<Found>(Queues.job, { id, waitMs: NEWS_MS, seen }, whileWaiting(NEWS_MS, signal)).then(
         (job) => (job.state === 'done' ? job : undefined),
-        (error: unknown) => void askAgain(error),
+        askAgain,
       );
     try {
-      let done = isNew && onProgress === undefined ? await awaitDone() : undefined;
+      // A node that has not applied the push may not know its namespace either. A real error comes again with the read.
+      let done = isNew && onProgress === undefined ? await awaitDone().catch(() => undefined) : undefined;
       for (let progress: unknown = null; ;) {
         const job = done ?? (await retry(this.#calls.runtime, signal, read));
         if (job.state === 'done' && job.reason !== undefined) throw resultLost(job);
