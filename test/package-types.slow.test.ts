@@ -27,6 +27,12 @@ const BESIDE = new Map([
   ['./data-type', ['./engine']],
   ['./testing', ['.']],
   ['./bullmq', ['.', './engine']],
+  ['./keyv', ['./client']],
+  ['./express-session', ['./client']],
+  ['./express-rate-limit', ['./client']],
+  ['./rate-limiter-flexible', ['./client']],
+  ['./socket.io', ['./client']],
+
 ]);
 
 const program = ts.createProgram([...entries.values()], {
@@ -107,7 +113,7 @@ t.test('the types can be read by TypeScript 5.0', async (t) => {
 
 t.test('projects that find types in the way of Node 10 have those of all entries', async (t) => {
   const files = [...entries.keys()].map(
-    (name) => `export * as ${name.slice(2).replace('-', '_') || 'main'} from 'cordwood${name.slice(1)}';`,
+    (name) => `export * as ${name.slice(2).replace(/\W/g, '_') || 'main'} from 'cordwood${name.slice(1)}';`,
   );
   const project = path.join(published, 'commonjs');
   mkdirSync(path.join(project, 'node_modules'), { recursive: true });
@@ -131,7 +137,7 @@ t.test('examples in TypeScript compile where the package is installed', async (t
   cpSync(path.join(root, 'examples'), project, { recursive: true });
   writeFileSync(path.join(project, 'package.json'), '{"type":"module"}');
   const everyEntry = [...entries.keys()].map(
-    (name) => `export * as ${name.slice(2).replace('-', '_') || 'main'} from 'cordwood${name.slice(1)}';`,
+    (name) => `export * as ${name.slice(2).replace(/\W/g, '_') || 'main'} from 'cordwood${name.slice(1)}';`,
   );
   writeFileSync(path.join(project, 'entries.ts'), everyEntry.join('\n'));
   mkdirSync(path.join(project, 'node_modules'));

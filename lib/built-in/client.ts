@@ -16,7 +16,8 @@ import { Counter, type CounterInfo } from '../data/counters/client/counter.ts';
 import { type Merged, mergedOf } from '../data/crdts/client/merged.ts';
 import { Election } from '../data/locks/client/election.ts';
 import { Lock } from '../data/locks/client/lock.ts';
-import { ReplicatedMap } from '../data/maps/client/replicated-map.ts';
+import { checkOptions, flag } from '../util/check-options.ts';
+import { type MapOptions, ReplicatedMap } from '../data/maps/client/replicated-map.ts';
 import { type CronJob, type CronOptions, type CronWork, startCron } from '../data/queues/client/cron-job.ts';
 import { JobQueue } from '../data/queues/client/job-queue.ts';
 import type { ClientOptions, QueryOptions } from '../client/options.ts';
@@ -109,21 +110,23 @@ export class Client extends StackClient {
   }
 
   /** Returns a handle for one map, without sending a request. */
-  map<Value = unknown>(name: string): ReplicatedMap<Value>;
+  map<Value = unknown>(name: string, options?: MapOptions & { readonly schema?: undefined }): ReplicatedMap<Value>;
   /** With a schema whose output has instances that it cannot restore, readers get their plain data. */
   map<Input, Value>(
     name: string,
-    options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value>,
+    options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value> & MapOptions,
   ): ReplicatedMap<ReadBack<Input, Value>, Input>;
   /** Returns a handle for one map, which refuses values that do not fit a Standard Schema with `BAD_OPTION`. */
-  map<Input, Value>(name: string, options: WithSchema<Input, Value>): ReplicatedMap<Value, Input>;
+  map<Input, Value>(name: string, options: WithSchema<Input, Value> & MapOptions): ReplicatedMap<Value, Input>;
   /** Either of the two. `Parameters` and `ReturnType` see only the last signature. */
-  map<Input, Value>(name: string, options?: WithSchema<Input, Value>): ReplicatedMap<Value, Input>;
+  map<Input, Value>(name: string, options?: WithSchema<Input, Value> & MapOptions): ReplicatedMap<Value, Input>;
   map(name: string, options?: unknown): ReplicatedMap {
-    const schema = schemaIn(options);
+    const schema = schemaIn(options, 'grace');
+    const own = { grace: (options as MapOptions | undefined)?.grace };
+    if (own.grace !== undefined) checkOptions(own, { grace: flag });
     return schema === undefined
-      ? new ReplicatedMap(this.#calls, name)
-      : new CheckedMap(this.#calls, name, schema);
+      ? new ReplicatedMap(this.#calls, name, own)
+      : new CheckedMap(this.#calls, name, schema, own);
   }
 
   /** Lists the maps that have keys, sorted by name, with the number of their keys. */

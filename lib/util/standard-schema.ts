@@ -13,12 +13,12 @@ export interface WithSchema<Input, Output> {
 const ISSUES_SHOWN = 3;
 
 /** Returns the schema in the options of a handle. Earlier versions ignored all options, so others only cause a warning. */
-export function schemaIn(options: unknown): StandardSchema | undefined {
+export function schemaIn(options: unknown, known?: string): StandardSchema | undefined {
   if (Object(options) !== options) return undefined;
   if (isSchema(options)) throw new CordwoodError('BAD_OPTION', 'give the schema as an option: { schema }');
   const { schema, ...others } = options as { schema?: unknown };
-  for (const name of Object.keys(others))
-    warnOnce('CORDWOOD_HANDLE_OPTION', `the option ${name} has no effect: this handle takes only a schema`);
+  for (const name of Object.keys(others).filter((name) => name !== known))
+    warnOnce('CORDWOOD_HANDLE_OPTION', `the option ${name} has no effect: this handle takes only a schema${known === undefined ? '' : ` and ${known}`}`);
   return schema === undefined ? undefined : asSchema(schema, 'schema');
 }
 

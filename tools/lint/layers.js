@@ -34,6 +34,7 @@ const LAYERS = [
   'lib/built-in',
   'lib/restore',
   'lib/dapr',
+  'lib/adapters',
   'lib/testing',
   'bin',
 ];
@@ -52,7 +53,7 @@ const TYPE_NEEDS = new Map([
 ]);
 
 const LIBRARY_PACKAGES = new Set(['@msgpack/msgpack', 'aws4fetch', 'piscina']);
-const ANY_PACKAGE = new Set(['bin', 'lib/server', 'lib/command-line', 'lib/dapr']);
+const ANY_PACKAGE = new Set(['bin', 'lib/server', 'lib/command-line', 'lib/dapr', 'lib/adapters']);
 const PURE = ['lib/bytes/', 'lib/data/crdts/state/'];
 const PURE_MODULES = new Set(['node:buffer']);
 const KNOW_THE_DRIVER = ['lib/node/node.ts', 'lib/node/driver/turn.ts', 'lib/node/driver/peer-events.ts'];

@@ -86,6 +86,7 @@ const keepTtl = optional(
     help: 'an entry that expires keeps its time; a TTL then applies only to others',
   }),
 );
+const unexpired = optional(flag('unexpired', { help: 'do not find an entry that has expired but is not deleted yet' }));
 const last = optional(text('last', { max: MAX_MAP_KEY_BYTES }));
 const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
 /** Never empty: that may come from a variable that is not set, and would delete everything. */
@@ -149,7 +150,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       command: 'map put <name> <key> <value>',
       line: 'put <name> <key> <value>',
     }),
-    get: read([name, key], {
+    get: read([name, key, unexpired], {
       summary: 'print the value of a key',
       includes: ['expect'],
       answers: [revision, endMs, value()],

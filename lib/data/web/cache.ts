@@ -59,7 +59,7 @@ export class Cache<Value = unknown> {
     checkOptions({ name }, { name: required(filledText) });
     checkOptions(options, RULES);
     this.name = name;
-    this.#map = new ReplicatedMap(calls, `cache:${name}`);
+    this.#map = new ReplicatedMap(calls, `cache:${name}`, { grace: false });
     this.#marks = new ReplicatedMap(calls, `cache:${name}/loading`);
     this.#ttlMs = options.ttlMs;
     const { maxStalenessMs = 0 } = options;

@@ -407,3 +407,25 @@ t.test('an option that is no number is named', async (t) => {
   );
   t.match((await once(worker, 'error'))[0], { message: /limiter.max must be a number/ });
 });
+
+t.test('an idle worker writes nothing, also while a job is delayed', async (t) => {
+  const { connection, node, using } = await start(t);
+  const queue = using(new Queue('q', { connection }));
+  await queue.add('late', {}, { delay: 3_600_000 });
+  const backend = using(createCordwoodBackend('q', { connection }));
+  const none = await backend.moveToActive('token');
+  await backend.moveStalledJobsToWait();
+  // The leader calls the first worker that waits, to tell it when the job is due.
+  await backend.waitForJob(60);
+  await backend.moveToActive('token');
+  const { commitIndex } = node.status();
+  for (let round = 0; round < 3; round++) {
+    t.equal(await backend.waitForJob(0.01), null);
+    t.strictSame(await backend.moveToActive('token'), none);
+    t.strictSame(await backend.moveStalledJobsToWait(), []);
+  }
+  t.equal(node.status().commitIndex, commitIndex);
+  await backend.waitForJob(0.01);
+  const { id } = await queue.add('now', {});
+  t.equal((await backend.moveToActive('token'))[1], id, 'a job that has woken nobody is found');
+});

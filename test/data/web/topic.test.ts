@@ -35,8 +35,8 @@ t.test('a subscriber that has missed messages is told so, and goes on', async (t
   await news.subscribe((text) => (last = text), { onMissed: () => missed++ });
   await Promise.all(Array.from({ length: 100 }, () => news.publish('x'.repeat(10_000))));
   await until('the gap', () => missed > 0);
-  await news.publish('again');
-  await until('the next message', () => last === 'again');
+  // There may be a second gap, and a message that is published during it is missed, too.
+  await until('the next message', () => news.publish('again').then(() => last === 'again'));
   await t.rejects(
     news.subscribe(() => 0, { onMised: 1 } as never),
     { message: /did you mean onMissed/ },

@@ -218,11 +218,24 @@ export class BullConnection {
    *
    * @throws CordwoodError `UNSUPPORTED` if the leader is of a release without such lines
    */
-  async waitInLine(queue: string, waitMs: number, signal: AbortSignal): Promise<boolean> {
+  waitInLine(queue: string, waitMs: number, signal: AbortSignal): Promise<boolean> {
+    return this.#waitFor([BULL_OP, 'take', [queue]], waitMs, signal);
+  }
+
+  /**
+   * Tells the leader that a client lives. Resolves to whether it is on the list of its queue.
+   *
+   * @throws CordwoodError `UNSUPPORTED` if the leader is of a release without a roll call
+   */
+  async reportPresence(queue: string, id: string, signal: AbortSignal): Promise<boolean> {
+    return !(await this.#waitFor([BULL_OP, 'announce', [queue, id]], 0, signal));
+  }
+
+  async #waitFor(command: unknown, waitMs: number, signal: AbortSignal): Promise<boolean> {
     const options = { timeoutMs: waitMs + ANSWER_MS, signal };
     const { requestWriter } = await this.connect(options);
     const ticket = randomUUID();
-    const request = { op: 'waitToTake', command: encodeValue([BULL_OP, 'take', [queue]]), waitMs, ticket };
+    const request = { op: 'waitToTake', command: encodeValue(command), waitMs, ticket };
     try {
       return ((await requestWriter.admin(request, 'adminWait', options)) as { ready: boolean }).ready;
     } catch (error) {

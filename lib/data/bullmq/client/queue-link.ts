@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto';
 import { EventEmitter } from 'node:events';
 import { hostname } from 'node:os';
 import type { KeysMap } from 'bullmq';
@@ -19,12 +18,9 @@ import {
 } from './bull-connection.ts';
 import { JobWatch, type OnJobDue } from './job-watch.ts';
 import { PendingCalls } from './pending-calls.ts';
+import { Presence } from './presence.ts';
 import { toEntries, toEventId } from './translate.ts';
 
-/** Workers and readers of events announce themselves at this interval, and are listed for three times as long. */
-const ANNOUNCE_MS = 20_000;
-/** How long closing waits for the cluster to take one of them off the list. */
-const LEAVE_MS = 1000;
 const RETRY_MS = 100;
 /** Longest wait for events, if BullMQ asks for one without end. */
 const MAX_WAIT_MS = 60_000;
@@ -65,8 +61,7 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
   protected readonly searches: PendingCalls;
   #ready: Promise<void> | null = null;
   #isDisconnected = false;
-  /** The id under which it is listed, and what ends the renewal. */
-  #listing: { readonly id: string; cancel: () => void } | null = null;
+  #presence: Presence | null = null;
   /** The last event before it was listed. Resolves to null if the cluster has not answered. */
   protected listed: Promise<EventId | null> = Promise.resolve(null);
   #watch: JobWatch | null = null;
@@ -136,27 +131,13 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
   /** Lists this backend for `getWorkers` or `getQueueEvents`, until it is closed. */
   async setName(name: string): Promise<void> {
     if (this.#isDisconnected) return;
-    this.#listing?.cancel();
-    const listing = (this.#listing ??= { id: randomUUID(), cancel: () => undefined });
+    const presence = (this.#presence ??= new Presence(this.connection, this.qualifiedName));
     const about = JSON.stringify({
       name,
       addr: `${hostname()}:${process.pid}`,
       sinceMs: Date.now(),
     } satisfies Listed);
-    // The list only informs, and a client that may only read is refused. Other calls report what is wrong.
-    const announce = (options: CallOptions): Promise<EventId | null> =>
-      this.connection
-        .send('announce', this.qualifiedName, [listing.id, about, 3 * ANNOUNCE_MS], options)
-        .catch(() => null);
-    const renewLater = (): void => {
-      listing.cancel = systemRuntime.timer(ANNOUNCE_MS, renew, true);
-    };
-    const renew = (): void => {
-      renewLater();
-      void announce({ timeoutMs: ANNOUNCE_MS });
-    };
-    renewLater();
-    this.listed = this.#follow(this.searches, announce);
+    this.listed = this.#follow(this.searches, (options) => presence.enter(about, options));
     this.#ready = null;
     await this.listed;
   }
@@ -179,12 +160,7 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
     void this.disconnectBlocking();
     this.#watch?.release();
     this.#reading?.abort();
-    if (this.#listing === null) return;
-    const { id, cancel } = this.#listing;
-    cancel();
-    await this.connection
-      .send('announce', this.qualifiedName, [id, '', 0], { timeoutMs: LEAVE_MS })
-      .catch(() => null);
+    await this.#presence?.leave();
   }
 
   /** Resolves to when a worker should look for a job; to null after `seconds`. */
@@ -273,7 +249,7 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
     name: Name,
     ...inputs: InputsOf<Queries[Name]>
   ): Promise<ReturnType<Queries[Name]>> {
-    return this.#follow(this.#calls, (options) =>
+    return this.#follow(name === 'outlook' ? this.searches : this.#calls, (options) =>
       this.connection.ask(name, this.qualifiedName, inputs, options),
     );
   }

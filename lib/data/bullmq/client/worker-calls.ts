@@ -11,8 +11,8 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
-import type { JobConsumer, NoJob, StoredJob } from '../state/calls.ts';
 import { ActiveJobs } from './active-jobs.ts';
+import { type JobConsumer, List, type NoJob, type StoredJob } from '../state/calls.ts';
 import { TAKES_NEXT } from './batcher.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
 import { FreeSlots, isLoopToken } from './free-slots.ts';
@@ -93,6 +93,10 @@ export class WorkerCalls extends QueueReads {
   readonly #active: ActiveJobs | undefined;
   /** The jobs that have succeeded, and whose reports were given up. */
   readonly #unrecorded = new Set<string>();
+  /** Whether the last wait for a job has ended without a call, and when the last take said that one is due. */
+  #hasWaitedInVain = false;
+  #dueMs = 0;
+  #hasCheckedStalled = false;
   #dropping: Promise<unknown> | null = null;
 
   constructor(connection: BullConnection, name: string, options: BackendOptions, role: Role) {
@@ -134,8 +138,10 @@ export class WorkerCalls extends QueueReads {
     if (this.#active?.isLeftBehind === true && this.connection.isLocal) this.abortCalls();
   }
 
-  override waitForJob(seconds: number): ReturnType<QueueReads['waitForJob']> {
-    return this.#slots.hasJob ? Promise.resolve({ member: '0', score: 0 }) : super.waitForJob(seconds);
+  override async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {
+    const call = this.#slots.hasJob ? { member: '0', score: 0 } : await super.waitForJob(seconds);
+    this.#hasWaitedInVain = call === null;
+    return call;
   }
 
   async moveToActive(token: string, name?: string): Promise<unknown[]> {
@@ -159,12 +165,25 @@ export class WorkerCalls extends QueueReads {
   }
 
   async #take(token: string, name: string | undefined): Promise<StoredJob | NoJob> {
+    const none = this.#hasWaitedInVain ? await this.#lookBeforeTaking() : null;
+    if (none !== null) return none;
     const tokens = this.#slots.tokensAfter(token);
     const further = tokens.length > 0 ? ([tokens] as const) : ([] as const);
     const taken = await this.#work('take', () => [Date.now(), this.#consumer(token, name), ...further]);
+    this.#dueMs = !('jobs' in taken) && taken.length === 2 ? taken[1] : 0;
     if (!('jobs' in taken)) return taken;
     this.#slots.keep(taken.jobs.slice(1).map((job, at) => [job, tokens[at]!]));
     return taken.jobs[0]!;
+  }
+
+  /** BullMQ takes after each wait, and a take is a write. Resolves to its answer if a read shows that it would find nothing. */
+  async #lookBeforeTaking(): Promise<NoJob | null> {
+    this.#hasWaitedInVain = false;
+    const isDue = (atMs: number): boolean => atMs !== 0 && atMs <= Date.now();
+    if (isDue(this.#dueMs)) return null;
+    const outlook = await this.ask('outlook', [-1, false, 0], 0).catch(unlessClosed);
+    if (outlook === null || outlook[1] || isDue(outlook[2])) return null;
+    return [0, (this.#dueMs = outlook[2])];
   }
 
   /** Returns the result of a command with which a job leaves its slot, or throws BullMQ's error. */
@@ -316,6 +335,9 @@ export class WorkerCalls extends QueueReads {
 
   async moveStalledJobsToWait(): Promise<string[]> {
     const { stalledInterval = DEFAULT_MS, maxStalledCount = 1 } = this.options;
+    // The check is a write, and only an active job can stall. The first check keeps its place before the first take.
+    if (this.#hasCheckedStalled && (await this.ask('counts', null).catch(unlessClosed))?.[List.active] === 0) return [];
+    this.#hasCheckedStalled = true;
     const pages: string[][] = [];
     for (let after: string | null = null; ;) {
       const page: ReturnType<Commands['rescueStalled']> = await this.#work('rescueStalled', () => [
@@ -499,6 +521,12 @@ export class WorkerCalls extends QueueReads {
 function mayBeOfNext<Name extends keyof Commands>(name: Name, inputs: Inputs<Name>, error: unknown): boolean {
   const isOfDamage = CordwoodError.is(error) && (error.code === 'DATA_LOST' || error.code === 'BUSY');
   return isOfDamage && TAKES_NEXT.has(name) && (inputs() as unknown[]).at(-1) !== null;
+}
+
+/** After any other failure of a read, the write that it might have saved reports what is wrong. */
+function unlessClosed(error: unknown): null {
+  if (isClosed(error)) throw error;
+  return null;
 }
 
 function isLost(error: unknown): boolean {

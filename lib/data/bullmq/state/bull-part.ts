@@ -37,6 +37,7 @@ import { SkippedContents } from './damage/skipped-contents.ts';
 import * as queries from './queries.ts';
 import * as queueCommands from './queue-commands.ts';
 import { keyPart, type QueueRecord } from './records.ts';
+import { RollCall } from './roll-call.ts';
 import { spaceUseOf } from './space-use.ts';
 import * as restoring from './restoring.ts';
 import { firstOf, Store, type Tables } from './store.ts';
@@ -125,6 +126,8 @@ export class RulesPart extends CollectionPart {
   readonly #commandsAt: readonly Rules[];
   readonly #idle: IdleWorkers;
   readonly #reports: QueueReports;
+  /** @internal */
+  readonly calendar: RollCall;
 
   constructor(byRules: readonly Rules[]) {
     const level = new Level(byRules.length);
@@ -138,8 +141,10 @@ export class RulesPart extends CollectionPart {
     const idle = new IdleWorkers();
     const reports = new QueueReports();
     const commandsAt = byRules.map((_, at) => Object.assign({}, ...byRules.slice(0, at + 1)) as Rules);
-    const save = (store: Store): void => {
+    const rollCall = new RollCall((look) => this.read((tables) => look(tables as unknown as Tables)));
+    const save = (store: Store, call: string): void => {
       store.save();
+      if (call === 'announce') rollCall.wake();
       idle.notice(store.queues);
       reports.notice(store);
     };
@@ -169,6 +174,7 @@ export class RulesPart extends CollectionPart {
     this.#commandsAt = commandsAt;
     this.#idle = idle;
     this.#reports = reports;
+    this.calendar = rollCall;
     this.restoreFeatures([]);
   }
 
@@ -186,6 +192,7 @@ export class RulesPart extends CollectionPart {
 
   restoreFeatures(features: readonly string[]): void {
     this.#setLevel(this.#level.in(features));
+    this.calendar.wake();
   }
 
   #setLevel(level: number): void {
@@ -269,9 +276,14 @@ export class RulesPart extends CollectionPart {
     return name === null ? null : topicOfQueue(name);
   }
 
-  /** Idle workers wait for `[BULL_OP, 'take', [queue]]`. */
+  /** Idle workers wait for `[BULL_OP, 'take', [queue]]`. A wait for `[BULL_OP, 'announce', [queue, id]]` is a report to the roll call. */
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
-    const name = commandName(bytes, start, end) === 'take' ? queueIn(bytes, start, end) : null;
+    const command = commandName(bytes, start, end);
+    if (command === 'announce') {
+      const client = clientIn(bytes, start, end);
+      return client && this.calendar.hear(...client);
+    }
+    const name = command === 'take' ? queueIn(bytes, start, end) : null;
     return name === null ? null : this.look(name, (store, queue) => this.#idle.stock(store, queue));
   }
 
@@ -358,7 +370,7 @@ export const BullPart: new () => MachinePart = class BullPart extends RulesPart 
 function callsOf(
   rules: Rules,
   level: Level,
-  after?: (store: Store) => void,
+  after?: (store: Store, call: string) => void,
   node = { idFloor: 0, context: null as MachineContext | null },
 ): object {
   const callOf =
@@ -367,10 +379,20 @@ function callsOf(
       const store = new Store(tables, meta, level.inForce, node.idFloor);
       if (node.context?.skipsLostValues === true) store.skipped = new SkippedContents(tables.contents);
       const result = rule(store, store.queue(keyPart(name)), ...inputs);
-      after?.(store);
+      after?.(store, call);
       return store.skipped === null ? result : store.skipped.answer(call, result);
     };
   return Object.fromEntries(Object.entries(rules).map(([name, rule]) => [name, callOf(name, rule)]));
+}
+
+/** Returns the client that a report names; null if it makes no sense. */
+function clientIn(bytes: Uint8Array, start: number, end: number): [queue: string, id: string] | null {
+  try {
+    const [, , [queue, id]] = readInput(bytes, start, end) as [number, string, unknown[]];
+    return [keyPart(queue), keyPart(id)];
+  } catch {
+    return null;
+  }
 }
 
 /** Returns the queue that a command or query names; null if it makes no sense. What follows may be large, and is not read. */

@@ -12,6 +12,9 @@ export const BullLevel = {
   boundedSteps: 2,
 } as const;
 
+/** The times for which a worker or a reader of events is listed, and the interval of its reports to the leader. */
+export const Listing = { briefMs: 60_000, longMs: 86_400_000, reportMs: 10_000 } as const;
+
 /**
  * Most bytes of `<prefix>:<queue>`, and of a `<prefix>:<queue>:<id>` that is stored as it is. A parent's key and its child's
  * must fit into one key of a collection.

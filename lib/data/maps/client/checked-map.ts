@@ -3,7 +3,7 @@ import type { PartCalls } from '../../../client/part-calls.ts';
 import { eachTyped, typed, withTypedValue } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
 import type { MapTransaction } from './map-codec.ts';
-import { type PutOptions, ReplicatedMap } from './replicated-map.ts';
+import { type MapOptions, type PutOptions, ReplicatedMap } from './replicated-map.ts';
 
 type Change = MapTransaction['changes'][number];
 
@@ -12,8 +12,8 @@ export class CheckedMap extends ReplicatedMap {
   readonly #schema: StandardSchema;
   readonly #what = `the map ${JSON.stringify(this.name)}`;
 
-  constructor(calls: PartCalls, name: string, schema: StandardSchema) {
-    super(calls, name);
+  constructor(calls: PartCalls, name: string, schema: StandardSchema, options?: MapOptions) {
+    super(calls, name, options);
     this.#schema = schema;
   }
 

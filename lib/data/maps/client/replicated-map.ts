@@ -27,7 +27,17 @@ import {
   writeTransaction,
 } from './map-codec.ts';
 import { type KeepOptions, KeptEntry } from './kept-entry.ts';
+import { unexpiredAmong, unexpiredEntry } from './unexpired.ts';
 import { watchMap, type WatchOptions } from './watch-map.ts';
+
+/** Options of `client.map`. */
+export interface MapOptions {
+  /**
+   * For 5 seconds after a start or an election, entries outlive their `ttlMs`, so that their owners can renew them. With
+   * false, `get`, `entry`, `list` and `pages` never return an entry that has expired. Default true.
+   */
+  readonly grace?: boolean | undefined;
+}
 
 /** Options of `map.delete`. */
 export interface DeleteOptions extends CommandOptions {
@@ -61,6 +71,7 @@ const NO_OPTIONS: PutOptions = {};
 const IF_LOCK = new Set(['ifLock']);
 const CONDITIONS = new Set([...IF_LOCK, 'ifRevision']);
 const OF_PUT = new Set([...CONDITIONS, 'ttlMs', 'keepTtl']);
+const OF_LIST = new Set(['after', 'pageSize']);
 const decodeRevision = decoderOf<number>(Maps.put);
 
 /**
@@ -77,15 +88,18 @@ const decodeRevision = decoderOf<number>(Maps.put);
 export class ReplicatedMap<Value = unknown, Input = Value> {
   readonly name: string;
   readonly #calls: PartCalls;
+  readonly #hasGrace: boolean;
 
   /** @internal Use `client.map`. */
-  constructor(calls: PartCalls, name: string) {
+  constructor(calls: PartCalls, name: string, options?: MapOptions) {
+    this.#hasGrace = options?.grace !== false;
     this.#calls = calls;
     this.name = name;
   }
 
   /** Resolves to the value of a key, or to undefined if there is none. */
   get(key: string, options?: QueryOptions): Promise<Value | undefined> {
+    if (!this.#hasGrace) return this.#unexpired(key, options).then((entry) => entry?.value);
     return this.#calls.read(options, decodeEntryValue as Decode<Value | undefined>, (out) => {
       writeKeyOp(out, MapOp.get, this.name, key);
     });
@@ -93,8 +107,13 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
 
   /** Resolves to a value with its revision, for `ifRevision`; to undefined if there is no such key. */
   async entry(key: string, options?: QueryOptions): Promise<MapEntry<Value> | undefined> {
+    if (!this.#hasGrace) return this.#unexpired(key, options);
     const found = await call<object | undefined>(this.#calls, Maps.get, { name: this.name, key }, options);
     return found === undefined ? undefined : ({ key, ...found } as MapEntry<Value>);
+  }
+
+  #unexpired(key: string, options: QueryOptions | undefined): Promise<MapEntry<Value> | undefined> {
+    return unexpiredEntry(this.#calls, this.name, key, options);
   }
 
   /**
@@ -180,7 +199,9 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
   /** Like `list`, page by page. Each page shows the state at one revision, and names it. */
   async *pages(prefix = '', options: MapListOptions = {}): AsyncGenerator<MapPage<Value>, void, undefined> {
     const fields = { name: this.name, prefix, after: options.after, limit: limitOfPages(options) };
-    yield* listPages<MapPage<Value>>(this.#calls, Maps.list, fields, options);
+    const read = (key: string): Promise<MapEntry<Value> | undefined> => this.#unexpired(key, withoutFields(options, OF_LIST));
+    for await (const page of listPages<MapPage<Value>>(this.#calls, Maps.list, fields, options))
+      yield this.#hasGrace ? page : { ...page, entries: await unexpiredAmong(page.entries, read) };
   }
 
   /** Resolves to the number of keys, or of those that begin with `prefix`. */

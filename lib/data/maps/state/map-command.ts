@@ -34,6 +34,7 @@ export class MapCommand {
   readonly prefix: Slot;
   readonly value: Slot;
   readonly ifRevision: Slot;
+  readonly unexpired: Slot;
   readonly ttl: Slot;
   readonly ifLock: Slot;
   readonly keepTtl: Slot;
@@ -53,6 +54,7 @@ export class MapCommand {
     this.prefix = this.reader.slot('prefix').copyTo(this.key.bytes, this.#name);
     this.value = this.reader.slot('value');
     this.ifRevision = this.reader.slot('ifRevision');
+    this.unexpired = this.reader.slot('unexpired');
     this.ttl = this.reader.slot('ttlMs');
     this.ifLock = this.reader.slot('ifLock');
     this.keepTtl = this.reader.slot('keepTtl');

@@ -410,8 +410,9 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #readEntries(entries: KeyedReader, op: number, out: ByteWriter, meta: ChangeMeta): number {
     if (!this.#command.completeKey(op === MapOp.get ? this.#command.keyInMap : this.#command.prefix))
       return this.#command.reader.refuse(out, ZERO_IN_NAME);
+    const { unexpired } = this.#command;
     return op === MapOp.get
-      ? getEntry(entries, this.#command.key, out)
+      ? getEntry(entries, this.#command.key, out, unexpired.isGiven && unexpired.number === 1 ? meta.timeMs : 0)
       : listEntries(entries, op, this.#command.key, this.#command.reader, out, meta.revision);
   }
 

@@ -15,9 +15,9 @@ import { type EntryKey, rangeOf, TIME_BYTES, writeEnd } from './map-entries.ts';
 
 /* The queries that read entries, of the present or of a view. */
 
-/** Writes `[revision, endMs or nil, value]`. */
-export function getEntry(entries: KeyedReader, { bytes, end }: EntryKey, out: ByteWriter): number {
-  if (!entries.find(bytes, TIME_BYTES, end)) {
+/** Writes `[revision, endMs or nil, value]`. With `nowMs`, an entry that has expired by then is not found. */
+export function getEntry(entries: KeyedReader, { bytes, end }: EntryKey, out: ByteWriter, nowMs = 0): number {
+  if (!entries.find(bytes, TIME_BYTES, end) || (nowMs > 0 && hasExpired(entries, nowMs))) {
     writeNil(out);
     return Status.notFound;
   }
@@ -27,6 +27,11 @@ export function getEntry(entries: KeyedReader, { bytes, end }: EntryKey, out: By
   writeEnd(out, getU64(entry.page, entry.headAt + 8));
   entry.copyValue(out);
   return Status.ok;
+}
+
+function hasExpired({ entry }: KeyedReader, nowMs: number): boolean {
+  const endMs = getU64(entry.page, entry.headAt + 8);
+  return endMs !== 0 && endMs <= nowMs;
 }
 
 /** Answers the `list`, `listBack` or `listUpTo` that `reader` has read: `[revision, more, [[key, revision, endMs or nil, value], …]]`. */

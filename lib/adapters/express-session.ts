@@ -1,0 +1,118 @@
+/**
+ * `cordwood/express-session`: a store for express-session and @fastify/session. See docs/moving-from-redis.md.
+ *
+ * @module cordwood/express-session
+ */
+import session, { type SessionData } from 'express-session';
+import { type Client, CordwoodError, type ReplicatedMap } from '../client/index.ts';
+import { checkOptions, flag, type Rules } from '../util/check-options.ts';
+import { ANY_TEXT, CLIENT, lifetime, originalKey, type Stored, storedKey, storedName, withKey } from './shared.ts';
+
+/** Options of a `SessionStore`. They have the names and units of connect-redis. */
+export interface SessionStoreOptions {
+  readonly client: Client;
+  /** The sessions are in the map `session:PREFIX`. Default `sess`. */
+  readonly prefix?: string | undefined;
+  /** The lifetime in seconds of a session whose cookie has none; default one day. A function decides for all sessions. */
+  readonly ttl?: number | ((data: SessionData) => number) | undefined;
+  /** A request that does not change its session does not prolong it either. */
+  readonly disableTouch?: boolean | undefined;
+}
+
+const RULES: Rules<SessionStoreOptions> = {
+  client: CLIENT,
+  prefix: ANY_TEXT,
+  ttl: { form: 'seconds above 0, or a function', fits: (ttl) => typeof ttl === 'function' || Number(ttl) > 0 },
+  disableTouch: flag,
+};
+/** A touch is a synced write. It is left out if it would gain less than this share of the lifetime, and less than this time. */
+const SLACK = { share: 0.05, ms: 60_000 };
+
+/**
+ * Keeps sessions as JSON. Without a majority, a request that has a session fails after the client's timeout.
+ *
+ * @example
+ * app.use(session({ store: new SessionStore({ client }), secret, resave: false, saveUninitialized: false }));
+ */
+export class SessionStore extends session.Store {
+  readonly #map: ReplicatedMap<Stored<string>>;
+  readonly #options: SessionStoreOptions;
+
+  constructor(options: SessionStoreOptions) {
+    super();
+    checkOptions(options, RULES);
+    this.#options = options;
+    this.#map = options.client.map(storedName('session', options.prefix ?? 'sess'), { grace: false });
+  }
+
+  get(id: string, done?: (error: unknown, data?: SessionData | null) => void): Promise<SessionData | null | undefined> {
+    return answer(done, async () => {
+      const stored = await this.#map.get(storedKey(id));
+      return stored === undefined ? null : (JSON.parse(stored[0]) as SessionData);
+    });
+  }
+
+  set(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
+    return answer(done, async () => {
+      const leftMs = this.#leftMs(data);
+      if (leftMs > 0) await this.#map.put(storedKey(id), withKey(id, JSON.stringify(data)), { ttlMs: lifetime(leftMs) });
+      else await this.#map.delete(storedKey(id));
+    });
+  }
+
+  /** Prolongs a session. It neither brings back one that has ended, nor undoes a change by another request. */
+  override touch(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
+    return answer(done, async () => {
+      const entry = this.#options.disableTouch === true ? undefined : await this.#map.entry(storedKey(id));
+      if (entry === undefined) return;
+      const ttlMs = lifetime(this.#leftMs(data));
+      if (Math.abs(Date.now() + ttlMs - (entry.endMs ?? 0)) < Math.min(ttlMs * SLACK.share, SLACK.ms)) return;
+      await this.#map.put(entry.key, entry.value, { ttlMs, ifRevision: entry.revision }).catch((error: unknown) => {
+        if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
+      });
+    });
+  }
+
+  destroy(id: string, done?: (error?: unknown) => void): Promise<void> {
+    return answer(done, async () => void (await this.#map.delete(storedKey(id))));
+  }
+
+  override clear(done?: (error?: unknown) => void): Promise<void> {
+    return answer(done, async () => void (await this.#map.clear()));
+  }
+
+  override length(done?: (error: unknown, length?: number) => void): Promise<number | undefined> {
+    return answer(done, async () => (await this.ids())!.length);
+  }
+
+  ids(done?: (error: unknown, ids?: string[]) => void): Promise<string[] | undefined> {
+    return answer(done, () => this.#each((id) => id));
+  }
+
+  /** Lists all sessions, each with its `id`. */
+  override all(done?: (error: unknown, all?: SessionData[]) => void): Promise<SessionData[] | undefined> {
+    return answer(done, () => this.#each((id, json) => ({ ...(JSON.parse(json) as SessionData), id })));
+  }
+
+  async #each<T>(pick: (id: string, json: string) => T): Promise<T[]> {
+    const all: T[] = [];
+    for await (const entry of this.#map.list()) all.push(pick(originalKey(entry), entry.value[0]));
+    return all;
+  }
+
+  #leftMs(data: SessionData): number {
+    const { ttl = 86_400 } = this.#options;
+    if (typeof ttl === 'function') return ttl(data) * 1000;
+    const expires = (data as Partial<SessionData>).cookie?.expires;
+    return expires ? new Date(expires).getTime() - Date.now() : ttl * 1000;
+  }
+}
+
+/** Gives the outcome of `work` to `done`, or without a callback to the promise. */
+function answer<T>(done: ((error: unknown, result?: T) => void) | undefined, work: () => Promise<T>): Promise<T | undefined> {
+  if (done === undefined) return work();
+  return work().then(
+    (result) => void done(null, result),
+    (error: unknown) => void done(error),
+  );
+}

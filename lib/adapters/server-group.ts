@@ -1,0 +1,136 @@
+import { randomUUID } from 'node:crypto';
+import { types } from 'node:util';
+import { type Client, CordwoodError, type ReplicatedMap, type Topic } from '../client/index.ts';
+import { retry } from '../client/retry.ts';
+import { systemRuntime } from '../util/runtime.ts';
+
+/** JSON, in which each binary value is `mark` and its position in `binaries`. */
+interface Packed {
+  readonly json: string;
+  readonly mark: string;
+  readonly binaries: Uint8Array[];
+}
+
+type Note = { readonly from: string; readonly to?: string | undefined } & (
+  | ({ readonly kind: 'message' } & Packed)
+  | { readonly kind: 'call' | 'here'; readonly round: number }
+  | { readonly kind: 'removed' }
+);
+
+export interface GroupOptions {
+  readonly id: string;
+  readonly silenceMs: number;
+  readonly onMessage: (message: unknown) => void;
+  readonly onError: (error: unknown) => void;
+}
+
+/**
+ * Servers that send each other messages over the topic `name`. The map `name` lists them. They send no heartbeats: whoever
+ * needs their number calls the roll, and removes those that stay silent. It tells all that it has, so that one that was only
+ * slow lists itself again.
+ */
+export class ServerGroup {
+  readonly #topic: Topic<Note>;
+  readonly #members: ReplicatedMap<null>;
+  readonly #options: GroupOptions;
+  readonly #left = new AbortController();
+  readonly #joined: Promise<unknown>;
+  readonly #rounds = new Map<number, (from: string) => void>();
+  #lastRound = 0;
+
+  constructor(client: Client, name: string, options: GroupOptions) {
+    this.#topic = client.topic(name);
+    this.#members = client.map(name);
+    this.#options = options;
+    this.#joined = this.#join();
+    // Each start removes the servers that were killed, so the list does not grow.
+    this.#joined.then(() => this.count()).catch(this.#report);
+  }
+
+  async #join(): Promise<void> {
+    const { signal } = this.#left;
+    const onMissed = (): void => this.#report(new Error('this server has fallen behind, and has missed events'));
+    const subscription = await retry(systemRuntime, signal, () => this.#topic.subscribe((note) => this.#receive(note), { signal, onMissed }));
+    subscription.signal.addEventListener('abort', () => this.#report(subscription.signal.reason));
+    await retry(systemRuntime, signal, () => this.#members.put(this.#options.id, null, { signal }));
+  }
+
+  async leave(): Promise<void> {
+    this.#left.abort();
+    // If this fails, the next roll call does it.
+    await this.#members.delete(this.#options.id).catch(() => undefined);
+  }
+
+  /** Sends a message to all others, or to one. It is copied before this returns. Failures go to `onError`. */
+  async send(message: unknown, to?: string): Promise<void> {
+    try {
+      await this.#topic.publish({ kind: 'message', from: this.#options.id, to, ...pack(message) });
+    } catch (error) {
+      this.#options.onError(error);
+    }
+  }
+
+  /** Resolves to the number of servers that answer, including this one. */
+  async count(): Promise<number> {
+    const { id, silenceMs } = this.#options;
+    const silent = new Set<string>();
+    for await (const { key } of this.#members.list()) if (key !== id) silent.add(key);
+    if (silent.size === 0) return 1;
+    await this.#joined;
+    const heard = new Set([id]);
+    const round = ++this.#lastRound;
+    let cancel = (): void => undefined;
+    await new Promise<void>((resolve, reject) => {
+      this.#rounds.set(round, (from) => {
+        heard.add(from);
+        if (silent.delete(from) && silent.size === 0) resolve();
+      });
+      this.#topic.publish({ kind: 'call', from: id, round }).then(() => {
+        cancel = systemRuntime.timer(silenceMs, resolve, true);
+      }, reject);
+    }).finally(() => {
+      cancel();
+      this.#rounds.delete(round);
+    });
+    if (silent.size > 0 && !this.#left.signal.aborted) {
+      await Promise.all([...silent].map((key) => this.#members.delete(key)));
+      await this.#topic.publish({ kind: 'removed', from: id });
+    }
+    return heard.size;
+  }
+
+  #receive(note: Note): void {
+    const { id, onMessage } = this.#options;
+    if (note.from === id || (note.to ?? id) !== id) return;
+    if (note.kind === 'message') onMessage(unpack(note));
+    else if (note.kind === 'removed') this.#members.put(id, null).catch(this.#report);
+    else if (note.kind === 'here') this.#rounds.get(note.round)?.(note.from);
+    else this.#topic.publish({ kind: 'here', from: id, to: note.from, round: note.round }).catch(this.#report);
+  }
+
+  readonly #report = (error: unknown): void => {
+    const isClosed = this.#left.signal.aborted || (CordwoodError.is(error) && error.code === 'CLOSED');
+    if (!isClosed) this.#options.onError(error);
+  };
+}
+
+function pack(message: unknown): Packed {
+  const binaries: Uint8Array[] = [];
+  let mark = '';
+  const json = JSON.stringify(message, function (this: Record<string, unknown>, key, value: unknown) {
+    // For a Buffer, `value` is what its `toJSON` has returned.
+    const given = ArrayBuffer.isView(this[key]) ? this[key] : value;
+    const view = types.isAnyArrayBuffer(given) ? new Uint8Array(given) : given;
+    if (!ArrayBuffer.isView(view)) return value;
+    mark ||= randomUUID();
+    return `${mark}${binaries.push(new Uint8Array(view.buffer, view.byteOffset, view.byteLength)) - 1}`;
+  });
+  return { json, mark, binaries };
+}
+
+function unpack({ json, mark, binaries }: Packed): unknown {
+  if (mark === '') return JSON.parse(json);
+  return JSON.parse(json, (_, value: unknown) =>
+    typeof value === 'string' && value.startsWith(mark) ? binaries[Number(value.slice(mark.length))] : value,
+  );
+}

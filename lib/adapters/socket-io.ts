@@ -1,0 +1,119 @@
+/**
+ * `cordwood/socket.io`: an adapter for Socket.IO 4. See docs/moving-from-redis.md.
+ *
+ * @module cordwood/socket.io
+ */
+import { Adapter, type BroadcastOptions, ClusterAdapter, type ClusterMessage, type ClusterResponse, MessageType } from 'socket.io-adapter';
+import type { Client } from '../client/index.ts';
+import { callback, checkOptions, wholeNumber } from '../util/check-options.ts';
+import { isolated } from '../util/listeners.ts';
+import { warnOnce } from '../util/warn-once.ts';
+import { ServerGroup } from './server-group.ts';
+import { ANY_TEXT, CLIENT, storedKey } from './shared.ts';
+
+/** Options of `createAdapter`. */
+export interface SocketAdapterOptions {
+  /** Keeps the servers of several apps apart. */
+  readonly key?: string | undefined;
+  /** `fetchSockets` and acknowledgements go on without a server that does not answer for this long. Default 3000. */
+  readonly silenceMs?: number | undefined;
+  /** Called if an event may not have reached the other servers, or this one. Default: a process warning. */
+  readonly onError?: ((error: unknown) => void) | undefined;
+}
+
+/**
+ * Lets rooms, broadcasts and acknowledgements reach the sockets of all servers. A server's own sockets get an event at once,
+ * also without a majority. The others miss it if there is no majority within the client's timeout.
+ *
+ * @example
+ * const io = new Server(httpServer, { adapter: createAdapter(client) });
+ */
+export function createAdapter(client: Client, options: SocketAdapterOptions = {}): (namespace: { readonly name: string }) => Adapter {
+  checkOptions({ client }, { client: CLIENT });
+  checkOptions(options, { key: ANY_TEXT, silenceMs: wholeNumber(1, 600_000), onError: callback });
+  // Socket.IO calls it with `new`.
+  return function (namespace) {
+    return new CordwoodAdapter(namespace, client, options);
+  };
+}
+
+const MAX_NAME_BYTES = 200;
+
+/** The base class would serve local sockets only after the commit, when they may have left their rooms or had later events. */
+class CordwoodAdapter extends ClusterAdapter {
+  readonly #group: ServerGroup;
+
+  constructor(namespace: { readonly name: string }, client: Client, { key = '', silenceMs = 3000, onError = warn }: SocketAdapterOptions) {
+    super(namespace);
+    this.#group = new ServerGroup(client, `socket.io:${storedKey(`${key}#${namespace.name}`, MAX_NAME_BYTES)}`, {
+      id: this.uid,
+      silenceMs,
+      onMessage: (message) => this.#receive(message as ClusterMessage),
+      onError: (error) => isolated(() => onError(error)),
+    });
+  }
+
+  override close(): Promise<void> {
+    return this.#group.leave();
+  }
+
+  /** Socket.IO does not catch a rejection. With a number that is never reached, its request times out. */
+  override serverCount(): Promise<number> {
+    return this.#group.count().catch(() => Infinity);
+  }
+
+  override broadcast(packet: unknown, opts: BroadcastOptions): Promise<void> {
+    const sent = this.#tellOthers(MessageType.BROADCAST, opts, { packet });
+    Adapter.prototype.broadcast.call(this, packet, opts);
+    return sent;
+  }
+
+  override addSockets(opts: BroadcastOptions, rooms: string[]): Promise<void> {
+    const sent = this.#tellOthers(MessageType.SOCKETS_JOIN, opts, { rooms });
+    Adapter.prototype.addSockets.call(this, opts, rooms);
+    return sent;
+  }
+
+  override delSockets(opts: BroadcastOptions, rooms: string[]): Promise<void> {
+    const sent = this.#tellOthers(MessageType.SOCKETS_LEAVE, opts, { rooms });
+    Adapter.prototype.delSockets.call(this, opts, rooms);
+    return sent;
+  }
+
+  override disconnectSockets(opts: BroadcastOptions, close: boolean): Promise<void> {
+    const sent = this.#tellOthers(MessageType.DISCONNECT_SOCKETS, opts, { close });
+    Adapter.prototype.disconnectSockets.call(this, opts, close);
+    return sent;
+  }
+
+  override fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
+    return opts.flags?.local === true ? Adapter.prototype.fetchSockets.call(this, opts) : super.fetchSockets(opts);
+  }
+
+  protected async doPublish(message: ClusterMessage): Promise<string> {
+    await this.#group.send(message);
+    return '';
+  }
+
+  protected doPublishResponse(to: string, response: ClusterResponse): Promise<void> {
+    return this.#group.send(response, to);
+  }
+
+  async #tellOthers(type: MessageType, { rooms, except = new Set(), flags }: BroadcastOptions, data: object): Promise<void> {
+    if (flags?.local === true) return;
+    const message = { type, data: { ...data, opts: { rooms: [...rooms], except: [...except], flags } } };
+    await this.publishAndReturnOffset(message as ClusterMessage);
+  }
+
+  #receive(message: ClusterMessage): void {
+    if (message.type === MessageType.BROADCAST && message.data.requestId === undefined) {
+      // With `connectionStateRecovery`, the base class would append an offset that this adapter does not have.
+      const { rooms, except, flags } = message.data.opts;
+      Adapter.prototype.broadcast.call(this, message.data.packet, { rooms: new Set(rooms), except: new Set(except), flags });
+    } else this.onMessage(message);
+  }
+}
+
+function warn(error: unknown): void {
+  warnOnce('CORDWOOD_ADAPTER', `Socket.IO's events may not reach all servers: ${String(error)}`);
+}

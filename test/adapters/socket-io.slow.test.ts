@@ -1,0 +1,64 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { Server, type Socket } from 'socket.io';
+import { io } from 'socket.io-client';
+import t from 'tap';
+import { createAdapter } from '../../lib/adapters/socket-io.ts';
+import { Client } from '../../lib/index.ts';
+import { startTestNode } from '../../lib/testing/index.ts';
+import { until } from '../support/until.ts';
+
+const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
+
+/** Starts a server with one socket. */
+async function replica(): Promise<{ own: Client; server: Server; socket: Socket; heard: unknown[][]; errors: unknown[] }> {
+  const http = createServer().listen(0, '127.0.0.1');
+  await once(http, 'listening');
+  const [own, heard, errors] = [Client.local(node), [] as unknown[][], [] as unknown[]];
+  const server = new Server(http, { adapter: createAdapter(own, { onError: (error) => errors.push(error) }) });
+  const browser = io(`http://127.0.0.1:${(http.address() as AddressInfo).port}`, { transports: ['websocket'] });
+  browser.onAny((...event: unknown[]) => heard.push(event));
+  browser.on('echo', (value: unknown, answer: (value: unknown) => void) => answer(value));
+  t.teardown(async () => {
+    browser.close();
+    await server.close();
+  });
+  return { own, server, heard, errors, socket: await new Promise((resolve) => server.on('connection', resolve)) };
+}
+
+const [here, there, doomed] = await Promise.all([replica(), replica(), replica()]);
+const members = client.map('socket.io:#/');
+await until('all servers to be listed', async () => (await members.count()) === 3);
+
+t.test('events keep their order, and carry whatever Socket.IO can send', async (t) => {
+  here.server.socketsJoin('game');
+  here.server.to('game').emit('over');
+  here.server.socketsLeave('game');
+  here.server.to('game').emit('nobody');
+  here.socket.emit('direct');
+  here.server.emit('odd', new ArrayBuffer(2), { in: [Buffer.of(7)], error: new Error('no') }, '\ud83d', new Date(0));
+  await until('the last event', () => [here, there].every(({ heard }) => heard.at(-1)?.[0] === 'odd'));
+  const odd = ['odd', Buffer.alloc(2), { in: [Buffer.of(7)], error: {} }, '\ud83d', new Date(0).toJSON()];
+  t.strictSame(here.heard, [['over'], ['direct'], odd]);
+  t.strictSame(there.heard, [['over'], odd]);
+});
+
+t.test('requests are answered by all servers', async (t) => {
+  t.strictSame(await here.server.timeout(10_000).emitWithAck('echo', Buffer.of(1)), Array(3).fill(Buffer.of(1)));
+  t.equal((await here.server.fetchSockets()).length, 3);
+  for (const { server } of [there, doomed]) server.on('ask', (answer: (n: number) => void) => answer(1));
+  t.strictSame(await here.server.serverSideEmitWithAck('ask'), [1, 1]);
+});
+
+t.test('a server that is cut off serves its own sockets, and the others go on without it', async (t) => {
+  await doomed.own.close();
+  doomed.server.emit('alone');
+  await until('the event', () => doomed.heard.at(-1)?.[0] === 'alone');
+  t.match(doomed.errors, [{ code: 'CLOSED' }]);
+  t.equal((await doomed.server.local.fetchSockets()).length, 1);
+  await t.rejects(doomed.server.timeout(10).fetchSockets(), /timeout reached/);
+  t.equal((await here.server.fetchSockets()).length, 2);
+  t.equal(await members.count(), 2);
+  t.strictSame([...here.errors, ...there.errors], []);
+});

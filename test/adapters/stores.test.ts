@@ -1,0 +1,128 @@
+// The stores under the real libraries. `npm run test:apps` adds Keyv's own suite, Fastify and NestJS.
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import express from 'express';
+import { rateLimit } from 'express-rate-limit';
+import session, { type SessionData } from 'express-session';
+import { Keyv } from 'keyv';
+import flexible from 'rate-limiter-flexible';
+import t, { type Test } from 'tap';
+import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
+import { SessionStore } from '../../lib/adapters/express-session.ts';
+import { KeyvCordwood } from '../../lib/adapters/keyv.ts';
+import { RateLimiterCordwood } from '../../lib/adapters/rate-limiter-flexible.ts';
+import { storedKey } from '../../lib/adapters/shared.ts';
+import { Client } from '../../lib/index.ts';
+import { startTestNode } from '../../lib/testing/index.ts';
+
+const { client, node, clock } = await startTestNode({ after: (close) => t.teardown(close) });
+const KEYS = ['', 'a', 'a\0b', 'ü'.repeat(2000), '\ud83d', '\ud83e', '😀', storedKey('')];
+const lasting = (ms: number): SessionData => ({ cookie: { originalMaxAge: ms, expires: new Date(Date.now() + ms) } });
+
+async function serve(t: Test, app: express.Express): Promise<string> {
+  const server = app.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.teardown(() => server.close().closeAllConnections());
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+t.test('a touch writes only if it gains time, and brings back nothing', async (t) => {
+  const store = new SessionStore({ client, prefix: 'touch' });
+  const map = client.map('session:touch');
+  await store.set('s', lasting(86_400_000));
+  const first = (await map.entry('s'))!;
+  await store.touch('s', lasting(86_400_000));
+  t.strictSame(await map.entry('s'), first);
+  await store.touch('s', lasting(2 * 86_400_000));
+  t.ok((await map.entry('s'))!.endMs! > first.endMs! + 86_000_000);
+  t.strictSame(await map.get('s'), first.value);
+  await Promise.all([store.touch('s', lasting(3 * 86_400_000)), store.destroy('s')]);
+  t.equal(await store.get('s'), null);
+});
+
+t.test('sessions take any id, and end with their cookies', async (t) => {
+  const store = new SessionStore({ client, prefix: '' });
+  for (const id of KEYS) await store.set(id, lasting(600_000));
+  await store.set('past', lasting(-1));
+  t.strictSame((await store.ids())!.sort(), KEYS.toSorted());
+  await clock.advance(600_001);
+  t.equal(await store.length(), 0);
+});
+
+t.test('two servers share logins and a rate limit', async (t) => {
+  const urls = await Promise.all(
+    [1, 2].map(() =>
+      serve(t, express()
+        .get('/limited', rateLimit({ windowMs: 3_600_000, limit: 10, store: new RateLimitStore({ client }) }), (_, reply) => reply.end())
+        .use(session({ store: new SessionStore({ client }), secret: 's', resave: false, saveUninitialized: false }))
+        .get('/in', (request, reply) => reply.json(Object.assign(request.session, { user: 'ann \ud83d' })))
+        .get('/out', (request, reply) => request.session.destroy(() => reply.json({})))
+        .get('/me', (request, reply) => reply.json(request.session))),
+    ),
+  );
+  const login = await fetch(`${urls[0]}/in`);
+  await login.text();
+  const headers = { cookie: login.headers.get('set-cookie')!.split(';')[0]! };
+  const userAt = async (url: string): Promise<unknown> => ((await (await fetch(url, { headers })).json()) as { user?: string }).user;
+  t.equal(await userAt(`${urls[1]}/me`), 'ann \ud83d');
+  await userAt(`${urls[1]}/out`);
+  t.equal(await userAt(`${urls[0]}/me`), undefined);
+  const answers = await Promise.all(Array.from({ length: 30 }, (_, i) => fetch(`${urls[i % 2]}/limited`)));
+  t.equal(answers.filter(({ ok }) => ok).length, 10);
+});
+
+t.test('refunds never leave less than nothing', async (t) => {
+  const store = new RateLimitStore({ client, prefix: 'refund' });
+  store.init({ windowMs: 600_000.5 });
+  for (const key of KEYS) t.match(await store.increment(key), { totalHits: 1 });
+  await Promise.all(Array.from({ length: 30 }, () => store.increment('a').then(() => store.decrement('a'))));
+  t.match(await store.get('a'), { totalHits: 1, resetTime: Date });
+  await clock.advance(600_002);
+  await store.decrement('a');
+  t.equal(await store.get('a'), undefined);
+  t.match(await store.increment('a'), { totalHits: 1 });
+});
+
+t.test('Keyv takes any key, value and lifetime', async (t) => {
+  const keyv = new Keyv({ store: new KeyvCordwood(client), namespace: 'n'.repeat(300), useKeyPrefix: false });
+  const other = new Keyv(new KeyvCordwood(client));
+  await other.set('a', 1);
+  const values = new Map(KEYS.map((key) => [key, { key, bytes: Buffer.from(key) }]));
+  for (const [key, value] of values) t.equal(await keyv.set(key, value, key === 'a' ? 1e18 : 600_000.5), true);
+  const listed = new Map<unknown, unknown>();
+  for await (const [key, value] of keyv.iterator!(undefined)) listed.set(key, value);
+  t.strictSame(listed, values);
+  await clock.advance(600_002);
+  t.strictSame(await keyv.get(['a', '']), [values.get('a'), undefined]);
+  await keyv.clear();
+  t.strictSame([await keyv.has('a'), await other.get('a')], [false, 1]);
+});
+
+t.test('rate-limiter-flexible consumes, rewards and blocks', async (t) => {
+  const limiter = new RateLimiterCordwood({ storeClient: client, points: 5, duration: 600, blockDuration: 3600 });
+  for (const key of KEYS) t.match(await limiter.consume(key, 2), { remainingPoints: 3, isFirstInDuration: true });
+  t.match(await limiter.reward('a'), { consumedPoints: 1 });
+  const tries = await Promise.allSettled(Array.from({ length: 20 }, () => limiter.consume('b')));
+  t.equal(tries.filter(({ status }) => status === 'fulfilled').length, 5);
+  await limiter.block('c', 0);
+  await clock.advance(601_000);
+  t.equal(await limiter.get('a'), null);
+  t.ok((await limiter.consume('b').then(() => null, (refusal: unknown) => refusal)) instanceof flexible.RateLimiterRes);
+  t.match(await limiter.get('c'), { consumedPoints: 6, msBeforeNext: -1 });
+  t.strictSame([await limiter.delete('c'), await limiter.delete('c')], [true, false]);
+});
+
+t.test('each library learns of a failure in its own way', async (t) => {
+  const closed = Client.local(node);
+  await closed.close();
+  const keyv = new Keyv(new KeyvCordwood(closed));
+  const errors: unknown[] = [];
+  keyv.on('error', (error) => errors.push(error));
+  t.strictSame([await keyv.get('a'), await keyv.set('a', 1), errors.length], [undefined, false, 2]);
+  t.match(await new Promise((done) => void new SessionStore({ client: closed }).get('s', done)), { code: 'CLOSED' });
+  await t.rejects(new RateLimitStore({ client: closed }).increment('a'), { code: 'CLOSED' });
+  const rule = { points: 2, duration: 600 };
+  const insuranceLimiter = new flexible.RateLimiterMemory(rule);
+  t.match(await new RateLimiterCordwood({ ...rule, storeClient: closed, insuranceLimiter }).consume('a'), { remainingPoints: 1 });
+  t.throws(() => new KeyvCordwood('redis://' as never), { code: 'BAD_OPTION' });
+});

@@ -1,0 +1,31 @@
+import t from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
+import { Listing } from '../../../lib/data/bullmq/state/calls.ts';
+import { Client } from '../../../lib/index.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+
+for (const namespace of [undefined, 'shop'])
+  t.test(`the leader removes a silent worker, and no other: ${namespace ?? 'no'} namespace`, async (t) => {
+    const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine() });
+    const within = async <T>(ms: number, call: Promise<T>): Promise<T> => (await Promise.all([call, simulation.run(ms)]))[0];
+    await simulation.run(3000);
+    const follower = simulation.nodes.find((node) => node !== simulation.leader)!;
+    const connection = BullConnection.of(Client.local(follower.node!, { namespace, runtime: follower.runtime }));
+    const enter = (id: string, forMs: number): Promise<unknown> => within(200, connection.send('announce', 'q', [id, '', forMs], {}));
+    const report = (id: string): Promise<boolean> => connection.reportPresence('q', id, new AbortController().signal);
+    const listedAfter = async (reports: number): Promise<string[]> => {
+      for (let i = 0; i < reports; i++) {
+        t.equal(await within(Listing.reportMs, report('alive')), true);
+        if (i % 2 === 0) await enter('earlier release', Listing.briefMs);
+      }
+      return (await within(200, connection.ask('clients', 'q', [], {}))).map(([id]) => id);
+    };
+    for (const id of ['alive', 'dead']) await enter(id, Listing.longMs);
+    t.strictSame(await listedAfter(6), ['alive', 'earlier release']);
+    t.equal(await within(200, report('dead')), false, 'it learns that it must list itself again');
+    await enter('dies with the leader', Listing.longMs);
+    simulation.leader!.crash(false);
+    await simulation.run(3000);
+    t.strictSame(await listedAfter(6), ['alive', 'earlier release']);
+  });
