@@ -2,6 +2,7 @@
 export type * from '../node/index.ts';
 export { ErrorCodes, type ErrorCode } from '../../protocol/errors.ts';
 export { startServer } from '../built-in/server.ts';
+export { createDashboard, type Dashboard, type DashboardOptions } from '../built-in/dashboard.ts';
 export type { Server } from './server.ts';
 export type { AuditSettings } from './access/access.ts';
 export type { ReloadOutcome } from './server-options.ts';

@@ -48,6 +48,8 @@ export interface ServerOptions {
   readonly allowedHosts?: readonly string[] | undefined;
   /** The file that defines who may do what (docs/security.md). Without it, everybody may do everything. */
   readonly auth?: string | undefined;
+  /** @internal The text of such a file, for a port that only this process uses. The node does not report on that port. */
+  readonly privateAuth?: string | undefined;
   /** A file for the audit log: who did what, when and from where. */
   readonly audit?: string | AuditSettings | undefined;
   /**
@@ -70,6 +72,7 @@ const RULES: Rules<ServerOptions> = {
   limits: object,
   allowedHosts: filledTexts('a list of host names'),
   auth: filledText,
+  privateAuth: filledText,
   audit: { form: 'a path or an object', fits: (value) => filledText.fits(value) || object.fits(value) },
   proxyFrom: filledTexts('a list of networks'),
   tls: object,

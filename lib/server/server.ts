@@ -22,6 +22,7 @@ import {
   loadRestLater,
   type ProtocolImports,
 } from './load-protocols.ts';
+import { readIdentities } from './access/identities.ts';
 import { reportClients } from './metrics/server-counts.ts';
 import type { Statsd } from './metrics/statsd.ts';
 import { checkServerOptions, type ReloadOutcome, type ServerOptions } from './server-options.ts';
@@ -65,11 +66,12 @@ export async function openServer(
   if (loadsLater) findPackages();
   else await loadAll(dataTypes, imports);
   const log = new ServerLog(options.logger);
-  const { auth, audit, tls: given } = options;
+  const { auth, privateAuth, audit, tls: given } = options;
   const tls = given === undefined ? null : await ServerTls.open(given, auth !== undefined, log);
   let access: Access | null = null;
   try {
-    if (auth !== undefined || audit !== undefined) access = await Access.open(auth, options);
+    if (privateAuth !== undefined) access = await Access.open(undefined, { fixed: readIdentities(privateAuth) });
+    else if (auth !== undefined || audit !== undefined) access = await Access.open(auth, options);
   } catch (error) {
     tls?.close();
     throw error;
@@ -171,9 +173,11 @@ class ClientServer extends ServerState implements Server {
       for (const connection of this.#connections) connection.tellLeader(this.node.leader);
     });
     if (stopLevelNews !== undefined) this.#stops.push(stopLevelNews);
+    if (this.options.privateAuth === undefined) {
     this.#reportProblems();
     this.#recordReloads();
     reportClients(this.node, this);
+}
     // If the port of a failed node stayed open, its clients would be refused forever although other nodes could serve
     // them.
     void this.node.closed?.then(() => this.close());

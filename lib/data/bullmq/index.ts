@@ -6,6 +6,7 @@ import { BULL_OP } from './state/calls.ts';
 /** It has no table: its only client is BullMQ, through `public.ts`. */
 export const bullmq: DataType = defineDataType({
   name: 'bullmq',
+  panel: 'lib/data/bullmq/panel.js',
   part: () => new BullPart(),
   // Without the last byte, which stands for the input.
   renewal: encodeValue([BULL_OP, 'extendLocks', null]).subarray(0, -1),

@@ -7,9 +7,14 @@ import { jsonReply } from '../../server/http/http-reply.ts';
 import type { Request } from '../../server/http/http-request.ts';
 import type { Route } from '../../server/http/http-routes.ts';
 import { decoded } from '../../server/http/operation-routes.ts';
-import { BULL_OP, List } from './state/calls.ts';
+import type { JobPage, JobRow, ShownJob } from './shown-jobs.ts';
+import { BULL_OP, List, LISTS, type StoredJob } from './state/calls.ts';
 import { refuseStray } from '../../server/http/request-fields.ts';
 
+const STATES: readonly string[] = LISTS.slice(0, List.schedulers);
+const MAX_ROWS = 100;
+const MAX_REASON_LENGTH = 300;
+const LOG_LINES = 100;
 const AS_NEW = { lifo: false, resetsMade: true, resetsStarted: true };
 
 /** What somebody on call does to a queue of BullMQ, whose name includes its prefix. Programs use BullMQ itself. */
@@ -20,6 +25,8 @@ export function routes(): Route[] {
       if (!Number.isInteger(limit) || limit < 1) throw malformed('limit must be a whole number from 1 up');
       return { jobs: await send(request, 'failures', limit) };
     }),
+    route('GET', 'jobs', listJobs, ['state', 'start', 'limit']),
+    route('GET', 'jobs/:id', showJob, []),
     route('POST', 'pause', async (request) => send(request, 'pause', true).then(() => ({ paused: true }))),
     route('POST', 'resume', async (request) => send(request, 'pause', false).then(() => ({ paused: false }))),
     route('POST', 'failed/retry', async (request) => {
@@ -35,6 +42,43 @@ export function routes(): Route[] {
   ];
 }
 
+/** Jobs that have ended come newest first, and the others in the order in which they will run. */
+async function listJobs(request: Request): Promise<JobPage> {
+  const { query } = request;
+  const list = STATES.indexOf(query.get('state') ?? 'wait');
+  const [start, limit] = [Number(query.get('start') ?? 0), Number(query.get('limit') ?? 20)];
+  if (list < 0) throw malformed(`state must be one of ${STATES.join(', ')}`);
+  if (!Number.isSafeInteger(start) || start < 0) throw malformed('start must be a whole number from 0 up');
+  if (!Number.isInteger(limit) || limit < 1 || limit > MAX_ROWS) throw malformed(`limit must be a whole number from 1 to ${MAX_ROWS}`);
+  const hasEnded = list === List.failed || list === List.completed;
+  const counts = (await send(request, 'counts', null)) as number[];
+  const [ids] = (await send(request, 'ids', [list], start, start + limit - 1, hasEnded)) as [string[]];
+  const jobs: JobRow[] = [];
+  // One at a time, because each may have megabytes of data.
+  for (const id of ids) {
+    const job = (await send(request, 'job', id)) as StoredJob | null;
+    if (job !== null) jobs.push(rowOf(job));
+  }
+  return { counts: Object.fromEntries(STATES.map((state, i) => [state, counts[i]!])), jobs };
+}
+
+async function showJob(request: Request): Promise<ShownJob> {
+  const id = decoded(request.segments[4]!);
+  const [job, list, [logs]] = (await Promise.all([
+    send(request, 'job', id),
+    send(request, 'state', id),
+    send(request, 'logs', id, -LOG_LINES, -1, false, true),
+  ])) as [StoredJob | null, List | null, [string[]]];
+  if (job === null || list === null) throw new CordwoodError('NOT_FOUND', `there is no job ${JSON.stringify(id)}`);
+  const { 2: data, 3: options, 11: result, 12: details } = job;
+  const { progress, stacktrace, failedReason: reason } = details ?? {};
+  return { ...rowOf(job), reason, state: LISTS[list], data, options, progress, result: result ?? undefined, stacktrace, logs };
+}
+
+function rowOf({ 0: id, 1: name, 4: addedMs, 8: attempts, 10: finishedMs, 12: details }: StoredJob): JobRow {
+  return { id, name, attempts, addedMs, finishedMs: finishedMs || undefined, reason: details?.failedReason?.slice(0, MAX_REASON_LENGTH) };
+}
+
 function idIn(body: Uint8Array): string {
   try {
     const { id } = JSON.parse(Buffer.from(body).toString()) as { id?: unknown };
@@ -45,14 +89,13 @@ function idIn(body: Uint8Array): string {
   throw malformed('the body must be JSON with the id of a job: {"id":"17"}');
 }
 
-function route(method: Route['method'], path: string, answer: (request: Request) => Promise<object>): Route {
+function route(method: Route['method'], path: string, answer: (request: Request) => Promise<object>, known = method === 'GET' ? ['limit'] : []): Route {
   return {
     method,
     path: `/v1/bullmq/:name/${path}`,
     right: method === 'GET' ? 'read' : 'write',
     reaches: 'data',
     handle: async (request) => {
-      const known = method === 'GET' ? ['limit'] : [];
       for (const name of request.query.keys())
         if (!known.includes(name)) refuseStray(name, known, ['id', 'after']);
       return jsonReply(200, await answer(request));

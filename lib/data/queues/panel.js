@@ -1,12 +1,15 @@
 import { asText, Refused } from '../../server/ui/page/api.js';
-import { closeView, openDialog } from '../../server/ui/page/dialog.js';
+import { whenDialogCloses } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
 import { count, counted, duration, moment } from '../../server/ui/page/format.js';
 import { valueOf, valueView } from '../../server/ui/page/names/names.js';
 import { removeButton } from '../../server/ui/page/names/remove.js';
+import { openPage, pageLink } from '../../server/ui/page/page.js';
+import { diagnose } from '../../server/ui/page/queues/diagnosis.js';
 import { askQueue, LONG, openFailures } from '../../server/ui/page/queues/failures.js';
 import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
 
+/** @import { Content } from '../../server/ui/page/element.js' */
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
 
 /** @import { JobAttempt, JobDetails } from './client/job-types.ts' */
@@ -66,25 +69,28 @@ function follow(name, query, rights) {
 }
 
 /**
- * Shows the number of jobs in each state, the jobs of one state or those that were searched for, and the groups.
+ * Shows what is wrong, the number of jobs in each state, the jobs of one state or those that were searched for, and the
+ * groups. If the link names a job, the page has only that.
  *
  * @param {Queue} queue
  * @param {readonly string[]} rights
  * @param {(queue: Queue | null) => void} onNews
  * @param {URLSearchParams} [linked]
  */
-function openQueue({ name, namespace, failed }, rights, onNews, linked) {
+function openQueue({ name, namespace }, rights, onNews, linked) {
   const place = { type: 'queues', name, ...(namespace !== undefined && { namespace }) };
   const ask = (/** @type {string} */ part, options = {}) => askQueue(place, part, options);
   const pathOf = (/** @type {string} */ part) =>
     `v1/queues/${encodeURIComponent(name)}${part}${namespace === undefined ? '' : `?namespace=${encodeURIComponent(namespace)}`}`;
-  const linkTo = (/** @type {Record<string, string>} */ query) =>
-    `#queues/${encodeURIComponent(name)}?${new URLSearchParams({ ...query, ...(namespace !== undefined && { namespace }) })}`;
+  const linkTo = (/** @type {Record<string, string>} */ query) => pageLink('queues', place, query);
+  const [jobId, sought] = [linked?.get('job'), linked?.get('find')];
+  /** @type {Content} */
+  let diagnosis = null;
   const mayWrite = rights.includes('write');
   /** @type {(Queue & { readonly settings: Settings }) | null} */
   let queue = null;
   /** @type {State} */
-  let shown = failed > 0 ? 'failed' : 'waiting';
+  let shown = 'waiting';
   /** @type {{ readonly jobs: readonly Job[], readonly next: number | null }} */
   let page = { jobs: [], next: null };
   /** @type {{ readonly groups: readonly Group[], readonly next: string | null }} */
@@ -109,10 +115,18 @@ function openQueue({ name, namespace, failed }, rights, onNews, linked) {
   const load = async (state = shown) => {
     const parts = ['', `jobs?state=${state}&limit=${PAGE}`, `groups?limit=${PAGE}`, 'jobs?limit=1'];
     const answers = await Promise.all(parts.map((part) => ask(part)));
+    if (!jobId) diagnosis = await diagnose(place, answers[0].failed);
     [queue, page, groups] = answers;
     oldestMs = answers[3].jobs[0]?.pushedMs;
     shown = state;
     onNews(queue);
+  };
+  /** @returns {Promise<State>} the state whose jobs say most about what is wrong */
+  const worstState = async () => {
+    const [counts, delayed] = await Promise.all([ask(''), ask(`jobs?state=delayed&limit=${PAGE}`)]);
+    if (counts.failed > 0) return 'failed';
+    if (delayed.jobs.some((/** @type {Job} */ { reason }) => reason !== undefined)) return 'delayed';
+    return STATES.find(([state]) => counts[state] > 0)?.[0] ?? 'waiting';
   };
   const show = async (/** @type {number} */ id) => {
     const answer = await ask(`jobs/${id}/attempts`, { read: asText });
@@ -198,9 +212,9 @@ function openQueue({ name, namespace, failed }, rights, onNews, linked) {
       ),
       buttons(
         // The button stays, so that a double click does not hit the next one.
-        chosen?.job.id === id
+        !jobId && (chosen?.job.id === id
           ? action('Hide', async () => void (chosen = null), { 'aria-label': `Hide job ${id}` })
-          : action('Show', () => show(id), { 'aria-label': `Show job ${id}` }),
+          : action('Show', () => show(id), { 'aria-label': `Show job ${id}` })),
         mayWrite &&
           job.state === 'failed' &&
           action('Retry', () => change('failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
@@ -237,14 +251,15 @@ function openQueue({ name, namespace, failed }, rights, onNews, linked) {
   const foundView = (/** @type {Found} */ { text, isId, jobs, next }) => [
     h(
       'h3',
-      { id: 'found' },
+      { id: 'found', hidden: isId },
       h('a', { href: linkTo({ [isId ? 'job' : 'find']: text }) }, 'Found for ', h('bdi', null, text)),
     ),
     jobs.length === 0
       ? h(
           'p',
           { role: 'status' },
-          'There is no such job. A job that is done stays only as long as its result is kept.',
+          'There is no such job. It may be done: to keep such jobs for a day, push them with ',
+ h('code', null, '{ keepResultMs: 86_400_000 }'), '.',
         )
       : h('ul', { class: 'names jobs', 'aria-labelledby': 'found' }, jobs.map(jobView)),
     Object.values(next).some((after) => after !== null) &&
@@ -264,7 +279,12 @@ function openQueue({ name, namespace, failed }, rights, onNews, linked) {
   };
 
   const confirmation = { expected: name, label: 'Type the name of the queue to continue' };
-  const attempt = openDialog(name, () => [
+  const byReason = () => {
+    openFailures(place, mayWrite);
+    whenDialogCloses(() => attempt(refresh));
+  };
+  const queueView = () => [
+    diagnosis,
     queue !== null && [
       h('ul', { class: 'names states', 'aria-label': 'Jobs' }, STATES.map(stateView)),
       h('p', { class: 'small' }, settingsText(queue.settings)),
@@ -285,7 +305,7 @@ function openQueue({ name, namespace, failed }, rights, onNews, linked) {
         h('ul', { class: 'names jobs', 'aria-labelledby': 'jobs' }, page.jobs.map(jobView)),
         buttons(
           page.next !== null && action(`Next ${PAGE}`, moreJobs),
-          shown === 'failed' && button('By reason', () => openFailures(place, mayWrite)),
+          shown === 'failed' && button('By reason', byReason),
           mayWrite &&
             shown === 'delayed' &&
             action('Run all retries now', () => change('delayed/promote', 'POST', { onlyRetries: true })),
@@ -299,7 +319,7 @@ function openQueue({ name, namespace, failed }, rights, onNews, linked) {
                 action: 'Discard them',
                 path: pathOf('/failed'),
                 done: 'The failed jobs are gone.',
-                onDone: () => onNews(queue && { ...queue, failed: 0 }),
+                onDone: () => void attempt(refresh),
               }),
             ],
         ),
@@ -309,7 +329,7 @@ function openQueue({ name, namespace, failed }, rights, onNews, linked) {
       h('ul', { class: 'names groups', 'aria-labelledby': 'groups' }, groups.groups.map(groupItem)),
       groups.next !== null && action(`Next ${PAGE} groups`, moreGroups),
     ],
-    closeView(
+    buttons(
       mayWrite &&
         removeButton('Drop this queue …', {
           ...confirmation,
@@ -318,15 +338,23 @@ function openQueue({ name, namespace, failed }, rights, onNews, linked) {
           action: 'Drop it with all jobs',
           path: pathOf(''),
           done: 'The queue is gone.',
-          onDone: () => onNews(null),
+          onDone: () => {
+onNews(null);
+location.hash = '';
+},
         }),
       action('Look again', refresh),
     ),
-  ]);
+  ];
+  const parent = { title: name, link: linkTo(sought ? { find: sought } : {}) };
+  /** @type {ReturnType<typeof openPage>} */
+  const attempt = jobId
+    ? openPage({ title: `Job ${jobId}`, link: linkTo({ job: jobId }), parent }, () => [found !== null && foundView(found), buttons(action('Look again', refresh))])
+    : openPage(parent, queueView);
   void attempt(async () => {
-    const [id, text] = [linked?.get('job'), linked?.get('find')];
-    await load();
-    if (id || text) await search(id || text || '', id ? {} : undefined);
+    if (jobId) return search(jobId, {});
+    await load(await worstState());
+    if (sought) await search(sought);
   });
 }
 

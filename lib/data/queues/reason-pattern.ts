@@ -1,6 +1,6 @@
 /*
  * Reasons of failures that differ only in an address, a number or a quoted text have one pattern. Commands choose jobs by
- * it, so replicas must agree on it: it must never change, and uses nothing that depends on the version of Unicode.
+ * it, so replicas must agree on it: it changes only with a level, and uses nothing that depends on the version of Unicode.
  */
 
 const MAX_LENGTH = 1000;
@@ -15,6 +15,9 @@ const TOKEN_VARIES = /[0-9@/]/;
 /** 429 and 500 are different troubles, unlike the users 429 and 500. */
 const STATUS = /^[1-5][0-9][0-9][:,.)]?$/;
 const BEFORE_STATUS = /^\(?(?:[Ss]tatus|[Cc]ode|HTTP|SMTP|[Ee]rror):?$/;
+
+/** A common status of failure in HTTP or SMTP, where the text around it says that it is one. */
+const ANY_STATUS = /(?<=^|[:>] |\(|(?:status|code|http|http\/[0-9.]+|smtp|error|response|answered|returned|responded|replied|said|says|got|received|with)[":= ]{1,4})(?:40[0-9]|41[035]|42[1-9]|45[0-2]|50[0-4]|52[0-9]|55[0-4])(?![0-9a-z_@/-]|\.[0-9]| ms)|(?<= )[45][0-9][0-9](?= (?:bad|unauthorized|forbidden|too many|internal|service|gateway))/i;
 
 /** Returns a reason without the lines of its stack. */
 export function withoutStack(reason: string): string {
@@ -33,6 +36,13 @@ export function patternOf(reason: string): string {
   return words.join(' ').replace(TOKEN, (token) => (TOKEN_VARIES.test(token) ? ANY : token));
 }
 
+/** Like `patternOf`, from the level `statuses` on: a status that the pattern lacks is added, as in `the API answered … [503]`. */
+export function patternWithStatus(reason: string): string {
+  const pattern = patternOf(reason);
+  const [status] = ANY_STATUS.exec(reason.slice(0, MAX_LENGTH)) ?? [];
+  return status === undefined || pattern.includes(status) ? pattern : `${pattern} [${status}]`;
+}
+
 /** Returns a text that is true of two reasons with this pattern: it keeps only the words in which they agree. */
 export function commonReason(a: string, b: string, pattern: string): string {
   if (a === b) return a;
@@ -42,13 +52,13 @@ export function commonReason(a: string, b: string, pattern: string): string {
 }
 
 /** Whether `text` is the reason of a row of the summary, and this reason is one that it stands for. */
-export function isSummaryOf(text: string, reason: string): boolean {
+export function isSummaryOf(text: string, reason: string, toPattern: typeof patternOf = patternOf): boolean {
   if (!text.includes(ANY)) return false;
   const [shown, words] = [wordsOf(text), wordsOf(reason)];
   const fits = (word: string, i: number): boolean =>
     shown[i] === word || (shown[i] === ANY && VARIES.test(word));
   return (
-    (shown.length === words.length && !saysNothing(shown) && words.every(fits)) || patternOf(reason) === text
+    (shown.length === words.length && !saysNothing(shown) && words.every(fits)) || toPattern(reason) === text
   );
 }
 

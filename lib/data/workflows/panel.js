@@ -1,7 +1,7 @@
 import { ask } from '../../server/ui/page/api.js';
-import { closeView, openDialog } from '../../server/ui/page/dialog.js';
 import { h } from '../../server/ui/page/element.js';
-import { count, counted, duration, moment } from '../../server/ui/page/format.js';
+import { count, counted, duration, indented, moment } from '../../server/ui/page/format.js';
+import { openPage, pageLink } from '../../server/ui/page/page.js';
 import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
 
 /** @import { Kind, Named } from '../../server/ui/page/names/names.js' */
@@ -28,9 +28,8 @@ const STATES = /** @type {const} */ ([
 ]);
 const RUNS = 20;
 const STEPS = 100;
-const MAX_SHOWN = 20_000;
-/** A value up to this length is shown at once. */
-const SHORT = 200;
+/** A value up to this length stays on one line, and one ten times as long is unfolded. */
+const SHORT = 60;
 
 /**
  * Opens `#workflows/NAME`, or `#workflows/NAME?run=ID`.
@@ -75,20 +74,12 @@ function parseExactly(text) {
 }
 
 /**
- * A link that also works if the address has it already.
- *
  * @param {Place} place
  * @param {string} id
  * @param {string} [text]
  */
 function runLink(place, id, text = id) {
-  const query = new URLSearchParams({
-    run: id,
-    ...(place.namespace !== null && { namespace: place.namespace }),
-  });
-  const href = `#workflows/${encodeURIComponent(place.name)}?${query}`;
-  const onclick = () => location.hash === href && openRun(place, id);
-  return h('a', { href, onclick: () => void onclick() }, h('bdi', null, text));
+  return h('a', { href: pageLink('workflows', place, { run: id }) }, h('bdi', null, text));
 }
 
 /** @param {Place} place */
@@ -119,7 +110,7 @@ function openRuns(place) {
         h('small', null, h('bdi', null, factsOf(run).join(' · '))),
       ),
     );
-  const attempt = openDialog(place.name, () => [
+  const attempt = openPage({ title: place.name, link: pageLink('workflows', place) }, () => [
     h(
       'div',
       { class: 'buttons runs', role: 'group', 'aria-label': 'State' },
@@ -140,7 +131,7 @@ function openRuns(place) {
     page !== null &&
       page.runs.length > 0 &&
       h('ul', { class: 'names jobs', 'aria-label': 'Runs' }, page.runs.map(runView)),
-    closeView(
+    buttons(
       page !== null &&
         page.next !== null &&
         button(`Next ${RUNS}`, () => attempt(() => load(shown, page?.next))),
@@ -247,10 +238,10 @@ function openRun(place, id) {
       ],
     ];
   };
-  const attempt = openDialog(`${place.name}: ${id}`, () => [
+  const [link, parent] = [pageLink('workflows', place, { run: id }), { title: place.name, link: pageLink('workflows', place) }];
+  const attempt = openPage({ title: `${place.name}: ${id}`, link, parent }, () => [
     run !== null && runView(run),
-    closeView(
-      button('All runs', () => openRuns(place)),
+    buttons(
       place.mayWrite && run?.state === 'failed' && button('Retry', change('retry')),
       // A run cannot be brought back, so this takes two clicks.
       place.mayWrite &&
@@ -347,12 +338,10 @@ function valueView(title, value) {
   const json = JSON.stringify(value);
   if (json.length <= SHORT)
     return h('p', null, h('small', null, `${title}: `), h('code', null, h('bdi', null, json)));
-  const more = json.length - MAX_SHOWN;
-  const text = more <= 0 ? json : `${json.slice(0, MAX_SHOWN)} … and ${count(more)} more characters`;
   return h(
-    'details',
-    null,
+'details',
+{ open: json.length <= 10 * SHORT },
     h('summary', null, title),
-    h('pre', { tabindex: '0', 'aria-label': title }, text),
+    h('pre', { tabindex: '0', 'aria-label': title }, indented(json)),
   );
 }

@@ -31,6 +31,8 @@ export interface AccessOptions {
   readonly node?: Pick<Requests, 'id' | 'telemetry' | 'tellIdentities'>;
   readonly logger?: Logger | undefined;
   readonly audit?: string | AuditSettings | undefined;
+  /** @internal The identities if there is no file. */
+  readonly fixed?: Identities;
   /** See `PolledFilesOptions.settleMs`. */
   readonly settleMs?: number;
 }
@@ -73,7 +75,7 @@ export class Access implements AuthContextDeps {
     const access = new Access(path, options);
     access.#file = await PolledFiles.open({
       files: path === undefined ? {} : { auth: path },
-      parse: ({ auth }) => (auth === undefined ? everybody : access.#parse(auth)),
+      parse: ({ auth }) => (auth === undefined ? (options.fixed ?? everybody) : access.#parse(auth)),
       onChange: () => access.#onChange(),
       onFault: (fault) => access.#onFault(fault),
       ...givenOf({ settleMs }),

@@ -11,7 +11,7 @@ for (const namespace of [undefined, 'shop'])
     const within = async <T>(ms: number, call: Promise<T>): Promise<T> => (await Promise.all([call, simulation.run(ms)]))[0];
     await simulation.run(3000);
     const follower = simulation.nodes.find((node) => node !== simulation.leader)!;
-    const connection = BullConnection.of(Client.local(follower.node!, { namespace, runtime: follower.runtime }));
+    const connection = BullConnection.of(Client.local(follower.raft!, { namespace }));
     const enter = (id: string, forMs: number): Promise<unknown> => within(200, connection.send('announce', 'q', [id, '', forMs], {}));
     const report = (id: string): Promise<boolean> => connection.reportPresence('q', id, new AbortController().signal);
     const listedAfter = async (reports: number): Promise<string[]> => {

@@ -50,6 +50,8 @@ const ROUTES: Readonly<Record<string, Right | null>> = {
   'GET /v1/overview/history': 'read',
   'GET /v1/work': 'read',
   'GET /v1/bullmq/:name/failed': 'read',
+  'GET /v1/bullmq/:name/jobs': 'read',
+  'GET /v1/bullmq/:name/jobs/:id': 'read',
   'POST /v1/bullmq/:name/failed/retry': 'write',
   'POST /v1/bullmq/:name/pause': 'write',
   'POST /v1/bullmq/:name/resume': 'write',

@@ -52,11 +52,14 @@ export function closeDialog() {
   element.close();
 }
 
+/** @param {() => unknown} listener called once */
+export function whenDialogCloses(listener) {
+  element.addEventListener('close', listener, { once: true });
+}
+
 element.addEventListener('close', () => {
   shown = null;
   render(element);
-  // Otherwise the link that has opened it could not be followed again.
-  if (location.hash.includes('/')) history.replaceState(null, '', location.pathname + location.search);
 });
 
 /**

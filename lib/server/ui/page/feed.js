@@ -35,6 +35,7 @@ export class Feed {
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #retry;
   #isStopped = true;
+  #polls = false;
   #listener;
 
   /** @param {Listener} listener */
@@ -53,7 +54,9 @@ export class Feed {
     return Date.now() - this.heardMs > STALE_MS;
   }
 
-  start() {
+  /** @param {boolean} polls whether to do without a WebSocket */
+  start(polls) {
+    this.#polls = polls;
     this.#isStopped = false;
     this.#open();
   }
@@ -89,6 +92,7 @@ export class Feed {
   }
 
   #open() {
+    if (this.#polls) return void this.#lost();
     this.#close();
     const address = new URL('../v1/live?show=overview', location.href);
     address.protocol = address.protocol.replace('http', 'ws');

@@ -77,3 +77,24 @@ export function nodeList(ids) {
   if (ids.length < 2) return last === undefined ? 'no node' : `node ${last}`;
   return `nodes ${ids.slice(0, -1).join(', ')} and ${last}`;
 }
+
+const MAX_SHOWN = 20_000;
+const MAX_INDENTS = 20;
+
+/**
+ * Indents the beginning of a JSON text. It is not parsed, because a number may have more digits than JavaScript keeps.
+ *
+ * @param {string} json without white space
+ */
+export function indented(json) {
+  let depth = 0;
+  const line = () => `\n${'  '.repeat(Math.max(0, Math.min(depth, MAX_INDENTS)))}`;
+  const text = json.slice(0, MAX_SHOWN).replace(/"[^"\\]*(?:\\.[^"\\]*)*"?|\{\}|\[\]|[[\]{},:]/g, (token) => {
+    if (token === '{' || token === '[') depth++;
+    else if (token === '}' || token === ']') return (depth--, line() + token);
+    else if (token !== ',') return token === ':' ? ': ' : token;
+    return token + line();
+  });
+  const more = json.length - MAX_SHOWN;
+  return more <= 0 ? text : `${text} … and ${count(more)} more characters`;
+}

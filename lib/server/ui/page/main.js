@@ -9,6 +9,7 @@ import { History, LATEST } from './history.js';
 import { logIn, loginView, logOut, session as askSession, whyNot } from './login.js';
 import { Names } from './names/names.js';
 import { nodesView, pageOf } from './nodes.js';
+import { followAddress } from './page.js';
 import { panels } from './panels.js';
 import { findingsView, LEVELS, silenceView, verdictView } from './verdict.js';
 import { button } from './widgets.js';
@@ -35,6 +36,7 @@ const login = { isOpen: false, isBusy: false, fault: /** @type {string | null} *
 
 const newNames = () =>
   panels
+    .filter(({ isListed = true }) => isListed)
     .filter(({ isForOperators = false }) => !isForOperators || session.namespace === undefined)
     .map((panel) => new Names(panel, update));
 /** Made again with each login, because another user may have other data. */
@@ -87,7 +89,7 @@ async function begin() {
   if (!login.isOpen) void work.load();
   followLink();
   // The overview is about the whole cluster.
-  if (!login.isOpen && session.namespace === undefined) feed.start();
+  if (!login.isOpen && session.namespace === undefined) feed.start(session.isMounted === true);
   update();
 }
 
@@ -95,9 +97,10 @@ async function begin() {
 function followLink() {
   const [, path, name = '', query] = /^#(\w+)\/([^?]+)\??(.*)$/.exec(location.hash) ?? [];
   const follow = panels.find((panel) => panel.path === path)?.follow;
-  if (follow === undefined || login.isOpen || !session.rights.includes('read')) return;
+  if (follow === undefined || login.isOpen || !session.rights.includes('read')) return followAddress();
   // Unlike `decodeURIComponent`, this does not throw if a chat has cut the link within an escape.
-  follow(new URLSearchParams(`name=${name}`).get('name') ?? '', new URLSearchParams(query), session.rights);
+  const decoded = new URLSearchParams(`name=${name}`).get('name') ?? '';
+  followAddress(() => follow(decoded, new URLSearchParams(query), session.rights));
 }
 
 /** @param {string} token */
@@ -207,6 +210,7 @@ function whoView() {
   if (state === 'done') return [h('bdi', null, name), ' ', button('Log out', leave)];
   const open = () => {
     login.isOpen = true;
+    followAddress();
     update();
   };
   return button('Log in', open);

@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { FailureSummary } from '../../../../lib/data/queues/client/job-types.ts';
 import { Queues as Table } from '../../../../lib/data/queues/operations.ts';
-import { commonReason, patternOf } from '../../../../lib/data/queues/reason-pattern.ts';
+import { commonReason, patternOf, patternWithStatus } from '../../../../lib/data/queues/reason-pattern.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { RecordedJobs } from '../support/attempts.ts';
 
@@ -147,4 +147,11 @@ t.test('failed jobs are bounded in number and age, and those that failed first g
   jobs.pass(0);
   t.strictSame(await idsOf(jobs, {}), [unbounded]);
   t.match(jobs.send(Table.info), { settings: { maxFailed: 1, keepFailedMs: 0 } });
+});
+
+t.test('a pattern tells statuses apart, and no other numbers', async (t) => {
+  const differ = (form: string): boolean => patternWithStatus(form.replace('#', '503')) !== patternWithStatus(form.replace('#', '404'));
+  for (const form of ['the API answered #', 'GET https://a/1 failed: #', 'failed (#)', '{"statusCode":#}', 'status=#', 'HTTP/1.1 #', 'failed with #.'])
+    t.ok(differ(form), form);
+  for (const form of ['no user #', 'user # not found', 'GET /users/#', '{"id":#}', 'got #1 rows', 'slow: # ms']) t.notOk(differ(form), form);
 });

@@ -167,6 +167,7 @@ t.test('so do those of other routes, and of requests that no table has a sample 
     ['POST /v1/bullmq/{name}/pause', 200],
     ['POST /v1/bullmq/{name}/resume', 200],
     ['GET /v1/bullmq/{name}/failed', 200],
+    ['GET /v1/bullmq/{name}/jobs', 200],
     ['GET /v1/work', 200],
     ['DELETE /v1/queues/{name}/schedules/{schedule}', 200],
   ];

@@ -32,7 +32,7 @@ async function look(page: Page, title: string, prefix: string): Promise<Locator>
   await search.getByLabel('Names that begin with').fill(prefix);
   await search.getByRole('button', { name: 'List' }).click();
   await page.getByRole('list', { name: title }).getByRole('button').click();
-  return page.getByRole('dialog');
+  return page.locator('dialog[open], #page:not([hidden])');
 }
 
 async function confirm(dialog: Locator, name: string, action: string): Promise<void> {
@@ -86,7 +86,7 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
 
   const page = await open('writer');
   const dialog = await look(page, 'Queues', 'mail');
-  const row = page.getByRole('list', { name: 'Queues' }).getByRole('listitem');
+  const row = page.getByRole('list', { name: 'Queues', includeHidden: true }).locator('li');
   t.match(await row.textContent(), /1 waiting, 1 delayed, 2 failed$/);
   const states = dialog.getByRole('list', { name: 'Jobs', exact: true }).getByRole('listitem');
   await states.first().waitFor();
@@ -101,7 +101,7 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
     .first()
     .getByRole('button', { name: /^Show job/ })
     .click();
-  t.equal(await dialog.getByLabel('Value').textContent(), '{"to":"\\"value\\":1","id":4611686018427387905}');
+  t.equal(await dialog.getByLabel('Value').textContent(), '{\n  "to": "\\"value\\":1",\n  "id": 4611686018427387905\n}');
   t.equal(await page.evaluate(sticksOut), 0);
 
   await failed
@@ -194,12 +194,12 @@ t.test('a user with the right to read sees everything but cannot change it', { s
     ['Counters', 'builds', 'stood at 1'],
   ] as const) {
     const dialog = await look(page, title, name);
-    await dialog.getByText(fact).waitFor();
+    await dialog.getByText(fact).first().waitFor();
     const buttons = (await dialog.getByRole('button').allTextContents()).filter(
       (text) => !/^(Show|Find|By reason|Waiting for|Being worked on|Failed permanently)/.test(text),
     );
-    t.strictSame(buttons, title === 'Counters' ? ['Close'] : ['Look again', 'Close'], title);
-    await page.keyboard.press('Escape');
+    t.strictSame(buttons, { Counters: ['Close'], Queues: ['Look again'], Locks: ['Look again', 'Close'] }[title], title);
+    await (title === 'Queues' ? page.goBack() : page.keyboard.press('Escape'));
   }
   t.strictSame(browser!.faults, []);
 });

@@ -85,14 +85,15 @@ t.test(
     }
     t.equal(
       await page.evaluate(
-        'document.querySelector("dialog").scrollWidth <= document.querySelector("dialog").clientWidth',
+        'document.documentElement.scrollWidth <= 360',
       ),
       true,
     );
 
     const link = await page.getByRole('link', { name: `Job ${id}` }).getAttribute('href');
     const other = await browser!.open(`http://127.0.0.1:${port}/ui/${link}`, { viewport });
-    t.equal(await other.getByLabel('Value').textContent(), '{"to":"ann"}');
+    t.equal(await other.getByLabel('Value').textContent(), '{\n  "to": "ann"\n}');
+    await other.getByRole('link', { name }).click();
     await other.getByRole('button', { name: 'Pause group customer-17' }).click();
     await other.getByRole('button', { name: 'Resume group customer-17' }).waitFor();
     await other.getByRole('button', { name: `Run job ${id} now` }).click();

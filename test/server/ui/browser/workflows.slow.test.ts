@@ -37,12 +37,12 @@ t.test('a run is found, explained, retried and cancelled', { skip: browser === n
   ]);
 
   isBroken = false;
-  await page.getByRole('dialog').getByRole('button', { name: 'Retry' }).click();
+  await page.getByRole('article').getByRole('button', { name: 'Retry' }).click();
   await until('it has its child', async () => (await order.inspect('a/1'))!.steps.length === 4);
   await parked(order);
   await page.getByRole('button', { name: 'Look again' }).click();
   await page.getByText(/^Waits for .*the event packed, until/).waitFor();
-  t.ok(await page.evaluate('document.querySelector("dialog").scrollWidth <= 360'), 'it fits a phone');
+  t.ok(await page.evaluate('document.documentElement.scrollWidth <= 360'), 'it fits a phone');
   await page.getByRole('link', { name: 'order:a/1:ship' }).click();
   await page.getByRole('link', { name: 'order a/1' }).click();
   await page.getByRole('heading', { name: 'order: a/1' }).waitFor();

@@ -5,7 +5,6 @@ import { writeArrayHeader, writeList } from '../../../../bytes/msgpack-in-place.
 import { get48 } from '../../../../machine/shared/due-times.ts';
 import { joined, type ReasonRow } from '../../on-call-runs.ts';
 import type { JOB_STATES } from '../../operations.ts';
-import { patternOf } from '../../reason-pattern.ts';
 import { type JobAnswers, stateOf } from './job-answers.ts';
 import type { JobCursor } from '../job-cursor.ts';
 import { JobFilter } from '../job-filter.ts';
@@ -79,7 +78,7 @@ export class JobSearch {
       jobs.read(job, State.failed);
       if (!filter.matches(job)) continue;
       const reason = filter.reasonOf(job)!;
-      const pattern = patternOf(reason);
+      const pattern = filter.patternOf(reason);
       if (!rows.has(pattern)) length += pattern.length + reason.length;
       rows.set(
         pattern,

@@ -1,6 +1,6 @@
 import { ask, messageOf } from '../api.js';
 import { h } from '../element.js';
-import { count } from '../format.js';
+import { indented } from '../format.js';
 import { button, faultView, field, form } from '../widgets.js';
 
 /** @typedef {{ readonly name: string }} Named */
@@ -12,6 +12,7 @@ import { button, faultView, field, form } from '../widgets.js';
  * @typedef {object} Kind
  * @property {string} title
  * @property {boolean} [isForOperators] whether it is hidden from users that are confined to a namespace
+ * @property {boolean} [isListed] false if its items are opened only from elsewhere
  * @property {string} path below `v1/`, and the name of the list in the answer
  * @property {(item: Item) => string} facts the text beside the name
  * @property {(item: Item, rights: readonly string[], onNews: (item: Item | null) => void) => void} open shows one item,
@@ -98,10 +99,8 @@ export class Names {
   }
 }
 
-const MAX_SHOWN = 20_000;
-
 /**
- * Returns the first value of an answer as JSON text, without parsing it, because a number may have more digits than
+ * Returns the first value of an answer as indented JSON, without parsing it, because a number may have more digits than
  * JavaScript keeps.
  *
  * @param {string} answer such as `{"value":…}`
@@ -110,9 +109,7 @@ const MAX_SHOWN = 20_000;
 export function valueOf(answer, end = '}') {
   const name = '"value":';
   // Inside a string, quotation marks are preceded by a backslash, so this finds the field itself.
-  const value = answer.slice(answer.indexOf(name) + name.length, answer.lastIndexOf(end));
-  const more = value.length - MAX_SHOWN;
-  return more <= 0 ? value : `${value.slice(0, MAX_SHOWN)} … and ${count(more)} more characters`;
+  return indented(answer.slice(answer.indexOf(name) + name.length, answer.lastIndexOf(end)));
 }
 
 /** @param {string} value */

@@ -1,0 +1,120 @@
+import { Agent, type IncomingMessage, request as send, type ServerResponse } from 'node:http';
+import { pipeline } from 'node:stream';
+import { newToken } from '../server/access/identities.ts';
+import type { ServerOptions } from '../server/server-options.ts';
+import { checkOptions, object, required, type Rules } from '../util/check-options.ts';
+import { startServer } from './server.ts';
+
+/** Options of `createDashboard`. */
+export interface DashboardOptions {
+  readonly node: ServerOptions['node'];
+  /** Where it is mounted, such as `/admin/cordwood`. Express and NestJS need none. */
+  readonly path?: string | undefined;
+  /** What its users may do: look, also change jobs and data, or also change members. Default `write`. */
+  readonly access?: 'read' | 'write' | 'admin' | undefined;
+}
+
+/** Answers the requests below the dashboard's path. It checks no login: the app does that first. */
+export interface Dashboard extends AsyncDisposable {
+  (request: IncomingMessage, response: ServerResponse): void;
+  /** It also closes with its node. */
+  close(): Promise<void>;
+}
+
+const RIGHTS = ['read', 'write', 'admin'];
+const RULES: Rules<DashboardOptions> = {
+  node: required(object),
+  path: { form: 'a path that begins with a slash', fits: (path) => typeof path === 'string' && path.startsWith('/') },
+  access: { form: 'read, write or admin', fits: (access) => RIGHTS.includes(access as string) },
+};
+/** The app's cookies and credentials are not among these. */
+const PASSED_ON = ['accept', 'accept-encoding', 'content-type', 'idempotency-key', 'if-none-match'];
+
+/** What frameworks add to a request. */
+type AppRequest = IncomingMessage & { readonly originalUrl?: string; readonly body?: unknown };
+
+/**
+ * Returns the dashboard as a handler for the app's own HTTP server. It passes requests to a port of the node on 127.0.0.1,
+ * which takes only a token that never leaves this process.
+ *
+ * @example
+ * app.use('/admin/cordwood', requireAdmin, await createDashboard({ node }));
+ */
+export async function createDashboard(options: DashboardOptions): Promise<Dashboard> {
+  checkOptions(options, RULES);
+  const rights = RIGHTS.slice(0, RIGHTS.indexOf(options.access ?? 'write') + 1);
+  const { token, digest } = newToken('dashboard');
+  const privateAuth = JSON.stringify({ users: { dashboard: { tokens: [digest], rights } } });
+  const server = await startServer({ node: options.node, listen: { port: 0 }, privateAuth });
+  // Without keep-alive, no request meets a connection that the node is just closing.
+  const agent = new Agent({ keepAlive: false });
+  let isClosed = false;
+  void options.node.closed?.then(() => (isClosed = true));
+  const base = options.path?.replace(/\/$/, '');
+
+  const forward = (request: AppRequest, response: ServerResponse, path: string): void => {
+    const given = Object.entries(request.headers).filter(([name]) => PASSED_ON.includes(name));
+    const headers = { ...Object.fromEntries(given), authorization: `Bearer ${token}` };
+    const sent = send({ agent, host: server.host, port: server.port, method: request.method, path, headers }, (answer) => {
+      const { connection: _, 'transfer-encoding': __, ...passed } = answer.headers;
+      pipeline(answer, response.writeHead(answer.statusCode!, passed), () => undefined);
+    });
+    sent.on('error', () => {
+      if (response.headersSent) response.destroy();
+      else refuse(response, 502, 'CONNECTION_LOST', 'the node does not answer', 'unknown');
+    });
+    response.once('close', () => sent.destroy());
+    if (!hasBody(request)) sent.end();
+    else if (request.readableEnded) sent.setHeader('transfer-encoding', 'chunked').end(bytesOf(request.body));
+    else request.pipe(sent.setHeader('transfer-encoding', 'chunked'));
+  };
+
+  const handle = (request: AppRequest, response: ServerResponse): void => {
+    const whole = request.originalUrl ?? request.url!;
+    const below = base === undefined ? request.url! : whole.startsWith(base) ? whole.slice(base.length) : null;
+    const path = below?.split('?')[0];
+    if (path === '' || path === '/') {
+      // The location is relative, because a proxy may have added a path before it.
+      const last = whole.split('?')[0]!.split('/').at(-1)!;
+      response.writeHead(302, { location: last === '' ? 'ui/' : `./${last}/ui/` }).end();
+    } else if (below === null || !/^\/(ui|v1)(\/[!-~]*)?$/.test(below))
+      refuse(response, 404, 'NOT_FOUND', 'the dashboard has no such page: check the path that createDashboard was given');
+    else if (isForeignChange(request)) refuse(response, 403, 'UNAUTHORIZED', 'requests from pages of another origin are refused');
+    else if (hasBody(request) && request.readableEnded && request.body === undefined)
+      refuse(response, 500, 'BAD_OPTION', 'the app has read the body of this request: call the dashboard before that');
+    else if (path === '/ui/session') answerJson(response, 200, { login: 'none', name: null, rights, isMounted: true });
+    // Another program may have the port by now.
+    else if (isClosed) refuse(response, 503, 'CLOSED', 'the dashboard or its node has been closed');
+    else forward(request, response, below);
+  };
+  const close = (): Promise<void> => {
+    isClosed = true;
+    return server.close();
+  };
+  return Object.assign(handle, { close, [Symbol.asyncDispose]: close });
+}
+
+/** A browser sends the app's cookie also with a request that a page of another site has made. */
+function isForeignChange({ method, headers }: IncomingMessage): boolean {
+  if (method === 'GET' || method === 'HEAD') return false;
+  const { origin, 'sec-fetch-site': site } = headers;
+  if (site !== undefined) return site !== 'same-origin';
+  return origin !== undefined && origin.replace(/^https?:\/\//, '') !== headers.host;
+}
+
+function hasBody({ headers }: IncomingMessage): boolean {
+  return Number(headers['content-length']) > 0 || headers['transfer-encoding'] !== undefined;
+}
+
+/** Returns a body that the app has parsed already. */
+function bytesOf(body: unknown): string | Uint8Array {
+  return typeof body === 'string' || ArrayBuffer.isView(body) ? (body as string | Uint8Array) : JSON.stringify(body);
+}
+
+function refuse(response: ServerResponse, status: number, code: string, message: string, outcome = 'not_applied'): void {
+  answerJson(response, status, { error: { code, message, outcome } });
+}
+
+function answerJson(response: ServerResponse, status: number, body: object): void {
+  response.writeHead(status, { 'content-type': 'application/json', 'cache-control': 'no-store' }).end(JSON.stringify(body));
+}
