@@ -153,6 +153,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     measures: 'a thousand connections that push without a bound',
     short: '--secs=1 --after=1 --conns=1 --nodes=1',
   },
+  footprint: {
+    program: 'footprint',
+    measures: 'the import, the start of an embedded node, and the writes of an idle app',
+    short: '--rounds=1 --idle=1',
+  },
   idle: {
     program: 'idle',
     measures: 'what an idle cluster uses, also while dashboards watch it',

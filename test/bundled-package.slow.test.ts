@@ -44,11 +44,15 @@ t.equal(
 
 const NODES = `
   import { Client, RaftNode } from 'cordwood';
+  import { startServer } from 'cordwood/server';
   (async () => {
     for (const thread of [false, true]) {
       const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: 'data', thread });
       console.log(await Client.local(node).counter('starts').add());
       await node.snapshot();
+      const { address } = await startServer({ node, listen: { port: 0 } });
+      const panel = await (await fetch('http://' + address + '/ui/panels/queues.js')).text();
+      if (!panel.includes('export const panel')) console.log(panel);
       await node.close();
     }
   })().catch(({ code, message }) => console.log(code, message));`;

@@ -32,7 +32,6 @@ const BESIDE = new Map([
   ['./express-rate-limit', ['./client']],
   ['./rate-limiter-flexible', ['./client']],
   ['./socket.io', ['./client']],
-
 ]);
 
 const program = ts.createProgram([...entries.values()], {

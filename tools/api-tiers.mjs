@@ -6,6 +6,8 @@ export const RECOMMENDED = `
   TransferOptions LeaderInfo Logger Explanation Finding Backup BackupOptions BackupSettings VERSION
   Client ClientOptions LocalClientOptions ClientEvents ClientTlsOptions TokenOption ClusterAdmin
   CallOptions CommandOptions QueryOptions TakeOptions ReadLevelName CordwoodError ErrorCode Outcome WithSchema
+  MapOptions createDashboard Dashboard DashboardOptions KeyvCordwood SessionStore SessionStoreOptions RateLimitStore
+  RateLimitStoreOptions RateLimiterCordwood createAdapter SocketAdapterOptions
   Transaction TransactionOptions ChangeConditions TransactionListOptions TransactionPutOptions
   MapInTransaction CounterInTransaction StackInTransaction QueueInTransaction
   JobQueue Job JobInfo JobOptions JobState PushOptions TakeJobOptions JobsOptions WorkOptions BatchWorkOptions OnFailed

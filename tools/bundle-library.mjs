@@ -114,6 +114,25 @@ const programs = (expression) => ({
   },
 });
 
+/** Replaces portable-page.ts in the same way. */
+const page = (expression) => ({
+  name: 'page',
+  load: {
+    filter: { id: /portable-page\.js$/ },
+    handler: () => `export function portablePage() { return ${expression}; }`,
+  },
+});
+
+/** Returns the files of the dashboard as JSON. */
+function pageTexts() {
+  const files = readdirSync(path.join(root, 'lib'), { recursive: true })
+    .map((name) => `lib/${name.replaceAll(path.sep, '/')}`)
+    .filter((file) => /^lib\/(server\/ui\/page\/.+\.\w+|data\/\w+\/panel\.js)$/.test(file));
+  return JSON.stringify(
+    Object.fromEntries(files.map((file) => [file, readFileSync(path.join(root, file), 'utf8')])),
+  );
+}
+
 /** Moves the programs that bundle.mjs has embedded to files of their own, where no rewriting of a chunk reaches them. */
 const embedded = (at) => ({
   name: 'embedded',
@@ -140,7 +159,7 @@ async function writeThreads(at) {
     input: at('lib/built-in/node-worker.js'),
     external: (id) => isBuiltin(id) || ['piscina', 'bufferutil', 'utf-8-validate'].includes(id),
     transform: { define: { 'import.meta.url': 'undefined' } },
-    plugins: [programs(JSON.stringify(log)), rewrite(withLatePiscina)],
+    plugins: [programs(JSON.stringify(log)), page(pageTexts()), rewrite(withLatePiscina)],
   });
   for (const [name, text] of Object.entries({ log, node }))
     writeFileSync(at(`lib/parts/${name}-program.cjs`), `module.exports = ${JSON.stringify(text)};\n`);
@@ -174,6 +193,7 @@ export async function bundleLibrary(directory) {
   const at = (name) => path.resolve(root, directory, name);
   const entries = new Set([...ENTRIES, ...usedByBenchmarks(at)]);
   await writeThreads(at);
+  writeFileSync(at('lib/parts/dashboard-program.cjs'), `module.exports = ${pageTexts()};\n`);
   const chunks = await link(
     {
       input: {
@@ -186,6 +206,7 @@ export async function bundleLibrary(directory) {
       transform: { define: { 'import.meta.url': '__moduleUrl' } },
       plugins: [
         programs(`name === 'log-worker' ? require('./log-program.cjs') : require('./node-program.cjs')`),
+        page(`require('./dashboard-program.cjs')`),
         embedded(at),
         ...[withConstantImports, withPlainExports, withLateBuiltIns, withLatePiscina, portable].map(rewrite),
       ],

@@ -1,2 +1,2 @@
 // Next.js would otherwise put a copy of the package into each of its bundles.
-export default { serverExternalPackages: ['cordwood'] };
+export default { serverExternalPackages: ['cordwood'], output: 'standalone' };

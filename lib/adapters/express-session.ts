@@ -6,7 +6,16 @@
 import session, { type SessionData } from 'express-session';
 import { type Client, CordwoodError, type ReplicatedMap } from '../client/index.ts';
 import { checkOptions, flag, type Rules } from '../util/check-options.ts';
-import { ANY_TEXT, CLIENT, lifetime, originalKey, type Stored, storedKey, storedName, withKey } from './shared.ts';
+import {
+  ANY_TEXT,
+  CLIENT,
+  lifetime,
+  originalKey,
+  type Stored,
+  storedKey,
+  storedName,
+  withKey,
+} from './shared.ts';
 
 /** Options of a `SessionStore`. They have the names and units of connect-redis. */
 export interface SessionStoreOptions {
@@ -22,7 +31,10 @@ export interface SessionStoreOptions {
 const RULES: Rules<SessionStoreOptions> = {
   client: CLIENT,
   prefix: ANY_TEXT,
-  ttl: { form: 'seconds above 0, or a function', fits: (ttl) => typeof ttl === 'function' || Number(ttl) > 0 },
+  ttl: {
+    form: 'seconds above 0, or a function',
+    fits: (ttl) => typeof ttl === 'function' || Number(ttl) > 0,
+  },
   disableTouch: flag,
 };
 /** A touch is a synced write. It is left out if it would gain less than this share of the lifetime, and less than this time. */
@@ -45,7 +57,10 @@ export class SessionStore extends session.Store {
     this.#map = options.client.map(storedName('session', options.prefix ?? 'sess'), { grace: false });
   }
 
-  get(id: string, done?: (error: unknown, data?: SessionData | null) => void): Promise<SessionData | null | undefined> {
+  get(
+    id: string,
+    done?: (error: unknown, data?: SessionData | null) => void,
+  ): Promise<SessionData | null | undefined> {
     return answer(done, async () => {
       const stored = await this.#map.get(storedKey(id));
       return stored === undefined ? null : (JSON.parse(stored[0]) as SessionData);
@@ -55,7 +70,8 @@ export class SessionStore extends session.Store {
   set(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
     return answer(done, async () => {
       const leftMs = this.#leftMs(data);
-      if (leftMs > 0) await this.#map.put(storedKey(id), withKey(id, JSON.stringify(data)), { ttlMs: lifetime(leftMs) });
+      if (leftMs > 0)
+        await this.#map.put(storedKey(id), withKey(id, JSON.stringify(data)), { ttlMs: lifetime(leftMs) });
       else await this.#map.delete(storedKey(id));
     });
   }
@@ -67,9 +83,11 @@ export class SessionStore extends session.Store {
       if (entry === undefined) return;
       const ttlMs = lifetime(this.#leftMs(data));
       if (Math.abs(Date.now() + ttlMs - (entry.endMs ?? 0)) < Math.min(ttlMs * SLACK.share, SLACK.ms)) return;
-      await this.#map.put(entry.key, entry.value, { ttlMs, ifRevision: entry.revision }).catch((error: unknown) => {
-        if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
-      });
+      await this.#map
+        .put(entry.key, entry.value, { ttlMs, ifRevision: entry.revision })
+        .catch((error: unknown) => {
+          if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
+        });
     });
   }
 
@@ -109,7 +127,10 @@ export class SessionStore extends session.Store {
 }
 
 /** Gives the outcome of `work` to `done`, or without a callback to the promise. */
-function answer<T>(done: ((error: unknown, result?: T) => void) | undefined, work: () => Promise<T>): Promise<T | undefined> {
+function answer<T>(
+  done: ((error: unknown, result?: T) => void) | undefined,
+  work: () => Promise<T>,
+): Promise<T | undefined> {
   if (done === undefined) return work();
   return work().then(
     (result) => void done(null, result),

@@ -3,7 +3,11 @@
  *
  * @module cordwood/rate-limiter-flexible
  */
-import flexible, { type IRateLimiterStoreOptions, type RateLimiterRes, type RateLimiterStoreAbstract } from 'rate-limiter-flexible';
+import flexible, {
+  type IRateLimiterStoreOptions,
+  type RateLimiterRes,
+  type RateLimiterStoreAbstract,
+} from 'rate-limiter-flexible';
 import type { Client, Counter, ExpiringCount } from '../client/index.ts';
 import { checkOptions } from '../util/check-options.ts';
 import { readWindow } from './read-window.ts';
@@ -31,7 +35,12 @@ export class RateLimiterCordwood extends StoreLimiter {
   }
 
   /** @internal */
-  async _upsert(key: string, points: number | string, durationMs: number, replaces = false): Promise<ExpiringCount> {
+  async _upsert(
+    key: string,
+    points: number | string,
+    durationMs: number,
+    replaces = false,
+  ): Promise<ExpiringCount> {
     const [counter, value] = [this.#counter(key), Number(points)];
     const ttlMs = durationMs > 0 ? lifetime(durationMs) : FOREVER_MS;
     if (!replaces) return counter.addExpiring(value, ttlMs);

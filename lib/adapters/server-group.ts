@@ -49,8 +49,11 @@ export class ServerGroup {
 
   async #join(): Promise<void> {
     const { signal } = this.#left;
-    const onMissed = (): void => this.#report(new Error('this server has fallen behind, and has missed events'));
-    const subscription = await retry(systemRuntime, signal, () => this.#topic.subscribe((note) => this.#receive(note), { signal, onMissed }));
+    const onMissed = (): void =>
+      this.#report(new Error('this server has fallen behind, and has missed events'));
+    const subscription = await retry(systemRuntime, signal, () =>
+      this.#topic.subscribe((note) => this.#receive(note), { signal, onMissed }),
+    );
     subscription.signal.addEventListener('abort', () => this.#report(subscription.signal.reason));
     await retry(systemRuntime, signal, () => this.#members.put(this.#options.id, null, { signal }));
   }
@@ -105,7 +108,8 @@ export class ServerGroup {
     if (note.kind === 'message') onMessage(unpack(note));
     else if (note.kind === 'removed') this.#members.put(id, null).catch(this.#report);
     else if (note.kind === 'here') this.#rounds.get(note.round)?.(note.from);
-    else this.#topic.publish({ kind: 'here', from: id, to: note.from, round: note.round }).catch(this.#report);
+    else
+      this.#topic.publish({ kind: 'here', from: id, to: note.from, round: note.round }).catch(this.#report);
   }
 
   readonly #report = (error: unknown): void => {

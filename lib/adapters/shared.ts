@@ -18,7 +18,8 @@ const UNFIT = /[\0\p{Cs}]/u;
 
 /** Returns `key`, or its hash if it cannot be stored or could be taken for a hash. */
 export function storedKey(key: string, maxBytes: number = MAX_MAP_KEY_BYTES): string {
-  const fits = key !== '' && Buffer.byteLength(key) <= maxBytes && !UNFIT.test(key) && !key.startsWith(HASHED);
+  const fits =
+    key !== '' && Buffer.byteLength(key) <= maxBytes && !UNFIT.test(key) && !key.startsWith(HASHED);
   return fits ? key : HASHED + createHash('sha256').update(key, 'utf16le').digest('hex');
 }
 
@@ -34,7 +35,13 @@ export function withKey<Value>(key: string, value: Value): Stored<Value> {
   return storedKey(key) === key ? [value] : [value, JSON.stringify(key)];
 }
 
-export function originalKey({ key, value }: { readonly key: string; readonly value: Stored<unknown> }): string {
+export function originalKey({
+  key,
+  value,
+}: {
+  readonly key: string;
+  readonly value: Stored<unknown>;
+}): string {
   return value[1] === undefined ? key : (JSON.parse(value[1]) as string);
 }
 

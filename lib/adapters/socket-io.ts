@@ -3,7 +3,14 @@
  *
  * @module cordwood/socket.io
  */
-import { Adapter, type BroadcastOptions, ClusterAdapter, type ClusterMessage, type ClusterResponse, MessageType } from 'socket.io-adapter';
+import {
+  Adapter,
+  type BroadcastOptions,
+  ClusterAdapter,
+  type ClusterMessage,
+  type ClusterResponse,
+  MessageType,
+} from 'socket.io-adapter';
 import type { Client } from '../client/index.ts';
 import { callback, checkOptions, wholeNumber } from '../util/check-options.ts';
 import { isolated } from '../util/listeners.ts';
@@ -28,7 +35,10 @@ export interface SocketAdapterOptions {
  * @example
  * const io = new Server(httpServer, { adapter: createAdapter(client) });
  */
-export function createAdapter(client: Client, options: SocketAdapterOptions = {}): (namespace: { readonly name: string }) => Adapter {
+export function createAdapter(
+  client: Client,
+  options: SocketAdapterOptions = {},
+): (namespace: { readonly name: string }) => Adapter {
   checkOptions({ client }, { client: CLIENT });
   checkOptions(options, { key: ANY_TEXT, silenceMs: wholeNumber(1, 600_000), onError: callback });
   // Socket.IO calls it with `new`.
@@ -43,14 +53,22 @@ const MAX_NAME_BYTES = 200;
 class CordwoodAdapter extends ClusterAdapter {
   readonly #group: ServerGroup;
 
-  constructor(namespace: { readonly name: string }, client: Client, { key = '', silenceMs = 3000, onError = warn }: SocketAdapterOptions) {
+  constructor(
+    namespace: { readonly name: string },
+    client: Client,
+    { key = '', silenceMs = 3000, onError = warn }: SocketAdapterOptions,
+  ) {
     super(namespace);
-    this.#group = new ServerGroup(client, `socket.io:${storedKey(`${key}#${namespace.name}`, MAX_NAME_BYTES)}`, {
-      id: this.uid,
-      silenceMs,
-      onMessage: (message) => this.#receive(message as ClusterMessage),
-      onError: (error) => isolated(() => onError(error)),
-    });
+    this.#group = new ServerGroup(
+      client,
+      `socket.io:${storedKey(`${key}#${namespace.name}`, MAX_NAME_BYTES)}`,
+      {
+        id: this.uid,
+        silenceMs,
+        onMessage: (message) => this.#receive(message as ClusterMessage),
+        onError: (error) => isolated(() => onError(error)),
+      },
+    );
   }
 
   override close(): Promise<void> {
@@ -87,7 +105,9 @@ class CordwoodAdapter extends ClusterAdapter {
   }
 
   override fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
-    return opts.flags?.local === true ? Adapter.prototype.fetchSockets.call(this, opts) : super.fetchSockets(opts);
+    return opts.flags?.local === true
+      ? Adapter.prototype.fetchSockets.call(this, opts)
+      : super.fetchSockets(opts);
   }
 
   protected async doPublish(message: ClusterMessage): Promise<string> {
@@ -99,7 +119,11 @@ class CordwoodAdapter extends ClusterAdapter {
     return this.#group.send(response, to);
   }
 
-  async #tellOthers(type: MessageType, { rooms, except = new Set(), flags }: BroadcastOptions, data: object): Promise<void> {
+  async #tellOthers(
+    type: MessageType,
+    { rooms, except = new Set(), flags }: BroadcastOptions,
+    data: object,
+  ): Promise<void> {
     if (flags?.local === true) return;
     const message = { type, data: { ...data, opts: { rooms: [...rooms], except: [...except], flags } } };
     await this.publishAndReturnOffset(message as ClusterMessage);
@@ -109,7 +133,11 @@ class CordwoodAdapter extends ClusterAdapter {
     if (message.type === MessageType.BROADCAST && message.data.requestId === undefined) {
       // With `connectionStateRecovery`, the base class would append an offset that this adapter does not have.
       const { rooms, except, flags } = message.data.opts;
-      Adapter.prototype.broadcast.call(this, message.data.packet, { rooms: new Set(rooms), except: new Set(except), flags });
+      Adapter.prototype.broadcast.call(this, message.data.packet, {
+        rooms: new Set(rooms),
+        except: new Set(except),
+        flags,
+      });
     } else this.onMessage(message);
   }
 }

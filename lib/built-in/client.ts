@@ -110,16 +110,25 @@ export class Client extends StackClient {
   }
 
   /** Returns a handle for one map, without sending a request. */
-  map<Value = unknown>(name: string, options?: MapOptions & { readonly schema?: undefined }): ReplicatedMap<Value>;
+  map<Value = unknown>(
+    name: string,
+    options?: MapOptions & { readonly schema?: undefined },
+  ): ReplicatedMap<Value>;
   /** With a schema whose output has instances that it cannot restore, readers get their plain data. */
   map<Input, Value>(
     name: string,
     options: WithSchema<Input, Value> & IfMethodsAreLost<Input, Value> & MapOptions,
   ): ReplicatedMap<ReadBack<Input, Value>, Input>;
   /** Returns a handle for one map, which refuses values that do not fit a Standard Schema with `BAD_OPTION`. */
-  map<Input, Value>(name: string, options: WithSchema<Input, Value> & MapOptions): ReplicatedMap<Value, Input>;
+  map<Input, Value>(
+    name: string,
+    options: WithSchema<Input, Value> & MapOptions,
+  ): ReplicatedMap<Value, Input>;
   /** Either of the two. `Parameters` and `ReturnType` see only the last signature. */
-  map<Input, Value>(name: string, options?: WithSchema<Input, Value> & MapOptions): ReplicatedMap<Value, Input>;
+  map<Input, Value>(
+    name: string,
+    options?: WithSchema<Input, Value> & MapOptions,
+  ): ReplicatedMap<Value, Input>;
   map(name: string, options?: unknown): ReplicatedMap {
     const schema = schemaIn(options, 'grace');
     const own = { grace: (options as MapOptions | undefined)?.grace };

@@ -24,7 +24,10 @@ export interface Dashboard extends AsyncDisposable {
 const RIGHTS = ['read', 'write', 'admin'];
 const RULES: Rules<DashboardOptions> = {
   node: required(object),
-  path: { form: 'a path that begins with a slash', fits: (path) => typeof path === 'string' && path.startsWith('/') },
+  path: {
+    form: 'a path that begins with a slash',
+    fits: (path) => typeof path === 'string' && path.startsWith('/'),
+  },
   access: { form: 'read, write or admin', fits: (access) => RIGHTS.includes(access as string) },
 };
 /** The app's cookies and credentials are not among these. */
@@ -55,10 +58,13 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
   const forward = (request: AppRequest, response: ServerResponse, path: string): void => {
     const given = Object.entries(request.headers).filter(([name]) => PASSED_ON.includes(name));
     const headers = { ...Object.fromEntries(given), authorization: `Bearer ${token}` };
-    const sent = send({ agent, host: server.host, port: server.port, method: request.method, path, headers }, (answer) => {
-      const { connection: _, 'transfer-encoding': __, ...passed } = answer.headers;
-      pipeline(answer, response.writeHead(answer.statusCode!, passed), () => undefined);
-    });
+    const sent = send(
+      { agent, host: server.host, port: server.port, method: request.method, path, headers },
+      (answer) => {
+        const { connection: _, 'transfer-encoding': __, ...passed } = answer.headers;
+        pipeline(answer, response.writeHead(answer.statusCode!, passed), () => undefined);
+      },
+    );
     sent.on('error', () => {
       if (response.headersSent) response.destroy();
       else refuse(response, 502, 'CONNECTION_LOST', 'the node does not answer', 'unknown');
@@ -71,18 +77,31 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
 
   const handle = (request: AppRequest, response: ServerResponse): void => {
     const whole = request.originalUrl ?? request.url!;
-    const below = base === undefined ? request.url! : whole.startsWith(base) ? whole.slice(base.length) : null;
+    const below =
+      base === undefined ? request.url! : whole.startsWith(base) ? whole.slice(base.length) : null;
     const path = below?.split('?')[0];
     if (path === '' || path === '/') {
       // The location is relative, because a proxy may have added a path before it.
       const last = whole.split('?')[0]!.split('/').at(-1)!;
       response.writeHead(302, { location: last === '' ? 'ui/' : `./${last}/ui/` }).end();
     } else if (below === null || !/^\/(ui|v1)(\/[!-~]*)?$/.test(below))
-      refuse(response, 404, 'NOT_FOUND', 'the dashboard has no such page: check the path that createDashboard was given');
-    else if (isForeignChange(request)) refuse(response, 403, 'UNAUTHORIZED', 'requests from pages of another origin are refused');
+      refuse(
+        response,
+        404,
+        'NOT_FOUND',
+        'the dashboard has no such page: check the path that createDashboard was given',
+      );
+    else if (isForeignChange(request))
+      refuse(response, 403, 'UNAUTHORIZED', 'requests from pages of another origin are refused');
     else if (hasBody(request) && request.readableEnded && request.body === undefined)
-      refuse(response, 500, 'BAD_OPTION', 'the app has read the body of this request: call the dashboard before that');
-    else if (path === '/ui/session') answerJson(response, 200, { login: 'none', name: null, rights, isMounted: true });
+      refuse(
+        response,
+        500,
+        'BAD_OPTION',
+        'the app has read the body of this request: call the dashboard before that',
+      );
+    else if (path === '/ui/session')
+      answerJson(response, 200, { login: 'none', name: null, rights, isMounted: true });
     // Another program may have the port by now.
     else if (isClosed) refuse(response, 503, 'CLOSED', 'the dashboard or its node has been closed');
     else forward(request, response, below);
@@ -108,13 +127,23 @@ function hasBody({ headers }: IncomingMessage): boolean {
 
 /** Returns a body that the app has parsed already. */
 function bytesOf(body: unknown): string | Uint8Array {
-  return typeof body === 'string' || ArrayBuffer.isView(body) ? (body as string | Uint8Array) : JSON.stringify(body);
+  return typeof body === 'string' || ArrayBuffer.isView(body)
+    ? (body as string | Uint8Array)
+    : JSON.stringify(body);
 }
 
-function refuse(response: ServerResponse, status: number, code: string, message: string, outcome = 'not_applied'): void {
+function refuse(
+  response: ServerResponse,
+  status: number,
+  code: string,
+  message: string,
+  outcome = 'not_applied',
+): void {
   answerJson(response, status, { error: { code, message, outcome } });
 }
 
 function answerJson(response: ServerResponse, status: number, body: object): void {
-  response.writeHead(status, { 'content-type': 'application/json', 'cache-control': 'no-store' }).end(JSON.stringify(body));
+  response
+    .writeHead(status, { 'content-type': 'application/json', 'cache-control': 'no-store' })
+    .end(JSON.stringify(body));
 }

@@ -70,7 +70,8 @@ export async function openServer(
   const tls = given === undefined ? null : await ServerTls.open(given, auth !== undefined, log);
   let access: Access | null = null;
   try {
-    if (privateAuth !== undefined) access = await Access.open(undefined, { fixed: readIdentities(privateAuth) });
+    if (privateAuth !== undefined)
+      access = await Access.open(undefined, { fixed: readIdentities(privateAuth) });
     else if (auth !== undefined || audit !== undefined) access = await Access.open(auth, options);
   } catch (error) {
     tls?.close();
@@ -174,10 +175,10 @@ class ClientServer extends ServerState implements Server {
     });
     if (stopLevelNews !== undefined) this.#stops.push(stopLevelNews);
     if (this.options.privateAuth === undefined) {
-    this.#reportProblems();
-    this.#recordReloads();
-    reportClients(this.node, this);
-}
+      this.#reportProblems();
+      this.#recordReloads();
+      reportClients(this.node, this);
+    }
     // If the port of a failed node stayed open, its clients would be refused forever although other nodes could serve
     // them.
     void this.node.closed?.then(() => this.close());

@@ -18,7 +18,10 @@ export function schemaIn(options: unknown, known?: string): StandardSchema | und
   if (isSchema(options)) throw new CordwoodError('BAD_OPTION', 'give the schema as an option: { schema }');
   const { schema, ...others } = options as { schema?: unknown };
   for (const name of Object.keys(others).filter((name) => name !== known))
-    warnOnce('CORDWOOD_HANDLE_OPTION', `the option ${name} has no effect: this handle takes only a schema${known === undefined ? '' : ` and ${known}`}`);
+    warnOnce(
+      'CORDWOOD_HANDLE_OPTION',
+      `the option ${name} has no effect: this handle takes only a schema${known === undefined ? '' : ` and ${known}`}`,
+    );
   return schema === undefined ? undefined : asSchema(schema, 'schema');
 }
 

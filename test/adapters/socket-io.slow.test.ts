@@ -12,19 +12,35 @@ import { until } from '../support/until.ts';
 const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
 
 /** Starts a server with one socket. */
-async function replica(): Promise<{ own: Client; server: Server; socket: Socket; heard: unknown[][]; errors: unknown[] }> {
+async function replica(): Promise<{
+  own: Client;
+  server: Server;
+  socket: Socket;
+  heard: unknown[][];
+  errors: unknown[];
+}> {
   const http = createServer().listen(0, '127.0.0.1');
   await once(http, 'listening');
   const [own, heard, errors] = [Client.local(node), [] as unknown[][], [] as unknown[]];
-  const server = new Server(http, { adapter: createAdapter(own, { onError: (error) => errors.push(error) }) });
-  const browser = io(`http://127.0.0.1:${(http.address() as AddressInfo).port}`, { transports: ['websocket'] });
+  const server = new Server(http, {
+    adapter: createAdapter(own, { onError: (error) => errors.push(error) }),
+  });
+  const browser = io(`http://127.0.0.1:${(http.address() as AddressInfo).port}`, {
+    transports: ['websocket'],
+  });
   browser.onAny((...event: unknown[]) => heard.push(event));
   browser.on('echo', (value: unknown, answer: (value: unknown) => void) => answer(value));
   t.teardown(async () => {
     browser.close();
     await server.close();
   });
-  return { own, server, heard, errors, socket: await new Promise((resolve) => server.on('connection', resolve)) };
+  return {
+    own,
+    server,
+    heard,
+    errors,
+    socket: await new Promise((resolve) => server.on('connection', resolve)),
+  };
 }
 
 const [here, there, doomed] = await Promise.all([replica(), replica(), replica()]);
@@ -37,7 +53,13 @@ t.test('events keep their order, and carry whatever Socket.IO can send', async (
   here.server.socketsLeave('game');
   here.server.to('game').emit('nobody');
   here.socket.emit('direct');
-  here.server.emit('odd', new ArrayBuffer(2), { in: [Buffer.of(7)], error: new Error('no') }, '\ud83d', new Date(0));
+  here.server.emit(
+    'odd',
+    new ArrayBuffer(2),
+    { in: [Buffer.of(7)], error: new Error('no') },
+    '\ud83d',
+    new Date(0),
+  );
   await until('the last event', () => [here, there].every(({ heard }) => heard.at(-1)?.[0] === 'odd'));
   const odd = ['odd', Buffer.alloc(2), { in: [Buffer.of(7)], error: {} }, '\ud83d', new Date(0).toJSON()];
   t.strictSame(here.heard, [['over'], ['direct'], odd]);
@@ -45,7 +67,10 @@ t.test('events keep their order, and carry whatever Socket.IO can send', async (
 });
 
 t.test('requests are answered by all servers', async (t) => {
-  t.strictSame(await here.server.timeout(10_000).emitWithAck('echo', Buffer.of(1)), Array(3).fill(Buffer.of(1)));
+  t.strictSame(
+    await here.server.timeout(10_000).emitWithAck('echo', Buffer.of(1)),
+    Array(3).fill(Buffer.of(1)),
+  );
   t.equal((await here.server.fetchSockets()).length, 3);
   for (const { server } of [there, doomed]) server.on('ask', (answer: (n: number) => void) => answer(1));
   t.strictSame(await here.server.serverSideEmitWithAck('ask'), [1, 1]);

@@ -17,7 +17,9 @@ import { startTestNode } from '../../lib/testing/index.ts';
 
 const { client, node, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 const KEYS = ['', 'a', 'a\0b', 'ü'.repeat(2000), '\ud83d', '\ud83e', '😀', storedKey('')];
-const lasting = (ms: number): SessionData => ({ cookie: { originalMaxAge: ms, expires: new Date(Date.now() + ms) } });
+const lasting = (ms: number): SessionData => ({
+  cookie: { originalMaxAge: ms, expires: new Date(Date.now() + ms) },
+});
 
 async function serve(t: Test, app: express.Express): Promise<string> {
   const server = app.listen(0, '127.0.0.1');
@@ -52,18 +54,33 @@ t.test('sessions take any id, and end with their cookies', async (t) => {
 t.test('two servers share logins and a rate limit', async (t) => {
   const urls = await Promise.all(
     [1, 2].map(() =>
-      serve(t, express()
-        .get('/limited', rateLimit({ windowMs: 3_600_000, limit: 10, store: new RateLimitStore({ client }) }), (_, reply) => reply.end())
-        .use(session({ store: new SessionStore({ client }), secret: 's', resave: false, saveUninitialized: false }))
-        .get('/in', (request, reply) => reply.json(Object.assign(request.session, { user: 'ann \ud83d' })))
-        .get('/out', (request, reply) => request.session.destroy(() => reply.json({})))
-        .get('/me', (request, reply) => reply.json(request.session))),
+      serve(
+        t,
+        express()
+          .get(
+            '/limited',
+            rateLimit({ windowMs: 3_600_000, limit: 10, store: new RateLimitStore({ client }) }),
+            (_, reply) => reply.end(),
+          )
+          .use(
+            session({
+              store: new SessionStore({ client }),
+              secret: 's',
+              resave: false,
+              saveUninitialized: false,
+            }),
+          )
+          .get('/in', (request, reply) => reply.json(Object.assign(request.session, { user: 'ann \ud83d' })))
+          .get('/out', (request, reply) => request.session.destroy(() => reply.json({})))
+          .get('/me', (request, reply) => reply.json(request.session)),
+      ),
     ),
   );
   const login = await fetch(`${urls[0]}/in`);
   await login.text();
   const headers = { cookie: login.headers.get('set-cookie')!.split(';')[0]! };
-  const userAt = async (url: string): Promise<unknown> => ((await (await fetch(url, { headers })).json()) as { user?: string }).user;
+  const userAt = async (url: string): Promise<unknown> =>
+    ((await (await fetch(url, { headers })).json()) as { user?: string }).user;
   t.equal(await userAt(`${urls[1]}/me`), 'ann \ud83d');
   await userAt(`${urls[1]}/out`);
   t.equal(await userAt(`${urls[0]}/me`), undefined);
@@ -88,7 +105,8 @@ t.test('Keyv takes any key, value and lifetime', async (t) => {
   const other = new Keyv(new KeyvCordwood(client));
   await other.set('a', 1);
   const values = new Map(KEYS.map((key) => [key, { key, bytes: Buffer.from(key) }]));
-  for (const [key, value] of values) t.equal(await keyv.set(key, value, key === 'a' ? 1e18 : 600_000.5), true);
+  for (const [key, value] of values)
+    t.equal(await keyv.set(key, value, key === 'a' ? 1e18 : 600_000.5), true);
   const listed = new Map<unknown, unknown>();
   for await (const [key, value] of keyv.iterator!(undefined)) listed.set(key, value);
   t.strictSame(listed, values);
@@ -99,15 +117,26 @@ t.test('Keyv takes any key, value and lifetime', async (t) => {
 });
 
 t.test('rate-limiter-flexible consumes, rewards and blocks', async (t) => {
-  const limiter = new RateLimiterCordwood({ storeClient: client, points: 5, duration: 600, blockDuration: 3600 });
-  for (const key of KEYS) t.match(await limiter.consume(key, 2), { remainingPoints: 3, isFirstInDuration: true });
+  const limiter = new RateLimiterCordwood({
+    storeClient: client,
+    points: 5,
+    duration: 600,
+    blockDuration: 3600,
+  });
+  for (const key of KEYS)
+    t.match(await limiter.consume(key, 2), { remainingPoints: 3, isFirstInDuration: true });
   t.match(await limiter.reward('a'), { consumedPoints: 1 });
   const tries = await Promise.allSettled(Array.from({ length: 20 }, () => limiter.consume('b')));
   t.equal(tries.filter(({ status }) => status === 'fulfilled').length, 5);
   await limiter.block('c', 0);
   await clock.advance(601_000);
   t.equal(await limiter.get('a'), null);
-  t.ok((await limiter.consume('b').then(() => null, (refusal: unknown) => refusal)) instanceof flexible.RateLimiterRes);
+  t.ok(
+    (await limiter.consume('b').then(
+      () => null,
+      (refusal: unknown) => refusal,
+    )) instanceof flexible.RateLimiterRes,
+  );
   t.match(await limiter.get('c'), { consumedPoints: 6, msBeforeNext: -1 });
   t.strictSame([await limiter.delete('c'), await limiter.delete('c')], [true, false]);
 });
@@ -119,10 +148,14 @@ t.test('each library learns of a failure in its own way', async (t) => {
   const errors: unknown[] = [];
   keyv.on('error', (error) => errors.push(error));
   t.strictSame([await keyv.get('a'), await keyv.set('a', 1), errors.length], [undefined, false, 2]);
-  t.match(await new Promise((done) => void new SessionStore({ client: closed }).get('s', done)), { code: 'CLOSED' });
+  t.match(await new Promise((done) => void new SessionStore({ client: closed }).get('s', done)), {
+    code: 'CLOSED',
+  });
   await t.rejects(new RateLimitStore({ client: closed }).increment('a'), { code: 'CLOSED' });
   const rule = { points: 2, duration: 600 };
   const insuranceLimiter = new flexible.RateLimiterMemory(rule);
-  t.match(await new RateLimiterCordwood({ ...rule, storeClient: closed, insuranceLimiter }).consume('a'), { remainingPoints: 1 });
+  t.match(await new RateLimiterCordwood({ ...rule, storeClient: closed, insuranceLimiter }).consume('a'), {
+    remainingPoints: 1,
+  });
   t.throws(() => new KeyvCordwood('redis://' as never), { code: 'BAD_OPTION' });
 });

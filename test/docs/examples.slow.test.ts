@@ -34,9 +34,16 @@ t.test('the list of examples names each of them', async (t) => {
     if (file !== 'README.md') t.match(list, `](${file})`);
 });
 
-t.test('the page about other tools shows its examples as they are', async (t) => {
-  const shown = fences('docs/tools.md');
-  const files = ['next/next.config.js', 'next/cordwood.js', 'tests/mails.vitest.js', 'tests/mails.jest.cjs'];
+t.test('the pages about other tools show their examples as they are', async (t) => {
+  const shown = [...fences('docs/tools.md'), ...fences('docs/moving-from-redis.md')];
+  const files = [
+    'next/next.config.js',
+    'next/cordwood.js',
+    'tests/mails.vitest.js',
+    'tests/mails.jest.cjs',
+    'nest/wiring.ts',
+    'outbox/outbox.js',
+  ];
   t.strictSame(
     shown.map(({ code }) => code),
     files.map((file) => readDocument(`examples/${file}`).trimEnd()),

@@ -205,8 +205,8 @@ const FRAGMENTS = new Map([
 const blocks = documents()
   // Its program needs three nodes with TLS.
   .filter((file) => file !== 'docs/security.md')
-  // Its programs need other tools: see `test/cluster/usage/apps.ts`.
-  .filter((file) => file !== 'docs/tools.md')
+  // Their programs need other tools: see `npm run test:apps`.
+  .filter((file) => file !== 'docs/tools.md' && file !== 'docs/moving-from-redis.md')
   // Its programs need BullMQ and Redis: see `test/data/bullmq/documented.slow.test.ts`.
   .filter((file) => file !== 'docs/bullmq.md')
   .flatMap((file) => fences(file))

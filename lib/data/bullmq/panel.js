@@ -59,46 +59,69 @@ function openQueue(queue, mayWrite) {
   let diagnosis = null;
   const load = async (state = shown, /** @type {readonly JobRow[]} */ before = []) => {
     /** @type {JobPage} */
-    const { counts, jobs } = await askQueue(queue, `jobs?state=${state}&start=${before.length}&limit=${PAGE}`);
+    const { counts, jobs } = await askQueue(
+      queue,
+      `jobs?state=${state}&start=${before.length}&limit=${PAGE}`,
+    );
     if (before.length === 0) diagnosis = await diagnose(queue, counts['failed'] ?? 0);
     page = { counts, jobs: [...before, ...jobs] };
     shown = state;
   };
   const countOf = (/** @type {string} */ state) => page?.counts[state] ?? 0;
   const stateView = (/** @type {[string, string]} */ [state, text]) =>
-    h('li', { key: state },
-      button(text, () => attempt(() => load(state)), { class: 'plain', 'aria-pressed': String(state === shown) }),
+    h(
+      'li',
+      { key: state },
+      button(text, () => attempt(() => load(state)), {
+        class: 'plain',
+        'aria-pressed': String(state === shown),
+      }),
       h('span', null, count(countOf(state))),
     );
   const rowView = (/** @type {JobRow} */ job) =>
-    h('li', null, h('div', null,
-      h('p', null,
-        h('a', { href: pageLink('bullmq', queue, { job: job.id }) }, h('strong', null, 'Job ', h('bdi', null, job.id))),
-        job.reason !== undefined && [': ', h('bdi', null, job.reason)],
+    h(
+      'li',
+      null,
+      h(
+        'div',
+        null,
+        h(
+          'p',
+          null,
+          h(
+            'a',
+            { href: pageLink('bullmq', queue, { job: job.id }) },
+            h('strong', null, 'Job ', h('bdi', null, job.id)),
+          ),
+          job.reason !== undefined && [': ', h('bdi', null, job.reason)],
+        ),
+        h('small', null, h('bdi', null, factsOf(job))),
       ),
-      h('small', null, h('bdi', null, factsOf(job))),
-    ));
+    );
   const byReason = () => {
     openFailures(queue, mayWrite);
     whenDialogCloses(() => attempt(load));
   };
-  const attempt = openPage({ title: queue.name, link: pageLink('bullmq', queue) }, () =>
-    page !== null && [
-      diagnosis,
-      h('ul', { class: 'names states', 'aria-label': 'States' }, STATES.map(stateView)),
-      form(
-        { role: 'search', class: 'search', key: 'search' },
-        (data) => data.get('job') !== '' && openJob(queue, String(data.get('job')), mayWrite),
-        field('job-search', 'Id of a job', { name: 'job' }),
-        h('button', null, 'Find'),
-      ),
-      h('ul', { class: 'names jobs', 'aria-label': 'Jobs' }, page.jobs.map(rowView)),
-      buttons(
-        page.jobs.length < countOf(shown) && button(`Next ${PAGE}`, () => attempt(() => load(shown, page?.jobs))),
-        countOf('failed') > 0 && button('By reason', byReason),
-        button('Look again', () => attempt(load)),
-      ),
-    ],
+  const attempt = openPage(
+    { title: queue.name, link: pageLink('bullmq', queue) },
+    () =>
+      page !== null && [
+        diagnosis,
+        h('ul', { class: 'names states', 'aria-label': 'States' }, STATES.map(stateView)),
+        form(
+          { role: 'search', class: 'search', key: 'search' },
+          (data) => data.get('job') !== '' && openJob(queue, String(data.get('job')), mayWrite),
+          field('job-search', 'Id of a job', { name: 'job' }),
+          h('button', null, 'Find'),
+        ),
+        h('ul', { class: 'names jobs', 'aria-label': 'Jobs' }, page.jobs.map(rowView)),
+        buttons(
+          page.jobs.length < countOf(shown) &&
+            button(`Next ${PAGE}`, () => attempt(() => load(shown, page?.jobs))),
+          countOf('failed') > 0 && button('By reason', byReason),
+          button('Look again', () => attempt(load)),
+        ),
+      ],
   );
   void attempt(async () => {
     await load();
@@ -124,31 +147,46 @@ function openJob(queue, id, mayWrite) {
       throw error;
     });
   };
-  const change = (/** @type {string} */ part, /** @type {object} */ options) => () => attempt(() => askQueue(queue, part, options).then(load));
+  const change = (/** @type {string} */ part, /** @type {object} */ options) => () =>
+    attempt(() => askQueue(queue, part, options).then(load));
   const parent = { title: queue.name, link: pageLink('bullmq', queue) };
-  const attempt = openPage({ title: `Job ${id}`, link: pageLink('bullmq', queue, { job: id }), parent }, () => [
-    job === null &&
-      h('p', { role: 'status' }, 'There is no such job. To keep jobs that are done, leave out ', h('code', null, 'removeOnComplete'), ', or give it an age: ', h('code', null, '{ age: 86400 }'), '.'),
-    job && [
-      h('p', { role: 'status' }, h('bdi', null, `${job.state} · ${factsOf(job)}`)),
-      job.reason !== undefined && h('p', { class: 'fault' }, h('bdi', null, job.reason)),
-      textView('Data', indented(job.data)),
-      textView('Progress', indented(job.progress ?? '')),
-      textView('Result', indented(job.result ?? '')),
-      textView('Stack', stacksIn(job.stacktrace ?? '')),
-      textView('Log', job.logs.join('\n')),
-      textView('Options', indented(job.options)),
+  const attempt = openPage(
+    { title: `Job ${id}`, link: pageLink('bullmq', queue, { job: id }), parent },
+    () => [
+      job === null &&
+        h(
+          'p',
+          { role: 'status' },
+          'There is no such job. To keep jobs that are done, leave out ',
+          h('code', null, 'removeOnComplete'),
+          ', or give it an age: ',
+          h('code', null, '{ age: 86400 }'),
+          '.',
+        ),
+      job && [
+        h('p', { role: 'status' }, h('bdi', null, `${job.state} · ${factsOf(job)}`)),
+        job.reason !== undefined && h('p', { class: 'fault' }, h('bdi', null, job.reason)),
+        textView('Data', indented(job.data)),
+        textView('Progress', indented(job.progress ?? '')),
+        textView('Result', indented(job.result ?? '')),
+        textView('Stack', stacksIn(job.stacktrace ?? '')),
+        textView('Log', job.logs.join('\n')),
+        textView('Options', indented(job.options)),
+      ],
+      buttons(
+        mayWrite &&
+          job?.state === 'failed' &&
+          button('Retry', change('failed/retry', { method: 'POST', body: { id } })),
+        // A job cannot be brought back, so this takes two clicks.
+        mayWrite &&
+          job &&
+          (isDoomed
+            ? button('Discard the job permanently', change(path, { method: 'DELETE' }), { class: 'danger' })
+            : button('Discard …', () => attempt(async () => void (isDoomed = true)))),
+        button('Look again', () => attempt(load)),
+      ),
     ],
-    buttons(
-      mayWrite && job?.state === 'failed' && button('Retry', change('failed/retry', { method: 'POST', body: { id } })),
-      // A job cannot be brought back, so this takes two clicks.
-      mayWrite && job &&
-        (isDoomed
-          ? button('Discard the job permanently', change(path, { method: 'DELETE' }), { class: 'danger' })
-          : button('Discard …', () => attempt(async () => void (isDoomed = true)))),
-      button('Look again', () => attempt(load)),
-    ),
-  ]);
+  );
   void attempt(load);
 }
 

@@ -49,7 +49,8 @@ async function listJobs(request: Request): Promise<JobPage> {
   const [start, limit] = [Number(query.get('start') ?? 0), Number(query.get('limit') ?? 20)];
   if (list < 0) throw malformed(`state must be one of ${STATES.join(', ')}`);
   if (!Number.isSafeInteger(start) || start < 0) throw malformed('start must be a whole number from 0 up');
-  if (!Number.isInteger(limit) || limit < 1 || limit > MAX_ROWS) throw malformed(`limit must be a whole number from 1 to ${MAX_ROWS}`);
+  if (!Number.isInteger(limit) || limit < 1 || limit > MAX_ROWS)
+    throw malformed(`limit must be a whole number from 1 to ${MAX_ROWS}`);
   const hasEnded = list === List.failed || list === List.completed;
   const counts = (await send(request, 'counts', null)) as number[];
   const [ids] = (await send(request, 'ids', [list], start, start + limit - 1, hasEnded)) as [string[]];
@@ -69,14 +70,32 @@ async function showJob(request: Request): Promise<ShownJob> {
     send(request, 'state', id),
     send(request, 'logs', id, -LOG_LINES, -1, false, true),
   ])) as [StoredJob | null, List | null, [string[]]];
-  if (job === null || list === null) throw new CordwoodError('NOT_FOUND', `there is no job ${JSON.stringify(id)}`);
+  if (job === null || list === null)
+    throw new CordwoodError('NOT_FOUND', `there is no job ${JSON.stringify(id)}`);
   const { 2: data, 3: options, 11: result, 12: details } = job;
   const { progress, stacktrace, failedReason: reason } = details ?? {};
-  return { ...rowOf(job), reason, state: LISTS[list], data, options, progress, result: result ?? undefined, stacktrace, logs };
+  return {
+    ...rowOf(job),
+    reason,
+    state: LISTS[list],
+    data,
+    options,
+    progress,
+    result: result ?? undefined,
+    stacktrace,
+    logs,
+  };
 }
 
 function rowOf({ 0: id, 1: name, 4: addedMs, 8: attempts, 10: finishedMs, 12: details }: StoredJob): JobRow {
-  return { id, name, attempts, addedMs, finishedMs: finishedMs || undefined, reason: details?.failedReason?.slice(0, MAX_REASON_LENGTH) };
+  return {
+    id,
+    name,
+    attempts,
+    addedMs,
+    finishedMs: finishedMs || undefined,
+    reason: details?.failedReason?.slice(0, MAX_REASON_LENGTH),
+  };
 }
 
 function idIn(body: Uint8Array): string {
@@ -89,7 +108,12 @@ function idIn(body: Uint8Array): string {
   throw malformed('the body must be JSON with the id of a job: {"id":"17"}');
 }
 
-function route(method: Route['method'], path: string, answer: (request: Request) => Promise<object>, known = method === 'GET' ? ['limit'] : []): Route {
+function route(
+  method: Route['method'],
+  path: string,
+  answer: (request: Request) => Promise<object>,
+  known = method === 'GET' ? ['limit'] : [],
+): Route {
   return {
     method,
     path: `/v1/bullmq/:name/${path}`,

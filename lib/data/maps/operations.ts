@@ -86,7 +86,9 @@ const keepTtl = optional(
     help: 'an entry that expires keeps its time; a TTL then applies only to others',
   }),
 );
-const unexpired = optional(flag('unexpired', { help: 'do not find an entry that has expired but is not deleted yet' }));
+const unexpired = optional(
+  flag('unexpired', { help: 'do not find an entry that has expired but is not deleted yet' }),
+);
 const last = optional(text('last', { max: MAX_MAP_KEY_BYTES }));
 const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
 /** Never empty: that may come from a variable that is not set, and would delete everything. */

@@ -212,9 +212,10 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
       ),
       buttons(
         // The button stays, so that a double click does not hit the next one.
-        !jobId && (chosen?.job.id === id
-          ? action('Hide', async () => void (chosen = null), { 'aria-label': `Hide job ${id}` })
-          : action('Show', () => show(id), { 'aria-label': `Show job ${id}` })),
+        !jobId &&
+          (chosen?.job.id === id
+            ? action('Hide', async () => void (chosen = null), { 'aria-label': `Hide job ${id}` })
+            : action('Show', () => show(id), { 'aria-label': `Show job ${id}` })),
         mayWrite &&
           job.state === 'failed' &&
           action('Retry', () => change('failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
@@ -259,7 +260,8 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
           'p',
           { role: 'status' },
           'There is no such job. It may be done: to keep such jobs for a day, push them with ',
- h('code', null, '{ keepResultMs: 86_400_000 }'), '.',
+          h('code', null, '{ keepResultMs: 86_400_000 }'),
+          '.',
         )
       : h('ul', { class: 'names jobs', 'aria-labelledby': 'found' }, jobs.map(jobView)),
     Object.values(next).some((after) => after !== null) &&
@@ -339,9 +341,9 @@ function openQueue({ name, namespace }, rights, onNews, linked) {
           path: pathOf(''),
           done: 'The queue is gone.',
           onDone: () => {
-onNews(null);
-location.hash = '';
-},
+            onNews(null);
+            location.hash = '';
+          },
         }),
       action('Look again', refresh),
     ),
@@ -349,7 +351,10 @@ location.hash = '';
   const parent = { title: name, link: linkTo(sought ? { find: sought } : {}) };
   /** @type {ReturnType<typeof openPage>} */
   const attempt = jobId
-    ? openPage({ title: `Job ${jobId}`, link: linkTo({ job: jobId }), parent }, () => [found !== null && foundView(found), buttons(action('Look again', refresh))])
+    ? openPage({ title: `Job ${jobId}`, link: linkTo({ job: jobId }), parent }, () => [
+        found !== null && foundView(found),
+        buttons(action('Look again', refresh)),
+      ])
     : openPage(parent, queueView);
   void attempt(async () => {
     if (jobId) return search(jobId, {});

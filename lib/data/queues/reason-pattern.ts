@@ -17,7 +17,8 @@ const STATUS = /^[1-5][0-9][0-9][:,.)]?$/;
 const BEFORE_STATUS = /^\(?(?:[Ss]tatus|[Cc]ode|HTTP|SMTP|[Ee]rror):?$/;
 
 /** A common status of failure in HTTP or SMTP, where the text around it says that it is one. */
-const ANY_STATUS = /(?<=^|[:>] |\(|(?:status|code|http|http\/[0-9.]+|smtp|error|response|answered|returned|responded|replied|said|says|got|received|with)[":= ]{1,4})(?:40[0-9]|41[035]|42[1-9]|45[0-2]|50[0-4]|52[0-9]|55[0-4])(?![0-9a-z_@/-]|\.[0-9]| ms)|(?<= )[45][0-9][0-9](?= (?:bad|unauthorized|forbidden|too many|internal|service|gateway))/i;
+const ANY_STATUS =
+  /(?<=^|[:>] |\(|(?:status|code|http|http\/[0-9.]+|smtp|error|response|answered|returned|responded|replied|said|says|got|received|with)[":= ]{1,4})(?:40[0-9]|41[035]|42[1-9]|45[0-2]|50[0-4]|52[0-9]|55[0-4])(?![0-9a-z_@/-]|\.[0-9]| ms)|(?<= )[45][0-9][0-9](?= (?:bad|unauthorized|forbidden|too many|internal|service|gateway))/i;
 
 /** Returns a reason without the lines of its stack. */
 export function withoutStack(reason: string): string {

@@ -238,7 +238,10 @@ function openRun(place, id) {
       ],
     ];
   };
-  const [link, parent] = [pageLink('workflows', place, { run: id }), { title: place.name, link: pageLink('workflows', place) }];
+  const [link, parent] = [
+    pageLink('workflows', place, { run: id }),
+    { title: place.name, link: pageLink('workflows', place) },
+  ];
   const attempt = openPage({ title: `${place.name}: ${id}`, link, parent }, () => [
     run !== null && runView(run),
     buttons(
@@ -339,8 +342,8 @@ function valueView(title, value) {
   if (json.length <= SHORT)
     return h('p', null, h('small', null, `${title}: `), h('code', null, h('bdi', null, json)));
   return h(
-'details',
-{ open: json.length <= 10 * SHORT },
+    'details',
+    { open: json.length <= 10 * SHORT },
     h('summary', null, title),
     h('pre', { tabindex: '0', 'aria-label': title }, indented(json)),
   );

@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import type { DataType } from '../../operations/data-type.ts';
 import { loadOnce } from '../load-once.ts';
+import { portablePage } from './portable-page.ts';
 
 /** A file of the dashboard, ready to be sent. */
 export class PageFile {
@@ -39,13 +40,23 @@ const TYPES: Readonly<Record<string, string>> = {
   '.svg': 'image/svg+xml',
 };
 
+/** Reads a file of the package, or its copy in the code if the package has no directory. */
+async function read(root: string | null, file: string): Promise<Buffer> {
+  return root === null ? Buffer.from(portablePage()[file]!) : readFile(path.resolve(root, file));
+}
+
 const loadFolder = loadOnce(async () => {
   const root = await findRoot();
-  const names = root === null ? [] : await readdir(path.join(root, FOLDER), { recursive: true });
+  const names =
+    root === null
+      ? Object.keys(portablePage()).flatMap((file) =>
+          file.startsWith(FOLDER) ? [file.slice(FOLDER.length + 1)] : [],
+        )
+      : await readdir(path.join(root, FOLDER), { recursive: true });
   const files = names
     .filter((name) => path.extname(name) in TYPES)
     .map(async (name) => {
-      const body = await readFile(path.join(root!, FOLDER, name));
+      const body = await read(root, `${FOLDER}/${name}`);
       return [name.replaceAll(path.sep, '/'), new PageFile(TYPES[path.extname(name)]!, body)] as const;
     });
   return { root, files: await Promise.all(files) };
@@ -55,8 +66,8 @@ const loadFolder = loadOnce(async () => {
 const PAGE_IMPORT = /(?<=from ')\.\.\/\.\.\/server\/ui\/page\//g;
 const panels = new Map<string, PageFile>();
 
-async function loadPanel(file: string): Promise<PageFile> {
-  if (!panels.has(file)) panels.set(file, script((await readFile(file, 'utf8')).replace(PAGE_IMPORT, '../')));
+async function loadPanel(root: string | null, file: string): Promise<PageFile> {
+  if (!panels.has(file)) panels.set(file, script(String(await read(root, file)).replace(PAGE_IMPORT, '../')));
   return panels.get(file)!;
 }
 
@@ -66,15 +77,16 @@ function script(text: string): PageFile {
 
 /**
  * Reads the files of the dashboard by name, such as `panels/maps.js`. An upgrade replaces them under a running node, so
- * they are read only once. If this program was bundled into one file without them, there are none.
+ * they are read only once.
  */
 export async function loadPageFiles(types: readonly DataType[]): Promise<ReadonlyMap<string, PageFile>> {
   const { root, files } = await loadFolder();
   const page = new Map(files);
-  if (root === null) return page;
-  const shown = types.filter(({ panel }) => panel !== undefined);
-  for (const { name, panel } of shown)
-    page.set(`panels/${name}.js`, await loadPanel(path.resolve(root, panel!)));
+  if (files.length === 0) return page;
+  const shown = types.filter(
+    ({ panel }) => panel !== undefined && (root !== null || panel in portablePage()),
+  );
+  for (const { name, panel } of shown) page.set(`panels/${name}.js`, await loadPanel(root, panel!));
   const imports = shown.map(({ name }, i) => `import { panel as p${i} } from './panels/${name}.js';\n`);
   const list = `export const panels = [${shown.map((_, i) => `p${i}`).join(', ')}];\n`;
   return page.set('panels.js', script(imports.join('') + list));

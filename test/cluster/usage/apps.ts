@@ -1,12 +1,13 @@
 /**
- * The examples that need other people's programs, with the real ones: PM2, Fastify, Socket.IO, Next.js, Jest and Vitest. They
+ * The examples that need other people's programs, with the real ones: PM2, Fastify, webpack, Next.js, Jest and Vitest. They
  * are over 400 packages, and PM2 is under the AGPL, so they are no dependencies: `npm run test:apps` installs them in a
  * temporary project.
  */
 import fs from 'node:fs';
 import { request } from 'node:http';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { WebSocket } from 'ws';
 import { freePorts } from '../../support/free-ports.ts';
 import { start } from '../../support/run-program.ts';
@@ -14,6 +15,13 @@ import { pause, until } from '../../support/until.ts';
 import { doneIn, install, modules, open, scratch } from './support/example-project.ts';
 
 const CALLERS = 4;
+
+/** Returns a directory from which no node_modules can be found. */
+function testPlace(t: Test): string {
+  const place = fs.mkdtempSync(path.join(tmpdir(), 'cordwood-deployed-'));
+  t.teardown(() => fs.rmSync(place, { recursive: true, force: true }));
+  return place;
+}
 
 t.setTimeout(900_000);
 t.test('Vitest and Jest, with fake timers', { timeout: 300_000 }, async (t) => {
@@ -27,31 +35,32 @@ t.test('Vitest and Jest, with fake timers', { timeout: 300_000 }, async (t) => {
   t.match(jest, { code: 0, stderr: /Tests: +1 passed/ }, 'Jest');
 });
 
-t.test('the adapter for Socket.IO', { timeout: 300_000 }, async (t) => {
-  install('socket.io@4', 'socket.io-client@4');
+t.test('webpack', { timeout: 300_000 }, async (t) => {
+  install('webpack@5');
+  const { dir, node } = open('tests');
   const program = `
-    import { once } from 'node:events';
-    import { createServer } from 'node:http';
-    import { startTestNode } from 'cordwood/testing';
-    import { Server } from 'socket.io';
-    import { io as connect } from 'socket.io-client';
-    import { createAdapter } from './adapter.js';
-    const { client, close } = await startTestNode();
-    const [here, there] = await Promise.all([1, 2].map(async () => {
-      const http = createServer().listen(0, '127.0.0.1');
-      await once(http, 'listening');
-      return new Server(http, { adapter: await createAdapter(client) });
-    }));
-    const socket = connect('http://127.0.0.1:' + there.httpServer.address().port, { transports: ['websocket'] });
-    socket.on('file', (file, answer) => answer(file.toString()));
-    (await once(there.of('/'), 'connection'))[0].join('room');
-    while ((await here.of('/').adapter.serverCount()) < 2) await new Promise(setImmediate);
-    console.log(await here.to('room').timeout(60_000).emitWithAck('file', Buffer.from('hello')));
-    console.log((await here.in('room').fetchSockets()).length);
-    await close();
-    process.exit(0);`;
-  const { stdout, stderr } = await open('socket-io').node('--input-type=module', '--eval', program);
-  t.equal(stdout, "[ 'hello' ]\n1\n", stderr);
+    import { Client, RaftNode } from 'cordwood';
+    for (const thread of [false, true]) {
+      const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: 'data', thread });
+      console.log(await Client.local(node).counter('starts').add());
+      await node.close();
+    }`;
+  fs.writeFileSync(path.join(dir, 'app.js'), program);
+  const out = testPlace(t);
+  const config = {
+    entry: './app.js',
+    target: 'node',
+    mode: 'production',
+    optimization: { minimize: false },
+    output: { path: out, filename: 'app.cjs' },
+  };
+  const built = await node(
+    '--eval',
+    `require('webpack')(${JSON.stringify(config)}, (error, stats) => console.log(error ?? stats.toString('errors-only')))`,
+  );
+  t.equal(built.stdout.trim(), '');
+  const { stdout, stderr } = await start(process.execPath, ['app.cjs'], { cwd: out }).finished;
+  t.equal(stdout, '1\n2\n', stderr);
 });
 
 t.test('the web application under PM2: reloaded and killed under load', { timeout: 600_000 }, async (t) => {
@@ -210,8 +219,13 @@ t.test('Next.js', { timeout: 600_000 }, async (t) => {
   t.match(await node(next, 'build', '--no-lint'), { code: 0 });
   t.notOk(fs.existsSync(path.join(dir, 'data')), 'the build starts no node');
   const [port] = await freePorts(1);
-  const args = [next, 'start', '--hostname', '127.0.0.1', '--port', String(port)];
-  const server = start(process.execPath, args, { cwd: dir, env: { ...process.env, ...env } });
+  const out = testPlace(t);
+  fs.cpSync(path.join(dir, '.next/standalone'), out, { recursive: true });
+  const address = { HOSTNAME: '127.0.0.1', PORT: String(port) };
+  const server = start(process.execPath, ['next/server.js'], {
+    cwd: out,
+    env: { ...process.env, ...env, ...address },
+  });
   t.teardown(async () => {
     server.child.kill('SIGKILL');
     await server.finished;

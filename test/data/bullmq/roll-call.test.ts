@@ -8,12 +8,17 @@ import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 for (const namespace of [undefined, 'shop'])
   t.test(`the leader removes a silent worker, and no other: ${namespace ?? 'no'} namespace`, async (t) => {
     const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => builtInMachine() });
-    const within = async <T>(ms: number, call: Promise<T>): Promise<T> => (await Promise.all([call, simulation.run(ms)]))[0];
+    const within = async <T>(ms: number, call: Promise<T>): Promise<T> =>
+      (await Promise.all([call, simulation.run(ms)]))[0];
     await simulation.run(3000);
     const follower = simulation.nodes.find((node) => node !== simulation.leader)!;
-    const connection = BullConnection.of(Client.local(follower.raft!, { namespace }));
-    const enter = (id: string, forMs: number): Promise<unknown> => within(200, connection.send('announce', 'q', [id, '', forMs], {}));
-    const report = (id: string): Promise<boolean> => connection.reportPresence('q', id, new AbortController().signal);
+    const client = Client.local(follower.raft!, { namespace });
+    t.teardown(() => client.close());
+    const connection = BullConnection.of(client);
+    const enter = (id: string, forMs: number): Promise<unknown> =>
+      within(200, connection.send('announce', 'q', [id, '', forMs], {}));
+    const report = (id: string): Promise<boolean> =>
+      connection.reportPresence('q', id, new AbortController().signal);
     const listedAfter = async (reports: number): Promise<string[]> => {
       for (let i = 0; i < reports; i++) {
         t.equal(await within(Listing.reportMs, report('alive')), true);

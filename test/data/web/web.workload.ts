@@ -38,7 +38,7 @@ const cache: Workload = {
           const result = await program.attempt(() => fetch(key));
           if (result.outcome !== 'applied') return;
           assert(result.value.startsWith(key), `${key} has the value ${result.value}`);
-          const ageMs = askedMs - Math.max(storedByMs.get(result.value)!, program.leaderChangedMs + GRACE_MS);
+          const ageMs = askedMs - storedByMs.get(result.value)!;
           assert(
             ageMs < TTL_MS + 100 || program.costs.stopsExpiry,
             `${result.value} is served ${ageMs - TTL_MS} ms after its time`,

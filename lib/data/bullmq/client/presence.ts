@@ -57,6 +57,8 @@ export class Presence {
 
   /** The list only informs, and a client that may only read is refused. Other calls report what is wrong. */
   #announce(forMs: number, options: CallOptions): Promise<EventId | null> {
-    return this.#connection.send('announce', this.#queue, [this.#id, this.#about, forMs], options).catch(() => null);
+    return this.#connection
+      .send('announce', this.#queue, [this.#id, this.#about, forMs], options)
+      .catch(() => null);
   }
 }

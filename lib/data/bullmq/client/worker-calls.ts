@@ -336,7 +336,8 @@ export class WorkerCalls extends QueueReads {
   async moveStalledJobsToWait(): Promise<string[]> {
     const { stalledInterval = DEFAULT_MS, maxStalledCount = 1 } = this.options;
     // The check is a write, and only an active job can stall. The first check keeps its place before the first take.
-    if (this.#hasCheckedStalled && (await this.ask('counts', null).catch(unlessClosed))?.[List.active] === 0) return [];
+    if (this.#hasCheckedStalled && (await this.ask('counts', null).catch(unlessClosed))?.[List.active] === 0)
+      return [];
     this.#hasCheckedStalled = true;
     const pages: string[][] = [];
     for (let after: string | null = null; ;) {

@@ -199,7 +199,8 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
   /** Like `list`, page by page. Each page shows the state at one revision, and names it. */
   async *pages(prefix = '', options: MapListOptions = {}): AsyncGenerator<MapPage<Value>, void, undefined> {
     const fields = { name: this.name, prefix, after: options.after, limit: limitOfPages(options) };
-    const read = (key: string): Promise<MapEntry<Value> | undefined> => this.#unexpired(key, withoutFields(options, OF_LIST));
+    const read = (key: string): Promise<MapEntry<Value> | undefined> =>
+      this.#unexpired(key, withoutFields(options, OF_LIST));
     for await (const page of listPages<MapPage<Value>>(this.#calls, Maps.list, fields, options))
       yield this.#hasGrace ? page : { ...page, entries: await unexpiredAmong(page.entries, read) };
   }

@@ -33,6 +33,8 @@ export async function unexpiredAmong<Value>(
 ): Promise<MapEntry<Value>[]> {
   const [first] = entries.filter(({ endMs }) => endMs !== undefined).sort((a, b) => a.endMs! - b.endMs!);
   if (first === undefined || (await read(first.key))?.endMs === first.endMs) return [...entries];
-  const current = await Promise.all(entries.map(async (entry) => (entry.endMs === undefined ? entry : read(entry.key))));
+  const current = await Promise.all(
+    entries.map(async (entry) => (entry.endMs === undefined ? entry : read(entry.key))),
+  );
   return current.filter((entry) => entry !== undefined);
 }

@@ -412,7 +412,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
       return this.#command.reader.refuse(out, ZERO_IN_NAME);
     const { unexpired } = this.#command;
     return op === MapOp.get
-      ? getEntry(entries, this.#command.key, out, unexpired.isGiven && unexpired.number === 1 ? meta.timeMs : 0)
+      ? getEntry(
+          entries,
+          this.#command.key,
+          out,
+          unexpired.isGiven && unexpired.number === 1 ? meta.timeMs : 0,
+        )
       : listEntries(entries, op, this.#command.key, this.#command.reader, out, meta.revision);
   }
 

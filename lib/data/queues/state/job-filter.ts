@@ -45,7 +45,8 @@ export class JobFilter {
     if (this.#reason === null && this.#pattern === null) return true;
     const reason = this.reasonOf(job);
     const wanted = this.#reason ?? '';
-    if (reason === null || !(reason.includes(wanted) || isSummaryOf(wanted, reason, this.patternOf))) return false;
+    if (reason === null || !(reason.includes(wanted) || isSummaryOf(wanted, reason, this.patternOf)))
+      return false;
     return this.#pattern === null || this.patternOf(reason) === this.#pattern;
   }
 

@@ -71,7 +71,9 @@ export function followAddress(open) {
  * @param {Record<string, string>} [query]
  */
 export function pageLink(path, { name, namespace }, query = {}) {
-  const search = String(new URLSearchParams({ ...query, ...(typeof namespace === 'string' && { namespace }) }));
+  const search = String(
+    new URLSearchParams({ ...query, ...(typeof namespace === 'string' && { namespace }) }),
+  );
   return `#${path}/${encodeURIComponent(name)}${search && '?'}${search}`;
 }
 

@@ -12,25 +12,27 @@ const project = process.env['APPS_PROJECT'] ?? scratch;
 export const modules: string = path.join(project, 'node_modules');
 t.teardown(() => fs.rmSync(scratch, { recursive: true, force: true }));
 
-/** Installs these packages unless they are there, and this checkout's build. */
+function npm(cwd: string, ...args: string[]): string {
+  const { status, stdout, stderr } = spawnSync(
+    'npm',
+    [...args, '--no-audit', '--no-fund', '--ignore-scripts'],
+    { cwd, encoding: 'utf8' },
+  );
+  if (status !== 0) throw new Error(stderr);
+  return stdout;
+}
+
+let tarball: string | undefined;
+
+/** Installs these packages unless they are there, and the packed build of this checkout. */
 export function install(...packages: readonly string[]): void {
-  const installed = path.join(modules, 'cordwood');
-  fs.rmSync(installed, { recursive: true, force: true });
-  if (!packages.every((spec) => fs.existsSync(path.join(modules, spec.replace(/@\d+$/, ''))))) {
-    fs.mkdirSync(project, { recursive: true });
-    const manifest = path.join(project, 'package.json');
-    if (!fs.existsSync(manifest)) fs.writeFileSync(manifest, '{ "private": true }');
-    const args = ['install', '--no-audit', '--no-fund', '--ignore-scripts', ...packages];
-    const { status, stderr } = spawnSync('npm', args, { cwd: project, encoding: 'utf8' });
-    if (status !== 0) throw new Error(stderr);
-  }
-  // A copy, because test runners and bundlers treat a linked package as the project's own source.
-  for (const name of ['package.json', 'dist/lib', 'dist/protocol'])
-    fs.cpSync(path.join(root, name), path.join(installed, name), { recursive: true });
-  for (const name of ['@msgpack/msgpack', 'aws4fetch', 'piscina'])
-    fs.cpSync(path.join(root, 'node_modules', name), path.join(installed, 'node_modules', name), {
-      recursive: true,
-    });
+  const missing = packages.filter((spec) => !fs.existsSync(path.join(modules, spec.replace(/@\d+$/, ''))));
+  if (tarball !== undefined && missing.length === 0) return;
+  tarball ??= path.join(scratch, npm(root, 'pack', '--pack-destination', scratch).trim().split('\n').at(-1)!);
+  fs.mkdirSync(project, { recursive: true });
+  const manifest = path.join(project, 'package.json');
+  if (!fs.existsSync(manifest)) fs.writeFileSync(manifest, '{ "private": true }');
+  npm(project, 'install', `cordwood@file:${tarball}`, ...missing);
 }
 
 /** Copies an example into the project, and returns a function that runs a script of Node there. */
@@ -42,7 +44,8 @@ export function open(
   const dir = path.join(project, copy);
   fs.rmSync(dir, { recursive: true, force: true });
   fs.cpSync(path.join(root, 'examples', example), dir, { recursive: true });
-  fs.writeFileSync(path.join(dir, 'package.json'), '{ "private": true, "type": "module" }');
+  if (!fs.existsSync(path.join(dir, 'package.json')))
+    fs.writeFileSync(path.join(dir, 'package.json'), '{ "private": true, "type": "module" }');
   return {
     dir,
     node: (...args) => start(process.execPath, args, { cwd: dir, env: { ...process.env, ...env } }).finished,

@@ -150,8 +150,25 @@ t.test('failed jobs are bounded in number and age, and those that failed first g
 });
 
 t.test('a pattern tells statuses apart, and no other numbers', async (t) => {
-  const differ = (form: string): boolean => patternWithStatus(form.replace('#', '503')) !== patternWithStatus(form.replace('#', '404'));
-  for (const form of ['the API answered #', 'GET https://a/1 failed: #', 'failed (#)', '{"statusCode":#}', 'status=#', 'HTTP/1.1 #', 'failed with #.'])
+  const differ = (form: string): boolean =>
+    patternWithStatus(form.replace('#', '503')) !== patternWithStatus(form.replace('#', '404'));
+  for (const form of [
+    'the API answered #',
+    'GET https://a/1 failed: #',
+    'failed (#)',
+    '{"statusCode":#}',
+    'status=#',
+    'HTTP/1.1 #',
+    'failed with #.',
+  ])
     t.ok(differ(form), form);
-  for (const form of ['no user #', 'user # not found', 'GET /users/#', '{"id":#}', 'got #1 rows', 'slow: # ms']) t.notOk(differ(form), form);
+  for (const form of [
+    'no user #',
+    'user # not found',
+    'GET /users/#',
+    '{"id":#}',
+    'got #1 rows',
+    'slow: # ms',
+  ])
+    t.notOk(differ(form), form);
 });

@@ -26,48 +26,72 @@ async function serve(t: Test, app: RequestListener): Promise<string> {
 t.test('a plain server, for a node in a thread', async (t) => {
   await using node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: testDir(t), thread: true });
   const path = '/admin/cordwood';
-  const [reader, writer] = [await createDashboard({ node, path, access: 'read' }), await createDashboard({ node, path })];
+  const [reader, writer] = [
+    await createDashboard({ node, path, access: 'read' }),
+    await createDashboard({ node, path }),
+  ];
   const [reading, writing] = [await serve(t, reader), await serve(t, writer)];
-  const put = async (url: string, headers = {}): Promise<number> => (await fetch(`${url}/v1/maps/m/k`, { method: 'PUT', body: '1', headers })).status;
+  const put = async (url: string, headers = {}): Promise<number> =>
+    (await fetch(`${url}/v1/maps/m/k`, { method: 'PUT', body: '1', headers })).status;
   t.match(await fetch(reading), { status: 200, url: `${reading}/ui/` });
   t.equal(await put(reading), 403);
   t.equal(await put(writing, { origin: 'http://127.0.0.1:1' }), 403);
   t.equal(await put(writing, { 'sec-fetch-site': 'same-site' }), 403);
   t.equal(await put(writing, { origin: new URL(writing).origin, authorization: "Bearer the app's" }), 200);
-  t.equal((await fetch(`${writing}/v1/backup`)).status, 403);
+  t.equal((await fetch(`${writing}/v1/members/2`, { method: 'DELETE' })).status, 403);
   t.equal((await fetch(`${writing}/metrics`)).status, 404);
   await writer.close();
   t.equal(await put(writing), 503);
 });
 
-t.test("behind Express's login, a job of BullMQ is found and retried", { skip: browser === null }, async (t) => {
-  const { client: connection, node } = await startTestNode({ after: (close) => t.teardown(close) });
-  const queue = new Queue('mail', { connection });
-  await queue.addBulk([503, 404, 503].map((status) => ({ name: 'welcome', data: { status } })));
-  const worker = new Worker<{ status: number }>('mail', (job) => Promise.reject(new Error(`the API answered ${job.data.status}`)), { connection });
-  await until('all to fail', async () => (await queue.getFailedCount()) === 3);
-  await worker.close();
-  const login: express.Handler = (request, reply, next) => (request.headers['x-user'] === 'ann' ? next() : reply.sendStatus(401));
-  const url = await serve(t, express().use(express.json()).use('/admin/cordwood', login, await createDashboard({ node })));
-  t.equal((await fetch(`${url}/v1/overview`)).status, 401);
+t.test(
+  "behind Express's login, a job of BullMQ is found and retried",
+  { skip: browser === null },
+  async (t) => {
+    const { client: connection, node } = await startTestNode({ after: (close) => t.teardown(close) });
+    const queue = new Queue('mail', { connection });
+    await queue.addBulk([503, 404, 503].map((status) => ({ name: 'welcome', data: { status } })));
+    const worker = new Worker<{ status: number }>(
+      'mail',
+      (job) => Promise.reject(new Error(`the API answered ${job.data.status}`)),
+      { connection },
+    );
+    await until('all to fail', async () => (await queue.getFailedCount()) === 3);
+    await worker.close();
+    const login: express.Handler = (request, reply, next) =>
+      request.headers['x-user'] === 'ann' ? next() : reply.sendStatus(401);
+    const url = await serve(
+      t,
+      express()
+        .use(express.json())
+        .use('/admin/cordwood', login, await createDashboard({ node })),
+    );
+    t.equal((await fetch(`${url}/v1/overview`)).status, 401);
 
-  const page = await browser!.open(url, { viewport: { width: 360, height: 740 }, extraHTTPHeaders: { 'x-user': 'ann' } });
-  await page.getByRole('heading', { name: 'Nodes' }).waitFor();
-  await page.getByRole('button', { name: 'Jobs of bull:mail' }).click();
-  t.match(await page.getByLabel('What is wrong').textContent(), '2 × the API answered 5031 × the API answered 404');
-  await page.getByRole('link', { name: 'Job 2' }).click();
-  await page.reload();
-  t.equal(await page.getByLabel('Data').textContent(), '{\n  "status": 404\n}');
-  t.equal(await page.evaluate('document.documentElement.scrollWidth'), 360, 'it fits a phone');
-  await page.getByRole('button', { name: 'Retry' }).click();
-  await page.getByText(/^wait · welcome/).waitFor();
-  t.equal(await queue.getFailedCount(), 2);
-  await page.goBack();
-  await page.getByLabel('Id of a job').fill('9');
-  await page.keyboard.press('Enter');
-  await page.getByText('removeOnComplete').waitFor();
-  await page.getByRole('link', { name: 'Overview' }).click();
-  await page.getByRole('heading', { name: 'Nodes' }).waitFor();
-  await queue.close();
-  t.strictSame(browser!.faults, []);
-});
+    const page = await browser!.open(url, {
+      viewport: { width: 360, height: 740 },
+      extraHTTPHeaders: { 'x-user': 'ann' },
+    });
+    await page.getByRole('heading', { name: 'Nodes' }).waitFor();
+    await page.getByRole('button', { name: 'Jobs of bull:mail' }).click();
+    t.match(
+      await page.getByLabel('What is wrong').textContent(),
+      '2 × the API answered 5031 × the API answered 404',
+    );
+    await page.getByRole('link', { name: 'Job 2' }).click();
+    await page.reload();
+    t.equal(await page.getByLabel('Data').textContent(), '{\n  "status": 404\n}');
+    t.equal(await page.evaluate('document.documentElement.scrollWidth'), 360, 'it fits a phone');
+    await page.getByRole('button', { name: 'Retry' }).click();
+    await page.getByText(/^wait · welcome/).waitFor();
+    t.equal(await queue.getFailedCount(), 2);
+    await page.goBack();
+    await page.getByLabel('Id of a job').fill('9');
+    await page.keyboard.press('Enter');
+    await page.getByText('removeOnComplete').waitFor();
+    await page.getByRole('link', { name: 'Overview' }).click();
+    await page.getByRole('heading', { name: 'Nodes' }).waitFor();
+    await queue.close();
+    t.strictSame(browser!.faults, []);
+  },
+);

@@ -101,7 +101,10 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
     .first()
     .getByRole('button', { name: /^Show job/ })
     .click();
-  t.equal(await dialog.getByLabel('Value').textContent(), '{\n  "to": "\\"value\\":1",\n  "id": 4611686018427387905\n}');
+  t.equal(
+    await dialog.getByLabel('Value').textContent(),
+    '{\n  "to": "\\"value\\":1",\n  "id": 4611686018427387905\n}',
+  );
   t.equal(await page.evaluate(sticksOut), 0);
 
   await failed
@@ -198,7 +201,11 @@ t.test('a user with the right to read sees everything but cannot change it', { s
     const buttons = (await dialog.getByRole('button').allTextContents()).filter(
       (text) => !/^(Show|Find|By reason|Waiting for|Being worked on|Failed permanently)/.test(text),
     );
-    t.strictSame(buttons, { Counters: ['Close'], Queues: ['Look again'], Locks: ['Look again', 'Close'] }[title], title);
+    t.strictSame(
+      buttons,
+      { Counters: ['Close'], Queues: ['Look again'], Locks: ['Look again', 'Close'] }[title],
+      title,
+    );
     await (title === 'Queues' ? page.goBack() : page.keyboard.press('Escape'));
   }
   t.strictSame(browser!.faults, []);

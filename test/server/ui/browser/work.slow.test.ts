@@ -83,12 +83,7 @@ t.test(
         /^Failed: 421 try later.*on pod-7connecting to <b>/,
       );
     }
-    t.equal(
-      await page.evaluate(
-        'document.documentElement.scrollWidth <= 360',
-      ),
-      true,
-    );
+    t.equal(await page.evaluate('document.documentElement.scrollWidth <= 360'), true);
 
     const link = await page.getByRole('link', { name: `Job ${id}` }).getAttribute('href');
     const other = await browser!.open(`http://127.0.0.1:${port}/ui/${link}`, { viewport });

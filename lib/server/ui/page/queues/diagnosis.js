@@ -19,11 +19,14 @@ const REASONS_SHOWN = 3;
  */
 export async function diagnose(queue, failed) {
   /** @type {Promise<WorkList | null>} */
-  const listing = ask(`v1/work?${new URLSearchParams({ search: queue.name, limit: '500' })}`).catch(() => null);
+  const listing = ask(`v1/work?${new URLSearchParams({ search: queue.name, limit: '500' })}`).catch(
+    () => null,
+  );
   const reasons = failed === 0 ? [] : await sampleFailures(queue, SAMPLE).catch(() => []);
   const { troubles = [] } =
     (await listing)?.queues.find(
-      ({ type, name, namespace }) => type === queue.type && name === queue.name && namespace === queue.namespace,
+      ({ type, name, namespace }) =>
+        type === queue.type && name === queue.name && namespace === queue.namespace,
     ) ?? {};
   return (
     troubles.length + reasons.length > 0 &&
@@ -31,10 +34,23 @@ export async function diagnose(queue, failed) {
       'div',
       { class: 'diagnosis', role: 'group', 'aria-label': 'What is wrong' },
       troubles.map(({ code, text }) =>
-        h('p', { class: 'trouble' }, symbolOf(code === 'QUEUE_PAUSED' ? 'info' : 'warning'), h('span', null, text.replace(/^./, (first) => first.toUpperCase()))),
+        h(
+          'p',
+          { class: 'trouble' },
+          symbolOf(code === 'QUEUE_PAUSED' ? 'info' : 'warning'),
+          h(
+            'span',
+            null,
+            text.replace(/^./, (first) => first.toUpperCase()),
+          ),
+        ),
       ),
       failed > SAMPLE && h('small', null, `Among ${SAMPLE} failed jobs:`),
-      reasons.slice(0, REASONS_SHOWN).map(({ jobs, reason }) => h('p', null, h('strong', null, `${count(jobs)} × `), h('bdi', null, reason))),
+      reasons
+        .slice(0, REASONS_SHOWN)
+        .map(({ jobs, reason }) =>
+          h('p', null, h('strong', null, `${count(jobs)} × `), h('bdi', null, reason)),
+        ),
     )
   );
 }

@@ -17,7 +17,8 @@ const MOST_JOBS = 1000;
 const MOST_GROUPS = 20;
 const AT_ONCE = 20;
 /** The status of HTTP or SMTP in a reason, by the rule with which nodes summarize their own queues. */
-const STATUS = /(?<=^|[:>] |\(|(?:status|code|http|http\/[0-9.]+|smtp|error|response|answered|returned|responded|replied|said|says|got|received|with)[":= ]{1,4})(?:40[0-9]|41[035]|42[1-9]|45[0-2]|50[0-4]|52[0-9]|55[0-4])(?![0-9a-z_@/-]|\.[0-9]| ms)|(?<= )[45][0-9][0-9](?= (?:bad|unauthorized|forbidden|too many|internal|service|gateway))/i;
+const STATUS =
+  /(?<=^|[:>] |\(|(?:status|code|http|http\/[0-9.]+|smtp|error|response|answered|returned|responded|replied|said|says|got|received|with)[":= ]{1,4})(?:40[0-9]|41[035]|42[1-9]|45[0-2]|50[0-4]|52[0-9]|55[0-4])(?![0-9a-z_@/-]|\.[0-9]| ms)|(?<= )[45][0-9][0-9](?= (?:bad|unauthorized|forbidden|too many|internal|service|gateway))/i;
 const NO_REASON = 'no reason given';
 /** For a request that goes through all jobs of a queue. */
 export const LONG = { timeoutMs: 60_000 };
@@ -51,7 +52,8 @@ export async function sampleFailures(queue, limit) {
   const groups = new Map();
   for (const { id, reason } of (await askQueue(queue, `failed?limit=${limit}`)).jobs) {
     const words = /** @type {string} */ (reason || NO_REASON).split(' ');
-    const key = words.map((word) => (/[\d@/]/.test(word) ? '…' : word)).join(' ') + (STATUS.exec(reason)?.[0] ?? '');
+    const key =
+      words.map((word) => (/[\d@/]/.test(word) ? '…' : word)).join(' ') + (STATUS.exec(reason)?.[0] ?? '');
     const group = groups.get(key) ?? { reason: words.join(' '), jobs: 0, ids: /** @type {string[]} */ ([]) };
     group.reason = group.reason
       .split(' ')

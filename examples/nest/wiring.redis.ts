@@ -1,0 +1,22 @@
+// What wiring.ts was before the move.
+import KeyvRedis from '@keyv/redis';
+import { createAdapter } from '@socket.io/redis-adapter';
+import { RedisStore as SessionStore } from 'connect-redis';
+import { Keyv } from 'keyv';
+import { RedisStore as RateLimitStore } from 'rate-limit-redis';
+import { createClient } from 'redis';
+
+export async function connect() {
+  const url = process.env.REDIS_URL!;
+  const client = await createClient({ url }).connect();
+  const subscriber = await client.duplicate().connect();
+  const cache = new Keyv(new KeyvRedis(url));
+  return {
+    connection: { url },
+    cache,
+    sessions: new SessionStore({ client }),
+    hits: new RateLimitStore({ sendCommand: (...words) => client.sendCommand(words) }),
+    sockets: createAdapter(client, subscriber),
+    close: () => Promise.all([client.close(), subscriber.close(), cache.disconnect()]),
+  };
+}
