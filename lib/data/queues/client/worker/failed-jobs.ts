@@ -57,6 +57,8 @@ export class FailedJobs<Value> {
     const { stopped: signal } = this.#feed;
     const request = { name, count: AT_ONCE };
     const isStopped = (): boolean => signal.aborted;
+    const hasNotice = (): Promise<boolean> =>
+      calls.waitToTake({ signal, waitMs: WAIT_MS }, calls.runtime.now(), (out) => writeRequest(out, Queues.takeFailed, request, AS_OBJECTS));
     while (!isStopped()) {
       const count = AT_ONCE - this.#running.size;
       if (count === 0) {
@@ -71,10 +73,8 @@ export class FailedJobs<Value> {
           undefined,
         );
         if (notices !== undefined) for (const notice of notices) this.#start(notice);
-        else
-          await calls.waitToTake({ signal, waitMs: WAIT_MS }, calls.runtime.now(), (out) =>
-            writeRequest(out, Queues.takeFailed, request, AS_OBJECTS),
-          );
+        // A take is an entry of the log, so an idle worker sends none.
+        else while (!isStopped() && !(await hasNotice()));
       } catch (error) {
         const isTooOld = CordwoodError.is(error) && ['UNSUPPORTED', 'BAD_COMMAND'].includes(error.code);
         const isLost = hasCode(error, 'DATA_LOST');
