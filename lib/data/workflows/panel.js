@@ -10,6 +10,8 @@ import { button, buttons, field, form } from '../../server/ui/page/widgets.js';
 
 /** @typedef {{ readonly name: string, readonly namespace: string | null, readonly mayWrite: boolean }} Place */
 
+/** @typedef {RunInfo & Pick<RunDetails, 'running'>} ShownRun */
+
 /** @type {Kind<Named>} */
 export const panel = {
   title: 'Workflows',
@@ -22,6 +24,7 @@ export const panel = {
 const STATES = /** @type {const} */ ([
   ['', 'All'],
   ['running', 'Running'],
+  ['held', 'Held'],
   ['failed', 'Failed'],
   ['done', 'Done'],
   ['cancelled', 'Cancelled'],
@@ -47,13 +50,13 @@ function follow(name, query, rights) {
 
 /**
  * @param {Place} place
- * @param {string} part below `runs`
+ * @param {string} part below the workflow
  * @param {Record<string, string>} [query]
  * @param {string} [method]
  */
 function askRuns({ name, namespace }, part, query = {}, method = 'GET') {
   const search = new URLSearchParams({ ...query, ...(namespace !== null && { namespace }) });
-  return ask(`v1/workflows/${encodeURIComponent(name)}/runs${part}?${search}`, {
+  return ask(`v1/workflows/${encodeURIComponent(name)}/${part}?${search}`, {
     method,
     read: parseExactly,
   });
@@ -89,8 +92,13 @@ function openRuns(place) {
   /** @type {{ readonly runs: readonly RunSummary[], readonly next: string | null } | null} */
   let page = null;
   const load = async (state = shown, /** @type {string | null} */ after = null) => {
-    const query = { limit: String(RUNS), ...(state !== '' && { state }), ...(after !== null && { after }) };
-    const { runs, next } = await askRuns(place, '', query);
+    const part = state === 'held' ? state : 'runs';
+    const query = {
+      limit: String(RUNS),
+      ...(part === 'runs' && state !== '' && { state }),
+      ...(after !== null && { after }),
+    };
+    const { runs, next } = await askRuns(place, part, query);
     page = { runs: after === null ? runs : [...(page?.runs ?? []), ...runs], next };
     shown = state;
   };
@@ -106,6 +114,7 @@ function openRuns(place) {
           null,
           h('strong', null, runLink(place, run.id)),
           run.reason !== undefined && [': ', h('bdi', null, run.reason)],
+          run.held !== undefined && [': ', h('bdi', null, run.held.reason)],
         ),
         h('small', null, h('bdi', null, factsOf(run).join(' · '))),
       ),
@@ -148,14 +157,15 @@ function openRuns(place) {
  * @param {string} id
  */
 function openRun(place, id) {
-  const path = `/${encodeURIComponent(id)}`;
-  /** @type {RunInfo | null} */
+  const path = `runs/${encodeURIComponent(id)}`;
+  /** @type {ShownRun | null} */
   let run = null;
   /** @type {{ readonly steps: readonly StepInfo[], readonly next: string | null }} */
   let journal = { steps: [], next: null };
   /** @type {{ readonly events: RunDetails['events'], readonly next: string | null }} */
   let inbox = { events: [], next: null };
   let isDoomed = false;
+  let isDeciding = false;
   const load = async () => {
     const query = { limit: String(STEPS) };
     [run, journal, inbox] = await Promise.all([
@@ -163,7 +173,7 @@ function openRun(place, id) {
       askRuns(place, `${path}/steps`, query),
       askRuns(place, `${path}/events`, query),
     ]);
-    isDoomed = false;
+    isDoomed = isDeciding = false;
   };
   const moreSteps = async () => {
     const { steps, next } = await askRuns(place, `${path}/steps`, {
@@ -175,10 +185,11 @@ function openRun(place, id) {
   const change = (/** @type {string} */ action) => () =>
     attempt(() => askRuns(place, `${path}/${action}`, {}, 'POST').then(load));
 
-  const runView = (/** @type {RunInfo} */ found) => {
-    const { state, startedMs, endedMs, parent, error } = found;
+  const runView = (/** @type {ShownRun} */ found) => {
+    const { state, startedMs, endedMs, parent, error, held, running = [] } = found;
     const { steps, next } = journal;
-    const waits = state === 'running' ? steps.filter((step) => step.state === 'waiting') : [];
+    const waits =
+      state === 'running' && held === undefined ? steps.filter((step) => step.state === 'waiting') : [];
     const endMs = steps.reduce(
       (last, step) => Math.max(last, step.endedMs ?? step.startedMs),
       endedMs ?? Date.now(),
@@ -192,6 +203,33 @@ function openRun(place, id) {
           'Child of ',
           runLink({ ...place, name: parent.workflow }, parent.id, `${parent.workflow} ${parent.id}`),
         ),
+      found.cancelling === true && h('p', null, 'It has been cancelled, and has yet to undo its steps.'),
+      held !== undefined && [
+        errorView({ name: 'Held', message: held.reason, stack: held.stack }),
+        h(
+          'p',
+          null,
+          `Held since ${moment(held.sinceMs, Date.now())}. It goes on by itself when a worker has code that fits.`,
+        ),
+        // Either choice can repeat or undo work, so it takes two clicks.
+        place.mayWrite &&
+          (isDeciding
+            ? buttons(
+                button('Resume, although steps may run again', change('resume'), { class: 'danger' }),
+                button('Fail the run', change('fail'), { class: 'danger' }),
+              )
+            : buttons(button('Resume or fail …', () => attempt(async () => void (isDeciding = true))))),
+      ],
+      running.map(({ name, tries, ageMs, worker = 'a worker' }) =>
+        h(
+          'p',
+          null,
+          h('strong', null, h('bdi', null, name)),
+          ` has been running for ${duration(ageMs)} on `,
+          h('bdi', null, worker),
+          tries > 1 && `, attempt ${tries}`,
+        ),
+      ),
       waits.length > 0 &&
         h(
           'p',
@@ -259,9 +297,9 @@ function openRun(place, id) {
 }
 
 /** @param {Omit<RunSummary, 'reason'>} run */
-function factsOf({ state, startedMs, endedMs, group }) {
+function factsOf({ state, startedMs, endedMs, group, held }) {
   return [
-    state,
+    held === undefined ? state : 'held',
     `started ${moment(startedMs, Date.now())}`,
     ...(endedMs === undefined ? [] : [`took ${duration(endedMs - startedMs)}`]),
     ...(group === undefined ? [] : [`group ${group}`]),

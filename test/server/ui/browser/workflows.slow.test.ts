@@ -2,7 +2,7 @@
 import t from 'tap';
 import { startServer } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
-import { DAY_MS, parked, working } from '../../../data/workflows/support/rig.ts';
+import { DAY_MS, gate, parked, working } from '../../../data/workflows/support/rig.ts';
 import { until } from '../../../support/until.ts';
 import { TestBrowser } from '../support/browser.ts';
 
@@ -49,5 +49,33 @@ t.test('a run is found, explained, retried and cancelled', { skip: browser === n
   await page.getByRole('button', { name: 'Cancel the run …' }).click();
   await page.getByRole('button', { name: 'Cancel the run permanently' }).click();
   await t.rejects(order.result('a/1'), { code: 'RUN_CANCELLED' });
+  t.strictSame(browser!.faults, []);
+});
+
+t.test('a held run is resumed, and shows its running step', { skip: browser === null }, async (t) => {
+  const { client, node } = await startTestNode({ after: (close) => t.teardown(close) });
+  const { port } = await startServer({ node, listen: { port: 0 } });
+  const { opened, open } = gate();
+  let calls = 0;
+  const order = client.workflow('order', { strict: true }, (run) =>
+    run.step<unknown>('charge', () => (++calls === 1 ? Symbol('receipt') : opened)),
+  );
+  working(t, order);
+  t.teardown(open);
+  await order.start(null, { id: 'first' });
+  await parked(order);
+
+  const page = await browser!.open(`http://127.0.0.1:${port}/ui/#workflows/order`, {
+    viewport: { width: 360, height: 740 },
+  });
+  await page.getByRole('button', { name: 'Held', exact: true }).click();
+  await page.getByRole('button', { name: 'Held', pressed: true }).waitFor();
+  await page.getByRole('link', { name: 'first' }).click();
+  await page.getByText(/^Held: the step "charge" has run/).waitFor();
+  await page.getByRole('button', { name: 'Resume or fail …' }).click();
+  await page.getByRole('button', { name: /^Resume, although/ }).click();
+  await until('the step shows', async () => (await order.inspect('first'))!.running);
+  await page.getByRole('button', { name: 'Look again' }).click();
+  await page.getByText(/charge has been running for .* on /).waitFor();
   t.strictSame(browser!.faults, []);
 });

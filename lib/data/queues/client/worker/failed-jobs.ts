@@ -58,7 +58,9 @@ export class FailedJobs<Value> {
     const request = { name, count: AT_ONCE };
     const isStopped = (): boolean => signal.aborted;
     const hasNotice = (): Promise<boolean> =>
-      calls.waitToTake({ signal, waitMs: WAIT_MS }, calls.runtime.now(), (out) => writeRequest(out, Queues.takeFailed, request, AS_OBJECTS));
+      calls.waitToTake({ signal, waitMs: WAIT_MS }, calls.runtime.now(), (out) =>
+        writeRequest(out, Queues.takeFailed, request, AS_OBJECTS),
+      );
     while (!isStopped()) {
       const count = AT_ONCE - this.#running.size;
       if (count === 0) {
