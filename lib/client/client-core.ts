@@ -1,4 +1,3 @@
-import { nextTick } from 'node:process';
 import { copyOf } from '../../protocol/byte-writer.ts';
 import type { LeaderHint, Levels } from '../../protocol/client/client-codec.ts';
 import { badArgument, CordwoodError } from '../../protocol/errors.ts';
@@ -13,7 +12,7 @@ import { eventChannel } from '../util/diagnostics.ts';
 import { EventSource } from '../util/listeners.ts';
 import { type Runtime, systemRuntime } from '../util/runtime.ts';
 import { counted } from '../util/text.ts';
-import { warnProcess } from '../util/warn-once.ts';
+import { warnBeforeExit } from '../util/warn-once.ts';
 import { type AbortListener, forgetAbort, listenForAbort } from './calls/abort-signals.ts';
 import { rejectWithCallerStack } from './calls/call-errors.ts';
 import type { Decode } from './calls/call.ts';
@@ -171,28 +170,25 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
    * Ends the client. Workers of queues first finish their jobs or give them back (`closeGraceMs`). Then, or at once if there
    * are none, calls that have not ended reject with `CLOSED`. Call `drain` first to let them end. A command
    * that was sent may have run; its error then has the outcome `unknown`. If there are such commands, a process warning
-   * says so before this resolves.
+   * says so.
    */
   async close(): Promise<void> {
     const closing = this.closeHooks.run();
     if (closing !== undefined) await closing;
-    // Node prints a warning in the next tick, and the program may call `process.exit` as soon as this resolves.
-    if (this.end(new CordwoodError('CLOSED', 'the client was closed')))
-      await new Promise((resolve) => nextTick(resolve));
+    this.end(new CordwoodError('CLOSED', 'the client was closed'));
   }
 
-  /** @internal Like `close`, but calls reject with the message and cause of `reason`. Returns whether it has warned. */
-  end(reason: CordwoodError): boolean {
+  /** @internal Like `close`, but calls reject with the message and cause of `reason`. */
+  end(reason: CordwoodError): void {
     this.#endWait(reason);
     this.#levels.endWaits();
     const dropped = this.#dispatcher.close(reason);
-    if (dropped === 0 || !this.warnsOfDropped) return false;
-    warnProcess(
+    if (dropped === 0 || !this.warnsOfDropped) return;
+    warnBeforeExit(
       'CORDWOOD_CALLS_DROPPED',
       `${counted(dropped, 'command')} had no answer yet, and may not have run: ${reason.message}. ` +
         'Await your calls, or client.drain(), before you close',
     );
-    return true;
   }
 
   /** @internal Like `end`, but commands that were sent may still get their answers, for up to `graceMs`. */
@@ -297,6 +293,10 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       pin: () => this.#dispatcher.pin(),
       readAtLeader: (decode, writeBody) => refusal() ?? this.#dispatcher.readAtLeader(decode, writeBody),
       beforeNextCall: (makeCall) => this.#dispatcher.maker.defer(makeCall),
+      sendNow: () => {
+        this.#dispatcher.maker.makeDeferred();
+        this.#dispatcher.sender.flush();
+      },
       expectMany: () => this.#dispatcher.sender.expectMany(),
       waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),
       read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),

@@ -1,3 +1,6 @@
+import { nextTick } from 'node:process';
+import { atExit } from './at-exit.ts';
+
 const warned = new Set<string>();
 
 let emit = (code: string, message: string): void =>
@@ -18,4 +21,10 @@ export function warnOnce(code: string, message: string): void {
 /** Passes this thread's warnings to `send`. A program's listeners do not hear those that a worker thread emits. */
 export function divertWarnings(send: typeof emit): void {
   emit = send;
+}
+
+/** Like `warnProcess`, also if the program calls `process.exit` before the next tick, in which Node emits warnings. */
+export function warnBeforeExit(code: string, message: string): void {
+  warnProcess(code, message);
+  nextTick(atExit(() => void process.emit('warning', Object.assign(new Error(message), { name: 'CordwoodWarning', code }))));
 }

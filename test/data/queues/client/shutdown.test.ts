@@ -6,7 +6,6 @@ import t from 'tap';
 import { Client } from '../../../../lib/client/index.ts';
 import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
 import { loadRest } from '../../../../lib/server/http/gateway/http-gateway.ts';
-import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
 
 await loadRest();
@@ -59,19 +58,6 @@ t.test(
   },
 );
 
-t.test('a close has warned of the commands that it drops when it resolves', async (t) => {
-  await using own = await startTestNode();
-  const warnings: Error[] = [];
-  process.on('warning', (warning) => warnings.push(warning));
-  const app = Client.local(own.node);
-  for (let i = 0; i < 100; i++) for (const one of [own.client, app]) one.queue('q').push(i).catch(ignore);
-  app.queue('q').status().catch(ignore);
-  await app.close();
-  t.match(warnings, [{ message: /^100 commands/, code: 'CORDWOOD_CALLS_DROPPED' }]);
-  await own.client.drain();
-  await own.client.close();
-  t.equal(warnings.length, 1);
-});
 
 t.test(
   'a client that the program has closed fails the job, and progress that nobody awaits does no harm',
@@ -112,7 +98,7 @@ t.test(
   'a BullMQ worker ends with its client: it finishes short jobs, and gives long ones back',
   async (t) => {
     const counts = await simulated(async (client, app) => {
-      const queue = new Queue<number>('q', { connection: client } as never, backend);
+      const queue = new Queue<number>('q', { connection: client }, backend);
       for (const ms of [1500, 9000, 0]) await queue.add('job', ms);
       const options = { connection: app, concurrency: 2 } as never;
       const worker = new Worker<number>(
@@ -138,7 +124,7 @@ for (const [jobMs, expected] of [
     const events: string[] = [];
     await simulated(async (client, _app, deployment) => {
       const [last, ...others] = deployment.nodes;
-      const queue = new Queue('q', { connection: client } as never, backend);
+      const queue = new Queue('q', { connection: client }, backend);
       await queue.add('job', null);
       await queue.close();
       let isClosed = false;
@@ -146,7 +132,7 @@ for (const [jobMs, expected] of [
         const worker = new Worker(
           'q',
           () => sleep(jobMs),
-          { connection: Client.local(raft) } as never,
+          { connection: Client.local(raft) },
           backend,
         );
         worker

@@ -4,6 +4,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../../protocol/errors.ts';
 import { assertOptions } from '../../../../client/calls/check-call.ts';
 import { type ClosableWorker, CLOSE_GRACE_MS, Shutdown } from '../../../../client/shutdown.ts';
+import { atExit } from '../../../../util/at-exit.ts';
 import { MAX_TIMER_MS } from '../../../../util/check-options.ts';
 import { warnOnce } from '../../../../util/warn-once.ts';
 import { FreeSlots, type SlotListener } from './free-slots.ts';
@@ -81,7 +82,13 @@ export class JobFeed<Value> {
     const leaveSuspects = this.suspects.join(this);
     const onStop = (): void => this.#shutdown.noteFinishing();
     this.stopped.addEventListener('abort', onStop);
+    // A program that exits in the turn in which a handler has ended would otherwise have that job run again.
+    const forgetExit = atExit(() => {
+      source.acks.flush();
+      source.calls.sendNow?.();
+    });
     this.#leaveClient = () => {
+      forgetExit();
       this.stopped.removeEventListener('abort', onStop);
       this.#shutdown.leave();
       leaveSuspects();
