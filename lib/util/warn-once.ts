@@ -26,5 +26,10 @@ export function divertWarnings(send: typeof emit): void {
 /** Like `warnProcess`, also if the program calls `process.exit` before the next tick, in which Node emits warnings. */
 export function warnBeforeExit(code: string, message: string): void {
   warnProcess(code, message);
-  nextTick(atExit(() => void process.emit('warning', Object.assign(new Error(message), { name: 'CordwoodWarning', code }))));
+  nextTick(
+    atExit(
+      () =>
+        void process.emit('warning', Object.assign(new Error(message), { name: 'CordwoodWarning', code })),
+    ),
+  );
 }

@@ -32,7 +32,7 @@ export interface LeaseKeeper {
   readonly stopped: AbortSignal;
   readonly renewals: Renewals;
   /** Called once for a job whose renewals the client's token does not permit. */
-  readonly onForbidden: (error: CordwoodError, job: LeasedJob) => void;
+  readonly onForbidden: (error: CordwoodError, id: number) => void;
   readonly onOver: () => void;
 }
 
@@ -129,7 +129,7 @@ export class Lease {
     const message = `the lease of job ${this.#job.id} cannot be renewed: ${error.message}`;
     this.forbidden = new CordwoodError(error.code, message, { cause: error });
     this.keeper?.renewals.forbid(this.#job);
-    this.keeper?.onForbidden(this.forbidden, this.#job);
+    this.keeper?.onForbidden(this.forbidden, this.#job.id);
   }
 
   /** Waits for the cluster's time limit, and for the end of the lease, which may be extended in the meantime. */

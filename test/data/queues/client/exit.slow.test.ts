@@ -19,7 +19,8 @@ function run(task: string): Promise<string> {
 }
 
 t.test('a close never drops commands in silence', async (t) => {
-  for (const task of ['closes', 'closes its node']) t.match(await run(task), /CORDWOOD_CALLS_DROPPED.*100 commands/, task);
+  for (const task of ['closes', 'closes its node'])
+    t.match(await run(task), /CORDWOOD_CALLS_DROPPED.*100 commands/, task);
   t.strictSame([await run('drains'), (await client.queue('drains').status())!.waiting], ['', 100]);
 });
 

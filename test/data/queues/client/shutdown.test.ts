@@ -58,7 +58,6 @@ t.test(
   },
 );
 
-
 t.test(
   'a client that the program has closed fails the job, and progress that nobody awaits does no harm',
   async (t) => {
@@ -129,12 +128,7 @@ for (const [jobMs, expected] of [
       await queue.close();
       let isClosed = false;
       void deployment.inNode(last!, async (raft) => {
-        const worker = new Worker(
-          'q',
-          () => sleep(jobMs),
-          { connection: Client.local(raft) },
-          backend,
-        );
+        const worker = new Worker('q', () => sleep(jobMs), { connection: Client.local(raft) }, backend);
         worker
           .on('error', ignore)
           .on('completed', () => events.push('completed'))

@@ -2,11 +2,20 @@
 import { Client } from '../../../../lib/client/index.ts';
 
 const [task, address] = process.argv.slice(2) as [string, string];
-const own = task === 'closes its node' ? await (await import('../../../../lib/testing/test-node.ts')).startTestNode() : null;
+const own =
+  task === 'closes its node'
+    ? await (await import('../../../../lib/testing/test-node.ts')).startTestNode()
+    : null;
 const client = own?.client ?? (await Client.connect({ addresses: [address], connectTimeoutMs: 60_000 }));
 const queue = client.queue(task);
 
-if (task === 'works') await queue.work(({ value }) => { if (value === 'last') setImmediate(() => process.exit()); }, { concurrency: 10 });
+if (task === 'works')
+  await queue.work(
+    ({ value }) => {
+      if (value === 'last') setImmediate(() => process.exit());
+    },
+    { concurrency: 10 },
+  );
 for (let i = 0; i < 100; i++) void queue.push(i);
 if (task === 'drains') await client.drain();
 await own?.node.close();

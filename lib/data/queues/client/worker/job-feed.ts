@@ -26,7 +26,8 @@ export class JobFeed<Value> {
   /** Called whenever a job is over. */
   onOver: (() => void) | undefined;
   /** See `LeaseKeeper`. */
-  onForbidden: LeaseKeeper['onForbidden'] = ({ message }) => warnOnce('CORDWOOD_JOB_RENEWAL', message);
+  onForbidden: (error: CordwoodError, job: Job<Value>) => void = ({ message }) =>
+    warnOnce('CORDWOOD_JOB_RENEWAL', message);
   /** Number of jobs that are not over. */
   held = 0;
   /** Whether the client is closing. No more handlers should start then. */
@@ -146,7 +147,7 @@ export class JobFeed<Value> {
   }
 
   /** The jobs of one answer share the timer for their first renewal. */
-  #hold(all: readonly Job[]): void {
+  #hold(all: readonly Job<Value>[]): void {
     // The renewal after a late answer may have found a job cancelled.
     const answer = { jobs: all.filter(isOpen) };
     let left = answer.jobs.length;
@@ -164,7 +165,9 @@ export class JobFeed<Value> {
       alwaysSettles: this.#listener.taker?.byHand === false,
       stopped: this.stopped,
       renewals: this.#renewals,
-      onForbidden: this.onForbidden,
+      onForbidden: (error, id) => {
+        for (const job of answer.jobs) if (job.id === id) this.onForbidden(error, job);
+      },
       onOver,
     };
     const nowMs = performance.now();

@@ -68,7 +68,7 @@ export class Worker<Value> {
       },
     });
     this.#feed.onForbidden = (error, job) =>
-      void this.#track(Promise.resolve().then(() => routine.onError(error, job as Job<Value>)));
+      void this.#track(Promise.resolve().then(() => routine.onError(error, job)));
     this.#starts = new StartQueue(source.calls.runtime, (jobs, nowMs) => this.#start(jobs, nowMs));
     this.#reporter = new Reporter(source, routine.onError, this.#feed.stopped);
     this.#pending = this.#feed.concurrency;
