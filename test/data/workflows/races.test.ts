@@ -225,11 +225,7 @@ t.test('a renamed wait takes over what the old one has got, and no other wait do
       [],
     ],
     'after a removed one': [[named, async (run) => [await any(run, 'director')]], [2], [further]],
-    'with formerly': [
-      [named, async (run) => [await any(run, 'boss', 'manager')]],
-      [1],
-      [/without receiving 1 of its events/],
-    ],
+    'with formerly': [[named, async (run) => [await any(run, 'boss', 'manager')]], [1], []],
   };
   for (const [what, [codes, result, reports]] of Object.entries(changes)) {
     const handle = client.workflow(what);

@@ -104,6 +104,8 @@ t.test(
     });
     await until('onFailed was called', () => failures.length > 0);
     t.match(failures, [{ id: 'p', state: 'failed', error: { step: 'mail' } }]);
+    // The job fails one command after its run.
+    await parked(flow);
     t.match(await flow.queue.stats(), { failed: 1, totals: { failed: 1 } });
     t.match(await all(flow.list({ state: 'failed' })), [{ id: 'p', reason: /^step "mail"/ }]);
 

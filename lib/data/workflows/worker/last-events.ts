@@ -14,7 +14,7 @@ const MAX_TRIES = 10;
  * wait begins again instead: the code has done nothing since, so nobody has seen the timeout. Other events are reported.
  */
 export async function endUnlessEventCame(
-  { onError }: WorkerContext,
+  { definition, onError }: WorkerContext,
   journal: Journal,
   timeouts: readonly Step[],
   end: (edit: RunEdit) => void,
@@ -46,7 +46,10 @@ export async function endUnlessEventCame(
       edit.park(job, journal.head!, 0);
     });
   }
-  const names = inbox.entries.flatMap(({ value }) => value.event ?? []);
+  // Without `strict`, code may leave events behind that it could have received.
+  const names = inbox.entries
+    .filter(({ revision }) => definition.isStrict || revision > journal.revision)
+    .flatMap(({ value }) => value.event ?? []);
   if (names.length === 0) return;
   const message =
     `the run has ended without receiving ${names.length} of its events, such as ${JSON.stringify(names[0])}, which inspect ` +
