@@ -4,8 +4,7 @@ import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import type { Answer } from '../client/client-core.ts';
 import { Maps } from '../data/maps/operations.ts';
 import type { ApplyMeta } from '../machine/state-machine.ts';
-import { type CopySource, itemsIn, runOn } from '../operations/data-copy.ts';
-import type { Capture, Stash } from '../operations/deletion.ts';
+import { type Capture, type CopySource, itemsIn, runOn, type Stash } from '../operations/data-copy.ts';
 import type { LoggedDeletion } from './destructive-commands.ts';
 import { commandOf, elementsOf, opIn, readChange } from './logged-commands.ts';
 import type { PastState, ReplayWatcher } from './past-state.ts';
@@ -51,15 +50,18 @@ export class DeletionReplay implements ReplayWatcher {
       this.#piece(deletion.change, timeMs, run);
       return;
     }
-    const { namespace, changes } = commandOf(body);
+    const { namespace, conditions, changes } = commandOf(body);
     if (namespace !== deletion.namespace) return;
     const { later } = this.capture!;
+    // The deletion of a key that the mistake had taken finds nothing, but it says what the app wants.
+    const counts = ({ status }: Answer): boolean =>
+      status === Status.ok || (status === Status.notFound && conditions === null);
     for (const change of changes) {
       const op = opIn(change);
       const mayBePiece = op === opIn(deletion.change);
       if (mayBePiece && this.#isNext !== null && readChange(change, this.#isNext) === true)
         this.#piece(change, timeMs, run);
-      else if (later?.ops.includes(op) === true && run().status === Status.ok)
+      else if (later?.ops.includes(op) === true && counts(run()))
         for (const what of later.supersede(elementsOf(change))) this.#deps.onLeft(what);
     }
   }

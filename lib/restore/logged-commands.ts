@@ -8,7 +8,7 @@ import { NamespaceReader } from '../bytes/namespace-reader.ts';
 import { EntryKind } from '../core/types.ts';
 import { TransactionOp } from '../data/transactions/operations.ts';
 import { keyEnd } from '../machine/sessions/command-runner.ts';
-import type { Elements } from '../operations/deletion.ts';
+import type { Elements } from '../operations/data-copy.ts';
 
 /** A command, taken apart as far as that is cheap. A client may have sent anything, so nothing here throws. */
 export interface LoggedCommand {

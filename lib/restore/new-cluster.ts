@@ -19,7 +19,7 @@ import { ownPartsIn } from './past-machine.ts';
 import type { ProgressDisk } from './progress-disk.ts';
 import { PAUSE_NOTES_LEVEL } from '../machine/engine-levels.ts';
 import { nameOfSlot } from '../node/replicas/volume.ts';
-import { clearOtherSlots, replaceSlots, volumeAround } from './replica-volume.ts';
+import { addSlots, replaceSlots, volumeAround } from './replica-volume.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */
 export interface NewClusterOptions {
@@ -181,12 +181,9 @@ export async function writeCluster(
       written.push({ id, directory, incarnation });
     }
   };
+  const volume = volumeAround(places[0]!);
   if (options.voters !== undefined) await replaceSlots(options.data!, clusterId, places, writeAll);
-  else {
-    await writeAll();
-    const volume = volumeAround(places[0]!);
-    if (volume !== null) await clearOtherSlots(volume, clusterId, places);
-  }
+  else await (volume === null ? writeAll() : addSlots(volume, clusterId, writeAll));
   if (options.json === true) {
     printLine(JSON.stringify({ clusterId, origin, ...facts, directories: written }));
     return;

@@ -50,12 +50,18 @@ export async function replaceSlots(
   }
 }
 
-/** Moves the slots of other clusters aside, except `spared`, which are the new ones. */
-export function clearOtherSlots(dataDir: string, clusterId: string, spared: readonly Place[]): Promise<void> {
+/** Like `replaceSlots`, for directories that are written in their final places, which may be mounted. */
+export async function addSlots(
+  dataDir: string,
+  clusterId: string,
+  write: () => Promise<void>,
+): Promise<void> {
   const files = new SystemVolumeFiles(dataDir);
-  const isOther = (slot: number): boolean =>
-    spared.every(({ directory }) => directory !== files.directoryOf(slot));
-  return withOldSlots(files, clusterId, (slots) => moveAside(files, slots.filter(isOther)));
+  // A replica that waits in an empty slot will find the new ones.
+  const hasData = (slot: number): boolean => files.contentOf(slot) !== null;
+  await withOldSlots(files, clusterId, () => undefined, hasData);
+  await write();
+  await withOldSlots(files, clusterId, (slots) => moveAside(files, slots), hasData);
 }
 
 /** Calls `use` while no replica can start in a slot that is not of this cluster. */
@@ -63,8 +69,9 @@ async function withOldSlots(
   files: SystemVolumeFiles,
   clusterId: string,
   use: (slots: readonly number[]) => void,
+  counts: (slot: number) => boolean = () => true,
 ): Promise<void> {
-  const slots = (await files.slots()).filter((slot) => {
+  const slots = (await files.slots()).filter(counts).filter((slot) => {
     const content = files.contentOf(slot);
     return CordwoodError.is(content) || content?.clusterId !== clusterId;
   });

@@ -168,7 +168,7 @@ t.test('kubernetes: the nodes', async (t) => {
     );
   t.strictSame(
     volumes!.map(({ name }) => name),
-    ['backup-key', 'certs', 'auth'],
+    ['tmp', 'backup-key', 'certs', 'auth'],
   );
 });
 
@@ -182,7 +182,7 @@ t.test('the nodes and the check of their backup have the same settings', async (
   const nodes = (find('StatefulSet').spec as { template: { spec: PodSpec } }).template.spec;
   t.strictSame(container.envFrom, [{ secretRef: { name: 'cordwood-backup' } }]);
   t.strictSame(nodes.containers[0].envFrom, container.envFrom);
-  t.strictSame(nodes.volumes, pod.volumes);
+  t.strictSame(nodes.volumes, [{ name: 'tmp', emptyDir: {} }, pod.volumes].flat());
   t.strictSame(nodes.containers[0].volumeMounts.at(-1), container.volumeMounts[0]);
   const timer = /cordwood (inspect .*)/.exec(read('systemd/cordwood-backup-check.service'))![1]!.split(' ');
   for (const args of [container.args!, timer]) {
@@ -190,7 +190,7 @@ t.test('the nodes and the check of their backup have the same settings', async (
     registerBackup(program);
     const inspect = program.commands.find((command) => command.name() === 'inspect')!.action(() => undefined);
     program.parse(args, { from: 'user' });
-    t.match(inspect.opts(), { verify: true });
+    t.match(inspect.opts(), { verify: true, maxAge: 3_600_000 });
     t.ok(variables.has(inspect.args[0]!.slice(2, -1)), inspect.args[0]!);
   }
 });

@@ -1,6 +1,12 @@
 import { skippedAhead } from '../../machine/sessions/restoration.ts';
-import type { CopyOptions, CopyStep } from '../../operations/data-copy.ts';
-import type { Capture, Deletion, Elements, Stash } from '../../operations/deletion.ts';
+import type {
+  Capture,
+  CopyOptions,
+  CopyStep,
+  Deletion,
+  Elements,
+  Stash,
+} from '../../operations/data-copy.ts';
 import {
   jobOn,
   jobSteps,

@@ -1,7 +1,14 @@
 import { Status } from '../../../protocol/constants.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
-import { type CopySource, encoded, itemsIn, runOn } from '../../operations/data-copy.ts';
-import type { Capture, Deletion, Elements } from '../../operations/deletion.ts';
+import {
+  type Capture,
+  type CopySource,
+  type Deletion,
+  type Elements,
+  encoded,
+  itemsIn,
+  runOn,
+} from '../../operations/data-copy.ts';
 import { MapOp, Maps } from './operations.ts';
 import { ENDED_AT_ONCE } from './state/map-part.ts';
 
@@ -54,13 +61,13 @@ function captureClear(stash: CopySource, name: string, prefix: string): Capture 
       return (next) => next[1] === name && (next[2] ?? '') === prefix && next[3] === last;
     },
     later: {
-      // Also a key that was written and then deleted on purpose must stay away, and the running map cannot show that.
-      ops: [MapOp.put, MapOp.transact],
+      // A key that has since been deleted on purpose must stay away, and the running map cannot show that.
+      ops: [MapOp.put, MapOp.delete, MapOp.transact],
       *supersede(command) {
-        const changes = command[0] === MapOp.put ? [command.slice(1)] : (command[2] as Elements[]);
+        const changes = command[0] === MapOp.transact ? (command[2] as Elements[]) : [command.slice(1)];
         for (const [map, key] of changes)
           if (map === name && unstash(key))
-            yield `the key ${JSON.stringify(key)}, which has been written since`;
+            yield `the key ${JSON.stringify(key)}, which has been written or deleted since`;
       },
     },
   };

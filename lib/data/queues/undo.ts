@@ -1,8 +1,16 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Status } from '../../../protocol/constants.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
-import { type CopySource, encoded, runOn, tryOn } from '../../operations/data-copy.ts';
-import type { Capture, Deletion, Elements, Stash } from '../../operations/deletion.ts';
+import {
+  type Capture,
+  type CopySource,
+  type Deletion,
+  type Elements,
+  encoded,
+  runOn,
+  type Stash,
+  tryOn,
+} from '../../operations/data-copy.ts';
 import { type PastJob, pushSteps } from './job-pushes.ts';
 import { MOVED_AT_ONCE } from './limits.ts';
 import { QueueOp, Queues } from './operations.ts';

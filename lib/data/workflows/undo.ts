@@ -1,6 +1,13 @@
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { type CopySource, encoded, itemsIn, runOn } from '../../operations/data-copy.ts';
-import type { Capture, Deletion, Elements } from '../../operations/deletion.ts';
+import {
+  type Capture,
+  type CopySource,
+  type Deletion,
+  type Elements,
+  encoded,
+  itemsIn,
+  runOn,
+} from '../../operations/data-copy.ts';
 import { Maps } from '../maps/operations.ts';
 import { stashEntry } from '../maps/undo.ts';
 import { Queues } from '../queues/operations.ts';

@@ -39,7 +39,8 @@ export async function awaitRestore(start: EmptyStart, logger: Logger): Promise<v
   if (settings.restoreIfEmpty) return;
   const repository = new Repository({ ...settings, signal });
   let told = '';
-  for (let lookMs = 0, pauseMs = POLL_MS; ; await pause(systemRuntime, POLL_MS, signal)) {
+  for (let lookMs = 0, pauseMs = POLL_MS, round = 0; ; round++) {
+    if (round > 0) await pause(systemRuntime, POLL_MS, signal);
     throwIfAborted(signal, 'the start was given up');
     if (await isLocked(path.join(dataDir, RESTORING))) continue;
     if (told !== '' && (await isLocked(dataDir))) continue;

@@ -354,6 +354,8 @@ await t.test('a token that is confined restores into its namespace', async (t) =
     stderr: /use a token that may write to default/,
   });
   await shop.map('old').clear();
+  t.match(await withKey(...args, '--queue', 'mails'), { code: 0, stdout: /mails: 4 jobs/, stderr: /^$/ });
+  await mails.drop();
 });
 
 await t.test('a backup of one namespace holds no other', async (t) => {

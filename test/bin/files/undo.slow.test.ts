@@ -15,7 +15,7 @@ await t.test('a clear comes back with all its pieces, once, and nothing newer is
   })();
   await orders.clear();
   await writing;
-  await Promise.all([orders.put('a1', 'newer'), orders.put('a2', 'newer'), orders.delete('a2')]);
+  await Promise.all([orders.put('a1', 'newer'), orders.delete('a2')]);
   const [entry] = await deletions('clear');
   const before = await orders.count();
   t.match(await undo(entry!, '--dry-run'), { outcome: 'dryRun', left: [/"a1"/, /"a2"/] });
