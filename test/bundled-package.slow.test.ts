@@ -88,7 +88,8 @@ t.test('all that require loads is a plain script, as Jest needs it', async (t) =
   for (const name of scripts) {
     const code = fs.readFileSync(path.join(dist, name), 'utf8');
     compileFunction(code);
-    t.notOk(/\bimport\(["']/.test(code), name);
+    // The programs are only texts here.
+    if (!name.endsWith('-program.cjs')) t.notOk(/\bimport\(["']/.test(code), name);
   }
 });
 

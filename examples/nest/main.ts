@@ -1,4 +1,5 @@
 // A NestJS app with BullMQ, sessions, a cache, a rate limit and Socket.IO. Only wiring.ts knows where their data is.
+/* eslint-disable @typescript-eslint/no-extraneous-class -- a module of NestJS is an empty class */
 import { BullModule, InjectQueue, Processor, WorkerHost } from '@nestjs/bullmq';
 import { Cache, CACHE_MANAGER, CacheModule } from '@nestjs/cache-manager';
 import { Controller, Get, Inject, Module, Param, Post, Session } from '@nestjs/common';

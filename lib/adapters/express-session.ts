@@ -3,6 +3,7 @@
  *
  * @module cordwood/express-session
  */
+/* eslint-disable @typescript-eslint/no-misused-promises -- as in connect-redis, a call without a callback returns a promise */
 import session, { type SessionData } from 'express-session';
 import { type Client, CordwoodError, type ReplicatedMap } from '../client/index.ts';
 import { checkOptions, flag, type Rules } from '../util/check-options.ts';
@@ -68,12 +69,33 @@ export class SessionStore extends session.Store {
   }
 
   set(id: string, data: SessionData, done?: (error?: unknown) => void): Promise<void> {
+    return answer(done, () => this.#save(id, data));
+  }
+
+  /** For @fastify/session: like `set`, but fails with `ENOENT` if the session has ended or was regenerated. */
+  compareAndSet(
+    id: string,
+    generation: string,
+    data: SessionData,
+    done?: (error?: unknown) => void,
+  ): Promise<void> {
     return answer(done, async () => {
-      const leftMs = this.#leftMs(data);
-      if (leftMs > 0)
-        await this.#map.put(storedKey(id), withKey(id, JSON.stringify(data)), { ttlMs: lifetime(leftMs) });
-      else await this.#map.delete(storedKey(id));
+      for (;;) {
+        const entry = await this.#map.entry(storedKey(id));
+        const stored =
+          entry && (JSON.parse(entry.value[0]) as { __fastifySessionMetadata?: { generation?: string } });
+        if (entry === undefined || (stored?.__fastifySessionMetadata?.generation ?? id) !== generation)
+          throw Object.assign(new Error('the session has ended, or was regenerated'), { code: 'ENOENT' });
+        if (await this.#save(id, data, entry.revision).then(() => true, unlessConflict)) return;
+      }
     });
+  }
+
+  async #save(id: string, data: SessionData, ifRevision?: number): Promise<void> {
+    const [key, leftMs] = [storedKey(id), this.#leftMs(data)];
+    if (leftMs > 0)
+      await this.#map.put(key, withKey(id, JSON.stringify(data)), { ttlMs: lifetime(leftMs), ifRevision });
+    else await this.#map.delete(key, { ifRevision });
   }
 
   /** Prolongs a session. It neither brings back one that has ended, nor undoes a change by another request. */
@@ -85,18 +107,20 @@ export class SessionStore extends session.Store {
       if (Math.abs(Date.now() + ttlMs - (entry.endMs ?? 0)) < Math.min(ttlMs * SLACK.share, SLACK.ms)) return;
       await this.#map
         .put(entry.key, entry.value, { ttlMs, ifRevision: entry.revision })
-        .catch((error: unknown) => {
-          if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
-        });
+        .catch(unlessConflict);
     });
   }
 
   destroy(id: string, done?: (error?: unknown) => void): Promise<void> {
-    return answer(done, async () => void (await this.#map.delete(storedKey(id))));
+    return answer(done, async () => {
+      await this.#map.delete(storedKey(id));
+    });
   }
 
   override clear(done?: (error?: unknown) => void): Promise<void> {
-    return answer(done, async () => void (await this.#map.clear()));
+    return answer(done, async () => {
+      await this.#map.clear();
+    });
   }
 
   override length(done?: (error: unknown, length?: number) => void): Promise<number | undefined> {
@@ -121,9 +145,14 @@ export class SessionStore extends session.Store {
   #leftMs(data: SessionData): number {
     const { ttl = 86_400 } = this.#options;
     if (typeof ttl === 'function') return ttl(data) * 1000;
-    const expires = (data as Partial<SessionData>).cookie?.expires;
+    const expires = (data as { cookie?: { expires?: Date | string | null } }).cookie?.expires;
     return expires ? new Date(expires).getTime() - Date.now() : ttl * 1000;
   }
+}
+
+function unlessConflict(error: unknown): false {
+  if (!CordwoodError.is(error) || error.code !== 'CONFLICT') throw error;
+  return false;
 }
 
 /** Gives the outcome of `work` to `done`, or without a callback to the promise. */
@@ -132,8 +161,10 @@ function answer<T>(
   work: () => Promise<T>,
 ): Promise<T | undefined> {
   if (done === undefined) return work();
-  return work().then(
-    (result) => void done(null, result),
-    (error: unknown) => void done(error),
-  );
+  return work()
+    .then(
+      (result) => done(null, result),
+      (error: unknown) => done(error),
+    )
+    .then(() => undefined);
 }

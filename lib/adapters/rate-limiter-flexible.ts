@@ -13,8 +13,10 @@ import { checkOptions } from '../util/check-options.ts';
 import { readWindow } from './read-window.ts';
 import { CLIENT, lifetime, storedName } from './shared.ts';
 
-/** The package has the type of this class, but exports only its subclasses. */
-const StoreLimiter = Object.getPrototypeOf(flexible.RateLimiterRedis) as typeof RateLimiterStoreAbstract;
+/** The base class of limiters with a store. rate-limiter-flexible has its type, but exports only its subclasses. */
+export const StoreLimiter: typeof RateLimiterStoreAbstract = Object.getPrototypeOf(
+  flexible.RateLimiterRedis,
+) as typeof RateLimiterStoreAbstract;
 /** Stands for a duration of 0, which never ends. */
 const FOREVER_MS = lifetime(Infinity);
 

@@ -18,7 +18,7 @@ import { startTestNode } from '../../lib/testing/index.ts';
 const { client, node, clock } = await startTestNode({ after: (close) => t.teardown(close) });
 const KEYS = ['', 'a', 'a\0b', 'ü'.repeat(2000), '\ud83d', '\ud83e', '😀', storedKey('')];
 const lasting = (ms: number): SessionData => ({
-  cookie: { originalMaxAge: ms, expires: new Date(Date.now() + ms) },
+  cookie: Object.assign(new session.Cookie(), { maxAge: ms }),
 });
 
 async function serve(t: Test, app: express.Express): Promise<string> {
@@ -40,6 +40,16 @@ t.test('a touch writes only if it gains time, and brings back nothing', async (t
   t.strictSame(await map.get('s'), first.value);
   await Promise.all([store.touch('s', lasting(3 * 86_400_000)), store.destroy('s')]);
   t.equal(await store.get('s'), null);
+});
+
+t.test('compareAndSet replaces only the session that it expects', async (t) => {
+  const store = new SessionStore({ client, prefix: 'fastify' });
+  const second = { ...lasting(600_000), __fastifySessionMetadata: { generation: 'second' } };
+  await t.rejects(store.compareAndSet('s', 's', second), { code: 'ENOENT' });
+  await store.set('s', lasting(600_000));
+  await store.compareAndSet('s', 's', second);
+  await t.rejects(store.compareAndSet('s', 's', second), { code: 'ENOENT' });
+  await t.resolves(Promise.all([1, 2, 3].map(() => store.compareAndSet('s', 'second', second))));
 });
 
 t.test('sessions take any id, and end with their cookies', async (t) => {
