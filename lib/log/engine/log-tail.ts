@@ -70,18 +70,20 @@ export class LogTail {
 
   /**
    * Skips all block numbers up to this one. Blocks with these numbers existed once and are lost, and no number may be
-   * used twice.
+   * used twice. Nor may that of a missing segment, which would replace the new log if it were put back. No segment has a
+   * higher number than its first block.
    */
   skipTo(lastBlock: number): void {
     this.#nextBlock = Math.max(this.#nextBlock, lastBlock + 1);
+    this.#nextSegment = Math.max(this.#nextSegment, this.#nextBlock);
   }
 
   /** Adds a write to the open block; `flush` writes that to the file. */
   add(write: LogWrite): void {
-    const { image, state } = this.#deps;
+    const { image, state, writer } = this.#deps;
     const segment = image.current;
     const end = segment.writeOffset + this.#builder.blockBytes + bytesOfWrite(write) + END_BYTES;
-    if (this.#rollFirst || end > segment.header.capacityBytes) {
+    if (this.#rollFirst || end > segment.header.capacityBytes || !writer.canOpen(segment)) {
       this.flush();
       const before = write.first > 0 ? write.first - 1 : image.lastIndex;
       this.roll({ index: before, term: image.termAt(before) }, false, write);

@@ -1,3 +1,4 @@
+import { posix } from 'node:path';
 import { attempt, isDiskFull, isOutOfReach, mayOpenLater } from '../disk/disk-error.ts';
 import {
   type Disk,
@@ -284,6 +285,9 @@ class SpareSegments {
       }
       removeForRoom(this.#disk, path);
     }
+    // Somebody may have deleted it. If the directory around it is gone too, the node must stop.
+    if (attempt(() => !this.#disk.exists(this.#directory) && this.#disk.exists(posix.dirname(this.#directory))) === true)
+      this.#disk.mkdir(this.#directory);
     const path = this.#newPath();
     return { path, fd: this.#disk.openDirect(path, 'create', true), fileBytes: 0 };
   }

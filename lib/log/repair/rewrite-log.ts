@@ -38,7 +38,8 @@ export interface NewLog {
  */
 export function rewriteLog(disk: Disk, directory: string, log: NewLog): void {
   const path = `${directory}/${UNFINISHED_FILE}`;
-  const sequence = (segmentsIn(disk, directory).at(-1)?.sequence ?? 0) + 1;
+  // See `LogTail.skipTo`.
+  const sequence = Math.max(log.firstBlock, (segmentsIn(disk, directory).at(-1)?.sequence ?? 0) + 1);
   removeUnfinishedLog(disk, directory);
   try {
     withFile(disk, disk.open(path, 'create'), (fd) => {

@@ -42,6 +42,17 @@ export class SegmentWriter {
     this.#dirty = true;
   }
 
+  /** Whether the current segment can be written to. Its file may have been deleted before the first write since the start. */
+  canOpen(segment: Segment): boolean {
+    try {
+      this.#open(segment);
+      return true;
+    } catch (error) {
+      if (!isOutOfReach(error)) throw error;
+      return false;
+    }
+  }
+
   /** Whether something was written and not synced yet. */
   get dirty(): boolean {
     return this.#dirty;

@@ -44,6 +44,8 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
     await add(client);
   });
   await use(async (client, node) => {
+    // The journal has not opened its segment yet.
+    remove('merged/log');
     t.strictSame(await add(client), [3, 3]);
     remove(...all);
     await node.close({ transfer: false });

@@ -86,6 +86,8 @@ for (const stop of ['stopped', 'died'] as const) {
     const disk = cluster.disks[victim - 1]!;
     const outcomes = new Set<string>();
     const errors = cluster.errors;
+    // There may have been an election between the copy and the stop.
+    putBack(disk, good);
     await cluster.boot(victim);
     const whole = cluster.logs.get(victim)!.recovery;
     await cluster.stop(victim);

@@ -102,7 +102,9 @@ class ShopCluster {
       if (isClean) await node.raft?.close();
       node.crash(false);
     };
-    await this.#finish(Promise.all(nodes.map(close)));
+    // The process of a node that fails meanwhile ends before its `close` does.
+    for (const node of nodes) close(node).catch((error: unknown) => this.simulation.fail(error as Error));
+    await this.simulation.until('the stop', () => nodes.every(({ up }) => !up), 10_000);
   }
 
   async start(): Promise<void> {

@@ -12,6 +12,7 @@ const CHOSEN: readonly (readonly [
 ])[] = [
   ['segments', 'deleted', 'all three', 'running', 1],
   ['segments', 'deleted', 'all three', 'about to stop', 2],
+  ['segments', 'deleted', 'all three', 'stopped', 282],
   ['snapshots', 'deleted', 'a single node', 'running', 3],
   ['snapshots', 'newer', 'a single node', 'stopped', 4],
   ['vote', 'deleted', 'a single node', 'killed', 5],
@@ -29,5 +30,5 @@ t.test('the acknowledged value or an error, and everything once the files are ba
     const what = { file, mishap, victims, state };
     await t.resolves(runMishap(what, seed), nameOf(what));
   }
-  for (let seed = 1; seed <= 8; seed++) await t.resolves(runMishap(caseOf(seed), seed), nameOf(caseOf(seed)));
+  for (let seed = 1; seed <= 6; seed++) await t.resolves(runMishap(caseOf(seed), seed), nameOf(caseOf(seed)));
 });

@@ -41,7 +41,7 @@ export class Shop {
         this.#placed.add(n);
       }
     if (sold !== FAILED && values.includes(FAILED))
-      assert.ok(Number(sold) >= this.#placed.size, 'the counter is too low');
+      assert.ok(sold >= this.#placed.size, 'the counter is too low');
     else if (sold !== FAILED) assert.equal(sold, this.#placed.size, 'the counter differs from the orders');
     if (jobs === FAILED) return false;
     assert.equal(new Set(jobs).size, jobs.length, 'a job exists twice');
