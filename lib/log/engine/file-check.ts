@@ -48,8 +48,10 @@ export class FileCheck {
   /** See `LogStore.checkFiles`. Throws if the log cannot go on. */
   run({ committedIndex, pages, snapshot }: NeededFiles): CheckedFiles {
     const [disk, engine, path] = [this.#disk, this.#engine, this.#path];
-    // The node is in quarantine, and an operator may be putting files back.
-    if (engine.damage !== null) return { gone: [], rewritten: [], lacksParity: false };
+    // A data directory that has just been moved must not be made again: the node stops when it notices.
+    const isMoved = attempt(() => disk.exists(this.#isJournal ? posix.dirname(path) : path)) === false;
+    // With a damaged log, the node is in quarantine, and an operator may be putting files back.
+    if (isMoved || engine.damage !== null) return { gone: [], rewritten: [], lacksParity: false };
     this.#markAge(committedIndex);
     for (const directory of [path, `${path}/${LOG_DIRECTORY}`, `${path}/${SNAPSHOT_DIRECTORY}`])
       attempt(() => disk.exists(directory) || disk.mkdir(directory));

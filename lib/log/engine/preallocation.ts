@@ -286,7 +286,11 @@ class SpareSegments {
       removeForRoom(this.#disk, path);
     }
     // Somebody may have deleted it. If the directory around it is gone too, the node must stop.
-    if (attempt(() => !this.#disk.exists(this.#directory) && this.#disk.exists(posix.dirname(this.#directory))) === true)
+    if (
+      attempt(
+        () => !this.#disk.exists(this.#directory) && this.#disk.exists(posix.dirname(this.#directory)),
+      ) === true
+    )
       this.#disk.mkdir(this.#directory);
     const path = this.#newPath();
     return { path, fd: this.#disk.openDirect(path, 'create', true), fileBytes: 0 };

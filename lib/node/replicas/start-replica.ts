@@ -146,7 +146,10 @@ class ReplicaStart<Node extends Closable> {
       );
     } else if (claim.note.incarnation !== undefined) {
       const advice = 'If that was not intended, stop this replica and put the files back';
-      logger.warn({ needsOperator: true }, `${volume.files.directoryOf(claim.slot)} once held data, and is empty now. ${advice}`);
+      logger.warn(
+        { needsOperator: true },
+        `${volume.files.directoryOf(claim.slot)} once held data, and is empty now. ${advice}`,
+      );
     }
     await claim.write({ incarnation: undefined, voters: [], configIndex: -1 });
     return null;

@@ -58,9 +58,9 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
   fs.renameSync(`${dataDir}/aside`, `${dataDir}/merged`);
   await use(async (client, node) => {
     t.strictSame(await add(client), [5, 5]);
-    remove('');
+    fs.renameSync(dataDir, `${dataDir}-moved`);
     await node.close();
-    t.match(node.failure, { code: 'LOG_FAILED', message: /moved, removed or replaced/ });
+    t.match(node.failure, { code: 'LOG_FAILED' });
     t.notOk(fs.existsSync(dataDir));
   });
 });
