@@ -121,6 +121,7 @@ t.test('a job that was set aside returns with the member that has it', async (t)
   const away = cluster.nodes.find((node) => node !== cluster.leader)!;
   away.crash(true);
   for (const node of cluster.nodes) if (node !== away) rotJob(node, ids[0]!);
+  for (const node of cluster.nodes) if (node !== away) forgetReadAhead(node);
   await t.rejects(cluster.one(queue.job(ids[0]!)), { code: 'DATA_LOST' });
   t.strictSame(await drain(cluster), ids.slice(1));
   t.equal(await cluster.one(queue.push('again', { key: 'k0' })), ids[0], 'it keeps its key');
