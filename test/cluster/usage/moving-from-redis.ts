@@ -23,7 +23,7 @@ t.setTimeout(1_800_000);
 t.test('NestJS on Redis', { ...LONG, skip: !hasRedis && 'needs redis-server' }, async (t) =>
   checkNest(t, 'wiring.redis.ts', { REDIS_URL: `redis://127.0.0.1:${(await startRedis(t)).port}` }),
 );
-t.test('NestJS on three replicas', LONG, (t) => checkNest(t, 'wiring.ts', {}));
+t.test('NestJS on three replicas', { ...LONG }, (t) => checkNest(t, 'wiring.ts', {}));
 
 /** Runs three copies of the app. Each is killed in turn, so the leader is among them. */
 async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv): Promise<void> {
@@ -98,7 +98,7 @@ async function checkNest(t: Test, wiring: string, env: NodeJS.ProcessEnv): Promi
   for (const { finished } of apps) t.match(await finished, { code: 0 }, 'it ends by itself');
 }
 
-t.test("Keyv's own suite, and Fastify, with a remote client", LONG, async (t) => {
+t.test("Keyv's own suite, and Fastify, with a remote client", { ...LONG }, async (t) => {
   install(
     'vitest@3',
     'keyv@5',
@@ -148,19 +148,22 @@ t.test("Keyv's own suite, and Fastify, with a remote client", LONG, async (t) =>
   t.match(stdout, /Tests +4\d passed/);
 });
 
-t.test('the outbox gives one job for each committed row, although its relay is killed', LONG, async (t) => {
-  const postgres = await startPostgres(path.join(scratch, 'postgres'));
-  if (postgres === null) return void t.pass('', { skip: 'needs PostgreSQL' });
-  t.teardown(() => postgres.stop());
-  install('pg@8');
-  const { client, node: raft } = await startTestNode({ after: (close) => t.teardown(close) });
-  const { address } = await startServer({ node: raft, listen: { port: 0 } });
-  const { node } = open('outbox');
-  const run = (code: string): ReturnType<typeof node> =>
-    node(
-      '--input-type=module',
-      '--eval',
-      `
+t.test(
+  'the outbox gives one job for each committed row, although its relay is killed',
+  { ...LONG },
+  async (t) => {
+    const postgres = await startPostgres(path.join(scratch, 'postgres'));
+    if (postgres === null) return void t.pass('', { skip: 'needs PostgreSQL' });
+    t.teardown(() => postgres.stop());
+    install('pg@8');
+    const { client, node: raft } = await startTestNode({ after: (close) => t.teardown(close) });
+    const { address } = await startServer({ node: raft, listen: { port: 0 } });
+    const { node } = open('outbox');
+    const run = (code: string): ReturnType<typeof node> =>
+      node(
+        '--input-type=module',
+        '--eval',
+        `
       import { Client } from 'cordwood/client';
       import pg from 'pg';
       import { addJob, relay, TABLE } from './outbox.js';
@@ -169,29 +172,30 @@ t.test('the outbox gives one job for each committed row, although its relay is k
       await db.connect();
       ${code};
       process.exit();`,
-    );
-  const done: number[] = [];
-  const queue = client.queue<{ value: number }>('mail');
-  const finishJobs = async (): Promise<void> => {
-    for (let job; (job = await queue.take()); await job.ack()) done.push(job.value.value);
-  };
-  const filled = await run(`await db.query(TABLE);
+      );
+    const done: number[] = [];
+    const queue = client.queue<{ value: number }>('mail');
+    const finishJobs = async (): Promise<void> => {
+      for (let job; (job = await queue.take()); await job.ack()) done.push(job.value.value);
+    };
+    const filled = await run(`await db.query(TABLE);
     for (let i = 0; i < 300; i++) {
       await db.query('BEGIN');
       await addJob(db, 'mail', i);
       await db.query(i < 250 ? 'COMMIT' : 'ROLLBACK');
     }`);
-  t.equal(filled.stderr, '');
-  await run('await relay(db, { transaction: (work) => client.transaction(work).then(die) })');
-  await run("await relay({ query: (sql) => (sql === 'COMMIT' ? die() : db.query(sql)) }, client)");
-  await finishJobs();
-  t.ok(done.length >= 100, 'jobs are done whose rows are still there');
-  await Promise.all(
-    [1, 2].map(() => run("while ((await db.query('TABLE outbox')).rowCount > 0) await relay(db, client)")),
-  );
-  await finishJobs();
-  t.strictSame(
-    done.sort((a, b) => a - b),
-    Array.from({ length: 250 }, (_, i) => i),
-  );
-});
+    t.equal(filled.stderr, '');
+    await run('await relay(db, { transaction: (work) => client.transaction(work).then(die) })');
+    await run("await relay({ query: (sql) => (sql === 'COMMIT' ? die() : db.query(sql)) }, client)");
+    await finishJobs();
+    t.ok(done.length >= 100, 'jobs are done whose rows are still there');
+    await Promise.all(
+      [1, 2].map(() => run("while ((await db.query('TABLE outbox')).rowCount > 0) await relay(db, client)")),
+    );
+    await finishJobs();
+    t.strictSame(
+      done.sort((a, b) => a - b),
+      Array.from({ length: 250 }, (_, i) => i),
+    );
+  },
+);
