@@ -293,9 +293,10 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       pin: () => this.#dispatcher.pin(),
       readAtLeader: (decode, writeBody) => refusal() ?? this.#dispatcher.readAtLeader(decode, writeBody),
       beforeNextCall: (makeCall) => this.#dispatcher.maker.defer(makeCall),
-      sendNow: () => {
+      sendAtExit: () => {
         this.#dispatcher.maker.makeDeferred();
         this.#dispatcher.sender.flush();
+        this.closeHooks.onExit?.();
       },
       expectMany: () => this.#dispatcher.sender.expectMany(),
       waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),

@@ -65,8 +65,8 @@ export interface PartCalls {
   readonly mayDefer?: (() => boolean) | undefined;
   /** Whether the rate of the client's token holds calls back. */
   readonly isHeldBack?: (() => boolean) | undefined;
-  /** Sends the calls that would leave at the end of this turn. */
-  readonly sendNow?: (() => void) | undefined;
+  /** For an exiting process: sends the calls that would leave at the end of this turn, also out of its own node. */
+  readonly sendAtExit?: (() => void) | undefined;
   /** See `Sender.expectMany`. */
   readonly expectMany?: (() => void) | undefined;
   readonly read: <T>(

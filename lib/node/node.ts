@@ -18,6 +18,7 @@ import { stayForWorkers } from './members/stay-for-workers.ts';
 import { backupService } from './backup/backup-service.ts';
 import { restoreIfEmpty } from './backup/restore-if-empty.ts';
 import { Driver } from './driver/driver.ts';
+import { flushAtExit } from './driver/flush-at-exit.ts';
 import { PeerEvents } from './driver/peer-events.ts';
 import { Turn } from './driver/turn.ts';
 import type { Sink } from './loop/replies.ts';
@@ -114,6 +115,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
       driver.reports.ownWork = phase;
       driver.loop.wake();
     };
+    this.closeHooks.onExit = () => flushAtExit(driver);
     driver.leaderWatch.on((leader) => {
       this.emitEvent('leader', leader);
     });

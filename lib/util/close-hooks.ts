@@ -8,6 +8,8 @@ export type CloseHook = () => Promise<void> | undefined;
 export class CloseHooks {
   /** Called with the phase of all its work together. */
   onPhase: ((phase: WorkPhase | undefined) => void) | undefined;
+  /** Called when the process exits without a close, after its workers have made their last reports. */
+  onExit: (() => void) | undefined;
   /** Set while a client's node closes, which can take seconds. A worker that began then would lose its jobs. */
   isNodeClosing = false;
   readonly #phases = new Map<object, WorkPhase>();

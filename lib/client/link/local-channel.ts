@@ -167,7 +167,7 @@ export class LocalChannel implements Channel {
 }
 
 interface Closable {
-  readonly closeHooks?: Pick<CloseHooks, 'run' | 'onPhase' | 'isNodeClosing'>;
+  readonly closeHooks?: Pick<CloseHooks, 'run' | 'onPhase' | 'onExit' | 'isNodeClosing'>;
   end(reason: CordwoodError): void;
 }
 
@@ -200,8 +200,10 @@ export function closeWithNode(node: Requests, client: Closable): () => void {
     });
   }
   clients.add(client);
-  if (client.closeHooks !== undefined)
+  if (client.closeHooks !== undefined) {
     client.closeHooks.onPhase = (phase) => node.closeHooks?.note(client, phase);
+    client.closeHooks.onExit = node.closeHooks?.onExit;
+}
   return () => {
     node.closeHooks?.note(client, undefined);
     clients.delete(client);

@@ -90,7 +90,7 @@ export interface Requests {
   /** Resolves when no more requests are taken, for whatever reason. Absent if that never happens by itself. */
   readonly closed?: Promise<void>;
   /** @internal What `close` waits for while the node still takes requests. */
-  readonly closeHooks?: Pick<CloseHooks, 'add' | 'note'>;
+  readonly closeHooks?: Pick<CloseHooks, 'add' | 'note' | 'onExit'>;
   /** Why the node stopped by itself, if it did. */
   readonly failure?: Error | null;
   /** See `StateMachine.keeps`. Absent if that is not known. */

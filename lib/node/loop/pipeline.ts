@@ -35,6 +35,8 @@ export class Pipeline {
   holdUntilMs = 0;
   /** How long the last batch took from its proposal to its commit. */
   lastCommitMs = 0;
+  /** Set when the process exits: no further command will come, so no batch waits for one. */
+  isExiting = false;
   readonly #deps: PipelineDeps;
   readonly #load: LoopLoad;
   readonly #returning: ReturningClients;
@@ -157,6 +159,7 @@ export class Pipeline {
     if (this.#deps.core.transferring || inFlight >= MAX_PIPELINE) return false;
     // The log would take the space that is being reclaimed.
     if (this.#deps.reclaimer?.isHolding === true) return false;
+    if (this.isExiting) return true;
     if ((now < this.holdUntilMs || this.#areAllDeferred(now)) && !this.batcher.hasFull) return false;
     if (inFlight === 0) return !this.#returning.areAwaited(now);
     if (this.batcher.hasFull) return true;

@@ -33,6 +33,7 @@ export class TurnLoop {
   #steps: TurnSteps | null = null;
   #turns = 0;
   #due = false;
+  #isInTurn = false;
   #stopped = false;
 
   constructor(deps: TurnLoopDeps) {
@@ -105,8 +106,16 @@ export class TurnLoop {
     this.#steps?.cancel();
   }
 
+  /** Takes a turn without the event loop. Returns false if the caller is inside a turn, as a listener of the node is. */
+  turnNow(): boolean {
+    if (this.#isInTurn) return false;
+    this.#takeTurn();
+    return true;
+  }
+
   readonly #takeTurn = (): void => {
     this.#turns++;
+    this.#isInTurn = true;
     this.pollLog();
     this.#due = false;
     if (this.#stopped) return;
@@ -115,6 +124,7 @@ export class TurnLoop {
     } catch (error) {
       this.#deps.failed(error as Error);
     }
+    this.#isInTurn = false;
   };
 }
 

@@ -105,6 +105,12 @@ export class BullConnection {
     await (client?.partCalls as Partial<PartCalls> | undefined)?.whenLevelsKnown?.(ANSWER_MS);
   }
 
+  /** See `PartCalls.sendAtExit`. */
+  sendAtExit(): void {
+    this.#batcher.flush();
+    this.#calls?.sendAtExit?.();
+  }
+
   acquire(user: ConnectionUser): void {
     if (this.#users.add(user).size === 1) this.#watch(false);
   }

@@ -13,6 +13,7 @@ import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
 import { ActiveJobs } from './active-jobs.ts';
 import { type JobConsumer, List, type NoJob, type StoredJob } from '../state/calls.ts';
+import { atExit } from '../../../util/at-exit.ts';
 import { TAKES_NEXT } from './batcher.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
 import { FreeSlots, isLoopToken } from './free-slots.ts';
@@ -97,6 +98,7 @@ export class WorkerCalls extends QueueReads {
   #hasWaitedInVain = false;
   #dueMs = 0;
   #hasCheckedStalled = false;
+  readonly #forgetExit: (() => void) | undefined;
   #dropping: Promise<unknown> | null = null;
 
   constructor(connection: BullConnection, name: string, options: BackendOptions, role: Role) {
@@ -106,6 +108,7 @@ export class WorkerCalls extends QueueReads {
       // If this fails, the job stalls and is taken again.
       this.send('giveBack', id, token, true).catch((error: unknown) => this.report(error));
     });
+    this.#forgetExit = role === 'worker' ? atExit(() => connection.sendAtExit()) : undefined;
     const calls = role === 'worker' ? connection.givenCalls : undefined;
     this.#active =
       calls &&
@@ -119,7 +122,10 @@ export class WorkerCalls extends QueueReads {
   override close(force?: boolean): Promise<void> {
     this.#slots.release();
     this.#heldBack.clear();
-    return super.close(force).finally(() => this.#active?.leave());
+    return super.close(force).finally(() => {
+this.#forgetExit?.();
+this.#active?.leave();
+});
   }
 
   override disconnectBlocking(): Promise<void> {

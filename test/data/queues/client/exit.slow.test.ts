@@ -1,7 +1,11 @@
 // What `process.exit` does to acks and commands that are under way.
 import { execFile } from 'node:child_process';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { Client, RaftNode } from '../../../../lib/index.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { until } from '../../../support/until.ts';
@@ -11,10 +15,10 @@ const server = await startServer({ node, listen: { host: '127.0.0.1', port: 0 } 
 t.teardown(() => server.close());
 
 /** Resolves to what the program has written to stderr. */
-function run(task: string): Promise<string> {
-  const program = fileURLToPath(new URL('../support/exiting-app.js', import.meta.url));
+function run(task: string, file = 'exiting-app', where = server.address): Promise<string> {
+  const program = fileURLToPath(new URL(`../support/${file}.js`, import.meta.url));
   return new Promise((resolve) => {
-    execFile(process.execPath, [program, task, server.address], (_error, _out, said) => resolve(said));
+    execFile(process.execPath, [program, task, where], (_error, _out, said) => resolve(said));
   });
 }
 
@@ -30,3 +34,23 @@ t.test('the acks of finished jobs leave with the process', async (t) => {
   t.equal(await run('works'), '');
   await until('the acks', async () => (await queue.stats())!.totals.done === 3);
 });
+
+for (const roles of [['alone'], ['follower', 'leader']])
+  t.test(`they also leave a process with a node of its own: ${roles.join(', ')}`, async (t) => {
+    const dataDir = await mkdtemp(join(tmpdir(), 'cordwood-exit-'));
+    const voters = roles.length === 1 ? 1 : 3;
+    const start = (): Promise<RaftNode> => RaftNode.start({ autopilot: true, voters, dataDir });
+    const nodes = await Promise.all(Array.from({ length: voters }, start));
+    t.teardown(async () => {
+      await Promise.all(nodes.map((one) => one.close()));
+      await rm(dataDir, { recursive: true });
+    });
+    await Promise.all(nodes.map((one) => one.ready()));
+    await nodes.pop()!.close();
+    for (const role of roles) {
+      await run(role, 'exiting-replica', dataDir);
+      const own = Client.local((nodes[0] ??= await start()));
+      await own.whenWritable();
+      await t.resolves(until('the ack', async () => (await own.queue(role).stats())!.totals.done === 1), role);
+    }
+  });

@@ -86,7 +86,7 @@ export class JobFeed<Value> {
     // A program that exits in the turn in which a handler has ended would otherwise have that job run again.
     const forgetExit = atExit(() => {
       source.acks.flush();
-      source.calls.sendNow?.();
+      source.calls.sendAtExit?.();
     });
     this.#leaveClient = () => {
       forgetExit();
