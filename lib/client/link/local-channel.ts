@@ -203,7 +203,7 @@ export function closeWithNode(node: Requests, client: Closable): () => void {
   if (client.closeHooks !== undefined) {
     client.closeHooks.onPhase = (phase) => node.closeHooks?.note(client, phase);
     client.closeHooks.onExit = node.closeHooks?.onExit;
-}
+  }
   return () => {
     node.closeHooks?.note(client, undefined);
     clients.delete(client);

@@ -248,6 +248,8 @@ export interface StepRecord {
   readonly tries?: number | undefined;
   /** The attempts that a lost lock or the time limit of a transaction has ended. */
   readonly lapses?: number | undefined;
+  /** The attempts that did not count. Each makes the next pause longer. */
+  readonly postponed?: number | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
   readonly isTransaction?: true | undefined;

@@ -123,9 +123,9 @@ export class WorkerCalls extends QueueReads {
     this.#slots.release();
     this.#heldBack.clear();
     return super.close(force).finally(() => {
-this.#forgetExit?.();
-this.#active?.leave();
-});
+      this.#forgetExit?.();
+      this.#active?.leave();
+    });
   }
 
   override disconnectBlocking(): Promise<void> {

@@ -205,17 +205,11 @@ export class Job<Value = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Reports how far the job has got: any value of up to 4 KiB. It need not be awaited. If it is, it rejects with `NOT_FOUND`
-   * once the job is cancelled. In `work` and `consume`, a report that meets an outage is skipped, unless it has a `timeoutMs`.
+   * Reports how far the job has got: any value of up to 4 KiB. It need not be awaited. If it is, it resolves once the
+   * report is stored, and rejects like any command, or with `NOT_FOUND` if the job was cancelled.
    */
   progress(progress: unknown, options?: CommandOptions): Promise<void> {
-    const reported = this.#send(options, QueueOp.progress, [progress ?? null]).then(
-      () => undefined,
-      (error: unknown) => {
-        if (this.#workerStopped === undefined || options?.timeoutMs !== undefined || !isRetryable(error))
-          throw error;
-      },
-    );
+    const reported = this.#send(options, QueueOp.progress, [progress ?? null]).then(() => undefined);
     // Progress often comes from an event listener, where a rejection would be unhandled and end the process.
     reported.catch((error: unknown) => {
       if (!isRetryable(error) && !hasCode(error, 'NOT_FOUND', 'CONFLICT', 'CLOSED', 'ABORTED'))

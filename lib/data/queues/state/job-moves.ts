@@ -1,7 +1,7 @@
 import type { RUN_OUTCOMES } from '../schedule-operations.ts';
 import { skippedAhead } from '../../../machine/sessions/restoration.ts';
 import { QueueLevel } from '../levels.ts';
-import { type Backoff, pauseMs, postponedMs } from './attempts/backoff.ts';
+import { type Backoff, pauseMs, postponedMs } from '../pauses.ts';
 import { isToBlame, nextAtOnce, smaller, SUSPICIOUS_CRASHES } from './attempts/blame.ts';
 import { Note, NOTHING } from './attempts/job-record.ts';
 import { JobRuns, QueueRuns } from './attempts/run-counts.ts';
@@ -163,7 +163,7 @@ export class JobMoves {
     if (queue.hasRules && group === null) return false;
     const rankedId = group === null ? 0 : jobs.groups.firstRanked(group, jobs.mapOf(State.waiting));
     key.id = rankedId || queue.get(Head.first);
-    if (rankedId > 0) return jobs.read(job, State.waiting);
+    if (rankedId > 0) return jobs.read(job, State.waiting) && this.#readPastRanked(job);
     if (!jobs.readNext(job, State.waiting)) return false;
     this.#overtakes = job.extras.isStored && this.#readPastPostponed(job);
     return true;
@@ -183,6 +183,33 @@ export class JobMoves {
     if (key.seekIn(jobs.mapOf(State.waiting)) && key.id <= behindId) return jobs.readNext(job, State.waiting);
     key.id = id;
     return false;
+  }
+
+  /**
+   * The same among the jobs of one group and priority. Postponed jobs are older than those that have not had their turn, so
+   * a binary search finds the first of these. Returns whether the cursor has a job.
+   */
+  #readPastRanked(job: JobCursor): boolean {
+    const jobs = this.#jobs;
+    const { key } = job;
+    let high = jobs.runCounts.get(job, JobRuns.behindId);
+    if (high === 0) return true;
+    let chosen = key.id;
+    for (let low = chosen + 1; low <= high;) {
+      const middle = Math.floor((low + high) / 2);
+      const id = jobs.groups.nextOfRank(job, middle);
+      if (id <= high) {
+        key.id = id;
+        if (jobs.runCounts.isPostponed(key)) {
+          low = id + 1;
+          continue;
+        }
+        chosen = id;
+      }
+      high = middle - 1;
+    }
+    key.id = chosen;
+    return jobs.read(job, State.waiting);
   }
 
   /**
@@ -317,9 +344,9 @@ export class JobMoves {
       // See `holdsPlace`.
       job.token = job.leaseMs = 0;
       jobs.move(job, State.taken, nowMs + delayMs);
-    } else if (!job.extras.isRanked) {
+    } else {
       runCounts.set(job, JobRuns.behindId, key.id);
-      if (key.id > runCounts.ofQueue(key, QueueRuns.lastPostponedId))
+      if (!job.extras.isRanked && key.id > runCounts.ofQueue(key, QueueRuns.lastPostponedId))
         runCounts.setOfQueue(key, QueueRuns.lastPostponedId, key.id);
     }
     return delayMs;

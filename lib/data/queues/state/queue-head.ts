@@ -1,3 +1,4 @@
+import { DEFAULT_BACKOFF } from '../pauses.ts';
 import { getU64, setU64 } from '../../../../protocol/byte-writer.ts';
 import { EARLIER_SETTINGS, FIRST_SETTINGS, QUEUE_SETTINGS, SETTINGS_BEFORE_RUNS } from '../job-fields.ts';
 import { QueueLevel } from '../levels.ts';
@@ -57,8 +58,8 @@ export const STATS_BYTES = 64;
 export const DEFAULTS = {
   leaseMs: 30_000,
   maxTries: 5,
-  backoffMs: 1000,
-  maxBackoffMs: 3_600_000,
+  backoffMs: DEFAULT_BACKOFF.backoffMs as number,
+  maxBackoffMs: DEFAULT_BACKOFF.maxBackoffMs as number,
   maxJobs: 0,
   maxTaken: 0,
 } as const;

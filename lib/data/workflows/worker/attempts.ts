@@ -12,6 +12,7 @@ import {
   jobTimeout,
 } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
+import { DEFAULT_BACKOFF, postponedMs } from '../../queues/pauses.ts';
 import { stepKeys } from '../client/workflow-in-transaction.ts';
 import { failureOf, RetryAfterError } from '../errors.ts';
 import { parsePlace, placeOf, type StepRecord } from '../layout.ts';
@@ -24,9 +25,7 @@ import { faultyStep, isBug } from './replay/hold.ts';
 import { stallOf, StepLimit } from './step-limit.ts';
 import { hasLost, type Step, type Turn } from './steps/step.ts';
 
-const DEFAULTS = { maxTries: 5, backoffMs: 1000, maxBackoffMs: 3_600_000 };
-/** The pause after an error of Cordwood that passes. */
-const OUTAGE_PAUSE_MS = 1000;
+const DEFAULTS = { maxTries: 5, ...DEFAULT_BACKOFF };
 /** A step that is too slow for its lock or its transaction would be tried forever, so further lapses are its fault. */
 const FREE_LAPSES = 3;
 const INTERNAL_SPAN = 0;
@@ -320,15 +319,25 @@ export class Attempts {
         isUnrecoverable(thrown))
     )
       return { ...this.#record('failed', tries, reserve().order), error };
+    const postponed = (this.#step.record?.postponed ?? 0) + Number(!counts);
+    // A transaction that was not committed has had no effect, so it need not wait for a long backoff.
+    const backoff = this.#isTransaction ? DEFAULTS : { backoffMs, maxBackoffMs };
     const pauseMs = counts
       ? Math.min(backoffMs * 2 ** Math.min(tries - 1, 40), maxBackoffMs)
-      : OUTAGE_PAUSE_MS;
+      : postponedMs({ ...backoff, jitterPercent: 0 }, 0, postponed);
     const untilMs = Math.ceil(
       this.#execution.journal.nowMs +
         ((thrown instanceof RetryAfterError ? thrown.retryAfterMs : undefined) ?? pauseMs),
     );
     const lapses = this.#lapses + Number(isUnclear(thrown)) || undefined;
-    return { ...this.#record('waiting', tries), endedMs: undefined, untilMs, error, lapses };
+    return {
+      ...this.#record('waiting', tries),
+      endedMs: undefined,
+      untilMs,
+      error,
+      lapses,
+      postponed: postponed || undefined,
+    };
   }
 
   #record(state: StepRecord['state'], tries: number, order?: number, value?: unknown): StepRecord {

@@ -51,6 +51,9 @@ for (const roles of [['alone'], ['follower', 'leader']])
       await run(role, 'exiting-replica', dataDir);
       const own = Client.local((nodes[0] ??= await start()));
       await own.whenWritable();
-      await t.resolves(until('the ack', async () => (await own.queue(role).stats())!.totals.done === 1), role);
+      await t.resolves(
+        until('the ack', async () => (await own.queue(role).stats())!.totals.done === 1),
+        role,
+      );
     }
   });

@@ -143,3 +143,43 @@ for (const [jobMs, expected] of [
     });
     t.strictSame(events, expected);
   });
+
+t.test('a step that needs a full queue pauses as a job does', async (t) => {
+  const starts = { plain: 0, patient: 0 };
+  await simulated(async (client) => {
+    const full = client.queue('full');
+    await Promise.all([full.set({ maxJobs: 1 }), full.push(0)]);
+    for (const [name, options] of [
+      ['plain', {}],
+      ['patient', { backoffMs: 60_000 }],
+    ] as const) {
+      const flow = client.workflow(name, (run) =>
+        run.step('mail', () => full.push(++starts[name]), { maxTries: 1, ...options }),
+      );
+      void flow.work({ onError: ignore });
+      await flow.start(null);
+    }
+    await sleep(12_000);
+  });
+  t.strictSame(starts, { plain: 4, patient: 1 });
+});
+
+t.test('progress that is awaited resolves only if it was stored', async (t) => {
+  let outcome: string | undefined;
+  await simulated(async (_client, app, deployment) => {
+    const queue = app.queue('q');
+    await queue.push(0);
+    void queue.work(
+      async (job) => {
+        await Promise.all(deployment.nodes.slice(1).map((node) => deployment.stop(node)));
+        outcome = await job.progress(1).then(
+          () => 'stored',
+          () => 'rejected',
+        );
+      },
+      { onError: ignore },
+    );
+    await deployment.until('the answer', () => outcome !== undefined, 60_000);
+  });
+  t.equal(outcome, 'rejected');
+});

@@ -42,11 +42,17 @@ t.test('the pause of a postponed job grows, respects its backoff, and ends in a 
 });
 
 t.test('a postponed job comes back behind those that wait, and ahead of later ones', async (t) => {
-  const q = queueWith();
-  for (const value of ['stuck', 'a', 'b']) q.add(value);
-  q.pass(postpone(q));
-  q.add('later');
-  t.strictSame(q.drain(), ['a', 'b', 'stuck', 'later']);
+  for (const options of [{}, { group: 'g' }, { priority: 5 }, { group: 'g', priority: -1 }])
+    for (const count of [1, 2, 7, 20]) {
+      const q = queueWith();
+      const stuck = [...Array(count).keys()];
+      for (const value of [...stuck, 'a']) q.add(value, options);
+      q.add('lowest', { ...options, priority: -9 });
+      q.add('b', options);
+      q.pass(Math.max(...stuck.map(() => postpone(q))));
+      q.add('later', options);
+      t.strictSame(q.drain(), ['a', 'b', ...stuck, 'later', 'lowest']);
+    }
 });
 
 t.test('in a strict order, it pauses in its place, and can be cancelled there', async (t) => {

@@ -24,7 +24,7 @@ type JobField = (typeof JobRuns)[keyof typeof JobRuns];
 export const QueueRuns = {
   /** The setting; 0: no limit. */
   maxRuns: 0,
-  /** The highest id of a job that was postponed. */
+  /** The highest id of a postponed job without a group or priority. */
   lastPostponedId: 1,
 } as const;
 type QueueField = (typeof QueueRuns)[keyof typeof QueueRuns];
@@ -86,6 +86,11 @@ export class RunCounts {
   /** See `JobRuns.isFailing`. The job need not have been read. */
   isFailing(key: JobKey): boolean {
     return this.#read(this.#ofJobs, key, KEY_END, JobRuns.isFailing) === 1;
+  }
+
+  /** Whether a waiting job lets others go first. It need not have been read. */
+  isPostponed(key: JobKey): boolean {
+    return this.#read(this.#ofJobs, key, KEY_END, JobRuns.behindId) > 0;
   }
 
   noteInterruption(job: JobCursor): void {

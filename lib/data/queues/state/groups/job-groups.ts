@@ -253,6 +253,19 @@ export class JobGroups {
     return isAfterPlain ? 0 : get48(page, keyAt + RANKED_ID_AT);
   }
 
+  /** Returns the first waiting job from `fromId` on that has the group and priority of a ranked job; Infinity: none. */
+  nextOfRank({ extras, group }: JobCursor, fromId: number): number {
+    const ranks = this.#ranks;
+    if (!ranks.seek(this.#rankKey(group, TOP_RANK - extras.priority, fromId), 0, RANKED_END)) return Infinity;
+    const { page, keyAt } = ranks.entry;
+    const found = readRank(ranks.entry);
+    const isSame =
+      page.getUint32(keyAt) === group.key.queue &&
+      found.group === extras.group &&
+      found.priority === extras.priority;
+    return isSame ? get48(page, keyAt + RANKED_ID_AT) : Infinity;
+  }
+
   /** Handles the timer `job.key`: the attempts that it stands for no longer count towards a rate. */
   endRate(job: JobCursor, kind: Timer, dueMs: number): void {
     const count = this.#timers.countOf(job.key, dueMs);

@@ -1,6 +1,6 @@
-import { leastPauseMs } from '../../limits.ts';
-import { DEFAULTS } from '../queue-head.ts';
+import { leastPauseMs } from './limits.ts';
 
+export const DEFAULT_BACKOFF = { backoffMs: 1000, maxBackoffMs: 3_600_000 } as const;
 /** With the default backoff, a postponed job runs within this time after an outage of any length. */
 const DEFAULT_POSTPONED_MS = 60_000;
 
@@ -25,7 +25,7 @@ export function pauseMs(
 /** Returns the pause of a postponed job after so many interruptions. It must never change either. */
 export function postponedMs(backoff: Backoff, id: number, interruptions: number): number {
   const isDefault =
-    backoff.backoffMs === DEFAULTS.backoffMs && backoff.maxBackoffMs === DEFAULTS.maxBackoffMs;
+    backoff.backoffMs === DEFAULT_BACKOFF.backoffMs && backoff.maxBackoffMs === DEFAULT_BACKOFF.maxBackoffMs;
   const own = isDefault ? { ...backoff, maxBackoffMs: DEFAULT_POSTPONED_MS } : backoff;
   return Math.max(pauseMs(own, id, interruptions), leastPauseMs(interruptions));
 }
