@@ -8,6 +8,8 @@ const GATHER_MS = 1000;
 export class FailureCount {
   readonly #store: RunStore;
   #count = 0;
+  #isClosed = false;
+  #flushing: Promise<void> | undefined;
   #cancel: (() => void) | undefined;
 
   constructor(store: RunStore) {
@@ -15,12 +17,20 @@ export class FailureCount {
   }
 
   add(): void {
+    if (this.#isClosed) return;
     this.#count++;
-    this.#cancel ??= this.#store.calls.runtime.timer(GATHER_MS, () => void this.flush());
+    this.#cancel ??= this.#store.calls.runtime.timer(GATHER_MS, () => {
+      this.#flushing = this.#flush();
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([this.#flushing, this.#flush()]);
   }
 
   /** It does not reject. What could not be added goes with the next failure. */
-  async flush(): Promise<void> {
+  async #flush(): Promise<void> {
     const [store, count] = [this.#store, this.#count];
     this.#cancel?.();
     this.#cancel = undefined;

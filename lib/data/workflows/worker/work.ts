@@ -93,6 +93,14 @@ export async function workOnRuns(
   const endAnnouncing = announceCode(context);
   const endWatching = watchJobs(context);
   const endReviewing = watchHeldRuns(context);
+  let leaving: Promise<unknown> | undefined;
+  const leave = async (): Promise<void> => {
+    endWatching();
+    endReviewing();
+    await (leaving ??= Promise.all([endAnnouncing(), context.failures.close()]));
+  };
+  // A client that closes would drop these last commands.
+  const removeHook = store.calls.beforeClose?.(leave);
   // The worker of a queue ends if it cannot take jobs for a minute, but their page may still come back.
   const keepUp = async (work: () => Promise<void>): Promise<void> => {
     do {
@@ -125,9 +133,8 @@ export async function workOnRuns(
       ),
     ).catch(fail),
   ]);
-  endWatching();
-  endReviewing();
-  await Promise.all([endAnnouncing(), context.failures.flush()]);
+  await leave();
+  removeHook?.();
   if (failure !== undefined) throw failure.error;
 }
 
