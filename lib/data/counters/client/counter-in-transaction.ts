@@ -2,6 +2,7 @@ import { badArgument } from '../../../../protocol/errors.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
 import { checkRemovalOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
+import { mustBeAwaited } from '../../transactions/client/stray-reads.ts';
 import { Counters } from '../operations.ts';
 
 /** A counter inside `client.transaction`. Transactions that only add to it never conflict over it. */
@@ -20,7 +21,11 @@ export class CounterInTransaction {
 
   /** Resolves to the value, with the transaction's own additions. */
   get(): Promise<number>;
-  async get(options?: unknown): Promise<number> {
+  get(options?: unknown): Promise<number> {
+    return mustBeAwaited(this.#get(options));
+  }
+
+  async #get(options?: unknown): Promise<number> {
     checkReadOptions(options);
     const added = this.#added;
     return (await this.#attempt.known((this.#base ??= this.#fetch()))) + added;

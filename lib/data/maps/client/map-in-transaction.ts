@@ -23,6 +23,7 @@ import {
   checkReadOptions,
   checkRemovalOptions,
 } from '../../transactions/client/step-options.ts';
+import { mustBeAwaited } from '../../transactions/client/stray-reads.ts';
 import { MapOp, Maps } from '../operations.ts';
 import { type LockCondition, writeKeyOp } from './map-codec.ts';
 import { OwnChanges } from './own-changes.ts';
@@ -89,7 +90,11 @@ export class MapInTransaction<Value = unknown, Input = Value> {
 
   /** Resolves to the value of a key; to undefined if there is no such key. */
   get(key: string): Promise<Value | undefined>;
-  async get(key: string, options?: unknown): Promise<Value | undefined> {
+  get(key: string, options?: unknown): Promise<Value | undefined> {
+    return mustBeAwaited(this.#get(key, options));
+  }
+
+  async #get(key: string, options?: unknown): Promise<Value | undefined> {
     if (options !== undefined) checkReadOptions(options);
     const found = await this.#find(key);
     return found && this.#decode(found.value);

@@ -56,6 +56,19 @@ export function notAwaited(): CordwoodError {
   );
 }
 
+/**
+ * Makes a read's promise fail where it is used in place of its value. `read < 1` would skip a check, and
+ * `{ ...read, seen: true }` would wipe a record. The first calls `valueOf`; the second copies it, and no value may have a function.
+ */
+export function mustBeAwaited<T>(read: Promise<T>): Promise<T> {
+  read.valueOf = refuseUse;
+  return read;
+}
+
+function refuseUse(): never {
+  throw notAwaited();
+}
+
 function usesPromise({ fields }: Step): boolean {
   return Object.values(fields).some((field) =>
     isOfPromise(field instanceof Uint8Array ? decodeOrKeep(field, 0, field.length) : field),
