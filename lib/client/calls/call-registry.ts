@@ -1,4 +1,5 @@
 import { readU32 } from '../../../protocol/byte-writer.ts';
+import { DEFERRABLE } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
@@ -112,7 +113,8 @@ export class CallRegistry {
     const realMs = this.#host.turnNow(exact);
     if (!this.#ticking) this.clock.tick(realMs);
     if (timeoutMs !== this.#settings.timeoutMs) this.clock.allowFor(timeoutMs);
-    if (call.wantsSession) call.urgentMs = urgentMsOf(timeoutMs);
+    // The leader holds a deferrable command on purpose.
+    if (call.wantsSession && call.route.flags !== DEFERRABLE) call.urgentMs = urgentMsOf(timeoutMs);
     this.#hold(call, this.clock.at(realMs) + timeoutMs, options?.signal);
     call.awaitsAnswer = options?.awaitsAnswer === true;
     if (call.route.isBackground === true) this.#background++;
