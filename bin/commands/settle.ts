@@ -1,11 +1,12 @@
 import type { Command } from 'commander';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { integer } from '../../lib/command-line/numbers.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 import { type DirectoryLock, lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import { AnswerFiles } from '../../lib/log/directory/answer-files.ts';
 import { ANSWERS_DIRECTORY, ownerOf } from '../../lib/log/directory-layout.ts';
 import { readIdentity } from '../../lib/log/directory/identity.ts';
-import { refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
+import { inspectDirectory, refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { settle, type Settlement } from '../../lib/node/answers/settle.ts';
 
@@ -33,10 +34,18 @@ async function run(directories: readonly string[], settlement: Settlement): Prom
   const locks: DirectoryLock[] = [];
   try {
     const nodes = [];
+    let clusterId: string | undefined;
     for (const directory of directories) {
       refuseOtherDirectory(disk, directory);
       locks.push(await lockDirectory(directory));
       const identity = readIdentity(disk, directory);
+      clusterId ??= identity.clusterId;
+      if (identity.clusterId !== clusterId) throw new UsageError(`${directory} belongs to another cluster`);
+      const { members } = inspectDirectory(disk, directory).config?.config ?? identity;
+      if (!members.some(({ id }) => id === settlement.keep))
+        throw new UsageError(`node ${settlement.keep} is no member of the cluster of ${directory}`);
+      if (!disk.exists(`${directory}/${ANSWERS_DIRECTORY}`))
+        throw new UsageError(`${directory} has no answers of a machine of your own: to give up its state, replace the node`);
       const answers = new AnswerFiles(disk, `${directory}/${ANSWERS_DIRECTORY}`, ownerOf(identity));
       nodes.push({ id: identity.nodeId, answers });
     }

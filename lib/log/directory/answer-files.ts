@@ -44,6 +44,8 @@ export interface Divergence {
   readonly peer: NodeId;
   /** Whether this node has told clients of its own history, too. */
   readonly isUndecidable: boolean;
+  /** Whether an operator has chosen the state of `peer`. */
+  readonly isSettled?: boolean | undefined;
   /** Which of the two has returned after the log was compacted, so that it cannot catch up with its own history. */
   readonly lateNode?: NodeId | undefined;
 }

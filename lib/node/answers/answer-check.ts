@@ -155,6 +155,12 @@ export class AnswerCheck {
     );
   }
 
+  /** The node whose state an operator has chosen over this one's, until it has arrived. */
+  get chosenNode(): NodeId | undefined {
+    const divergence = this.#deps.answerRecorder?.divergence;
+    return divergence?.isSettled === true ? divergence.peer : undefined;
+  }
+
   /** Whether the commands of a user's machine must be refused, because a member that runs has another state. */
   get refusesCommands(): boolean {
     const { connected, options } = this.#deps;
@@ -219,7 +225,8 @@ export class AnswerCheck {
 
   /** Whether a snapshot may replace the state. If it would take back an answer, this node and its sender stop. */
   admits(from: NodeId, { tails = [] }: SnapshotManifest): boolean {
-    if (this.#hasStopped) return false;
+    // Another leader may be one whose directory the operator has forgotten.
+    if (this.#hasStopped || (this.chosenNode ?? from) !== from) return false;
     const entry = this.#tails?.offered(tails);
     if (entry === undefined || this.isWrong || this.#facts.allDiffer) return true;
     const { effectsExchange, failed, id } = this.#deps;
@@ -276,6 +283,7 @@ export class AnswerCheck {
 
   /** Names the members whose answers differ, as long as it is not decided who is faulty. */
   findings(): Finding[] {
+    if (this.chosenNode !== undefined) return [problem('node', 'ANSWERS_DIFFER', advice.settled(this.chosenNode))];
     if (this.isWrong) return this.#hasStopped ? [] : [problem('node', 'ANSWERS_DIFFER', FETCHING)];
     const members = this.#deps.core.config.members.filter(({ id }) => this.#differing.has(id));
     return members.map(({ id }) => {

@@ -82,6 +82,9 @@ export const advice = {
     `serves nothing. Nothing was deleted. Start node ${awaited.join(' and ')} with the code that it ran. If it is lost for ` +
     `good, choose the node whose history is to stay: ${SETTLE}`,
 
+  settled: (chosen: NodeId): string =>
+    `this node takes the state of node ${chosen} once that leads. Start it, or run cordwood transfer ${chosen}`,
+
   betweenVersions: (peer: NodeId): string =>
     `this node and node ${peer} run different versions of the machine, which did different things before the new one had ` +
     `begun. Start this node with the code of node ${peer}. Then let the new code do as the old one did while meta.version ` +

@@ -60,7 +60,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   ANSWERS_DIFFER: ({ node, about }) => [
     `Start all nodes: of nodes ${node} and ${about}, the one that has answered the client wins.`,
     'Check the memory of both hosts, and that a machine of your own is deterministic.',
-    'If the nodes cannot decide, stop them, and choose one with cordwood settle.',
+    'If the nodes of such a machine cannot decide, stop them, and choose one with cordwood settle.',
   ],
   SETUP: ({ node }) => [`Change the setup of node ${node} as the message says, and restart it.`],
   LEADER_UNREACHABLE: ({ about }) => [

@@ -408,6 +408,19 @@ t.test('a machine whose replicas all differ can refuse commands until it is sett
   }
 });
 
+t.test('a settled node takes only the state of the chosen one', async (t) => {
+  const cluster = new Cluster(OLD);
+  const [forgotten, marked, chosen] = await cluster.roles();
+  await cluster.send(['add', 5]);
+  await cluster.settle([marked], chosen);
+  await cluster.start(OLD, marked);
+  t.equal(cluster.simulation.leader, forgotten);
+  t.match(JSON.stringify(marked.raft!.explain()), `cordwood transfer ${chosen.id}`);
+  await cluster.lead(chosen);
+  await cluster.simulation.run(1000);
+  t.strictSame(await cluster.balances(), [5, 5, 5]);
+});
+
 t.test('if a value that only a dead leader had is lost, the advice leads out in one pass', async (t) => {
   for (const [seed, isTriedAlone] of [
     [1, false],

@@ -42,8 +42,14 @@ export class Cluster {
     return ended;
   }
 
+  /** A follower through which a client has come learns of commits at once, and most stories need one that has not. */
+  get #atLeader(): { addresses?: string[] } {
+    const { leader } = this.simulation;
+    return leader ? { addresses: [clientAddressOf(leader.id)] } : {};
+  }
+
   send(command: unknown): Promise<unknown> {
-    return this.done(this.simulation.client({ timeoutMs: 3000 }).send(command));
+    return this.done(this.simulation.client({ ...this.#atLeader, timeoutMs: 3000 }).send(command));
   }
 
   /** What each node that runs answers by itself. */
@@ -126,7 +132,7 @@ export class Cluster {
   async answerAndDie(leader: SimNode, command: unknown): Promise<unknown> {
     return this.done(
       this.simulation
-        .client()
+        .client(this.#atLeader)
         .send(command)
         .finally(() => leader.crash(false)),
     );
