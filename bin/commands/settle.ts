@@ -45,7 +45,9 @@ async function run(directories: readonly string[], settlement: Settlement): Prom
       if (!members.some(({ id }) => id === settlement.keep))
         throw new UsageError(`node ${settlement.keep} is no member of the cluster of ${directory}`);
       if (!disk.exists(`${directory}/${ANSWERS_DIRECTORY}`))
-        throw new UsageError(`${directory} has no answers of a machine of your own: to give up its state, replace the node`);
+        throw new UsageError(
+          `${directory} has no answers of a machine of your own: to give up its state, replace the node`,
+        );
       const answers = new AnswerFiles(disk, `${directory}/${ANSWERS_DIRECTORY}`, ownerOf(identity));
       nodes.push({ id: identity.nodeId, answers });
     }

@@ -283,7 +283,8 @@ export class AnswerCheck {
 
   /** Names the members whose answers differ, as long as it is not decided who is faulty. */
   findings(): Finding[] {
-    if (this.chosenNode !== undefined) return [problem('node', 'ANSWERS_DIFFER', advice.settled(this.chosenNode))];
+    if (this.chosenNode !== undefined)
+      return [problem('node', 'ANSWERS_DIFFER', advice.settled(this.chosenNode))];
     if (this.isWrong) return this.#hasStopped ? [] : [problem('node', 'ANSWERS_DIFFER', FETCHING)];
     const members = this.#deps.core.config.members.filter(({ id }) => this.#differing.has(id));
     return members.map(({ id }) => {

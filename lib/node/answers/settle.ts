@@ -29,7 +29,15 @@ export function settle(
   for (const { id, answers } of nodes) {
     const lateNode = answers.readDivergence()?.lateNode;
     if (id !== keep)
-      answers.noteDivergence({ index: 0, term: 0, digest: null, peer: keep, isUndecidable: false, isSettled: true, lateNode });
+      answers.noteDivergence({
+        index: 0,
+        term: 0,
+        digest: null,
+        peer: keep,
+        isUndecidable: false,
+        isSettled: true,
+        lateNode,
+      });
     else if (acceptOtherReplay) answers.endDivergence(0);
     else answers.removeDivergence();
   }

@@ -57,7 +57,8 @@ export class Turn implements TurnSteps {
     for (const { token, index } of effects.reads) reads.confirmed(token, index);
     for (const token of effects.failedReads) reads.failed(token);
     // A state that was given up must not replace that of the chosen node, which may be behind.
-    for (const peer of effects.snapshots) if (driver.answers.chosenNode === undefined) driver.transfers.send(peer);
+    for (const peer of effects.snapshots)
+      if (driver.answers.chosenNode === undefined) driver.transfers.send(peer);
 
     pipeline.committed(core.commitIndex, now);
     const unserved = this.#apply(now);

@@ -50,8 +50,14 @@ t.test('a forgotten await is caught by the changes before it, or by those after 
   ];
   for (const slip of slips) await t.rejects(client.transaction(slip), { code: 'BAD_COMMAND' });
   const apple = (tx: Transaction): never => tx.map('stock').get('apple') as never;
-  await t.rejects(client.transaction((tx) => apple(tx) < 1 || tx.map('slip').put('order', 1)), { code: 'BAD_COMMAND' });
-  await t.rejects(client.transaction((tx) => tx.map('slip').put('user', { ...(apple(tx) as object), seen: true })), { code: 'BAD_OPTION' });
+  await t.rejects(
+    client.transaction((tx) => apple(tx) < 1 || tx.map('slip').put('order', 1)),
+    { code: 'BAD_COMMAND' },
+  );
+  await t.rejects(
+    client.transaction((tx) => tx.map('slip').put('user', { ...(apple(tx) as object), seen: true })),
+    { code: 'BAD_OPTION' },
+  );
   const unproven = (tx: Transaction): void => {
     tx.map('slip').put('order', 1);
     void tx
