@@ -75,6 +75,7 @@ class Scenario {
     this.#seed = seed;
     const rng = (this.#rng = new Random(seed ^ 0x5bd1e995));
     const voters = pick(rng, [1, 2, 3, 3, 3, 3, 4, 5, 5]);
+    const hasSpare = hasRepairs && seed % 2 === 1;
     const core: Omit<CoreOptions, 'id' | 'seed'> = {
       heartbeatMs: 40,
       idleHeartbeatMs: seed % 2 === 0 ? 140 : 40,
@@ -84,8 +85,8 @@ class Scenario {
       maxMessageBytes: pick(rng, [100, 400, 4000]),
       maxInflightMessages: pick(rng, [1, 2, 4, 16]),
       maxInflightBytes: pick(rng, [100, 1000, 100_000]),
-      // Short enough for the highest load to become a stream.
-      spareHoldMs: seed % 8 === 4 ? 20 : 0,
+      // With 20 ms only the highest load becomes a stream, and with 200 ms most do.
+      spareHoldMs: seed % 8 === 4 ? 20 : hasSpare ? 200 : 0,
       emptyEntryBytes: 40,
       leases: pick(rng, [false, false, true]),
     };
@@ -93,7 +94,8 @@ class Scenario {
     this.#loadMs = pick(rng, [5, 20, 60]);
     this.#snapshots = rng.next() < 0.7;
     const changes = rng.next() < 0.6 || hasImpatience(seed);
-    this.#readRate = pick(rng, [0.1, 0.3, 1]);
+    // A follower that serves reads is never spare.
+    this.#readRate = pick(rng, hasSpare ? [0.005] : [0.1, 0.3, 1]);
     const spares = changes ? pick(rng, [0, 1, 2]) : 0;
     this.cluster = new CoreCluster({
       seed,
@@ -101,6 +103,7 @@ class Scenario {
       voters,
       quorum: hasQuorums(seed) ? this.#safeQuorum(voters) : undefined,
       core,
+      distant: hasSpare ? voters : undefined,
       clockDrift: pick(rng, [0, 0, 0.05]),
       trace: options.trace,
     });

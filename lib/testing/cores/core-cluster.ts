@@ -6,12 +6,16 @@ import { describePacket, isLossReport, laneOf, type Packet } from './packet.ts';
 import { below, hasQuorums, zoneOf } from '../scenario.ts';
 import { World, type WorldOptions } from '../world.ts';
 
+const DISTANCE_MS = 15;
+
 export interface CoreClusterOptions extends WorldOptions {
   /** Number of nodes; the first `voters` of them form the initial configuration. */
   readonly nodes: number;
   readonly voters: number;
   /** The quorum settings of the initial configuration. Default: a majority. */
   readonly quorum?: Pick<Config, 'copies' | 'zones'> | undefined;
+  /** A node whose messages take longer, so that commits do not wait for it. */
+  readonly distant?: NodeId | undefined;
   readonly core: Omit<CoreOptions, 'id' | 'seed'>;
 }
 
@@ -94,6 +98,7 @@ export class CoreCluster extends World<CoreNode> implements CoreWorld {
     const copies = random.next() < conditions.duplicateRate ? 2 : 1;
     for (let i = 0; i < copies; i++) {
       let atMs = this.nowMs + random.between(conditions.minDelayMs, conditions.maxDelayMs);
+      if (from.id === this.#options.distant) atMs += DISTANCE_MS;
       if (!conditions.reorder && i === 0) {
         atMs = Math.max(atMs, this.#laneBusy.get(lane) ?? 0);
         this.#laneBusy.set(lane, atMs);

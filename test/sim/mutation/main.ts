@@ -75,7 +75,7 @@ async function mutate(): Promise<number> {
   for (const name of explained) report(`has a reason, but is gone: ${name}`);
   const simulated = guards.filter((_, number) => runs.some(({ seen }) => seen[number]! > 0));
   if (runs.length > 0)
-    for (const guard of guards) if (!simulated.includes(guard)) say(`only tests reach: ${guard.name}`);
+    for (const guard of guards) if (!simulated.includes(guard)) say(`not simulated: ${guard.name}`);
   say(
     `${simulated.length} of ${guards.length} guards were evaluated in ${runs.length} runs of the simulator`,
   );

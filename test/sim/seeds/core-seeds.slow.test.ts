@@ -46,6 +46,5 @@ t.test('logs are repaired and adopted without a leader, and every input of the c
     });
   }
   for (let i = 0; i < 200; i++) coreRepairChaos((i % 5) * 1e9 + i);
-  unused.delete('learnCommit');
   t.strictSame([...unused], []);
 });
