@@ -282,7 +282,16 @@ rule('a follower is told of a commit at once', {
   yes: { 'if it serves clients': (n) => n },
   no: {
     'if it no longer does': (n) => n.wait(T),
-    'if its last entry is compacted away': () => new LoneCore({ maxInflightMessages: 1 }).lead().propose().flush().propose().ack(1).flush().do((core) => core.compact(5)).do((core) => core.servesClients(3)),
+    'if its last entry is compacted away': () =>
+      new LoneCore({ maxInflightMessages: 1 })
+        .lead()
+        .propose()
+        .flush()
+        .propose()
+        .ack(1)
+        .flush()
+        .do((core) => core.compact(5))
+        .do((core) => core.servesClients(3)),
     'a second time': (n) => n.flush(),
     'while it is probed': () =>
       serving()
