@@ -133,7 +133,7 @@ t.test("Keyv's own suite, and Fastify, with a remote client", { ...LONG }, async
       const url = await app.listen({ host: '127.0.0.1', port: 0 });
       const headers = { cookie: (await fetch(url)).headers.get('set-cookie').split(';')[0] };
       test.expect(await (await fetch(url, { headers })).json()).toBe(2);
-      await fetch(url + '/admin/v1/maps/m/k', { method: 'PUT', body: '[1]', headers: { 'content-type': 'application/json' } });
+      await fetch(url + '/admin/v1/maps/m/k', { method: 'PUT', body: '{"value":[1]}', headers: { 'content-type': 'application/json' } });
       test.expect(await client.map('m').get('k')).toEqual([1]);
       test.expect(await (await fetch(url + '/admin')).text()).toMatch('<title>Cordwood');
       await app.close();

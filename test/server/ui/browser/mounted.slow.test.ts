@@ -38,7 +38,7 @@ t.test('a plain server, for a node in a thread', async (t) => {
   t.equal(await put(writing, { origin: 'http://127.0.0.1:1' }), 403);
   t.equal(await put(writing, { 'sec-fetch-site': 'same-site' }), 403);
   t.equal(await put(writing, { origin: new URL(writing).origin, authorization: "Bearer the app's" }), 200);
-  t.equal((await fetch(`${writing}/v1/members/2`, { method: 'DELETE' })).status, 403);
+  t.equal((await fetch(`${writing}/v1/admin/backup`)).status, 403);
   t.equal((await fetch(`${writing}/metrics`)).status, 404);
   await writer.close();
   t.equal(await put(writing), 503);
