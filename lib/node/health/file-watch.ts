@@ -172,7 +172,8 @@ export class FileWatch {
     const news = gone.filter((damage) => !this.#reported.has(keyOf(damage)));
     this.#reported = new Set(gone.map(keyOf));
     for (const damage of news) this.#deps.onDamage(damage);
-    await services.checkFiles();
+    // A service reports the failure of its own store, and that must not hide what this check has found.
+    await services.checkFiles().catch(() => undefined);
   }
 }
 

@@ -185,11 +185,15 @@ export class JournalCompaction {
     return this.#running;
   }
 
-  /** Rejects if files are gone and the last snapshot has failed to replace them: no further change may be acknowledged. */
+  /** Whether files are gone, and the last snapshot has failed to replace them. No change may be acknowledged meanwhile. */
+  get isUnsaved(): boolean {
+    return this.#lacksFiles && this.failure !== null;
+  }
+
+  /** Begins a snapshot if files are gone. One that fails is tried again by the next call. */
   async replaceGoneFiles(): Promise<void> {
     const { store } = this.#stored;
     const gone = (await store.checkFiles(Infinity, false)).gone.find((damage) => isNeeded(damage, store));
-    if (gone !== undefined && this.#lacksFiles && this.failure !== null) throw this.failure;
     if (gone !== undefined && !this.#lacksFiles)
       this.#deps.logger.error({ code: 'FILES_MISSING', ...gone }, 'CRDT data is being written again');
     this.#lacksFiles = gone !== undefined;

@@ -45,6 +45,10 @@ export const NO_ROOM: WriteRefusal = {
   status: Status.diskFull,
   message: 'this node cannot open its CRDT data until its disk has room',
 };
+const UNSAVED: WriteRefusal = {
+  status: Status.busy,
+  message: 'files with CRDT data are gone, and this node could not write them again yet',
+};
 const NO_FILES: WriteRefusal = { status: Status.unsupported, message: 'this node cannot keep CRDT data' };
 const TOO_MANY: WriteRefusal = {
   status: Status.busy,
@@ -67,7 +71,10 @@ export interface CrdtRequestsDeps extends Pick<
   readonly memory: Pick<MemoryGuard, 'refusal'>;
 }
 
-type OpenData = StoredCrdts & { readonly sync: Pick<AntiEntropy, 'madeHere'> };
+type OpenData = StoredCrdts & {
+  readonly sync: Pick<AntiEntropy, 'madeHere'>;
+  readonly compaction?: { readonly isUnsaved: boolean };
+};
 
 /**
  * Carries out clients' requests for CRDT data, without asking other nodes. An answer is sent when everything that it
@@ -118,6 +125,7 @@ export class CrdtRequests {
     if (this.#isClosed) return STOPPING;
     if (this.#drain.isClosed) return LEAVING;
     if (this.#obstacle !== null) return this.#obstacle;
+    if (this.#open?.compaction?.isUnsaved === true) return UNSAVED;
     return this.#whyNotMember() ?? (space.low ? DISK_LOW : null);
   }
 
