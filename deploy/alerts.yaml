@@ -65,6 +65,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has no room to catch up after a long absence'
           description: Give it a larger disk, or remove data.
+      - alert: CordwoodDiskNeedsRepairs
+        expr: >-
+          changes(cordwood_pages_repaired_total[1d]) > 2 or changes(cordwood_files_repaired_total[1d]) > 2
+          or changes(cordwood_log_entries_repaired_total[1d]) > 2 or changes(cordwood_log_corrections_total[1d]) > 2
+        labels: { severity: warning }
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} keeps needing repairs'
+          description: Check the kernel log, and replace the disk.
       - alert: CordwoodDataLost
         expr: cordwood_pages_lost > 0
         labels: { severity: critical }

@@ -107,6 +107,7 @@ const CASES: Readonly<Record<string, Cases>> = {
       unknown: cluster({ disk_catch_up_bytes: 900, disk_free_bytes: 0 }),
     },
   },
+  CordwoodDiskNeedsRepairs: gauge('pages_repaired_total', (minute) => Math.floor(minute / 8), from(20, 50)),
   CordwoodDataLost: gauge('pages_lost', from(NOW, 1), 0),
   CordwoodAnswersDiffer: gauge('answers_differ', from(25, 1), from(NOW, 1)),
   CordwoodMemoryLow: gauge('memory_fill_ratio', 0.9, from(28, 0.9, 0.7)),
