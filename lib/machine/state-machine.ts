@@ -58,6 +58,8 @@ export interface Stock {
   readonly taken: number;
   /** @internal Whether only so many things may be taken at a time, so that finishing one can make another ready. */
   readonly isLimited?: boolean;
+  /** @internal Whether all that the command takes comes back if its sender has died, so that the leader may hold it longer. */
+  readonly mayWaitLong?: boolean;
 }
 
 /**

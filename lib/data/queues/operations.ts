@@ -86,6 +86,10 @@ const skipsIds = optional(flag('skipsIds', { since }));
 const ofRuns = (field: string, help: string): Field =>
   optional(flag(field, { since: QueueLevel.runs, help }));
 const isFailing = ofRuns('isFailing', 'its last attempt has failed, but the handler is still running');
+const inAdvance = ofRuns(
+  'inAdvance',
+  'the take may wait at the leader, so it gets no job for its last attempt or run',
+);
 const pairs = values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE });
 const lines = text('lines', {
   max: MAX_LOG_BYTES,
@@ -205,7 +209,7 @@ export const Queues: Operations<
         shows: 'ids',
       },
     ),
-    take: write([name, takenFor, worker, optional(flag('byHand', { since }))], {
+    take: write([name, takenFor, worker, optional(flag('byHand', { since })), inAdvance], {
       summary: 'take the next job',
       help: 'Takes the next job, and prints its id, token, attempts and value.',
       makesRoom: true,
@@ -221,7 +225,7 @@ export const Queues: Operations<
       line: 'take <name>',
       at: AS_JSON,
     }),
-    takeMany: write([name, count, takenFor, worker, optional(ofFailed)], {
+    takeMany: write([name, count, takenFor, worker, optional(ofFailed), inAdvance], {
       summary: 'take several jobs',
       since: QueueLevel.debounce,
       makesRoom: true,
@@ -334,6 +338,14 @@ export const Queues: Operations<
         ),
         ofRuns('unstarted', 'no work on it has begun, so this does not count towards --max-runs'),
         ofRuns('postponed', 'an error that passes has stopped it: it gets a pause that grows each time'),
+        optional(
+          integer('together', {
+            min: 1,
+            max: MAX_JOBS_AT_ONCE,
+            since: QueueLevel.runs,
+            help: 'so many jobs were stopped as one batch; they are taken in smaller batches',
+          }),
+        ),
       ],
       {
         summary: 'give a job back untried',

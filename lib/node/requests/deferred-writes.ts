@@ -10,6 +10,8 @@ import { type Waiters, workerOf } from './waiters.ts';
 const COMMAND_MS = 10;
 /** A take waits for half an election timeout, and no longer than this. A worker that froze before that gets no job. */
 const MAX_TAKE_MS = 2000;
+/** The same for a take that could use up a job's last attempt. */
+const SHORT_TAKE_MS = 50;
 /** While a take has no answer, its session keeps the answers of all later commands. So only this many may overtake it. */
 const MAX_WINDOW = 128;
 /** A batch with more commands is not read for pushes (`EarlyCalls`), so a take had better join it. */
@@ -54,7 +56,7 @@ export class DeferredWrites {
   }
 
   get dueMs(): number {
-    return this.#takes[0]?.dueMs ?? Infinity;
+    return this.#takes.reduce((firstMs, { dueMs }) => Math.min(firstMs, dueMs), Infinity);
   }
 
   /** Passes on a run of writes, of which the first may wait. */
@@ -119,7 +121,9 @@ export class DeferredWrites {
         recipient: recipientOf(sink),
         worker: workerOf(topic, session),
         session,
-        dueMs: loop.now + Math.min(options.electionTimeoutMs / 2, MAX_TAKE_MS),
+        dueMs:
+          loop.now +
+          Math.min(options.electionTimeoutMs / 2, stock?.mayWaitLong === true ? MAX_TAKE_MS : SHORT_TAKE_MS),
       });
       return;
     }

@@ -142,8 +142,11 @@ t.test('a take waits only for a moment, so a worker that has frozen gets no job 
   const { simulation, bare } = await start(t);
   const frozen = bare();
   frozen.wait();
-  const take = frozen.send([QueueOp.take, 'q'], DEFERRABLE);
-  await simulation.run(90);
+  const take = frozen.send([QueueOp.take, 'q', null, 'w', null, true], DEFERRABLE);
+  const ofAnyJob = frozen.send([QueueOp.take, 'q'], DEFERRABLE);
+  await simulation.run(55);
+  t.equal(ofAnyJob(), Status.empty);
+  await simulation.run(35);
   t.equal(take(), undefined);
   await simulation.run(20);
   t.equal(take(), Status.empty);
@@ -240,3 +243,29 @@ for (const isShared of [false, true])
       t.ok(longestMs < 12, `${longestMs} ms`);
     },
   );
+
+t.test('a job with one run does not go to a worker that was cut off after its last job', async (t) => {
+  const { simulation, producer, handled, work, stream } = await start(t);
+  await work('a');
+  await stream(5);
+  await simulation.run(15);
+  for (const { id } of simulation.nodes) simulation.network.cut(1002, id);
+  void producer.queue('q').push(simulation.nowMs, { maxRuns: 1 });
+  await simulation.run(5);
+  await work('b');
+  await simulation.run(1000);
+  t.equal(handled[5]?.worker, 'b');
+});
+
+for (const concurrency of [1, 2, 10])
+  t.test(`such jobs do not wait in a stream of others, with ${concurrency} slots`, async (t) => {
+    const { simulation, producer, handled, work } = await start(t);
+    await work('a', undefined, concurrency);
+    for (let i = 0; i < 100; i++) {
+      void producer.queue('q').push(simulation.nowMs, i % 3 === 0 ? { maxRuns: 1 } : {});
+      await Promise.resolve();
+      await simulation.run(simulation.random.between(2, 12) + (i % 10 === 9 ? 40 : 0));
+    }
+    const longestMs = Math.max(...handled.map(({ waitedMs }) => waitedMs));
+    t.ok(handled.length === 100 && longestMs < 15, `${handled.length} jobs, ${longestMs} ms`);
+  });

@@ -53,6 +53,7 @@ export class BullConnection {
   #connecting: { readonly client: Promise<Client>; readonly stop: AbortController } | null = null;
   /** Of `#client`. One from an earlier copy of this package knows no levels. */
   #calls: Partial<PinningCalls> | undefined;
+  #leaderlessLooks = 0;
   #cancelWatch = (): void => undefined;
 
   private constructor(given: ConnectionOption) {
@@ -89,6 +90,11 @@ export class BullConnection {
     return (this.#client as Partial<Client> | null)?.closeHooks?.onPhase !== undefined;
   }
 
+  /** For how long there has been no leader, at least. */
+  get outageMs(): number {
+    return Math.max(0, this.#leaderlessLooks - 1) * REPORT_MS;
+  }
+
   /** Whether the client's token has a rate. */
   get hasRate(): boolean {
     return (this.#calls ??= this.#client?.partCalls)?.hasRate?.() === true;
@@ -112,7 +118,7 @@ export class BullConnection {
   }
 
   acquire(user: ConnectionUser): void {
-    if (this.#users.add(user).size === 1) this.#watch(false);
+    if (this.#users.add(user).size === 1) this.#watch();
   }
 
   async release(user: ConnectionUser): Promise<void> {
@@ -120,6 +126,7 @@ export class BullConnection {
     if (this.#users.size > 0) return;
     this.#batcher.flush();
     this.#cancelWatch();
+    this.#leaderlessLooks = 0;
     if (this.#options === null) return;
     const connecting = this.#connecting;
     this.#client = this.#connecting = null;
@@ -183,14 +190,15 @@ export class BullConnection {
   }
 
   /** Looks now and then whether there is a leader. */
-  #watch(wasLeaderless: boolean): void {
+  #watch(): void {
     const client = this.#client;
     const isLeaderless = client !== null && (client.leader === null || client.node === null);
-    if (isLeaderless && wasLeaderless)
+    this.#leaderlessLooks = isLeaderless ? this.#leaderlessLooks + 1 : 0;
+    if (this.outageMs > 0)
       this.#report(
         new CordwoodError('NO_LEADER', 'the cluster has no leader, or cannot be reached: calls wait for it'),
       );
-    this.#cancelWatch = systemRuntime.timer(REPORT_MS, () => this.#watch(isLeaderless), true);
+    this.#cancelWatch = systemRuntime.timer(REPORT_MS, () => this.#watch(), true);
   }
 
   #report(error: CordwoodError): void {

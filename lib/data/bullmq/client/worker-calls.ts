@@ -13,7 +13,9 @@ import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
 import { ActiveJobs } from './active-jobs.ts';
 import { type JobConsumer, List, type NoJob, type StoredJob } from '../state/calls.ts';
+import { AWAITED_MS } from '../../../client/shutdown.ts';
 import { atExit } from '../../../util/at-exit.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
 import { TAKES_NEXT } from './batcher.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
 import { FreeSlots, isLoopToken } from './free-slots.ts';
@@ -138,10 +140,20 @@ export class WorkerCalls extends QueueReads {
     return super.reconnectBlocking();
   }
 
-  /** The other replicas have gone, and may start again only when this one has. So its close must not wait for a majority. */
+  /**
+   * The other replicas may have gone, and start again only when this one has. So a stopped worker does not wait for a majority
+   * forever. It does outlast an ordinary outage, or a finished job would run again.
+   */
   override onOutage(error: CordwoodError): void {
     super.onOutage(error);
-    if (this.#active?.isLeftBehind === true && this.connection.isLocal) this.abortCalls();
+    const { isLocal, outageMs } = this.connection;
+    if (this.#active?.isLeftBehind !== true || !isLocal || outageMs < AWAITED_MS) return;
+    if (!this.#active.isIdle())
+      warnOnce(
+        'CORDWOOD_CALLS_DROPPED',
+        `a stopped worker of ${this.qualifiedName} has given up waiting for a leader, so its last jobs may run again`,
+      );
+    this.abortCalls();
   }
 
   override async waitForJob(seconds: number): Promise<{ member: string; score: number } | null> {

@@ -24,10 +24,19 @@ export function isUnrecoverable(thrown: unknown): boolean {
 }
 
 /** Returns the error of a push of `count` jobs. If these would not even fit into the empty queue, waiting cannot help. */
-export function ofPushMany(error: CordwoodError, count: number, maxJobs = 0): CordwoodError {
+export function ofPushMany(
+  error: CordwoodError,
+  count: number,
+  maxJobs: number = limitNamedIn(error),
+): CordwoodError {
   if (maxJobs === 0 || count <= maxJobs) return error;
   const message = `${error.message}, so ${count} never fit: push fewer at a time, or raise maxJobs`;
   return withFault('program', new CordwoodError('LIMIT', message, { cause: error }));
+}
+
+/** For a token that may not read the queue's settings. The refusal is a replicated answer, so its text can never change. */
+function limitNamedIn({ message }: CordwoodError): number {
+  return Number(/ its limit of (\d+) jobs/.exec(message)?.[1] ?? 0);
 }
 
 /** Returns a `TIMEOUT` that is about the duration of a job, and not about the cluster. */

@@ -119,7 +119,10 @@ export class JobSource<Value> implements JobOrigin {
   #writeTake(out: ByteWriter, count?: number, options?: TakeJobOptions, taker?: Taker): void {
     if (typeof this.queue !== 'string') throw new TypeError('the name of a queue must be a string');
     const leaseMs = options?.leaseMs;
-    const ofTaker = taker === undefined ? Number(leaseMs !== undefined) : 2 + Number(taker.byHand);
+    const isInAdvance =
+      taker !== undefined && options?.isDeferrable === true && this.level >= QueueLevel.runs;
+    const ofTaker =
+      taker === undefined ? Number(leaseMs !== undefined) : isInAdvance ? 4 : 2 + Number(taker.byHand);
     const length = 2 + Number(count !== undefined) + ofTaker;
     // A repeat is recognized by its bytes, so with a key they stay those of earlier versions and of other APIs.
     if (count !== undefined || (options as CommandOptions | undefined)?.idempotencyKey !== undefined)
@@ -129,6 +132,7 @@ export class JobSource<Value> implements JobOrigin {
     if (count !== undefined) writeValue(out, count);
     if (leaseMs !== undefined || taker !== undefined) writeValue(out, leaseMs);
     if (taker !== undefined) writeValue(out, taker.name);
-    if (taker?.byHand === true) writeValue(out, true);
+    if (isInAdvance) writeValue(out, null);
+    if (isInAdvance || taker?.byHand === true) writeValue(out, true);
   }
 }

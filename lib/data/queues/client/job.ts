@@ -342,8 +342,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
   }
 
   /** @internal Gives the job back after an error that passes. The cluster chooses its pause; `delayMs` is for earlier levels. */
-  postpone(error: unknown, delayMs: number = POSTPONE_MS): Promise<unknown> {
-    return this.settle(QueueOp.giveBack, this.#postponement(error, delayMs));
+  postpone(error: unknown, delayMs: number = POSTPONE_MS, together = 1): Promise<unknown> {
+    return this.settle(QueueOp.giveBack, this.#postponement(error, delayMs, together));
   }
 
   /** @internal A transaction, or a command for several jobs, has acknowledged the job. */
@@ -431,9 +431,9 @@ export class Job<Value = unknown> implements AsyncDisposable {
     );
   }
 
-  #postponement(error: unknown, delayMs: number): readonly unknown[] {
+  #postponement(error: unknown, delayMs: number, together = 1): readonly unknown[] {
     const reason = reasonOf(error) || null;
-    if (this.#has(QueueLevel.runs)) return [null, reason, null, true];
+    if (this.#has(QueueLevel.runs)) return [null, reason, null, true, together];
     // Earlier levels would let later jobs overtake a delayed one also in a queue that must keep its order.
     return this.#has(QueueLevel.attempts) ? [delayMs, reason] : NO_FIELDS;
   }

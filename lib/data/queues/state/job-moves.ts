@@ -36,6 +36,8 @@ export interface GiveBack {
   readonly isUnstarted: boolean;
   /** An error that passes has stopped the handler, and the cluster chooses the pause. */
   readonly isPostponed: boolean;
+  /** How many jobs were stopped as one batch, if that may be the fault of one. */
+  readonly together: number;
 }
 
 /** Decides where a job goes when it is pushed, taken or fails, and when its lease ends. */
@@ -285,6 +287,12 @@ export class JobMoves {
       this.#endTry(job, nowMs, Buffer.concat([NO_RUNS_LEFT, reason]), null);
       return null;
     }
+    if (!job.extras.isCancelled && this.#hasPassedKeyOn(job)) {
+      this.#endTry(job, nowMs, TOO_LONG, null);
+      return null;
+    }
+    if (how.together > 1)
+      job.editRecord().set(Note.maxBatch, smaller(how.together, job.record.get(Note.maxBatch)));
     const isOfHandler = isRun && (takes.find(job.token)?.worker.length ?? 0) > 0;
     if (isInterrupted || isOfHandler || attempts.lastOutcome(job) === 'running')
       attempts.end(job, 'givenBack', nowMs, reason);
@@ -317,6 +325,17 @@ export class JobMoves {
     }
     if (how.isPostponed) return this.#postpone(job, nowMs, how);
     return this.#requeue(job, nowMs, how.delayMs) ? how.delayMs : null;
+  }
+
+  /** Whether a plain push has taken the key of this failing job. It cannot wait again, and nothing has replaced it. */
+  #hasPassedKeyOn(job: JobCursor): boolean {
+    const { runCounts, successors } = this.#jobs;
+    return runCounts.get(job, JobRuns.isFailing) === 1 && successors.partnerOf(job.key) > 0;
+  }
+
+  /** Whether a taken job fails permanently unless this run succeeds, whoever is to blame. */
+  #mustCount(job: JobCursor): boolean {
+    return this.#jobs.runCounts.areUsedUp(job) || this.#hasPassedKeyOn(job);
   }
 
   #reasonOf({ isUnstarted, reason }: GiveBack): Uint8Array {
@@ -374,7 +393,7 @@ export class JobMoves {
     const delayMs = pauseMs(this.#backoffOf(job), job.key.id, job.tries);
     const maxBatch = together > 1 ? job.record.get(Note.maxBatch) : 1;
     // A job that was handed out by itself pays even if its worker has batched it again, or it would be tried forever.
-    if (maxBatch === 1 || this.#jobs.runCounts.areUsedUp(job))
+    if (maxBatch === 1 || this.#mustCount(job))
       return this.#endTry(job, nowMs, reason, isFinal ? null : delayMs) ? delayMs : null;
     job.editRecord().set(Note.maxBatch, smaller(together, maxBatch));
     const shortMs = Math.min(delayMs, BATCH_PAUSE_MS);
@@ -408,7 +427,7 @@ export class JobMoves {
     else {
       this.totals.queue_lease_ended_total++;
       if (jobs.level >= QueueLevel.groups) extras.lateToken = token;
-      if (lease === null || isToBlame(lease) || jobs.runCounts.areUsedUp(job))
+      if (lease === null || isToBlame(lease) || this.#mustCount(job))
         this.#endTry(job, nowMs, LEASE_ENDED, 0, 'lost');
       else {
         if (this.#countCrash(job) || lease.atOnce !== null)
@@ -512,7 +531,7 @@ export class JobMoves {
   ): boolean {
     const jobs = this.#jobs;
     const { extras, queue } = job;
-    const hasAnother = delayMs !== null && job.tries < maxTriesOf(job) && !jobs.runCounts.areUsedUp(job);
+    const hasAnother = delayMs !== null && job.tries < maxTriesOf(job) && !this.#mustCount(job);
     queue.increment(Stat.failedTries);
     this.#recordEnd(job, 'failed', nowMs);
     if (jobs.level >= QueueLevel.attempts) jobs.attempts.end(job, outcome, nowMs, reason);

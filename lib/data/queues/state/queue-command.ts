@@ -60,6 +60,7 @@ export class QueueCommand extends CommandReader {
   readonly maxRuns: Slot = this.slot('maxRuns');
   readonly unstarted: Slot = this.slot('unstarted');
   readonly postponed: Slot = this.slot('postponed');
+  readonly inAdvance: Slot = this.slot('inAdvance');
   readonly isFailing: Slot = this.slot('isFailing');
 
   /** Whether the command that is being applied begins with `DETAILED_TAKE`. */

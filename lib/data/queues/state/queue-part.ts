@@ -270,9 +270,9 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
     if (this.#jobs.topics === null) return null;
     const op = opOf(bytes, start, end);
-    // Only the longest form of `takeMany` can ask for notices, so the others need not be read.
+    // Only the long forms of `takeMany` can ask for notices, so the others need not be read.
     const mayWantNotices =
-      op === QueueOp.takeMany && arrayLength(bytes, start, end) > Queues.takeMany.sends.length;
+      op === QueueOp.takeMany && arrayLength(bytes, start, end) > Queues.takeFailed.sends.length;
     if (
       mayWantNotices &&
       this.#command.command(bytes, start, end) >= 0 &&

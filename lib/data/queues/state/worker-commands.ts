@@ -104,7 +104,7 @@ export class WorkerCommands {
     writeWideArrayHeader(out, 0);
     let count = 0;
     for (let most = command.count.number; count < most && out.position - start < MAX_BATCH_BYTES; count++) {
-      if (!this.#moves.readNext(job)) break;
+      if (!this.#readNext(job, command)) break;
       if (job.hasRecord) most = Math.min(most, largestTakeOf(job));
       if (count >= most) break;
       this.#lease(job, command, out, meta, true);
@@ -121,11 +121,19 @@ export class WorkerCommands {
 
   /** The same for a `take`. Only the library asks for details: the callers of other APIs share a gateway's session. */
   leaseOne(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
-    if (!this.#moves.readNext(job)) return false;
+    if (!this.#readNext(job, command)) return false;
     this.#lease(job, command, out, meta, command.asksForDetails || command.worker.isGiven);
     if (command.asksForDetails) this.#jobs.holders.add(job.key.queue, meta.revision, 1);
     if (command.worker.isGiven || job.leaseBeganMs !== meta.timeMs) this.#noteTake(command, meta, 1);
     return true;
+  }
+
+  /** A take that was sent in advance may be from a worker that has frozen since. No job may fail permanently because of that. */
+  #readNext(job: JobCursor, { inAdvance }: QueueCommand): boolean {
+    if (!this.#moves.readNext(job)) return false;
+    return (
+      inAdvance.number !== 1 || (job.tries + 1 < maxTriesOf(job) && !this.#jobs.runCounts.areUsedUp(job, 1))
+    );
   }
 
   #noteTake({ worker }: QueueCommand, meta: ChangeMeta, count: number): void {
@@ -189,6 +197,7 @@ export class WorkerCommands {
         reason: reason.text,
         isUnstarted: command.unstarted.number === 1,
         isPostponed: command.postponed.number === 1,
+        together: command.together.number,
       };
       const pauseMs =
         job.state === State.taken ? moves.giveBack(job, nowMs, how) : moves.giveBackLate(job, nowMs, how);

@@ -83,11 +83,18 @@ t.test('a job that needs a full queue does not take its batch along', async (t) 
   const status = await simulated(async (client) => {
     const [queue, full] = [client.queue('q'), client.queue('full')];
     await Promise.all([full.set({ maxJobs: 1 }), full.push(0)]);
-    await queue.pushMany([...Array(20).keys()], { maxTries: 1, backoffMs: 60_000 });
-    void queue.workInBatches((jobs) => jobs.some(({ value }) => value === 7) && full.push(1), {
-      onError: ignore,
-    });
-    await sleep(6000);
+    await queue.pushMany([...Array(20).keys()], { maxTries: 1, backoffMs: 3000 });
+    let batches = 0;
+    void queue.workInBatches(
+      (jobs) => {
+        batches++;
+        return jobs.some(({ value }) => value === 7) && full.push(1);
+      },
+      { onError: ignore },
+    );
+    await sleep(2800);
+    t.equal(batches, 1, 'the backoff holds for batches, too');
+    await sleep(20_000);
     return queue.status();
   });
   t.hasStrict(status, { waiting: 0, taken: 0, delayed: 1, failed: 0 });
@@ -182,4 +189,29 @@ t.test('progress that is awaited resolves only if it was stored', async (t) => {
     await deployment.until('the answer', () => outcome !== undefined, 60_000);
   });
   t.equal(outcome, 'rejected');
+});
+
+t.test('a paused BullMQ worker reports a long job after an outage', async (t) => {
+  let isCompleted = false;
+  await simulated(async (client, _app, deployment) => {
+    const [last, ...others] = deployment.nodes;
+    const queue = new Queue('q', { connection: client }, backend);
+    await queue.add('job', null);
+    await queue.close();
+    let isClosed = false;
+    void deployment.inNode(last!, async (raft) => {
+      const worker = new Worker('q', () => sleep(25_000), { connection: Client.local(raft) }, backend);
+      worker.on('error', ignore).on('completed', () => (isCompleted = true));
+      await sleep(500);
+      await worker.pause();
+      await worker.close();
+      isClosed = true;
+    });
+    await deployment.sleep(22_000);
+    await Promise.all(others.map((node) => deployment.stop(node)));
+    await deployment.sleep(12_000);
+    for (const node of others) deployment.start(node);
+    await deployment.until('the close of the worker', () => isClosed, 30_000);
+  });
+  t.ok(isCompleted);
 });

@@ -249,11 +249,11 @@ t.test('all workers together have at most maxTaken jobs at a time', async (t) =>
   queues.part.activate('maxTaken');
   t.strictSame(queues.run(Op.set, 'q', [null, 2, 0, null, null, 1]), [ok, null]);
   queues.run(Op.pushMany, 'q', ['a', 'b']);
-  t.strictSame(queues.stock(Op.take, 'q'), { ready: 1, taken: 0 });
+  t.strictSame(queues.stock(Op.take, 'q'), { ready: 1, taken: 0, isLimited: true });
   const take = (): [number, [number, number, number]] =>
     queues.run(Op.take, 'q', 1000) as [number, [number, number, number]];
   const [, [id, token]] = take();
-  t.strictSame(queues.stock(Op.take, 'q'), { ready: 0, taken: 1 });
+  t.strictSame(queues.stock(Op.take, 'q'), { ready: 0, taken: 1, isLimited: true });
   t.strictSame(take(), [empty, null], 'although another one waits');
   t.strictSame(queues.run(Op.fail, 'q', id, token), [ok, 0]);
   await queues.part.restore(chunked(collect(queues.part.snapshot())));

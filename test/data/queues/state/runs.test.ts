@@ -157,3 +157,29 @@ t.test('a copy from a backup does not start a last run again', async (t) => {
   q.takeAs('w');
   t.hasStrict(q.part.pushOf('q', id), { maxRuns: 1, failedTries: 1 });
 });
+
+t.test('a failing job whose key a plain push has taken is kept, however its run ends', async (t) => {
+  for (const end of ['crash', 'postpone', 'close', 'batch']) {
+    const q = queueWith({ maxTries: 1 });
+    const id = q.add('hangs', { key: 'k' });
+    q.add('other');
+    const job = q.takeAs('w', 2)[0]!;
+    q.report(Queues.extend, job, { isFailing: true });
+    q.add('again', { key: 'k' });
+    if (end === 'batch') q.report(Queues.fail, job, { reason: 'too long', together: 2 });
+    else if (end !== 'crash') q.report(Queues.giveBack, job, end === 'close' ? {} : POSTPONED);
+    q.pass(30_000);
+    t.strictSame([q.inspect(id).state, q.drain().includes('again')], ['failed', true], end);
+  }
+});
+
+t.test('a take in advance gets no last attempt and no last run', async (t) => {
+  for (const last of [{ maxTries: 1 }, { maxRuns: 1 }, { maxRuns: 1, group: 'g' }]) {
+    const q = queueWith();
+    q.add('first', { maxRuns: 2 });
+    q.add('precious', last);
+    t.equal(q.takeAs('w', 5, { inAdvance: true }).length, 1);
+    t.equal(q.send(Queues.take, { worker: 'w', inAdvance: true }), null);
+    t.strictSame(q.drain(), ['precious']);
+  }
+});

@@ -16,7 +16,13 @@ if (task === 'works')
     },
     { concurrency: 10 },
   );
-for (let i = 0; i < 100; i++) void queue.push(i);
+const pushes = Array.from({ length: 100 }, (_, i) => queue.push(i));
+// A closing node still commits what has reached it.
+if (own !== null)
+  Promise.all(pushes).then(
+    () => process.stderr.write('all answered'),
+    () => undefined,
+  );
 if (task === 'drains') await client.drain();
 await own?.node.close();
 await (own ?? client).close();

@@ -78,8 +78,12 @@ export class FreeSlots<Value> {
   #advanceTakes = 0;
   /** Whether the leader has called, and only those takes answer it. */
   #owesTake = false;
+  /** Counts the calls that were answered with a further take in advance. */
+  #streamCalls = 0;
   /** The lease of the last job. */
   #leaseMs = 0;
+  /** Whether the last job had no attempt to spare. A take in advance gets no such job, and the next is probably alike. */
+  #wasLastTry = false;
   #finishedMs = -Infinity;
   /** Whether the last two jobs have ended in close succession. */
   #isStream = false;
@@ -140,7 +144,7 @@ export class FreeSlots<Value> {
   /** The time limit of a job that is settled by hand would count from its take. */
   get #mayTakeInAdvance(): boolean {
     const { source, stopped, isPaused, taker, batchSize = 1 } = this.#deps;
-    if (this.#leaseMs < MIN_ADVANCE_LEASE_MS || taker?.byHand !== false) return false;
+    if (this.#leaseMs < MIN_ADVANCE_LEASE_MS || this.#wasLastTry || taker?.byHand !== false) return false;
     if (stopped.aborted || isPaused() || source.mostAtOnce < (this.#idle + this.#fresh) * batchSize)
       return false;
     return source.calls.level('engine') >= DEFERRABLE_LEVEL && source.calls.mayDefer?.() === true;
@@ -189,6 +193,7 @@ export class FreeSlots<Value> {
     const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
     const isInAdvance = occasion === 'advance';
     if (isInAdvance) this.#advanceTakes++;
+    const streamCalls = this.#streamCalls;
     let jobs: Job<Value>[];
     this.takes++;
     this.#asking! += slots;
@@ -217,11 +222,16 @@ export class FreeSlots<Value> {
       this.#sinceMs = null;
       this.#owesTake = false;
       this.#leaseMs = jobs[0]!.leaseMs;
+      this.#wasLastTry = jobs[0]!.isLastTry;
       onJobs(jobs, filled);
     }
     this.takes--;
     onAnswer();
-    this.#placeIdle(occasion === 'freed' && filled === 0);
+    // The call may have been for a job that a take in advance must leave.
+    if (isInAdvance && filled === 0 && this.#streamCalls !== streamCalls) {
+      this.#isStream = this.#owesTake = false;
+      this.#takeFor(this.#removeIdle(Infinity));
+    } else this.#placeIdle(occasion === 'freed' && filled === 0);
   }
 
   /** Called after the answer to a take. `hasRunDry`: the worker has finished a job, and found no other. */
@@ -262,6 +272,7 @@ export class FreeSlots<Value> {
     if (isCalled && this.#advanceTakes > 0 && this.#idle > 0 && this.#isStream && this.#mayTakeInAdvance) {
       // The call has its answer already. If there are more jobs, the leader does not hold this take.
       void this.#take(this.#removeIdle(Infinity), 'advance');
+      this.#streamCalls++;
       this.#sinceMs = null;
       return void this.#wait();
     }

@@ -112,8 +112,8 @@ export class Reporter<Value> {
     return this.#end(job, () => job.release(reason));
   }
 
-  postpone(job: Job<Value>, error: unknown, delayMs: number): Promise<void> {
-    return this.#end(job, () => job.postpone(error, delayMs));
+  postpone(job: Job<Value>, error: unknown, delayMs: number, together = 1): Promise<void> {
+    return this.#end(job, () => job.postpone(error, delayMs, together));
   }
 
   async #ackWith(job: Job<Value>, result: unknown): Promise<void> {

@@ -263,8 +263,7 @@ export class Worker<Value> {
         ? NO_PAUSE
         : this.#interruptions.postpone(postponed.id, error, this.#source.level);
     // One job that needs a full queue would otherwise take its whole batch along, time after time.
-    const splits =
-      ending === 'outage' && reporter.sharesBlame(together) && !isOfWholeCluster(error) && !isUnclear(error);
+    const splits = ending === 'outage' && !isOfWholeCluster(error) && !isUnclear(error);
     const isHeld = (job: Job<Value>): boolean => hold !== undefined && job.hasKey;
     const send = async ([job, report]: readonly [Job<Value>, Report]): Promise<void> => {
       job.counts = report === 'nothing' || (report === 'fail' && !reporter.sharesBlame(together));
@@ -275,9 +274,8 @@ export class Worker<Value> {
       } finally {
         const [wasDown] = isDown === null ? [false] : await Promise.all([isDown, hold]);
         if (report === 'fail' && wasDown) await reporter.postpone(job, error, 0);
-        else if (report === 'fail' || (report === 'postpone' && splits && job.end === null))
-          await reporter.fail(job, error, together);
-        else if (report === 'postpone') await reporter.postpone(job, error, delayMs);
+        else if (report === 'fail') await reporter.fail(job, error, together);
+        else if (report === 'postpone') await reporter.postpone(job, error, delayMs, splits ? together : 1);
         else if (report === 'giveBack')
           await reporter.giveBack(job, this.#feed.isClosing ? closedBy(error) : error);
       }

@@ -77,10 +77,10 @@ export class RunCounts {
     if (value !== this.ofQueue(key, field)) this.#open(this.#ofQueues, key, ID_AT).set(field, value);
   }
 
-  /** Whether the job must not be started again. For a taken job, the present run counts. */
-  areUsedUp(job: JobCursor): boolean {
+  /** Whether the job must not be started again after `more` runs. For a taken job, the present run counts. */
+  areUsedUp(job: JobCursor, more = 0): boolean {
     const maxRuns = this.get(job, JobRuns.maxRuns) || this.ofQueue(job.key, QueueRuns.maxRuns);
-    return maxRuns > 0 && job.tries + this.get(job, JobRuns.free) >= maxRuns;
+    return maxRuns > 0 && job.tries + this.get(job, JobRuns.free) + more >= maxRuns;
   }
 
   /** See `JobRuns.isFailing`. The job need not have been read. */

@@ -135,14 +135,15 @@ export class QueueQueries {
   }
 
   /** A worker can wait for the next job, whether or not the queue exists. */
-  stock(op: number, { name, ofFailed }: QueueCommand): Stock {
+  stock(op: number, { inAdvance, name, ofFailed }: QueueCommand): Stock {
     const job = this.#cursor;
     if (!this.#jobs.findQueue(job, name)) return NO_STOCK;
     const { notices } = this.#jobs;
     if (op === QueueOp.takeMany && ofFailed.number === 1)
       return { ready: Number(notices.findFirst(job.key)), taken: notices.claims };
     const stock = { ready: this.#jobs.available(job), taken: job.queue.get(Head.takes) };
-    return job.queue.get(Head.maxTaken) === 0 ? stock : { ...stock, isLimited: true };
+    if (job.queue.get(Head.maxTaken) > 0) return { ...stock, isLimited: true };
+    return inAdvance.number === 1 ? { ...stock, mayWaitLong: true } : stock;
   }
 
   /** Returns how many jobs of a push workers could probably take at once. */
