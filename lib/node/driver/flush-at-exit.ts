@@ -1,5 +1,10 @@
 import { systemRuntime } from '../../util/runtime.ts';
-import type { Driver } from './driver.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { Pipeline } from '../loop/pipeline.ts';
+
+interface ExitDeps extends Pick<CommonDeps, 'core' | 'loop' | 'transport'> {
+  readonly pipeline: Pick<Pipeline, 'batcher' | 'bytes' | 'isExiting'>;
+}
 
 /** The longest that an exit waits for the log's thread. A write that has reached the kernel survives the process. */
 const WRITE_MS = 500;
@@ -8,7 +13,7 @@ const WRITE_MS = 500;
  * Gets the commands that a node has accepted out of its exiting process, so that finished jobs do not run again. A follower
  * sends what it has forwarded. A leader takes a last turn, and waits for its log, which may be the only one.
  */
-export function flushAtExit({ core, loop, pipeline, transport }: Driver): void {
+export function flushAtExit({ core, loop, pipeline, transport }: ExitDeps): void {
   if (loop.stopped || loop.runtime !== systemRuntime) return;
   if (core.role !== 'leader') {
     transport.flush();
