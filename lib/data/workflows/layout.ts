@@ -127,6 +127,8 @@ export function idInList(key: string): string {
 export interface Deployed {
   readonly hash: string;
   readonly sinceMs: number;
+  /** Equal to `hash` if that code has `undoOnCancel`. An earlier release passes this on when it replaces the hash. */
+  readonly undoingHash?: string | undefined;
   /** Random, and kept by later deployments. The nonces of scheduled runs derive from it. */
   readonly seed?: string | undefined;
   /** `asked`: a worker with other code wants to know whether this one still has workers. `answered`: it has. */
@@ -161,10 +163,12 @@ export interface Parent {
 export interface Held extends RunHold {
   /** If the failure of a step has led to the hold: what `retryFrom` becomes when an operator ends it. */
   readonly retryFrom?: number | undefined;
-  /** Set if only another attempt can show whether the cause is gone: the hash of the code that has made the last one. */
-  readonly triedBy?: string | undefined;
-  /** With `triedBy`: workers that start after this time try again, since a function that the code calls may have changed. */
-  readonly triedMs?: number | undefined;
+  /** Set if only another attempt can show whether the cause is gone: who may make that without a `resume`. */
+  readonly awaits?: 'a new worker' | 'other code' | 'a higher version' | undefined;
+  /** The place of a step that ended just before the code threw. It may be a refund, so other code must come to it first. */
+  readonly beforeError?: string | undefined;
+  /** The code does not come to `step` as the journal has it. */
+  readonly isDivergence?: true | undefined;
   /** The run was not woken for the hold, so its job is still due when its waits end. */
   readonly isAsleep?: true | undefined;
 }
@@ -201,8 +205,21 @@ export interface Head extends Routing {
   /** Set if a retry would repeat no step: the hash of the code that has failed, and failed steps that it has got over. */
   readonly deadEnd?: { readonly code: string; readonly steps: readonly string[] } | undefined;
   readonly held?: Held | undefined;
-  /** An operator has let it go on, so the next worker waives the records that its code does not come to. */
+  /** The last attempt that has led to a hold, the hash of its code, and how many there have been at that step. */
+  readonly tried?:
+    | {
+        readonly step?: string | undefined;
+        readonly code: string;
+        readonly atMs: number;
+        readonly count: number;
+      }
+    | undefined;
+  /** An operator has let it go on. */
   readonly isResumed?: true | undefined;
+  /** With `isResumed`: a worker whose code parts from the journal at this step waives the records that it does not come to. */
+  readonly resumedAt?: string | undefined;
+  /** An operator has let its undoing go on. */
+  readonly isUndoResumed?: true | undefined;
   /** Code with `undoOnCancel` has worked on it. */
   readonly canUndo?: true | undefined;
   /** It has been cancelled, and is `running` until it has undone its steps. */

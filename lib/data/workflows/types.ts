@@ -102,7 +102,7 @@ export interface StepContext {
 export interface StepChange {
   /** The name that it had before. It keeps the results and the idempotency key of that name. */
   readonly formerly?: string | undefined;
-  /** It replaces no other step. Strict code needs this only if it comes to its later steps with a particular result of this one. */
+  /** It replaces no other step. Strict code needs this if it looks at the result before it has come to the steps that a run has stored. */
   readonly added?: boolean | undefined;
 }
 
@@ -286,6 +286,8 @@ export interface RunHold {
 /** A run that would be held, as `workflow.check` lists it. */
 export interface RunMismatch extends Omit<RunHold, 'sinceMs'> {
   readonly id: string;
+  /** It may depend on the result of a step with `added: true`, which a check does not call. */
+  readonly uncertain?: true;
 }
 
 /** An attempt of a step that is under way. */

@@ -14,6 +14,8 @@ interface Line {
   readonly name: string;
   readonly effect: string;
   readonly formerly?: string;
+  readonly added?: true;
+  readonly isUnread?: true;
 }
 
 const line = (kind: Line['kind'], name: string): Line => ({ kind, name, effect: name });
@@ -21,7 +23,17 @@ const WAITS = ['go 0', 'go 1', 'go 2'];
 
 /** `at` and `other` are lines with steps. */
 const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]> = {
-  add: (old, at) => old.toSpliced(at, 0, line('step', 'new'), line('pair', 'newer')),
+  add: (old, at) =>
+    old.toSpliced(
+      at,
+      0,
+      { ...line('step', 'new'), isUnread: true },
+      { ...line('pair', 'newer'), added: true },
+    ),
+  'add and rename': (old, at, other) =>
+    old
+      .with(at, { ...old[at]!, name: 'new', isUnread: true })
+      .toSpliced(other, 0, { ...line('step', 'newer'), added: true }),
   formerly: (old, at) => old.with(at, { ...old[at]!, name: 'new', formerly: old[at]!.name }),
   rename: (old, at) => old.with(at, { ...old[at]!, name: 'new' }),
   remove: (old, at) => old.toSpliced(at, 1),
@@ -34,11 +46,12 @@ const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]
 };
 
 async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[]): Promise<void> {
-  for (const { kind, name, effect, formerly } of lines) {
+  for (const { kind, name, effect, formerly, added, isUnread } of lines) {
     const step = async (part: string): Promise<number> => {
       const work = () => ({ receipt: { number: effects.push(`${run.id} ${effect}${part}`) } });
-      const options = { formerly: formerly && formerly + part };
-      return (await run[kind === 'transaction' ? kind : 'step'](name + part, work, options)).receipt.number;
+      const options = { formerly: formerly && formerly + part, added };
+      const result = await run[kind === 'transaction' ? kind : 'step'](name + part, work, options);
+      return isUnread ? 0 : result.receipt.number;
     };
     const both = (): Promise<number> => step(' a').then(() => step(' b'));
     const late = (): Promise<void> => run.sleep(name, DAY_MS, { formerly });
@@ -107,8 +120,19 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
   await advance([WAITS.length]);
   for (const id of ids) {
     const { state, steps: journal } = (await old.inspect(id))!;
-    // Only a run that has taken a step of the new code may stay held.
-    const isForeign = state === 'running' && journal.some(({ name }) => name.startsWith('new'));
+    // Only a run that has taken the course of the new code may stay held.
+    const taken = effects
+      .filter((one) => one.startsWith(id))
+      .map((one) => lines.findIndex(({ name }) => name === one.split(' ')[1]));
+    const isReordered =
+      change === 'reorder' &&
+      taken.some((at, i) => at !== taken[i - 1] && at !== steps[steps.indexOf(taken[i - 1]!) + 1]);
+    const stored = lines.map((one) =>
+      journal.some(({ name }) => name === one.name || name === `${one.name} a`),
+    );
+    const hasGap = change === 'remove' && stored.some((isStored, i) => isStored && stored[i - 1] === false);
+    const isForeign =
+      state === 'running' && (isReordered || hasGap || journal.some(({ name }) => name.startsWith('new')));
     if (!isForeign) await parent.result(id, { timeoutMs: 60_000 });
     else {
       const held = await until('it is held', async () => (await old.get(id))!.held);

@@ -1,6 +1,7 @@
 // What happens around the end of a run: undoing, last events, parents and the reuse of its id.
 import t from 'tap';
 import { UnrecoverableError } from '../../../lib/client/index.ts';
+import { CODE_KEY, type Deployed } from '../../../lib/data/workflows/layout.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
 import { DAY_MS, gate, parked, working } from './support/rig.ts';
@@ -31,7 +32,9 @@ for (const strict of [true, false])
       booked.open();
       await parked(trip);
       t.match(await trip.get(id), { state: 'running', cancelling: true });
+      await t.rejects(trip.send(id, 'go'), { code: 'CONFLICT' });
       await clock.advance(2 * DAY_MS);
+      if (id === 'refunding') await until('it is held for the name', () => trip.resume(id));
       await t.rejects(trip.result(id, { timeoutMs: 20_000 }), CANCELLED);
       t.equal(
         effects.splice(0).join(' '),
@@ -43,8 +46,58 @@ for (const strict of [true, false])
     await parked(trip);
     await trip.cancel(id, { force: true });
     await t.rejects(trip.result(id), CANCELLED);
-    t.strictSame([effects, errors.map(String)], [['charge', 'book'], ['UnrecoverableError: no']]);
+    t.strictSame([effects, errors.length], [['charge', 'book'], 2]);
+    t.match(errors, [{ message: 'no' }, { message: /"refund" of onCancel has the name of a finished step/ }]);
   });
+
+t.test('a cancellation does not repeat the refund of a catch', async (t) => {
+  let refunds = 0;
+  const order = client.workflow('saga', { strict: true, undoOnCancel: true }, async (run) => {
+    run.onCancel(() => run.step(run.id, () => refunds++));
+    await run
+      .step('ship', () => Promise.reject(new UnrecoverableError('no')))
+      .catch(() => run.step('refund', () => refunds++));
+    throw new UnrecoverableError('refunded');
+  });
+  working(t, order);
+  for (const id of ['refund', 'undo']) {
+    await t.rejects(order.result(await order.start(null, { id })), { code: 'RUN_FAILED' });
+    await order.cancel(id);
+  }
+  await t.rejects(order.result('refund'), CANCELLED);
+  t.match(await until('it is held', async () => (await order.get('undo'))!.held), {
+    reason: /may repeat the step "refund"/,
+  });
+  t.equal(refunds, 2);
+});
+
+t.test('a run from before undoOnCancel undoes a child whose end it has not heard of', async (t) => {
+  const old = client.workflow('late', (run) => run.child('book', 'booking', null, { id: 'b' }));
+  const { stop } = working(t, old);
+  const id = await old.start(null);
+  await parked(old);
+  await stop();
+  await old.queue.pause();
+  const booking = client.workflow('booking', () => 'seat');
+  working(t, booking);
+  await booking.result('b');
+  let undone: unknown;
+  const next = client.workflow('late', { undoOnCancel: true }, async (run) => {
+    const seat = await run.child('book', booking, null, { id: 'b' });
+    run.onCancel(() => run.waitFor('agreed').then(() => run.step('unbook', () => (undone = seat))));
+  });
+  working(t, next);
+  await until(
+    'it is deployed',
+    async () => (await client.map<Deployed>('workflow:late').get(CODE_KEY))?.undoingHash,
+  );
+  await old.cancel(id);
+  await old.queue.resume();
+  await parked(old);
+  await old.send(id, 'agreed');
+  await t.rejects(old.result(id), CANCELLED);
+  t.equal(undone, 'seat');
+});
 
 t.test('an event that comes while the run ends is received, or else reported', async (t) => {
   const sender = client.workflow('batch');

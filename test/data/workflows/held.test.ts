@@ -128,9 +128,9 @@ t.test('added steps and waits run, and one that decides the course is declared',
   const code =
     (added?: true): Code =>
     async (run, step) => {
+      if ((await run.step('risk', () => 'low', { added })) !== 'low') return step('void');
       await step('audit');
       await run.waitFor('approved');
-      if ((await run.step('risk', () => 'low', { added })) !== 'low') return step('void');
       return steps('charge')(run, step);
     };
   t.match(await deploy(code()), { held: { step: 'charge' } });
@@ -144,7 +144,7 @@ t.test('the real result of an added step cannot lead past finished steps', async
   const { deploy, effects } = await started(t);
   await deploy(steps('ship'));
   const held = await deploy(async (run, step) =>
-    steps((await run.step('is paid', () => false)) ? 'ship' : 'void')(run, step),
+    steps((await run.step('is paid', () => false, { added: true })) ? 'ship' : 'void')(run, step),
   );
   t.match(held, { held: { step: 'ship', reason: /goes on with the step "void"/ } });
   t.strictSame(effects, ['ship']);
@@ -170,10 +170,11 @@ t.test('an operator resumes or fails held runs, which do not expire', async (t) 
 const SLIPS: Record<string, [Code, RegExp]> = {
   'an error': [(_, step) => step('a').then(bug), /after the step "a": TypeError/],
   'a bug in a step': [
-    (run, step) => run.step('a', bug, { maxTries: 1 }).catch(() => step('refund')),
+    (run, step) => run.step('a', bug, { maxTries: 2, backoffMs: 0 }).catch(() => step('refund')),
     /"a" has a bug/,
   ],
   'a result that cannot be stored': [(_, step) => step('a').then(() => Symbol('a')), /cannot be stored/],
+  'the result of a transaction': [(run) => run.transaction('a', () => Symbol('a')), /"a" has run/],
   'the input of a child': [(run) => run.child('c', 'c', Symbol('a')), /"c" cannot be started/],
   'a missing await': [(_, step) => void step('a'), /without awaiting the step "a"/],
   'a name that is used twice': [(_, step) => step('a').then(() => step('a')), /used twice/],
@@ -187,19 +188,147 @@ for (const [name, [code, reason]] of Object.entries(SLIPS))
     t.strictSame(effects, ['a']);
   });
 
-for (const kind of ['step', 'transaction'] as const)
-  t.test(`a ${kind} whose result cannot be stored runs again only on an order`, async (t) => {
-    const { deploy, flow } = await started(t);
-    let calls = 0;
-    const code: Code = (run) => run[kind]('charge', () => (++calls === 1 ? Symbol('a') : 5));
-    for (const _ of [1, 2]) t.match(await deploy(code), { held: { step: 'charge' } });
+for (const [what, first] of Object.entries({
+  'a result that cannot be stored': () => Symbol('a'),
+  'a bug in its only attempt': bug,
+}))
+  for (const order of ['resume', 'version'])
+    t.test(`a step with ${what} runs again only by ${order}`, async (t) => {
+      const { deploy, flow } = await started(t);
+      let calls = 0;
+      const code: Code = (run) => run.step('charge', () => (++calls === 1 ? first() : 5), { maxTries: 1 });
+      for (const undoOnCancel of [false, true]) {
+        t.match(await deploy(code, { strict: true, undoOnCancel }), { held: { step: 'charge' } });
+        await clock.advance(10);
+      }
+      await (order === 'resume' ? flow.resume('r') : deploy(code, { strict: true, version: 1 }));
+      t.strictSame([await flow.result('r'), calls], [5, 2]);
+      await until(
+        'the attempt is counted',
+        () => metric('cordwood_workflow_failed_attempts_total', t.name) === 1,
+      );
+    });
+
+t.test('workers that keep starting try a held step with a growing pause', async (t) => {
+  const { deploy } = await started(t);
+  let calls = 0;
+  const code: Code = (run) => run.transaction('a', () => (calls++, bug()), { maxTries: 1 });
+  for (const ms of [...Array<number>(8).fill(DAY_MS), 10, 10]) {
+    await clock.advance(ms);
+    await deploy(code);
+  }
+  t.equal(calls, 8);
+});
+
+const fraud = (run: WorkflowRun): Promise<number> => run.step('fraud', () => 0, { added: true });
+const UNDECLARED: Record<string, Code> = {
+  'a rename beside an added step': (run, step) => Promise.all([fraud(run), step('pay')]),
+  'a rename before an added step': (run, step) => step('pay').then(() => fraud(run)),
+  'a rename after an added step': (run, step) => fraud(run).then(() => step('pay')),
+  'a fallback on a field of a new result': async (run, step) =>
+    (await step('pay')).length === 3 || steps('charge', 'mail')(run, step),
+  'a fallback on an empty new result': async (run, step) =>
+    (await step('pay')) || steps('charge', 'mail')(run, step),
+  'another order': steps('mail', 'charge'),
+};
+for (const [name, code] of Object.entries(UNDECLARED))
+  t.test(`${name} is found by check, and held`, async (t) => {
+    const { deploy, effects, flow } = await started(t);
+    await deploy(steps('charge', 'mail'));
+    const next = client.workflow(t.name, { strict: true }, (run) => code(run, (one) => run.step(one, bug)));
+    t.match(await next.check(), [{ step: 'charge' }]);
+    t.match(await deploy(code), { held: { step: 'charge' } });
+    t.strictSame(effects, ['charge', 'mail']);
     await flow.resume('r');
-    t.strictSame([await flow.result('r'), calls], [5, 2]);
-    await until(
-      'the attempt is counted',
-      () => metric('cordwood_workflow_failed_attempts_total', t.name) === 1,
-    );
+    await parked(flow);
+    t.equal((await flow.get('r'))!.held, undefined);
   });
+
+t.test('without strict, a run that has refunded because of a bug does not ship by itself', async (t) => {
+  const { deploy, effects, flow } = await started(t);
+  const good: Code = (run, step) =>
+    step('charge')
+      .then(() => run.waitFor('packed'))
+      .then(() => step('ship'));
+  await deploy(good, {});
+  await deploy(
+    (_, step) =>
+      step('charge')
+        .then(bug)
+        .catch(() => step('refund').then(bug)),
+    {},
+  );
+  await flow.send('r', 'packed');
+  for (const _ of [1, 2]) t.match(await deploy(good, {}), { held: { step: 'refund' } });
+  t.strictSame(effects, ['charge', 'refund']);
+  await flow.resume('r');
+  t.equal(await flow.result('r'), 'ship');
+});
+
+t.test('nor does a strict run whose finally has run', async (t) => {
+  const { deploy, effects } = await started(t);
+  await deploy((_, step) =>
+    step('lock')
+      .then(bug)
+      .finally(() => step('release')),
+  );
+  t.match(await deploy(steps('lock', 'ship', 'release')), { held: { step: 'release' } });
+  t.strictSame(effects, ['lock', 'release']);
+});
+
+t.test('without strict, a run whose wait was removed can fail', async (t) => {
+  const { deploy } = await started(t);
+  await deploy(steps(), {});
+  const code: Code = (run) => run.step('charge', () => Promise.reject(new UnrecoverableError('declined')));
+  t.match(await deploy(code, {}), { state: 'failed' });
+});
+
+t.test('a retry of named steps waives only what followed their failure', async (t) => {
+  const { deploy, effects, flow } = await started(t);
+  let [charge, calls] = ['charge', 0];
+  const refuse = (): Promise<never> => Promise.reject(new UnrecoverableError('no'));
+  const code: Code = async (run, step) => {
+    await step(charge);
+    await run.step('ship', () => calls++ > 0 || refuse()).catch(() => step('apologize').then(refuse));
+  };
+  await deploy(code);
+  charge = 'pay';
+  await flow.retry('r', { steps: ['ship'] });
+  await parked(flow);
+  t.match(await flow.get('r'), { held: { step: 'charge' } });
+  charge = 'charge';
+  t.match(await deploy(code), { state: 'done' });
+  t.strictSame(effects, ['charge', 'apologize']);
+});
+
+t.test('a resume waives nothing that the operator has not seen', async (t) => {
+  const { deploy, flow } = await started(t);
+  let charge = 'charge';
+  await deploy((_, step) => step(charge).then(bug));
+  charge = 'pay';
+  await flow.resume('r');
+  await parked(flow);
+  t.match(await flow.get('r'), { held: { step: 'charge' } });
+});
+
+t.test('a schema that throws holds the run, and uses up no event', async (t) => {
+  const { deploy, flow } = await started(t);
+  const schema = { '~standard': { version: 1, vendor: 'test', validate: bug } } as const;
+  await flow.send('r', 'end', 1);
+  for (const options of [{ schema }, { events: { end: schema } }]) {
+    t.match(await deploy(steps(), { strict: true, ...options }), { held: { reason: /schema.* throws/ } });
+    await clock.advance(10);
+  }
+  t.match(await deploy(steps()), { result: 1 });
+});
+
+t.test('a renamed wait leaves a later one with its old name alone', async (t) => {
+  const { deploy, flow } = await started(t);
+  await flow.send('r', 'ok');
+  const code: Code = (run) =>
+    run.waitForAny('first', ['ok'], { formerly: 'ok' }).then(() => run.waitFor('ok'));
+  for (const _ of [1, 2]) t.has(await deploy(code), WAITING);
+});
 
 t.test('strict code fails a run on purpose', async (t) => {
   const { deploy } = await started(t);

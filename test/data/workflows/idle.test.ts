@@ -14,10 +14,13 @@ await deployment.run(async () => {
   const leader = await deployment.ready();
   // Any client renews its session now and then.
   const client = await Client.connect({ addresses: deployment.addresses, sessionTtlMs: 3_600_000 });
-  const flow = client.workflow('idle', { strict: true, version: 2 }, (run) =>
+  const flow = client.workflow('idle', { strict: true }, (run) =>
     run.id === 'held' ? Promise.reject(new TypeError('a bug')) : run.waitFor('never'),
   );
-  const working = flow.work({ onError: () => undefined });
+  const working = Promise.all([
+    flow.work({ onError: () => undefined }),
+    client.workflow('unused', { version: 2 }, () => 0).work(),
+  ]);
   for (const id of ['held', 'waiting']) await flow.start(null, { id });
   await deployment.sleep(30_000);
   const before = leader.raft!.status().commitIndex;
@@ -29,4 +32,8 @@ await deployment.run(async () => {
 });
 
 t.match(reason, /a bug/);
-t.equal(entries, 0, 'a worker with a waiting and a held run writes nothing');
+t.equal(
+  entries,
+  0,
+  'a worker with a waiting and a held run writes nothing, nor does one with a version and no runs',
+);

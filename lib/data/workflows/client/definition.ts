@@ -93,6 +93,7 @@ export class Definition {
   get hash(): string {
     return (this.#hash ??= createHash('sha256')
       .update(`${this.version} ${String(this.code)}`)
+      .update(`${this.isStrict ? ' strict' : ''}${this.undoesOnCancel ? ' undo' : ''}`)
       .digest('base64url'));
   }
 

@@ -24,9 +24,16 @@ export async function endHold(
       const head = await edit.readHead();
       if (head === undefined) throw noRun(store.workflow, id);
       if (head.state !== 'running' || head.held === undefined) return false;
-      const { reason: message, stack, retryFrom } = head.held;
+      const { reason: message, stack, retryFrom, step, isDivergence } = head.held;
       if (decision === 'resume')
-        edit.replaceHead(head, { ...head, held: undefined, isResumed: true, retryFrom });
+        edit.replaceHead(head, {
+          ...head,
+          held: undefined,
+          isResumed: true,
+          resumedAt: isDivergence && step,
+          isUndoResumed: head.isCancelling,
+          retryFrom,
+        });
       else {
         const error = { name: 'CordwoodError', code: 'RUN_HELD', message, stack };
         const endedMs = Math.max(store.wallNow(), head.startedMs);

@@ -21,17 +21,29 @@ export async function hasRoomFor(
   count: number,
   reads: InboxReads,
   keys: RunKeys,
-  { round = 0 }: Head,
+  head: Head,
 ): Promise<boolean> {
   if (count < MAX_PENDING_EVENTS) return true;
   if (count >= MAX_PENDING_EVENTS + AWAITED_EVENTS_RESERVE) return false;
   // A run that has such an event needs no other to go on. This keeps a flood from reading the journal for each refusal.
   const sample = await reads.page<Message>(keys.inbox, undefined, SAMPLE_LENGTH);
   if (sample.entries.some(({ value }) => value.event === event)) return false;
+  return isAwaited(event, reads, keys, head);
+}
+
+/** Whether a stored wait takes this event. In a cancelled run, only those of its undoing count. */
+export async function isAwaited(
+  event: string,
+  reads: InboxReads,
+  keys: RunKeys,
+  head: Head,
+): Promise<boolean> {
+  const { round = 0, undoFrom = head.isCancelling === true ? Infinity : 0 } = head;
+  const takesIt = ({ state, events, after = 0 }: StepRecord): boolean =>
+    state === 'waiting' && after >= undoFrom && events!.includes(event);
   for (let after: string | undefined, more = true; more;) {
     const page = await reads.page<StepRecord>(`${keys.steps}${round}/event/`, after, PAGE_LENGTH);
-    if (page.entries.some(({ value }) => value.state === 'waiting' && value.events!.includes(event)))
-      return true;
+    if (page.entries.some(({ value }) => takesIt(value))) return true;
     [after, more] = [page.entries.at(-1)?.key, page.more];
   }
   return false;

@@ -4,6 +4,7 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { activeTraceparent } from '../../../util/open-telemetry.ts';
 import { MapInTransaction } from '../../maps/client/map-in-transaction.ts';
 import { Maps } from '../../maps/operations.ts';
+import { hasCode } from '../../queues/client/insist.ts';
 import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import { Queues } from '../../queues/operations.ts';
@@ -45,7 +46,7 @@ import {
 import { checkSize, EVENT_KEY_MS, MAX_EVENT_BYTES, MAX_PENDING_EVENTS, MAX_VALUE_BYTES } from '../limits.ts';
 import { randomNonce } from '../step-key.ts';
 import type { RunInfo } from '../types.ts';
-import { hasRoomFor, type InboxReads } from './inbox-room.ts';
+import { hasRoomFor, type InboxReads, isAwaited } from './inbox-room.ts';
 
 const MAX_REASON_LENGTH = 200;
 /** Calls of `onFailed` that hang must not keep the slots in which parents are told of their children. */
@@ -275,6 +276,11 @@ export class RunEdit {
     if (head.state === 'done' || head.state === 'cancelled')
       throw new CordwoodError('CONFLICT', `${this.#run} takes no more events: it is ${head.state}`);
     if (head.isLost === true) throw lostRun(this.#workflow, this.#id, head.error!);
+    if (head.isCancelling === true && !(await isAwaited(message.event!, reads, keys, head)))
+      throw new CordwoodError(
+        'CONFLICT',
+        `${this.#run} is being cancelled, and takes only events that its undoing is waiting for`,
+      );
     if (!(await hasRoomFor(message.event!, count, reads, keys, head)))
       throw new CordwoodError(
         'LIMIT',
@@ -290,11 +296,21 @@ export class RunEdit {
 
   /** Resolves to false if the run is done or cancelled already. With `parent`, only a child of that one is cancelled. */
   async cancel(nowMs: number, hasRoom: boolean, parent?: Parent, isForced = false): Promise<boolean> {
-    const head = await this.readHead();
+    const [head, code] = await Promise.all([
+      this.readHead(),
+      (this.map.get(CODE_KEY) as Promise<Deployed | undefined>).catch((error: unknown) => {
+        if (!hasCode(error, 'DATA_LOST')) throw error;
+        return undefined;
+      }),
+    ]);
     if (parent !== undefined && !isChildOf(head, parent)) return false;
     if (head === undefined) throw noRun(this.#workflow, this.#id);
     if (head.state === 'done' || head.state === 'cancelled') return false;
-    if (head.canUndo === true && head.isLost !== true && !isForced) return this.#askToUndo(head);
+    // The code that undoes may not have come to an older run yet.
+    const predatesUndo =
+      code !== undefined && code.undoingHash === code.hash && head.startedMs <= code.sinceMs;
+    if ((head.canUndo === true || predatesUndo) && head.isLost !== true && !isForced)
+      return this.#askToUndo(head);
     this.cancelJobs(head);
     const endedMs = Math.max(nowMs, head.startedMs);
     this.replaceHead(head, { ...head, state: 'cancelled', endedMs, failedJob: undefined });
@@ -302,9 +318,7 @@ export class RunEdit {
     else {
       // The command must free as much as it adds, so the workers add that job when there is room.
       if (head.state === 'failed') this.upkeep.cancel(upkeepKey(this.#id));
-      const deployed = (await this.map.get(CODE_KEY)) as Deployed | undefined;
-      if (deployed !== undefined && deployed.lacksJobs !== true)
-        this.map.put(CODE_KEY, { ...deployed, lacksJobs: true });
+      if (code !== undefined && code.lacksJobs !== true) this.map.put(CODE_KEY, { ...code, lacksJobs: true });
     }
     return true;
   }
@@ -330,7 +344,6 @@ export class RunEdit {
     this.replaceHead(head, {
       ...head,
       ...REOPENED,
-      isResumed: isForced || undefined,
       retrySteps,
       checksCourse,
       earlyContinuation,

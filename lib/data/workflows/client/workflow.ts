@@ -38,8 +38,7 @@ import type {
   WorkflowWorkOptions,
 } from '../types.ts';
 import type { Transact } from '../worker/context.ts';
-import { describeHold } from '../worker/holding.ts';
-import { verdictOn } from '../worker/verdict.ts';
+import { mismatchOf } from '../worker/verdict.ts';
 import { workOnRuns } from '../worker/work.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
 import { endAllHolds, endHold } from './end-hold.ts';
@@ -247,8 +246,8 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     checkOptions(options, CALL_RULES);
     this.#requireCode('check its runs');
     const judge = async (id: string): Promise<RunMismatch[]> => {
-      const verdict = await verdictOn({ store: this.#store, definition: this.definition }, id, options);
-      return verdict?.hold === undefined ? [] : [{ id, ...describeHold(verdict.hold) }];
+      const mismatch = await mismatchOf({ store: this.#store, definition: this.definition }, id, options);
+      return mismatch === undefined ? [] : [mismatch];
     };
     const found: RunMismatch[] = [];
     for await (const entries of this.#store.pages(listPrefix('running'), CHECKED_AT_ONCE, options))

@@ -2,6 +2,12 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
+import { hasCode } from '../../queues/client/insist.ts';
+
+/** Whether a check has found fault with the value. Otherwise the schema itself has thrown. */
+export function isRefusal(error: unknown): boolean {
+  return hasCode(error, 'BAD_OPTION', 'TOO_LARGE');
+}
 
 /**
  * Checks an input or an event whose sender did not have the schema, such as a webhook over HTTP. Resolves to the stored

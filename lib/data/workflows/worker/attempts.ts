@@ -281,12 +281,14 @@ export class Attempts {
     const { place } = this.#step;
     const isLast =
       thrown instanceof NestedStep || this.#tries >= (this.#options.maxTries ?? DEFAULTS.maxTries);
+    // An effect that has happened, or must not happen twice, is repeated only on an order. A transaction has had none.
+    const isRepeatable = this.#isTransaction || (!(thrown instanceof Unfit) && this.#options.maxTries !== 1);
+    const awaits = isRepeatable ? 'a new worker' : 'a higher version';
     if (thrown instanceof Unfit)
       this.#execution.holdAt(
-        faultyStep(place, 'has run, but its result cannot be stored', thrown.error, 'other code'),
+        faultyStep(place, 'has run, but its result cannot be stored', thrown.error, awaits),
       );
-    else if (isLast && isBug(thrown))
-      this.#execution.holdAt(faultyStep(place, 'has a bug', thrown, 'a new worker'));
+    else if (isLast && isBug(thrown)) this.#execution.holdAt(faultyStep(place, 'has a bug', thrown, awaits));
     else return false;
     this.#context.failures.add();
     return true;

@@ -8,7 +8,7 @@ import { removeRun } from '../client/run-changes.ts';
 import { isChildOf, RunEdit } from '../client/run-edit.ts';
 import { RunStore } from '../client/run-store.ts';
 import { describeRun, failureOf } from '../errors.ts';
-import { type Head, parsePlace, RunKeys, type StepRecord } from '../layout.ts';
+import { awaitsChild, type Head, type Message, parsePlace, RunKeys, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_NAME_BYTES, MAX_VALUE_BYTES } from '../limits.ts';
 import { derivedNonce } from '../step-key.ts';
 import type { ChildOptions, RunFailure } from '../types.ts';
@@ -60,7 +60,7 @@ export function awaitChild(
 /** Commits the child together with the record of its step. Resolves to that, or to why the child cannot be started. */
 async function startChild(
   journal: Journal,
-  { place, after, record: earlier }: Step,
+  { place, after, since, record: earlier }: Step,
   { name: workflow, schema, label, version }: Definition,
   given: unknown,
   options: ChildOptions,
@@ -97,6 +97,7 @@ async function startChild(
       const record: StepRecord = {
         state: 'waiting',
         after,
+        since,
         startedMs: journal.nowMs,
         tries,
         child: { workflow, id },
@@ -132,6 +133,40 @@ async function removeCancelled(journal: Journal, place: string, workflow: string
   const { value: head, revision } = found;
   if (head.isRemoved === true || (head.state === 'cancelled' && isChildOf(head, journal.parentAt(place))))
     await removeRun(store, id, undefined, (edit) => edit.requireHead(revision));
+}
+
+/**
+ * Stores the results of the children that were done before they could be cancelled, so that the code comes to their
+ * `onCancel`. Resolves to the highest order in the journal.
+ */
+export async function collectDoneChildren(journal: Journal): Promise<number> {
+  const { records, keys, store, messages } = journal;
+  let order = [...records.values()].reduce((last, record) => Math.max(last, record.order ?? 0), 0);
+  const told = new Map(messages.map(({ value }) => [value.place, value]));
+  for (const [place, record] of records) {
+    if (!awaitsChild(record) || record.state !== 'waiting') continue;
+    let end: Pick<Message, 'value' | 'error'> | undefined = told.get(place);
+    if (end === undefined) {
+      const { workflow, id } = record.child!;
+      const { head } = await journal.insist(() =>
+        new RunStore(store.calls, workflow).head(id, new RunKeys(id)),
+      );
+      if (head?.state === 'done' && isChildOf(head, journal.parentAt(place))) end = { value: head.result };
+    }
+    if (end === undefined || end.error !== undefined) continue;
+    const done: StepRecord = {
+      ...record,
+      state: 'done',
+      value: end.value,
+      endedMs: journal.nowMs,
+      order: ++order,
+    };
+    await journal.commit((edit) => {
+      edit.putPart(journal.head!, keys.steps + place, done);
+      edit.deletePart(`${keys.inbox}child/${place}`);
+    });
+  }
+  return order;
 }
 
 /** Returns the steps whose children have failed after the run itself. Their messages would fail it again right after a retry. */

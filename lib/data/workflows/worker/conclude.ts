@@ -8,7 +8,7 @@ import type { Head, RunJob } from '../layout.ts';
 import type { WorkerContext } from './context.ts';
 import { wakeTime } from './deployments.ts';
 import type { Ending } from './ending.ts';
-import { heldOf, reportHold } from './holding.ts';
+import { reportHold, withHold } from './holding.ts';
 import { Journal, RunLost } from './journal.ts';
 import { endUnlessEventCame } from './last-events.ts';
 
@@ -32,14 +32,14 @@ export async function conclude(
     case 'held': {
       const runAt = await wakeTime(context, journal, Infinity);
       await journal.changeHead((edit) => {
-        edit.replaceHead(head, { ...head, held: heldOf(context, head, ending) });
+        edit.replaceHead(head, withHold(context, head, ending));
         edit.park(job, head, runAt);
       });
       reportHold(context, id, head, ending);
       return;
     }
     case 'undone':
-      await journal.changeHead((edit) => {
+      await endUnlessEventCame(context, journal, [], (edit) => {
         edit.runs.ack(job, undefined);
         endRun(context, edit, head, { state: 'cancelled', endedMs: journal.nowMs }, journal.openChildren > 0);
       });

@@ -4,7 +4,15 @@ import { Maps } from '../../maps/operations.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import type { RunStore } from '../client/run-store.ts';
-import { CODE_KEY, type Deployed, type UpkeepJob, upkeepName, VERSIONS, WAKE_KEY } from '../layout.ts';
+import {
+  CODE_KEY,
+  type Deployed,
+  listPrefix,
+  type UpkeepJob,
+  upkeepName,
+  VERSIONS,
+  WAKE_KEY,
+} from '../layout.ts';
 import { randomNonce } from '../step-key.ts';
 import type { WorkerContext } from './context.ts';
 import type { Journal } from './journal.ts';
@@ -12,11 +20,8 @@ import { repeatedly } from './repeatedly.ts';
 
 /* Lets each run reach the code that stays after a deployment. One that is parked for a wait which that code lacks would stay so. */
 
-/** The entry of a version lasts long, so that idle workers need not renew it. Whoever doubts it shortens it, and waits. */
-const VERSION_TTL_MS = 900_000;
-const DOUBTED_TTL_MS = 20_000;
-const RENEW_BEFORE_MS = 120_000;
-const FAREWELL_MS = 1000;
+/** So long after the last worker of a version has died, older ones take over its runs. */
+const VERSION_TTL_MS = 20_000;
 /** Workers that take no part in a roll call for so long are gone. */
 const SILENCE_MS = 20_000;
 /** Old code parks runs for half the age of the new one. After a rollout as long as this, they are woken when it has gone. */
@@ -30,15 +35,19 @@ const MIN_PARKED_MS = 1000;
  * Workers with other code ask, and those with the stored code answer. So nothing is written while all have the same.
  */
 export class RollCall {
+  /** Whether the last look has found no sign of workers with other code. */
+  isAlone = false;
   readonly #store: RunStore;
   readonly #hash: string;
+  readonly #undoingHash: string | undefined;
   #hasStarted = false;
   /** The revision of the stored code, and since when this worker has seen that. */
   #seen = { revision: 0, sinceMs: 0 };
 
-  constructor(store: RunStore, hash: string) {
+  constructor(store: RunStore, hash: string, undoesOnCancel = false) {
     this.#store = store;
     this.#hash = hash;
+    this.#undoingHash = undoesOnCancel ? hash : undefined;
   }
 
   /** Called when the worker starts, and then every few seconds. */
@@ -49,6 +58,7 @@ export class RollCall {
     const { value: stored, revision = 0 } = entry ?? {};
     const nowMs = store.wallNow();
     if (revision !== this.#seen.revision) this.#seen = { revision, sinceMs: nowMs };
+    this.isAlone = stored?.hash === hash && stored.rollCall === undefined;
     const isSilent = nowMs - this.#seen.sinceMs >= SILENCE_MS;
     const put = (deployed: Deployed, wakesRuns: boolean): Promise<void> =>
       store.commit((attempt) => {
@@ -57,7 +67,14 @@ export class RollCall {
         const upkeep = new QueueInTransaction<UpkeepJob>(attempt, upkeepName(store.workflow));
         if (wakesRuns) upkeep.push({ task: 'wake' }, { key: WAKE_KEY, debounce: true });
       });
-    const own = { ...stored, hash, sinceMs: nowMs, seed: stored?.seed ?? randomNonce(), rollCall: undefined };
+    const own = {
+      ...stored,
+      hash,
+      undoingHash: this.#undoingHash,
+      sinceMs: nowMs,
+      seed: stored?.seed ?? randomNonce(),
+      rollCall: undefined,
+    };
     try {
       if (stored === undefined) {
         if (!this.#hasStarted) await put(own, false);
@@ -76,38 +93,20 @@ export class RollCall {
 }
 
 /** Says which code this worker has, until the returned function is called. If that is new, all runs are tried with it. */
-export function announceCode(context: WorkerContext): () => Promise<void> {
-  const {
-    store,
-    definition: { version, hash },
-  } = context;
-  const rollCall = new RollCall(store, hash);
-  const own = VERSIONS + version;
-  /** The value is the end of the entry, or `true` for one that ends soon. */
-  const put = (key: string, value: number | true, timeoutMs?: number): Promise<unknown> =>
-    call(
-      store.calls,
-      Maps.put,
-      { name: store.name, key, value, ttlMs: value === true ? DOUBTED_TTL_MS : VERSION_TTL_MS },
-      { timeoutMs },
-    );
-  let isKnown = false;
-  const stop = repeatedly(context, async (isOver) => {
-    const renew = (): Promise<unknown> => put(own, store.wallNow() + VERSION_TTL_MS);
-    if (version > 0 && !isKnown) await renew();
-    isKnown = true;
+export function announceCode(context: WorkerContext): () => void {
+  const { store } = context;
+  const { version, hash, undoesOnCancel } = context.definition;
+  const rollCall = new RollCall(store, hash, undoesOnCancel);
+  const hasRuns = async (): Promise<boolean> =>
+    (await store.page(listPrefix('running'), undefined, 1, { level: 'local' }).catch(() => undefined))
+      ?.entries.length !== 0;
+  const entry = { name: store.name, key: VERSIONS + version, value: true, ttlMs: VERSION_TTL_MS };
+  return repeatedly(context, async () => {
+    // The entry keeps other workers from runs, so it may lapse while there are neither.
+    if (version > 0 && (!rollCall.isAlone || (await hasRuns())))
+      await call(store.calls, Maps.put, entry, undefined);
     await rollCall.look();
-    const { entries } = await store.range<number | true>(VERSIONS, { level: 'local' });
-    const endMs = entries.find(({ key }) => key === own)?.value ?? true;
-    if (version > 0 && !isOver() && (endMs === true || endMs - store.wallNow() < RENEW_BEFORE_MS))
-      await renew();
-    for (const { key, value } of entries)
-      if (value !== true && versionIn(key) > version) await put(key, true);
   });
-  return async () => {
-    stop();
-    if (version > 0) await put(own, true, FAREWELL_MS).catch(() => undefined);
-  };
 }
 
 function versionIn(key: string): number {

@@ -283,8 +283,8 @@ export class Execution extends Replay<Journal> {
 
   /** Holds the run for the fault of one step. No replay would find that again, so it replaces another reason. */
   holdAt(hold: Hold): void {
-    if (this.ending?.kind === 'held') this.ending = hold;
-    else this.end(hold);
+    if (this.ending?.kind !== 'held') this.end(hold);
+    else if (this.ending.awaits !== 'a higher version') this.ending = hold;
   }
 
   #abortSteps(): void {

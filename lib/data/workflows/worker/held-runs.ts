@@ -1,7 +1,8 @@
 import { hasCode } from '../../queues/client/insist.ts';
 import { HELD, heldId, heldKey, RunKeys } from '../layout.ts';
 import type { WorkerContext } from './context.ts';
-import { wouldRepeat } from './holding.ts';
+import { hasNewerWorkers } from './deployments.ts';
+import { mustWait } from './holding.ts';
 import { passOver } from './lost-runs.ts';
 import { repeatedly } from './repeatedly.ts';
 import { verdictOn } from './verdict.ts';
@@ -45,12 +46,14 @@ async function review(context: WorkerContext, id: string): Promise<void> {
       const present = await edit.readHead();
       if (present?.state !== 'running' || present.held === undefined) edit.map.delete(heldKey(id));
     });
-  if (head.held.triedBy !== undefined)
-    return wouldRepeat(context, head.held) ? undefined : store.edit(id, (edit) => edit.wake(head));
+  if (mustWait(context, head)) return;
+  if ((head.version ?? 0) > context.definition.version && (await hasNewerWorkers(context))) return;
   const verdict = await verdictOn(context, id, LOCAL);
   if (verdict === undefined || verdict.hold !== undefined) return;
   const { head: judged, headRevision } = verdict.stored;
-  if (judged?.held === undefined || judged.held.triedBy !== undefined) return;
+  if (judged?.held === undefined) return;
+  // Only the worker that takes the job knows whether it may make the attempt.
+  if (judged.held.awaits !== undefined) return store.edit(id, (edit) => edit.wake(judged));
   const sleepsOn = judged.held.isAsleep === true && verdict.isAtRest === true;
   await store.edit(id, (edit) => {
     edit.requireHead(headRevision);

@@ -46,9 +46,12 @@ export async function endUnlessEventCame(
       edit.park(job, journal.head!, 0);
     });
   }
-  // Without `strict`, code may leave events behind that it could have received.
+  // Without `strict`, code may leave events behind that it could have received. So may a cancelled run.
   const names = inbox.entries
-    .filter(({ revision }) => definition.isStrict || revision > journal.revision)
+    .filter(
+      ({ revision }) =>
+        (definition.isStrict && journal.head!.isCancelling !== true) || revision > journal.revision,
+    )
     .flatMap(({ value }) => value.event ?? []);
   if (names.length === 0) return;
   const message =

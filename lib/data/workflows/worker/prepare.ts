@@ -10,7 +10,7 @@ import {
   parsePlace,
   type StepRecord,
 } from '../layout.ts';
-import { retryChild, unheardFailures } from './children.ts';
+import { collectDoneChildren, retryChild, unheardFailures } from './children.ts';
 import type { WorkerContext } from './context.ts';
 import { Journal } from './journal.ts';
 import type { Hold } from './replay/hold.ts';
@@ -40,23 +40,24 @@ export async function prepare(
       await journal.insist(() => clearInPieces(store, id, each, (edit) => edit.requireJob(job)));
     return 'changed';
   }
+  const isGuarded = definition.isStrict || (head.version ?? 0) > definition.version;
   if (head.retryFrom !== undefined || head.retrySteps !== undefined) {
+    if (isGuarded) await waive(journal, followersOf(journal, head.retrySteps));
     await resetFailed(journal, head);
     return change({ retryFrom: undefined, retrySteps: undefined, checksCourse: undefined });
   }
   if (head.isCancelling === true && head.undoFrom === undefined) {
     await journal.insist(() => cancelChildren(store, id, head));
     await journal.commit((edit) => edit.deletePart(keys.inbox + CANCEL_PLACE));
-    return change({
-      undoFrom: 1 + [...records.values()].reduce((last, { order = 0 }) => Math.max(last, order), 0),
-    });
+    return change({ undoFrom: 1 + (await collectDoneChildren(journal)) });
   }
   const findHold = async (): Promise<Hold | undefined> =>
     (await journal.insist(() => verdictOn(context, id)))?.hold;
-  const isGuarded = definition.isStrict || (head.version ?? 0) > definition.version;
   if (head.isResumed === true) {
-    if (isGuarded) await waive(journal, (await findHold())?.missed ?? []);
-    return change({ isResumed: undefined });
+    // During a rollout, this worker may lack other steps than the operator has seen.
+    const found = head.resumedAt === undefined ? undefined : await findHold();
+    if (found?.step === head.resumedAt) await waive(journal, found?.missed ?? []);
+    return change({ isResumed: undefined, resumedAt: undefined });
   }
   const highest = Math.max(head.version ?? 0, definition.version);
   // Not the first version: after a rollback, the older code takes its own course with the run.
@@ -75,6 +76,14 @@ export async function prepare(
     return 'ready';
   const lowestVersion = lowest === highest ? undefined : lowest;
   return change({ traceparent, canUndo, held: undefined, version: highest || undefined, lowestVersion });
+}
+
+/** Returns the places of the steps that began after one of these had failed. Once it succeeds, the code may not come to them. */
+function followersOf({ records }: Journal, names: readonly string[] = []): string[] {
+  const first = [...records]
+    .filter(([place, record]) => hasFailed(record) && names.includes(parsePlace(place).name))
+    .reduce((lowest, [, { order }]) => Math.min(lowest, order!), Infinity);
+  return [...records].filter(([, { after = 0 }]) => after >= first).map(([place]) => place);
 }
 
 /** Their results stay, for code that comes to these steps after all. */

@@ -1,4 +1,4 @@
-import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import { badArgument, CordwoodError, messageOf } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { call, unlessNotFound } from '../../../client/part-calls.ts';
 import { UnrecoverableError } from '../../queues/client/failure.ts';
@@ -9,14 +9,14 @@ import { Queues } from '../../queues/operations.ts';
 import { lossOf, lostRun, onlyJobLeft } from '../errors.ts';
 import { type Head, isKnownFormat, type RunJob, type StepRecord } from '../layout.ts';
 import { checkSize, MAX_VALUE_BYTES } from '../limits.ts';
-import { checkArrival } from './arrivals.ts';
+import { checkArrival, isRefusal } from './arrivals.ts';
 import { bury, conclude, failRun } from './conclude.ts';
 import type { WorkerContext } from './context.ts';
 import { hasNewerWorkers } from './deployments.ts';
 import { checkContinuation } from './early-continuation.ts';
 import { type Ending, NO_STEP, storable } from './ending.ts';
 import { Execution } from './execution.ts';
-import { wouldRepeat } from './holding.ts';
+import { mustWait } from './holding.ts';
 import { Journal, RunLost } from './journal.ts';
 import { postpone } from './postpone.ts';
 import { prepare } from './prepare.ts';
@@ -78,8 +78,7 @@ async function carryOut(context: WorkerContext, journal: Journal): Promise<void>
       (await journal.insist(() => hasNewerWorkers(context)))
     )
       return job.giveBack(NEWER_CODE_MS);
-    else if (head.held !== undefined && wouldRepeat(context, head.held))
-      return journal.commit((edit) => edit.park(job, head, Infinity));
+    else if (mustWait(context, head)) return journal.commit((edit) => edit.park(job, head, Infinity));
     else {
       const outcome = await prepare(context, journal, head);
       if (outcome === 'ready') break;
@@ -162,7 +161,7 @@ async function hasLostItsJob(journal: Journal, { failedJob: id }: Head): Promise
 
 /** Returns the failure of a run whose input does not fit; null if it does. A new schema leaves runs alone that have begun. */
 async function checkInput(
-  { definition: { schema, label } }: WorkerContext,
+  { definition: { schema, label, isStrict } }: WorkerContext,
   journal: Journal,
 ): Promise<Ending | null> {
   const head = journal.head!;
@@ -172,7 +171,9 @@ async function checkInput(
     input = await checkArrival(schema, journal.input, label);
     checkSize('the input of a run', encodeValue(input), MAX_VALUE_BYTES);
   } catch (error) {
-    return { kind: 'failed', error, retryFrom: NO_STEP };
+    if (!isStrict || isRefusal(error)) return { kind: 'failed', error, retryFrom: NO_STEP };
+    const reason = `the schema of its input throws: ${messageOf(error)}. It is tried again by a new worker, or after resume`;
+    return { kind: 'held', reason, error, awaits: 'a new worker' };
   }
   await journal.changeHead((edit) => {
     edit.replaceHead(head, { ...head, isChecked: true, hasInput: edit.putInput(input) });

@@ -21,12 +21,13 @@ import { lowestVersionWith, type Message, type StepRecord } from '../layout.ts';
 import { checkName } from '../limits.ts';
 import { uuidOf } from '../step-key.ts';
 import type { ChildOptions, EventOptions, StepChange, StepContext, StepOptions } from '../types.ts';
-import { checkArrival } from './arrivals.ts';
+import { checkArrival, isRefusal } from './arrivals.ts';
 import { Attempts, NestedStep } from './attempts.ts';
 import { awaitChild } from './children.ts';
 import type { Execution } from './execution.ts';
 import { mapItems } from './map-items.ts';
 import { Race } from './race.ts';
+import { faultyStep } from './replay/hold.ts';
 import type { Call, Replay } from './replay/replay.ts';
 import { hasLost, type Step, type Turn } from './steps/step.ts';
 
@@ -194,7 +195,7 @@ class Run {
       throw badArgument(
         new TypeError(`run.onCancel needs the option undoOnCancel: true for ${definition.label}`),
       );
-    undoing?.handlers.push(undo);
+    undoing?.add(undo);
   }
 
   continueAsNew(input: unknown): Promise<never> {
@@ -310,9 +311,14 @@ class Run {
     }
     const outcome = checkArrival(schema, value, `the event ${JSON.stringify(event)}`).then(
       (checked) => ({ state: 'done', event, value: checked }) as const,
-      (error: unknown) => ({ state: 'failed', event, value, error: failureOf(error) }) as const,
+      (error: unknown) => {
+        if (isRefusal(error) || !execution.definition.isStrict)
+          return { state: 'failed', event, value, error: failureOf(error) } as const;
+        execution.holdAt(faultyStep(step.place, 'has an event whose schema throws', error, 'a new worker'));
+        return undefined;
+      },
     );
-    execution.request(outcome, (fields) => execution.finish(step, fields, key, turn));
+    execution.request(outcome, (fields) => fields && execution.finish(step, fields, key, turn));
   }
 
   #begin<Result>(call: Call<Result>): Promise<Result> {

@@ -24,7 +24,7 @@ import { derivedNonce } from '../step-key.ts';
 import type { RunInfo } from '../types.ts';
 import { failRun } from './conclude.ts';
 import type { WorkerContext } from './context.ts';
-import { heldOf, reportHold } from './holding.ts';
+import { reportHold, withHold } from './holding.ts';
 import { RunLost } from './journal.ts';
 import { mendRuns } from './lost-jobs.ts';
 import { relist } from './lost-runs.ts';
@@ -204,7 +204,7 @@ export function onFailedJob(context: WorkerContext): OnFailed<RunJob> {
       if (context.definition.isStrict) {
         held = head;
         edit.runs.cancel(jobId);
-        edit.replaceHead(head, { ...head, held: heldOf(context, head, hold) });
+        edit.replaceHead(head, withHold(context, head, hold));
         edit.wake(head);
         return;
       }

@@ -3,10 +3,18 @@ import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Job } from '../../queues/client/job.ts';
 import { QueueInTransaction } from '../../queues/client/queue-in-transaction.ts';
 import { MAX_PRIORITY } from '../../queues/limits.ts';
-import { CODE_KEY, type Deployed, idInList, listPrefix, type UpkeepJob, WAKE_KEY } from '../layout.ts';
+import {
+  CODE_KEY,
+  type Deployed,
+  idInList,
+  listPrefix,
+  RunKeys,
+  type UpkeepJob,
+  WAKE_KEY,
+} from '../layout.ts';
 import type { WorkerContext } from './context.ts';
 import { hasNewerWorkers } from './deployments.ts';
-import { heldOf, reportHold } from './holding.ts';
+import { reportHold, withHold } from './holding.ts';
 import { passOver } from './lost-runs.ts';
 import { verdictOn } from './verdict.ts';
 
@@ -43,19 +51,24 @@ async function tryCode(context: WorkerContext, id: string): Promise<void> {
   for await (const { state } of new JobQueue(store.calls, store.name).find({ key: id })) states.push(state);
   // A run that is due keeps its place in the queue.
   if (states.includes('waiting')) return;
+  // A dry run would stop at the step that is running, and never release a limiter around it.
+  if (!states.includes('delayed') || states.includes('taken')) {
+    const { head } = await store.head(id, new RunKeys(id));
+    if (head?.state === 'running' && head.held === undefined) await store.edit(id, (edit) => edit.wake(head));
+    return;
+  }
   const verdict = await verdictOn(context, id);
-  const isAsleep = states.includes('delayed') && !states.includes('taken');
-  if (verdict === undefined || (isAsleep && verdict.isAtRest === true)) return;
-  const { stored, hold } = verdict;
+  if (verdict === undefined) return;
+  const { stored, hold, isAtRest = false } = verdict;
   const head = stored.head!;
-  if (head.held !== undefined) return;
+  if (head.held !== undefined || (isAtRest && (head.canUndo === true || !definition.undoesOnCancel))) return;
   const isOurs = (head.version ?? 0) <= definition.version || !(await hasNewerWorkers(context));
-  if (hold === undefined || !isAsleep || !isOurs)
-    return store.edit(id, (edit) => edit.wake(isAsleep ? { ...head, priority: -MAX_PRIORITY } : head));
+  if (hold === undefined || !isOurs)
+    return store.edit(id, (edit) => edit.wake({ ...head, priority: -MAX_PRIORITY }));
   try {
     await store.edit(id, (edit) => {
       edit.requireHead(stored.headRevision);
-      edit.replaceHead(head, { ...head, held: { ...heldOf(context, head, hold), isAsleep: true } });
+      edit.replaceHead(head, withHold(context, head, hold, true));
     });
     reportHold(context, id, head, hold);
   } catch (error) {

@@ -97,9 +97,10 @@ export async function workOnRuns(
   const leave = async (): Promise<void> => {
     endWatching();
     endReviewing();
-    await (leaving ??= Promise.all([endAnnouncing(), context.failures.close()]));
+    endAnnouncing();
+    await (leaving ??= context.failures.close());
   };
-  // A client that closes would drop these last commands.
+  // A client that closes would drop this last command.
   const removeHook = store.calls.beforeClose?.(leave);
   // The worker of a queue ends if it cannot take jobs for a minute, but their page may still come back.
   const keepUp = async (work: () => Promise<void>): Promise<void> => {

@@ -8,12 +8,23 @@ export function describePlace(place: string): string {
   return `the ${NOUNS[kind]} ${JSON.stringify(name)}`;
 }
 
+export function hasEffect(place: string): boolean {
+  const { kind } = parsePlace(place);
+  return kind === 'step' || kind === 'child';
+}
+
 /** Compares how far the code has come in a replay with how far the run had come before. */
 export class Course {
   readonly #unasked: ReadonlyMap<string, StepRecord>;
   readonly #isExcused: (place: string, record: StepRecord) => boolean;
   /** Where the run was: at the steps that wait, or else at those that began last. */
   readonly #front: string[] = [];
+  /** By the order of a result: a step that began after it, and whose own result the code has got. */
+  readonly #followers = new Map<number, string>();
+  /** False once steps have been added or waived, which changes the order among parallel branches. */
+  #isInOrder = true;
+  /** The added steps and children whose results the code has got. */
+  readonly #added: Step[] = [];
 
   /** `unasked`: the records of the run, from which the replay removes those that the code comes to. */
   constructor(
@@ -23,7 +34,8 @@ export class Course {
     this.#unasked = unasked;
     this.#isExcused = isExcused;
     let latest = 0;
-    for (const [place, { state, after = 0, since, isSkipped }] of unasked) {
+    for (const [place, { state, after = 0, since, isSkipped, isWaived }] of unasked) {
+      if (since !== undefined || isWaived === true) this.#isInOrder = false;
       // A step that a deployment has added lies before the waits that the run had reached.
       const rank = state === 'waiting' ? Number.MAX_SAFE_INTEGER - Number(since !== undefined) : after;
       if (state === 'abandoned' || isSkipped === true || rank < latest) continue;
@@ -50,6 +62,28 @@ export class Course {
       .filter(([place]) => this.#isMissed(place))
       .sort(([, a], [, b]) => (a.after ?? 0) - (b.after ?? 0) || a.startedMs - b.startedMs)
       .map(([place]) => place);
+  }
+
+  /** The steps and children that changed code has carried out on its way, since the run came to where it was. */
+  get detour(): Step[] {
+    const reached = this.#front.reduce(
+      (last, place) => Math.max(last, this.#unasked.get(place)?.after ?? 0),
+      0,
+    );
+    return this.#added.filter(({ since }) => since! >= reached);
+  }
+
+  noteResult(step: Step, { after }: StepRecord): void {
+    if (this.#unasked.size === 0) return;
+    if (step.since !== undefined) {
+      this.#isInOrder = false;
+      if (hasEffect(step.place)) this.#added.push(step);
+    } else if (after !== undefined) this.#followers.set(after, step.place);
+  }
+
+  /** Returns a step that followed this record in the run, although the code has got its result already. */
+  followerOf({ order }: StepRecord): string | undefined {
+    return this.#isInOrder && order !== undefined ? this.#followers.get(order) : undefined;
   }
 
   /** Whether one of these steps is new, and begins at a point from which the run had gone on with others. */

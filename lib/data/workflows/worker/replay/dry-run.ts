@@ -3,11 +3,15 @@ import type { Definition } from '../../client/definition.ts';
 import type { StepRecord } from '../../layout.ts';
 import { type Ending, MAX_STALL_MS, stalled } from '../ending.ts';
 import { hasLost, type Step, type Turn } from '../steps/step.ts';
-import { type Deferred, Replay } from './replay.ts';
+import { divergence } from './hold.ts';
+import { opaque, type Placeholder } from './placeholders.ts';
+import { type Call, type Deferred, Replay } from './replay.ts';
 import type { StoredRun } from './stored-run.ts';
 
 /** Placeholders can keep a loop going forever, so they are given this often, and twice more for each stored step. */
 const MIN_ROUNDS = 100;
+/** The value in the record of a step that gets a placeholder. */
+const UNKNOWN = Symbol('unknown');
 const BLOCKED: Ending = { kind: 'parked', runAt: Infinity, unsaved: [] };
 
 /** A replay that calls no step and stores nothing. If the code fits the journal and does not end, it ends as `parked`. */
@@ -16,13 +20,15 @@ export class DryRun extends Replay {
   deferred: Deferred[] = [];
   /** The places at which it has stood before it had come to all stored steps. */
   readonly early: Set<string> = new Set();
-  readonly #placeholder: (() => unknown) | undefined;
+  readonly #placeholder: Placeholder | undefined;
+  /** The stored steps that the code had not come to when it first read a placeholder. */
+  #missedAtRead: string[] | undefined;
   #roundsLeft: number;
   #wouldWrite = false;
   #stall: MovableTimer | undefined;
 
   /** With a `placeholder`, the code gets past the steps that keep it from the stored ones. */
-  constructor(definition: Definition, stored: StoredRun, placeholder?: () => unknown) {
+  constructor(definition: Definition, stored: StoredRun, placeholder?: Placeholder) {
     super(definition, stored);
     this.#placeholder = placeholder;
     this.#roundsLeft = placeholder === undefined ? 0 : MIN_ROUNDS + 2 * stored.steps;
@@ -39,6 +45,25 @@ export class DryRun extends Replay {
       this.ending === BLOCKED && !this.#wouldWrite && this.course.isAtFront && this.deferred.every(isAsStored)
     );
   }
+
+  /** The stored steps that the code has not come to, or only by reading a placeholder. */
+  get unproven(): string[] {
+    return this.#missedAtRead ?? this.course.missed;
+  }
+
+  override begin<Result>(call: Call<Result>): Promise<Result> {
+    const outcomeOf = (record: StepRecord): Result => {
+      if (record.value !== UNKNOWN) return call.outcomeOf(record);
+      return (call.added === true ? opaque(() => undefined) : this.#placeholder!(this.#onRead)) as Result;
+    };
+    return super.begin({ ...call, outcomeOf });
+  }
+
+  readonly #onRead = (): void => {
+    this.#missedAtRead ??= this.course.missed;
+    if (this.#missedAtRead.length > 0)
+      this.end(divergence('reads the result of a new step', this.#missedAtRead));
+  };
 
   admit(step: Step, call: Deferred['call']): void {
     if (call.kind === 'race' && this.fits(this.deferred)) call.resume(step);
@@ -70,7 +95,7 @@ export class DryRun extends Replay {
     else if (this.fits(deferred)) this.end(BLOCKED);
     else {
       for (const { step } of deferred) this.early.add(step.place);
-      if (!this.isRollback && deferred.some(({ call }) => call.added === true)) this.end(BLOCKED);
+      if (this.#placeholder === undefined && !this.isRollback && areDeclared(deferred)) this.end(BLOCKED);
       else if (this.#roundsLeft-- <= 0 || !this.#pass()) this.end(this.divergenceAt(deferred));
     }
   }
@@ -86,7 +111,7 @@ export class DryRun extends Replay {
     this.planTurn();
     for (const { step, call } of passed)
       if (call.kind === 'race') call.resume(step);
-      else this.finish(step, { state: 'done', event: call.events?.names[0], value: this.#placeholder!() });
+      else this.finish(step, { state: 'done', event: call.events?.names[0], value: UNKNOWN });
     return passed.size > 0;
   }
 
@@ -99,4 +124,10 @@ export class DryRun extends Replay {
     this.#stall?.cancel();
     this.close(ending);
   }
+}
+
+/** Whether the code stands at a step with `added: true`, and at no new one without it. */
+function areDeclared(deferred: readonly Deferred[]): boolean {
+  const others = deferred.filter(({ call }) => call.added !== true);
+  return others.length < deferred.length && others.every(({ step }) => step.record !== undefined);
 }

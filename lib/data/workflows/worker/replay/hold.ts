@@ -1,6 +1,7 @@
 import { describeFailure, isUnrecoverable } from '../../../queues/client/failure.ts';
 import { failureOf, StepError } from '../../errors.ts';
-import { parsePlace } from '../../layout.ts';
+import { type Held, parsePlace } from '../../layout.ts';
+import type { RunFailure } from '../../types.ts';
 import { describePlace } from './course.ts';
 
 /** Why a run must not go on with the code that a worker has. */
@@ -13,8 +14,12 @@ export interface Hold {
   readonly missed?: readonly string[];
   readonly retryFrom?: number | undefined;
   /** Set if a replay does not show the cause, but only another attempt: what that attempt waits for. */
-  readonly awaits?: 'other code' | 'a new worker';
+  readonly awaits?: Held['awaits'];
+  /** See `Held`. */
+  readonly beforeError?: string | undefined;
 }
+
+const BUGS = [TypeError, ReferenceError, RangeError, SyntaxError];
 
 /** Whether strict code declares with this error that its run has failed. */
 export function isIntended(error: unknown): boolean {
@@ -23,17 +28,20 @@ export function isIntended(error: unknown): boolean {
 
 /** Whether the function of a step has thrown what JavaScript throws at a bug. The `TypeError` of `fetch` has a cause. */
 export function isBug(error: unknown): boolean {
-  const isOfLanguage = [TypeError, ReferenceError, RangeError, SyntaxError].some(
-    (type) => error instanceof type,
-  );
-  return isOfLanguage && (error as Error).cause === undefined;
+  return BUGS.some((type) => error instanceof type) && (error as Error).cause === undefined;
+}
+
+/** Like `isBug`, for what is stored of an error. */
+export function wasBug(failure: RunFailure): boolean {
+  return BUGS.some(({ name }) => name === failure.name);
 }
 
 /** `action`: what the code does instead of coming to the first of the `missed` places. */
 export function divergence(action: string, missed: readonly string[]): Hold {
   const reason =
     `the journal has ${describePlace(missed[0]!)}, but the code ${action} without having come to it. Roll the code back, or ` +
-    'declare the change with formerly, added or version. If it has not changed, move clocks and random numbers into steps';
+    'declare the change: formerly for a new name, added: true for a new step whose result the code looks at, and otherwise ' +
+    'version. If the code has not changed, move clocks and random numbers into steps';
   return { kind: 'held', reason, step: parsePlace(missed[0]!).name, missed };
 }
 
@@ -47,6 +55,20 @@ export function thrownBy(error: unknown, next: string | undefined, last: string 
   const advice = next === undefined ? '. To fail a run on purpose, throw an UnrecoverableError' : '';
   const reason = `the code has thrown ${where}: ${describeError(error)}${advice}`;
   return { kind: 'held', reason, step: place && parsePlace(place).name, error };
+}
+
+export function mayBeUndone(place: string): Hold {
+  const reason =
+    `${describePlace(place)} ran just before earlier code threw, and this code would go on without having come to it. If it ` +
+    'belongs to a catch or finally that has undone work, fail the run. Otherwise resume it';
+  return { kind: 'held', reason, step: parsePlace(place).name };
+}
+
+export function reordered(place: string, follower: string): Hold {
+  const reason =
+    `the journal has ${describePlace(place)} before ${describePlace(follower)}, but the code has them the other way round. ` +
+    'Roll the code back, or raise version and keep the old order for old runs';
+  return { kind: 'held', reason, step: parsePlace(place).name, missed: [place] };
 }
 
 export function unawaited(place: string): Hold {

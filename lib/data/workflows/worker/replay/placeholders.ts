@@ -1,22 +1,29 @@
 /** Code that follows links, as in `while (page.next)`, must come to an end. */
 const MAX_DEPTH = 6;
 
-/** A value that has every property and method, and is an empty list. */
-function anything(depth = 0): unknown {
+/** Makes what a dry run gives the code in place of the result of a new step. It is never stored. */
+export type Placeholder = (onRead: () => void) => unknown;
+
+/** A value that has every property and method, and is an empty list. Awaiting it or passing it on does not read it. */
+export function opaque(onRead: () => void, depth = 0): unknown {
   if (depth === MAX_DEPTH) return undefined;
   return new Proxy(() => undefined, {
-    apply: () => anything(depth + 1),
+    apply: () => opaque(onRead, depth + 1),
+    has: () => (onRead(), true),
+    ownKeys: (target) => (onRead(), Reflect.ownKeys(target)),
     get(_target, key) {
+      if (key === 'then') return undefined;
+      onRead();
       if (key === Symbol.toPrimitive || key === 'toJSON') return () => 1;
       if (key === Symbol.iterator) return () => [].values();
       if (key === 'length' || key === 'size') return 0;
-      return key === 'then' || typeof key === 'symbol' ? undefined : anything(depth + 1);
+      return typeof key === 'symbol' ? undefined : opaque(onRead, depth + 1);
     },
   });
 }
 
 /**
- * What a dry run gives the code in place of the results of new steps, one kind after the other. If the code then comes to
- * all stored steps, it has both these and the new ones, so nothing was renamed or replaced. No placeholder is ever stored.
+ * Code that comes to all stored steps with each of these, and reads none, has both those steps and the new ones. No proxy
+ * notices an `if (result)`, so one of them is falsy.
  */
-export const PLACEHOLDERS: readonly (() => unknown)[] = [anything, () => ({}), () => undefined];
+export const PLACEHOLDERS: readonly Placeholder[] = [opaque, () => undefined];

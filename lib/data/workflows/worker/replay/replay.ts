@@ -10,8 +10,8 @@ import { type AwaitedEvents, ChangingNames } from '../steps/changing-names.ts';
 import { ambiguousName, StepNames, warnOfUnawaited } from '../steps/step-names.ts';
 import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from '../steps/step.ts';
 import { UnreadEvents } from '../steps/unread-events.ts';
-import { Course, describePlace } from './course.ts';
-import { divergence, type Hold, isIntended, thrownBy, unawaited } from './hold.ts';
+import { Course, describePlace, hasEffect } from './course.ts';
+import { divergence, type Hold, isBug, isIntended, reordered, thrownBy, unawaited, wasBug } from './hold.ts';
 import type { StoredRun } from './stored-run.ts';
 import { Undoing } from './undoing.ts';
 
@@ -85,12 +85,12 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
 
   constructor(definition: Definition, journal: Stored) {
     const { records } = journal;
-    const { round = 0, version = 0, undoFrom } = journal.head!;
+    const { round = 0, version = 0, undoFrom, isUndoResumed = false } = journal.head!;
     this.definition = definition;
     this.journal = journal;
     this.ended = new Promise((resolve) => (this.#onEnd = resolve));
     this.isRollback = version > definition.version;
-    this.undoing = undoFrom === undefined ? undefined : new Undoing(undoFrom);
+    this.undoing = undoFrom === undefined ? undefined : new Undoing(undoFrom, isUndoResumed);
     this.results = new ResultOrder(records.values(), undoFrom);
     this.#added = new AddedSteps(records.values(), this.results.highest);
     this.names = new StepNames(round, records);
@@ -156,6 +156,9 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     if ((isAmbiguous && record === undefined) || this.names.isUsedByLoser(place))
       this.fail(ambiguousName(kind, name));
     if (this.undoing?.stops(kind, place, record) === true) return this.#stay(call, record);
+    const hold =
+      this.undoing === undefined ? this.#checkOrder(place, record) : this.undoing.doubt(place, record);
+    if (hold !== undefined) this.end(hold);
     const oldPlace = this.#replacedBy(call, record);
     if (oldPlace !== undefined)
       record = {
@@ -195,6 +198,12 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     return events === undefined ? promise : (this.#unread.watch(step, promise) as Promise<Result>);
   }
 
+  #checkOrder(place: string, record: StepRecord | undefined): Hold | undefined {
+    if (record === undefined || record.winner !== undefined || !this.definition.isStrict) return undefined;
+    const follower = this.course.followerOf(record);
+    return follower === undefined ? undefined : reordered(place, follower);
+  }
+
   /** Leaves the code of a cancelled run at a step that has no result. */
   #stay<Result>({ name }: Call<Result>, record: StepRecord | undefined): Promise<Result> {
     if (record !== undefined) this.#added.noteAsked(record);
@@ -206,8 +215,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
   /** A renamed step stays at its old place in the runs that have it there, so a rollback finds it too. */
   #storedName({ kind, name, formerly }: Call): string {
     if (formerly === undefined || (kind === 'event' && !this.definition.isStrict)) return name;
-    const isStored = (one: string): boolean => this.journal.records.has(this.names.peek(kind, one));
-    return isStored(formerly) && (kind === 'event' || !isStored(name)) ? formerly : name;
+    const [old, own] = [formerly, name].map((one) => this.journal.records.get(this.names.peek(kind, one)));
+    if (old === undefined) return name;
+    // Waits repeat their names, so the later of the two belongs to a later call.
+    return own === undefined || (kind === 'event' && (old.after ?? 0) < (own.after ?? 0)) ? formerly : name;
   }
 
   /** Without `strict`: returns the place of an ended wait that this one takes over. */
@@ -305,7 +316,15 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const isEarly = definition.isStrict ? !course.isComplete : !course.isAtFront;
     if (isOutage(error) || (!isEarly && (!definition.isStrict || isIntended(error)))) return undefined;
     const retryFrom = error instanceof StepError ? this.#survived + 1 : undefined;
-    return { ...thrownBy(error, course.missed[0], this.#lastPlace), retryFrom };
+    const last = this.#lastPlace;
+    const hold = { ...thrownBy(error, course.missed[0], last), retryFrom };
+    if (definition.isStrict)
+      return !isEarly && last !== undefined && hasEffect(last) ? { ...hold, beforeError: last } : hold;
+    // Code that has carried out new steps may have dropped the wait at which the run was, and may fail as any run does.
+    const { detour } = course;
+    const isOfBug = isBug(error) || (error instanceof StepError && wasBug(error.failure));
+    if (detour.length > 0 && !isOfBug) return undefined;
+    return { ...hold, beforeError: detour.findLast(({ record }) => record!.state === 'done')?.place };
   }
 
   /** Fails or holds the run. A retry must not repeat a step that the code has followed with others: a refund may be among them. */
@@ -378,6 +397,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.#lastPlace = step.place;
     if (step.since === undefined) this.reachedOrder = Math.max(this.reachedOrder, order);
     this.#added.noteResult(step);
+    this.course.noteResult(step, record);
+    if (record.state === 'failed') this.undoing?.noteFailure();
     if (hasFailed(record)) this.#noteFailure(turn);
     if (record.state === 'timedOut' && step.branch === undefined) this.#timeouts.push(step);
     else this.#timeouts.length = 0;

@@ -1,4 +1,6 @@
-import type { StepKind, StepRecord } from '../../layout.ts';
+import { parsePlace, type StepKind, type StepRecord } from '../../layout.ts';
+import { describePlace, hasEffect } from './course.ts';
+import type { Hold } from './hold.ts';
 
 /**
  * The replay of a cancelled run. Its code gets the results that it had at the cancellation, and stays at the steps that had
@@ -7,19 +9,50 @@ import type { StepKind, StepRecord } from '../../layout.ts';
 export class Undoing {
   /** The results from this order on belong to those functions. */
   readonly from: number;
-  readonly handlers: (() => unknown)[] = [];
   hasBegun = false;
   /** The steps that the code has come to before. If it was refunding already, a handler finds that refund by its name. */
   readonly passed: Map<string, StepRecord> = new Map();
+  readonly #handlers: (() => unknown)[] = [];
+  readonly #isResumed: boolean;
+  /** Set if a step has failed since the last `onCancel`: the steps that followed, which may have undone work already. */
+  #afterFailure: Set<string> | undefined;
 
-  constructor(from: number) {
+  constructor(from: number, isResumed: boolean) {
     this.from = from;
+    this.#isResumed = isResumed;
+  }
+
+  add(handler: () => unknown): void {
+    this.#handlers.push(handler);
+    if (!this.hasBegun) this.#afterFailure = undefined;
+  }
+
+  noteFailure(): void {
+    if (!this.hasBegun) this.#afterFailure ??= new Set();
+  }
+
+  /** Returns a hold if this step of a handler might undo something twice, or be skipped by mistake. */
+  doubt(place: string, record: StepRecord | undefined): Hold | undefined {
+    if (!this.hasBegun || this.#isResumed || !hasEffect(place)) return undefined;
+    const [answer] = this.#afterFailure ?? [];
+    let why: string;
+    if (record === undefined && answer !== undefined)
+      why = `may repeat ${describePlace(answer)}, which followed a failure. Resume the run to carry it out, or cancel it with force`;
+    else if ((record?.order ?? Infinity) < this.from && this.#afterFailure?.has(place) !== true)
+      why = 'has the name of a finished step. Give it a name of its own, or resume the run to skip it';
+    else return undefined;
+    return {
+      kind: 'held',
+      reason: `${describePlace(place)} of onCancel ${why}`,
+      step: parsePlace(place).name,
+    };
   }
 
   /** Notes a step that the code has come to, and returns whether it must stay there. */
   stops(kind: StepKind, place: string, record: StepRecord | undefined): boolean {
     if (this.hasBegun) return false;
     if (record !== undefined) this.passed.set(place, record);
+    if (record !== undefined && hasEffect(place)) this.#afterFailure?.add(place);
     return kind !== 'race' && (record?.order ?? Infinity) >= this.from;
   }
 
@@ -30,6 +63,6 @@ export class Undoing {
 
   async run(): Promise<void> {
     this.hasBegun = true;
-    for (let undo; (undo = this.handlers.pop()) !== undefined;) await undo();
+    for (let undo; (undo = this.#handlers.pop()) !== undefined;) await undo();
   }
 }
