@@ -32,7 +32,7 @@ const START_VOTERS: StepsOf = () => [
   'If that takes long, run the command, if the message has one.',
 ];
 
-/** The steps that solve each problem, in their order. docs/monitoring.md has the same in full. */
+/** The steps that solve each problem, in their order. */
 const STEPS: Readonly<Record<string, StepsOf>> = {
   QUARANTINED: ({ node }) => [
     `Unless the message asks for more, wait: node ${node} fetches what it lacks from the others, and serves again when it has all of it.`,
