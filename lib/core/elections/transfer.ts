@@ -12,7 +12,8 @@ import type { NodeId, TimeoutNow } from '../types.ts';
 export function startTransfer(s: CoreState, target: NodeId): NodeId {
   if (s.role !== 'leader') return 0;
   const to = target === 0 ? furthestVoter(s) : target;
-  if (to === 0 || to === s.id || !isVoter(s.config, to) || !s.progress.has(to)) return 0;
+  // A leader has progress for exactly the other members.
+  if (!isVoter(s.config, to) || !s.progress.has(to)) return 0;
   s.transfer = { target: to, deadlineMs: s.nowMs + s.options.electionTimeoutMs, sent: false };
   maybeHandOver(s);
   return to;

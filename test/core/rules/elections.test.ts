@@ -174,6 +174,19 @@ rule('a leader has a lease', {
   },
 });
 
+rule('a transfer begins', {
+  holds: (n) => n.core.transferring,
+  yes: {
+    'to another voter': (n) => n.lead().do((core) => core.transfer(1)),
+  },
+  no: {
+    'on a follower': (n) => n.follow().do((core) => core.transfer(3)),
+    'to the leader itself': (n) => n.lead().do((core) => core.transfer(2)),
+    'to a node that is no member': (n) => n.lead().do((core) => core.transfer(9)),
+    'without a target, if all voters are silent': (n) => n.lead().wait(2 * T).do((core) => core.transfer(0)),
+  },
+});
+
 rule('a transfer without a target goes to node 3', {
   given: () => new LoneCore().lead(),
   holds: (n) => n.core.transfer(0) === 3,

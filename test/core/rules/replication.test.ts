@@ -308,3 +308,14 @@ rule('a heartbeat goes with the answer to a read', {
   yes: { 'if no append has told the follower of the commit': (n) => n.lead() },
   no: { otherwise: serving },
 });
+
+rule('a log begins after its second entry', {
+  given: () => new LoneCore({}, { applied: 2 }),
+  holds: (n) => n.core.prevIndex === 2,
+  yes: {
+    'if an older compaction follows the one to there': (n) => n.do((core) => core.compact(2)).do((core) => core.compact(1)),
+  },
+  no: {
+    'after the older one alone': (n) => n.do((core) => core.compact(1)),
+  },
+});

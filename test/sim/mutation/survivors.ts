@@ -12,11 +12,8 @@ export const survivors: Readonly<Record<string, readonly string[]>> = {
     "replication peerLost: s.role !== 'leader'",
     "replication snapshotFinished: s.role !== 'leader'",
   ],
-  'A leader has progress for exactly the other members, so each of these follows from the rest.': [
+  'A leader has progress for exactly the other members, and so for each other voter.': [
     'elections/election renewQuorum: pr !== undefined',
-    'elections/transfer startTransfer: to === 0',
-    'elections/transfer startTransfer: to === s.id',
-    'elections/transfer startTransfer: !s.progress.has(to)',
   ],
   'A leader names itself as the leader, and a candidate nobody, so the check of `s.leader` beside it covers the role.':
     [
