@@ -134,6 +134,8 @@ export interface MachineContext {
   readonly sessionId: number;
   /** @internal The time of the last entry that this process has applied. Only for forecasts (`LossHandling.reads`). */
   readonly lastEntryMs?: number;
+  /** @internal The time of the entry before the one that is being applied. It is the same on all replicas. */
+  readonly previousEntryMs?: number;
   /** @internal Ids that a part counts itself must be higher than this: the cluster has lost its record of some below. */
   readonly idFloor: number;
   /** @internal Changes before this revision may have been lost in a restore. 0 if there was none. */

@@ -65,6 +65,7 @@ export class MachineChanges implements MachineContext {
   refuses = false;
   skipsLostValues = false;
   lastEntryMs = 0;
+  previousEntryMs = 0;
   onFailed: FailureListener = () => undefined;
   /** How often lost values have been set aside or brought back since the start. */
   setAside = 0;

@@ -573,6 +573,7 @@ export class ReplicatedState {
     this.#refusedNow = refusedIn(meta.index, this);
     if (this.#refusedNow !== null) this.#changes.skipsLostValues = this.#refusedNow.some(skipsLostValues);
     this.#batches.failedOffset = -1;
+    this.#changes.previousEntryMs = this.timeMs;
     this.#runner.enter(meta.timeMs, renewsSessions);
     if (this.#refusedNow?.some(({ offset }) => offset === SKIPS_IDS)) this.#changes.skipIds(this.timeMs);
     this.effects?.beginEntry(meta.index);

@@ -183,7 +183,11 @@ rule('a transfer begins', {
     'on a follower': (n) => n.follow().do((core) => core.transfer(3)),
     'to the leader itself': (n) => n.lead().do((core) => core.transfer(2)),
     'to a node that is no member': (n) => n.lead().do((core) => core.transfer(9)),
-    'without a target, if all voters are silent': (n) => n.lead().wait(2 * T).do((core) => core.transfer(0)),
+    'without a target, if all voters are silent': (n) =>
+      n
+        .lead()
+        .wait(2 * T)
+        .do((core) => core.transfer(0)),
   },
 });
 

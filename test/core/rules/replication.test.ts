@@ -313,7 +313,8 @@ rule('a log begins after its second entry', {
   given: () => new LoneCore({}, { applied: 2 }),
   holds: (n) => n.core.prevIndex === 2,
   yes: {
-    'if an older compaction follows the one to there': (n) => n.do((core) => core.compact(2)).do((core) => core.compact(1)),
+    'if an older compaction follows the one to there': (n) =>
+      n.do((core) => core.compact(2)).do((core) => core.compact(1)),
   },
   no: {
     'after the older one alone': (n) => n.do((core) => core.compact(1)),

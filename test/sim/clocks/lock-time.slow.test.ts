@@ -1,12 +1,14 @@
 // Locks end by the cluster's clock, and nothing depends on the wall clock of a node.
 import t from 'tap';
 import { combine } from '../../../lib/machine/combined/combine.ts';
+import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 
 const HOUR_MS = 3_600_000;
-const newMachine = (): ReturnType<typeof combine> => combine({ name: 'locks', parts: [new LockPart()] });
+const newMachine = (): ReturnType<typeof combine> =>
+  combine({ name: 'locks', parts: [new LockPart(), new CounterPart()] });
 
 async function begin(): Promise<{ simulation: Simulation; done: <T>(call: Promise<T>) => Promise<T> }> {
   const simulation = new Simulation({ seed: 1, nodes: 3, machine: newMachine });
@@ -73,3 +75,29 @@ for (const [stepMs, restarts] of [
     const passedMs = simulation.nowMs - beganMs;
     t.ok(passedMs >= 20_000 && passedMs <= 20_200 + restartsMs, `after ${passedMs} ms`);
   });
+
+t.test("a change of leaders does not give a dead holder's lease back the time that has passed", async (t) => {
+  const { simulation, done } = await begin();
+  const client = simulation.client();
+  const beganMs = simulation.nowMs;
+  await done(client.send([LockOp.acquire, 'l', 'dead', 20_000]));
+  await simulation.run(10_000);
+  await done(client.counter('c').add());
+  await simulation.run(200);
+  // This node knows the time of the last entry only from its snapshot.
+  const leader = simulation.leader!;
+  const restored = simulation.nodes.find((node) => node !== leader)!;
+  restored.run(() => restored.raft!.snapshot());
+  await simulation.run(200);
+  restored.crash(false);
+  restored.start();
+  await simulation.run(200);
+  t.equal(restored.raft!.status().snapshotIndex, leader.core.lastIndex);
+  leader.run(() => leader.core.stepDown());
+
+  await done(client.lock('l').acquire());
+  const passedMs = simulation.nowMs - beganMs;
+  t.ok(passedMs >= 20_000 && passedMs <= 22_000, `after ${passedMs} ms`);
+  await simulation.run(200);
+  t.equal(new Set(simulation.nodes.map(({ raft }) => raft!.state.hash())).size, 1);
+});

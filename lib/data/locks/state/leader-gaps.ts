@@ -6,17 +6,17 @@ const MAX_GAPS = 16;
 /**
  * The spans of the cluster's time that may not have passed. One leader stamps its entries by elapsed time. But after a
  * restart of all nodes, the next leader has only wall clocks to go by, and they may have been set forward. A holder cannot
- * know of that, so a lease does not run from the last change under one leader to the first entry of the next.
+ * know of that, so a lease does not run from the last entry of one leader to the first entry of the next.
  */
 export class LeaderGaps {
   #lastChangeMs = 0;
   /** Oldest first. */
   readonly #gaps: { fromMs: number; readonly toMs: number }[] = [];
 
-  /** Called for each change to the locks. */
-  note(timeMs: number, newLeader: boolean): void {
+  /** Called for each change to the locks. A wrapper may hide `previousEntryMs`; then a gap begins at the last such change. */
+  note(timeMs: number, newLeader: boolean, previousEntryMs = 0): void {
     const gaps = this.#gaps;
-    if (newLeader) gaps.push({ fromMs: this.#lastChangeMs, toMs: timeMs });
+    if (newLeader) gaps.push({ fromMs: Math.max(this.#lastChangeMs, previousEntryMs), toMs: timeMs });
     if (gaps.length > MAX_GAPS) {
       const oldest = gaps.shift()!;
       gaps[0]!.fromMs = oldest.fromMs;

@@ -278,7 +278,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     const { timeMs, newLeader } = meta;
     this.#revision = meta.revision;
     if (newLeader) this.#ledSinceMs = timeMs;
-    if (this.#hasGaps) this.#gaps.note(timeMs, newLeader);
+    if (this.#hasGaps) this.#gaps.note(timeMs, newLeader, this.#context?.previousEntryMs);
     const table = this.#table;
     const key = this.#key;
     this.#steps = MAX_STEPS;
