@@ -228,6 +228,7 @@ export const Workflows: Operations<
         summary: 'cancel a run, with its running steps and its children',
         answers: flag('cancelled'),
         notFound,
+        conflict: 'the run {id} is cancelled already, but has not undone its steps: force skips that',
         text: ({ cancelled }) => (cancelled === true ? 'cancelled' : 'it has ended already'),
         http: 'POST /v1/workflows/:name/runs/:id/cancel',
         command: 'workflow cancel <name> <id>',

@@ -203,18 +203,25 @@ function openRun(place, id) {
           'Child of ',
           runLink({ ...place, name: parent.workflow }, parent.id, `${parent.workflow} ${parent.id}`),
         ),
-      found.cancelling === true && h('p', null, 'It has been cancelled, and has yet to undo its steps.'),
+      found.cancelling === true &&
+        h(
+          'p',
+          null,
+          'It has been cancelled, and has yet to undo its steps. To skip that, use cordwood workflow cancel --force.',
+        ),
       held !== undefined && [
         errorView({ name: 'Held', message: held.reason, stack: held.stack }),
         h(
           'p',
           null,
-          `Held since ${moment(held.sinceMs, Date.now())}. It goes on by itself when a worker has code that fits.`,
+          `Held since ${moment(held.sinceMs, Date.now())}. Unless the reason asks for more, it goes on when a worker has code that fits.`,
         ),
         // Either choice can repeat or undo work, so it takes two clicks.
         place.mayWrite &&
           (isDeciding
             ? buttons(
+                // A double click lands here.
+                button('Leave the run held for now', () => attempt(async () => void (isDeciding = false))),
                 button('Resume, although steps may run again', change('resume'), { class: 'danger' }),
                 button('Fail the run', change('fail'), { class: 'danger' }),
               )
@@ -287,6 +294,7 @@ function openRun(place, id) {
       // A run cannot be brought back, so this takes two clicks.
       place.mayWrite &&
         (run?.state === 'running' || run?.state === 'failed') &&
+        run.cancelling !== true &&
         (isDoomed
           ? button('Cancel the run permanently', change('cancel'), { class: 'danger' })
           : button('Cancel the run …', () => attempt(async () => void (isDoomed = true)))),

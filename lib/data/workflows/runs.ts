@@ -1,4 +1,4 @@
-import { messageOf } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Fields, Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
@@ -15,7 +15,7 @@ import { endAllHolds, endHold } from './client/end-hold.ts';
 import { cancelRun, removeRun, retryRun, sendEvent, startRun } from './client/run-changes.ts';
 import { awaitEnd, getRun, listHeld, listRuns, resultOf, runningSteps, stepOf } from './client/run-reads.ts';
 import { type Entry, RunStore } from './client/run-store.ts';
-import { noRun } from './errors.ts';
+import { describeRun, noRun } from './errors.ts';
 import { type Head, type Message, RunKeys, type StepRecord, storeName } from './layout.ts';
 import { checkName, checkSize, checkWorkflowName, MAX_EVENT_BYTES, MAX_VALUE_BYTES } from './limits.ts';
 import type { RunFailure, RunState, RunSummary } from './types.ts';
@@ -58,7 +58,9 @@ function run(serve: (request: Request) => Promise<Result | null>, action?: strin
       if (action === 'send' && idempotencyKey !== undefined) checkName('the idempotency key', idempotencyKey);
     });
     if (action !== undefined) call.onCommand?.({ action: `workflow.${action}`, target: name });
-    const fingerprint = idempotencyKey === undefined ? undefined : [action, name, id, fields['event'], value];
+    const flags = ['force', 'reuseId'].filter((flag) => fields[flag] === true);
+    const fingerprint =
+      idempotencyKey === undefined ? undefined : [action, name, id, fields['event'], value, ...flags];
     const command = { timeoutMs, signal, idempotencyKey, fingerprint };
     return serve({ store: new RunStore(callsOf(client), name), id, fields, query: queryOf(call), command });
   };
@@ -209,12 +211,16 @@ export const RUNS: Readonly<Record<string, Run>> = {
     return { events: items, next };
   }),
 
-  cancel: run(
-    async ({ store, id, fields, command }) => ({
-      cancelled: await cancelRun(store, id, { ...command, force: fields['force'] === true }),
-    }),
-    'cancel',
-  ),
+  cancel: run(async ({ store, id, fields, command, query }) => {
+    if (await cancelRun(store, id, { ...command, force: fields['force'] === true }))
+      return { cancelled: true };
+    const { head } = await store.head(id, new RunKeys(id), query);
+    if (head?.isCancelling !== true || head.state === 'cancelled') return { cancelled: false };
+    throw new CordwoodError(
+      'CONFLICT',
+      `${describeRun(store.workflow, id)} is cancelled already, but has not undone its steps. To skip that, cancel it with force`,
+    );
+  }, 'cancel'),
 
   retry: run(async ({ store, id, fields: { steps }, command }) => {
     if (steps !== undefined && (!Array.isArray(steps) || steps.some((name) => typeof name !== 'string')))

@@ -99,10 +99,30 @@ t.test('held runs are listed, counted, resumed and failed', async (t) => {
   t.match(await http('GET', '/buggy/held?limit=1'), [200, { runs: [{ id: 'a', ...held }], next: 'a' }]);
   t.match(await http('GET', '/buggy/held?after=a'), [200, { runs: [{ id: 'b' }], next: null }]);
   t.match((await ask(server.port, '/metrics')).text, /^cordwood_workflow_held_runs\{.*"buggy"\} 2$/m);
-  t.strictSame(await http('POST', '/buggy/held/resume'), [200, { count: 2 }]);
+  t.strictSame(await http('POST', '/buggy/held/resume', {}, 'all'), [200, { count: 2 }]);
   await parked(flow);
+  await flow.queue.pause();
+  t.strictSame(await http('POST', '/buggy/held/resume', {}, 'all'), [200, { count: 2 }]);
+  t.match(await flow.get('a'), held, 'a repeat leaves a later hold alone');
+  await flow.queue.resume();
   t.strictSame(await http('POST', '/buggy/runs/a/fail'), [200, { failed: true }]);
   t.match(await http('POST', '/buggy/runs', { id: 'a', reuseId: true }), [200, { started: true }]);
   for (const id of ['a', 'b']) await flow.delete(id);
   t.equal(await client.map('workflow:buggy').count('held/'), 0);
+});
+
+t.test('a run whose undoing has failed stays until it is cancelled with force', async (t) => {
+  const flow = client.workflow('owing', { undoOnCancel: true }, (run) => {
+    run.onCancel(() => run.step('refund', () => Promise.reject(new Error('no bank')), { maxTries: 1 }));
+    return run.waitFor('never');
+  });
+  working(t, flow);
+  await flow.start(null, { id: 'a' });
+  await parked(flow);
+  await http('POST', '/owing/runs/a/cancel', {}, 'undo');
+  await t.rejects(flow.result('a'), { code: 'RUN_FAILED' });
+  t.match(await http('POST', '/owing/runs', { id: 'a', reuseId: true }), [200, { started: false }]);
+  t.match(await http('POST', '/owing/runs/a/cancel'), [412]);
+  t.match(await http('POST', '/owing/runs/a/cancel', { force: true }, 'undo'), [422]);
+  t.strictSame(await http('POST', '/owing/runs/a/cancel', { force: true }), [200, { cancelled: true }]);
 });

@@ -57,15 +57,35 @@ export async function endHold(
 export async function endAllHolds(
   store: RunStore,
   decision: Decision,
-  { signal, timeoutMs }: TransactionOptions,
+  call: TransactionOptions,
 ): Promise<number> {
+  const { signal, timeoutMs } = call;
+  const first = call.idempotencyKey === undefined ? undefined : await firstRequest(store, call);
   const end = (id: string): Promise<boolean> =>
     endHold(store, id, decision, { signal, timeoutMs }).catch((error: unknown) => {
       if (!hasCode(error, 'NOT_FOUND')) throw error;
       return false;
     });
   let count = 0;
-  for await (const entries of store.pages(HELD, AT_ONCE, { signal, timeoutMs }))
-    count += (await Promise.all(entries.map(({ key }) => end(heldId(key))))).filter(Boolean).length;
-  return count;
+  for await (const entries of store.pages(HELD, AT_ONCE, { signal, timeoutMs })) {
+    const meant = entries.filter(({ revision }) => first === undefined || revision <= first.revision);
+    count += (await Promise.all(meant.map(({ key }) => end(heldId(key))))).filter(Boolean).length;
+  }
+  return first?.count ?? count;
+}
+
+/** Stores under the idempotency key which holds are meant. A repeat finishes those, and leaves later ones alone. */
+async function firstRequest(
+  store: RunStore,
+  call: TransactionOptions,
+): Promise<{ revision: number; count: number }> {
+  const found = { revision: 0, count: 0 };
+  for await (const entries of store.pages(HELD, AT_ONCE, {
+    signal: call.signal,
+    timeoutMs: call.timeoutMs,
+  })) {
+    found.revision = Math.max(found.revision, ...entries.map(({ revision }) => revision));
+    found.count += entries.length;
+  }
+  return store.commit(() => found, call);
 }

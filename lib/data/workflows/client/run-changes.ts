@@ -61,7 +61,7 @@ export async function startRun(
   }
 }
 
-/** Frees the id of a run that has ended. One that has lost data is left to an operator. */
+/** Frees the id of a run that has ended. One that has lost data, or has failed to undo its steps, is left to an operator. */
 async function removeEnded(
   store: RunStore,
   id: string,
@@ -69,6 +69,7 @@ async function removeEnded(
 ): Promise<void> {
   const [found] = (await store.page<Head>(new RunKeys(id).head, undefined, 1, { signal, timeoutMs })).entries;
   if (found === undefined || found.value.state === 'running' || found.value.isLost === true) return;
+  if (found.value.state === 'failed' && found.value.isCancelling === true) return;
   await removeRun(store, id, { signal, timeoutMs }, (edit) => edit.requireHead(found.revision)).catch(
     (error: unknown) => {
       if (!hasCode(error, 'CONFLICT')) throw error;
