@@ -5,9 +5,10 @@
  */
 import type { Client, Counter, ExpiringCount } from '../client/index.ts';
 import { checkOptions } from '../util/check-options.ts';
-import { warnOnce } from '../util/warn-once.ts';
 import { readWindow } from './read-window.ts';
-import { ANY_TEXT, CLIENT, lifetime, storedName } from './shared.ts';
+import { ANY_TEXT, CLIENT, lifetime, storedName, warner } from './shared.ts';
+
+const warn = warner('the rate limit could not refund a request');
 
 /** Options of a `RateLimitStore`. */
 export interface RateLimitStoreOptions {
@@ -55,14 +56,14 @@ export class RateLimitStore {
 
   /** Refunds a request. After the end of its window there is nothing to refund. */
   async decrement(key: string): Promise<void> {
-    const { name } = this.#counter(key);
+    const counter = this.#counter(key);
     try {
-      await this.#client.transaction(async (tx) => {
-        if ((await tx.counter(name).get()) > 0) tx.counter(name).add(-1);
-      });
+      // A transaction that looks first would lose against the requests of a busy key, which would then reach its limit.
+      const { value } = await counter.addExpiring(-1, this.#windowMs);
+      if (value < 0) await counter.addExpiring(1, this.#windowMs);
     } catch (error) {
       // The limiter calls this when the response has gone. A rejection would be unhandled, and end the process.
-      warnOnce('CORDWOOD_ADAPTER', `the rate limit could not refund a request: ${String(error)}`);
+      warn(error);
     }
   }
 
@@ -76,5 +77,6 @@ export class RateLimitStore {
 }
 
 function hitsOf({ value, remainingMs }: ExpiringCount): Hits {
-  return { totalHits: value, resetTime: new Date(Date.now() + remainingMs) };
+  // The limiter takes only positive counts, and a refund too many may not have been taken back yet.
+  return { totalHits: Math.max(value, 1), resetTime: new Date(Date.now() + remainingMs) };
 }

@@ -14,7 +14,6 @@ interface Packed {
 type Note = { readonly from: string; readonly to?: string | undefined } & (
   | ({ readonly kind: 'message' } & Packed)
   | { readonly kind: 'call' | 'here'; readonly round: number }
-  | { readonly kind: 'removed' }
 );
 
 export interface GroupOptions {
@@ -26,8 +25,8 @@ export interface GroupOptions {
 
 /**
  * Servers that send each other messages over the topic `name`. The map `name` lists them. They send no heartbeats: whoever
- * needs their number calls the roll, and removes those that stay silent. It tells all that it has, so that one that was only
- * slow lists itself again.
+ * needs their number calls the roll, and removes those that stay silent. Each watches its own entry, so that one that was
+ * only slow lists itself again.
  */
 export class ServerGroup {
   readonly #topic: Topic<Note>;
@@ -43,7 +42,7 @@ export class ServerGroup {
     this.#members = client.map(name);
     this.#options = options;
     this.#joined = this.#join();
-    // Each start removes the servers that were killed, so the list does not grow.
+    // Each server that joins removes those that were killed.
     this.#joined.then(() => this.count()).catch(this.#report);
   }
 
@@ -55,7 +54,23 @@ export class ServerGroup {
       this.#topic.subscribe((note) => this.#receive(note), { signal, onMissed }),
     );
     subscription.signal.addEventListener('abort', () => this.#report(subscription.signal.reason));
-    await retry(systemRuntime, signal, () => this.#members.put(this.#options.id, null, { signal }));
+    this.#stayListed(await this.#list()).catch(this.#report);
+  }
+
+  #list(): Promise<number> {
+    const { signal } = this.#left;
+    return retry(systemRuntime, signal, () => this.#members.put(this.#options.id, null, { signal }));
+  }
+
+  async #stayListed(revision: number): Promise<never> {
+    const { signal } = this.#left;
+    for (let after = revision; ; after = await this.#list()) {
+      try {
+        for await (const { type } of this.#members.watch(this.#options.id, { after, signal })) if (type !== 'put') break;
+      } catch (error) {
+        if (!CordwoodError.is(error) || error.code !== 'COMPACTED') throw error;
+      }
+    }
   }
 
   async leave(): Promise<void> {
@@ -95,10 +110,7 @@ export class ServerGroup {
       cancel();
       this.#rounds.delete(round);
     });
-    if (silent.size > 0 && !this.#left.signal.aborted) {
-      await Promise.all([...silent].map((key) => this.#members.delete(key)));
-      await this.#topic.publish({ kind: 'removed', from: id });
-    }
+    if (!this.#left.signal.aborted) await Promise.all([...silent].map((key) => this.#members.delete(key)));
     return heard.size;
   }
 
@@ -106,7 +118,6 @@ export class ServerGroup {
     const { id, onMessage } = this.#options;
     if (note.from === id || (note.to ?? id) !== id) return;
     if (note.kind === 'message') onMessage(unpack(note));
-    else if (note.kind === 'removed') this.#members.put(id, null).catch(this.#report);
     else if (note.kind === 'here') this.#rounds.get(note.round)?.(note.from);
     else
       this.#topic.publish({ kind: 'here', from: id, to: note.from, round: note.round }).catch(this.#report);

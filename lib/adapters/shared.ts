@@ -3,6 +3,8 @@ import type { Client } from '../client/index.ts';
 import { MAX_COUNTER_NAME_BYTES } from '../data/counters/operations.ts';
 import { MAX_MAP_KEY_BYTES, MAX_TTL_MS } from '../data/maps/operations.ts';
 import { required, type Rule } from '../util/check-options.ts';
+import { systemRuntime } from '../util/runtime.ts';
+import { warnProcess } from '../util/warn-once.ts';
 
 /* Turns the keys and lifetimes that Redis takes into those that Cordwood takes. */
 
@@ -16,8 +18,9 @@ const HASHED = 'sha256:';
 /** A zero, or half of a surrogate pair. */
 const UNFIT = /[\0\p{Cs}]/u;
 
-/** Returns `key`, or its hash if it cannot be stored or could be taken for a hash. */
-export function storedKey(key: string, maxBytes: number = MAX_MAP_KEY_BYTES): string {
+/** Returns a key as text, or its hash if it cannot be stored or could be taken for a hash. */
+export function storedKey(given: string | number, maxBytes: number = MAX_MAP_KEY_BYTES): string {
+const key = String(given);
   const fits =
     key !== '' && Buffer.byteLength(key) <= maxBytes && !UNFIT.test(key) && !key.startsWith(HASHED);
   return fits ? key : HASHED + createHash('sha256').update(key, 'utf16le').digest('hex');
@@ -31,7 +34,8 @@ export function storedName(kind: string, name: string): string {
 /** What an entry holds: the value, and as JSON its key if that was hashed. */
 export type Stored<Value> = readonly [value: Value, key?: string];
 
-export function withKey<Value>(key: string, value: Value): Stored<Value> {
+export function withKey<Value>(given: string | number, value: Value): Stored<Value> {
+const key = String(given);
   return storedKey(key) === key ? [value] : [value, JSON.stringify(key)];
 }
 
@@ -48,4 +52,16 @@ export function originalKey({
 /** Returns the nearest valid `ttlMs`. */
 export function lifetime(ms: number): number {
   return Math.min(Math.max(Math.ceil(ms), 1), MAX_TTL_MS);
+}
+
+const WARNING_PAUSE_MS = 60_000;
+
+/** Returns a function that reports one kind of failure as a process warning, at most once a minute. */
+export function warner(what: string): (error: unknown) => void {
+  let nextMs = -Infinity;
+  return (error) => {
+    if (systemRuntime.now() < nextMs) return;
+    nextMs = systemRuntime.now() + WARNING_PAUSE_MS;
+    warnProcess('CORDWOOD_ADAPTER', `${what}: ${String(error)}`);
+  };
 }

@@ -14,9 +14,8 @@ import {
 import type { Client } from '../client/index.ts';
 import { callback, checkOptions, wholeNumber } from '../util/check-options.ts';
 import { isolated } from '../util/listeners.ts';
-import { warnOnce } from '../util/warn-once.ts';
 import { ServerGroup } from './server-group.ts';
-import { ANY_TEXT, CLIENT, storedKey } from './shared.ts';
+import { ANY_TEXT, CLIENT, storedKey, warner } from './shared.ts';
 
 /** Options of `createAdapter`. */
 export interface SocketAdapterOptions {
@@ -48,6 +47,7 @@ export function createAdapter(
 }
 
 const MAX_NAME_BYTES = 200;
+const warn = warner("Socket.IO's events may not reach all servers");
 
 /** The base class would serve local sockets only after the commit, when they may have left their rooms or had later events. */
 class CordwoodAdapter extends ClusterAdapter {
@@ -140,8 +140,4 @@ class CordwoodAdapter extends ClusterAdapter {
       });
     } else this.onMessage(message);
   }
-}
-
-function warn(error: unknown): void {
-  warnOnce('CORDWOOD_ADAPTER', `Socket.IO's events may not reach all servers: ${String(error)}`);
 }

@@ -76,6 +76,14 @@ t.test('requests are answered by all servers', async (t) => {
   t.strictSame(await here.server.serverSideEmitWithAck('ask'), [1, 1]);
 });
 
+t.test('a server that was removed by mistake lists itself again', async (t) => {
+  for (let round = 0; round < 2; round++) {
+    for await (const { key } of members.list()) await members.delete(key);
+    await until('all servers to be listed', async () => (await members.count()) === 3);
+  }
+  t.equal((await here.server.fetchSockets()).length, 3);
+});
+
 t.test('a server that is cut off serves its own sockets, and the others go on without it', async (t) => {
   await doomed.own.close();
   doomed.server.emit('alone');

@@ -110,6 +110,24 @@ t.test('refunds never leave less than nothing', async (t) => {
   t.match(await store.increment('a'), { totalHits: 1 });
 });
 
+t.test('a refund counts before the next request', async (t) => {
+  const store = new RateLimitStore({ client, prefix: 'busy' });
+  const refunds = [];
+  for (let i = 0; i < 10; i++) {
+    t.match(await store.increment('a'), { totalHits: 1 });
+    refunds.push(store.decrement('a'));
+  }
+  await Promise.all(refunds);
+});
+
+t.test('a number is a key, and a value that is too large leaves no stale one', async (t) => {
+  const keyv = new Keyv({ store: new KeyvCordwood(client), namespace: 'large', useKeyPrefix: false });
+  await keyv.set(42 as never, 'old');
+  t.equal(await keyv.get('42'), 'old');
+  t.equal(await keyv.set('42', 'x'.repeat(5_000_000)), false);
+  t.equal(await keyv.get('42'), undefined);
+});
+
 t.test('Keyv takes any key, value and lifetime', async (t) => {
   const keyv = new Keyv({ store: new KeyvCordwood(client), namespace: 'n'.repeat(300), useKeyPrefix: false });
   const other = new Keyv(new KeyvCordwood(client));
