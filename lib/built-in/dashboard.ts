@@ -2,7 +2,7 @@ import { Agent, type IncomingMessage, request as send, type ServerResponse } fro
 import { pipeline } from 'node:stream';
 import { newToken } from '../server/access/identities.ts';
 import type { ServerOptions } from '../server/server-options.ts';
-import { checkOptions, object, required, type Rules } from '../util/check-options.ts';
+import { checkOptions, filledText, object, required, type Rules } from '../util/check-options.ts';
 import { startServer } from './server.ts';
 
 /** Options of `createDashboard`. */
@@ -10,8 +10,10 @@ export interface DashboardOptions {
   readonly node: ServerOptions['node'];
   /** Where it is mounted, such as `/admin/cordwood`. Express and NestJS need none. */
   readonly path?: string | undefined;
-  /** What its users may do: look, also change jobs and data, or also change members. Default `write`. */
+  /** What its users may do: look, also retry jobs and delete data, or also change members. Default `write`. */
   readonly access?: 'read' | 'write' | 'admin' | undefined;
+  /** Confines its users to the data of this namespace. They do not see the nodes then. */
+  readonly namespace?: string | undefined;
 }
 
 /** Answers the requests below the dashboard's path. It checks no login: the app does that first. */
@@ -29,9 +31,20 @@ const RULES: Rules<DashboardOptions> = {
     fits: (path) => typeof path === 'string' && path.startsWith('/'),
   },
   access: { form: 'read, write or admin', fits: (access) => RIGHTS.includes(access as string) },
+namespace: filledText,
 };
-/** The app's cookies and credentials are not among these. */
-const PASSED_ON = ['accept', 'accept-encoding', 'content-type', 'idempotency-key', 'if-none-match'];
+/** The headers that say what a request means. The app's cookies and credentials are not among them. */
+const PASSED_ON = /^(accept(-encoding)?|content-type|cordwood-.+|idempotency-key|if-.+|last-event-id|request-timeout|x-timeout-ms)$/;
+/** What the page does. It stores no value, so its users can forge neither a session nor a job. */
+const OFFERED = [
+  /^(GET|HEAD) /,
+  /^DELETE \/v1\//,
+  /^POST \/v1\/(queues|bullmq)\/[^/]+\/(pause|resume|cancel|failed\/retry|delayed\/promote)$/,
+  /^POST \/v1\/workflows\/[^/]+\/runs\/[^/]+\/(resume|fail|retry|cancel)$/,
+  /^POST \/v1\/admin\/(transfer|promote|remove|add)$/,
+];
+/** With these, the node could read another path than the one that was checked. */
+const AMBIGUOUS = /[\\#]|\/(\.|%2e){1,2}(\/|$)/i;
 
 /** What frameworks add to a request. */
 type AppRequest = IncomingMessage & { readonly originalUrl?: string; readonly body?: unknown };
@@ -46,8 +59,9 @@ type AppRequest = IncomingMessage & { readonly originalUrl?: string; readonly bo
 export async function createDashboard(options: DashboardOptions): Promise<Dashboard> {
   checkOptions(options, RULES);
   const rights = RIGHTS.slice(0, RIGHTS.indexOf(options.access ?? 'write') + 1);
+  const { namespace } = options;
   const { token, digest } = newToken('dashboard');
-  const privateAuth = JSON.stringify({ users: { dashboard: { tokens: [digest], rights } } });
+  const privateAuth = JSON.stringify({ users: { dashboard: { tokens: [digest], rights, namespace } } });
   const server = await startServer({ node: options.node, listen: { port: 0 }, privateAuth });
   // Without keep-alive, no request meets a connection that the node is just closing.
   const agent = new Agent({ keepAlive: false });
@@ -56,7 +70,7 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
   const base = options.path?.replace(/\/$/, '');
 
   const forward = (request: AppRequest, response: ServerResponse, path: string): void => {
-    const given = Object.entries(request.headers).filter(([name]) => PASSED_ON.includes(name));
+    const given = Object.entries(request.headers).filter(([name]) => PASSED_ON.test(name) || (name === 'content-encoding' && !request.readableEnded));
     const headers = { ...Object.fromEntries(given), authorization: `Bearer ${token}` };
     const sent = send(
       { agent, host: server.host, port: server.port, method: request.method, path, headers },
@@ -84,15 +98,17 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
       // The location is relative, because a proxy may have added a path before it.
       const last = whole.split('?')[0]!.split('/').at(-1)!;
       response.writeHead(302, { location: last === '' ? 'ui/' : `./${last}/ui/` }).end();
-    } else if (below === null || !/^\/(ui|v1)(\/[!-~]*)?$/.test(below))
+    } else if (below === null || !/^\/(ui|v1)(\/[!-~]*)?$/.test(below) || AMBIGUOUS.test(path!))
       refuse(
         response,
         404,
         'NOT_FOUND',
         'the dashboard has no such page: check the path that createDashboard was given',
       );
-    else if (isForeignChange(request))
+    else if (below.startsWith('/v1') && isForeign(request))
       refuse(response, 403, 'UNAUTHORIZED', 'requests from pages of another origin are refused');
+    else if (!OFFERED.some((route) => route.test(`${request.method!} ${path!}`)))
+      refuse(response, 403, 'UNAUTHORIZED', 'the dashboard makes no such change: use a client, or a port of startServer');
     else if (hasBody(request) && request.readableEnded && request.body === undefined)
       refuse(
         response,
@@ -101,7 +117,7 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
         'the app has read the body of this request: call the dashboard before that',
       );
     else if (path === '/ui/session')
-      answerJson(response, 200, { login: 'none', name: null, rights, isMounted: true });
+      answerJson(response, 200, { login: 'none', name: null, rights, namespace, isMounted: true });
     // Another program may have the port by now.
     else if (isClosed) refuse(response, 503, 'CLOSED', 'the dashboard or its node has been closed');
     else forward(request, response, below);
@@ -114,10 +130,9 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
 }
 
 /** A browser sends the app's cookie also with a request that a page of another site has made. */
-function isForeignChange({ method, headers }: IncomingMessage): boolean {
-  if (method === 'GET' || method === 'HEAD') return false;
+function isForeign({ headers }: IncomingMessage): boolean {
   const { origin, 'sec-fetch-site': site } = headers;
-  if (site !== undefined) return site !== 'same-origin';
+  if (site !== undefined) return site !== 'same-origin' && site !== 'none';
   return origin !== undefined && origin.replace(/^https?:\/\//, '') !== headers.host;
 }
 

@@ -126,16 +126,18 @@ t.test("Keyv's own suite, and Fastify, with a remote client", { ...LONG }, async
     for (const run of [suite, keyvIteratorTests]) run(test, Keyv, () => new KeyvCordwood(client));
     test.it('Fastify', async () => {
       const dashboard = await createDashboard({ node, path: '/admin' });
+      const requireAdmin = async ({ session }, reply) => (session.visits ? undefined : reply.code(401).send());
       const app = fastify().register(cookies)
         .register(session, { store: new SessionStore({ client }), secret: 's'.repeat(32), cookie: { secure: false } })
         .get('/', async ({ session }) => (session.visits = (session.visits ?? 0) + 1))
-        .all('/admin*', ({ raw, body }, reply) => dashboard(Object.assign(raw, { body }), reply.hijack().raw));
+        .all('/admin*', { onRequest: requireAdmin }, ({ raw, body }, reply) => dashboard(Object.assign(raw, { body }), reply.hijack().raw));
       const url = await app.listen({ host: '127.0.0.1', port: 0 });
       const headers = { cookie: (await fetch(url)).headers.get('set-cookie').split(';')[0] };
       test.expect(await (await fetch(url, { headers })).json()).toBe(2);
-      await fetch(url + '/admin/v1/maps/m/k', { method: 'PUT', body: '{"value":[1]}', headers: { 'content-type': 'application/json' } });
-      test.expect(await client.map('m').get('k')).toEqual([1]);
-      test.expect(await (await fetch(url + '/admin')).text()).toMatch('<title>Cordwood');
+      await client.queue('q').push(1);
+      const pause = (login) => fetch(url + '/admin/v1/queues/q/pause', { method: 'POST', body: '{}', headers: { ...login, 'content-type': 'application/json' } });
+      test.expect([(await pause()).status, (await pause(headers)).status]).toEqual([401, 200]);
+      test.expect(await (await fetch(url + '/admin', { headers })).text()).toMatch('<title>Cordwood');
       await app.close();
     });`;
   fs.writeFileSync(path.join(dir, 'keyv.test.js'), program);

@@ -6,7 +6,7 @@ import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import express from 'express';
 import t, { type Test } from 'tap';
 import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
-import { RaftNode } from '../../../../lib/index.ts';
+import { Client, RaftNode } from '../../../../lib/index.ts';
 import { createDashboard } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { testDir } from '../../../support/test-dir.ts';
@@ -31,17 +31,34 @@ t.test('a plain server, for a node in a thread', async (t) => {
     await createDashboard({ node, path }),
   ];
   const [reading, writing] = [await serve(t, reader), await serve(t, writer)];
-  const put = async (url: string, headers = {}): Promise<number> =>
-    (await fetch(`${url}/v1/maps/m/k`, { method: 'PUT', body: '1', headers })).status;
+  const pause = async (url: string, headers = {}): Promise<number> =>
+    (await fetch(`${url}/v1/queues/q/pause`, { method: 'POST', body: '{}', headers })).status;
+  const client = Client.local(node);
+  await client.queue('q').push(1);
   t.match(await fetch(reading), { status: 200, url: `${reading}/ui/` });
-  t.equal(await put(reading), 403);
-  t.equal(await put(writing, { origin: 'http://127.0.0.1:1' }), 403);
-  t.equal(await put(writing, { 'sec-fetch-site': 'same-site' }), 403);
-  t.equal(await put(writing, { origin: new URL(writing).origin, authorization: "Bearer the app's" }), 200);
+  t.equal(await pause(reading), 403);
+  t.equal(await pause(writing, { origin: 'http://127.0.0.1:1' }), 403);
+  t.equal(await pause(writing, { 'sec-fetch-site': 'same-site' }), 403);
+  t.equal(await pause(writing, { origin: new URL(writing).origin, authorization: "Bearer the app's" }), 200);
   t.equal((await fetch(`${writing}/v1/admin/backup`)).status, 403);
   t.equal((await fetch(`${writing}/metrics`)).status, 404);
+
+  const revision = await client.map('m').put('k', 1);
+  const confined = await serve(t, await createDashboard({ node, path, namespace: 'shop' }));
+  for (const [status, method, url, headers] of [
+    [403, 'PUT', `${writing}/v1/maps/m/k`],
+    [403, 'POST', `${writing}/v1/queues/q/jobs`],
+    [403, 'GET', `${writing}/v1/maps/m/k`, { 'sec-fetch-site': 'cross-site' }],
+    [404, 'GET', `${writing}/v1/maps/m/k`, { 'cordwood-namespace': 'shop' }],
+    [412, 'DELETE', `${writing}/v1/maps/m/k`, { 'if-match': `"${revision + 1}"` }],
+    [404, 'POST', `${writing}/v1/workflows/w/runs/r/retry`],
+    [404, 'GET', `${confined}/v1/maps/m/k`],
+    [403, 'GET', `${confined}/v1/maps/m/k?namespace=default`],
+    [200, 'DELETE', `${writing}/v1/maps/m/k`],
+  ] as const)
+    t.equal((await fetch(url, { method, headers: headers ?? {} })).status, status, `${method} ${url}`);
   await writer.close();
-  t.equal(await put(writing), 503);
+  t.equal(await pause(writing), 503);
 });
 
 t.test(
