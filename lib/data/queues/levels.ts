@@ -9,6 +9,6 @@ export const QueueLevel = {
   attempts: 4,
   /** Runs that cost no attempt are counted, have growing pauses, and end at `maxRuns`. One crash isolates no job. */
   runs: 5,
-  /** The pattern of a reason has its status, wherever that stands. */
+  /** The pattern of a reason can be narrowed to a status. */
   statuses: 5,
 } as const;

@@ -67,7 +67,7 @@ const sinceAttempts = (field: Field): Field => ({ ...field, since: QueueLevel.at
 const DISCARD = [name, optional(id), limit, ...[from, ...FILTER].map(sinceAttempts)];
 const RETRY = [...DISCARD, ...[optional(flag('ofDelayed')), onlyRetries].map(sinceAttempts)];
 const JOBS = [name, optional(state), ...jobPage, from, optional(key), ...FILTER];
-const FAILED = [name, ...jobPage, from, ofGroup];
+const FAILED = [name, ...jobPage, from, ofGroup, optional(flag('byStatus'))];
 const step = { since: QueueLevel.attempts, makesRoom: true, answers: [integer('moved'), from] };
 const forAllFailed = inPieces((_, moved) => moved < MOVED_AT_ONCE);
 

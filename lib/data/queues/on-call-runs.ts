@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Declaration, Fields, Operation, Result, Send } from '../../../protocol/operations/operation.ts';
-import { commonReason } from './reason-pattern.ts';
+import { commonReason, withoutStatus } from './reason-pattern.ts';
 
 /* Operations that go through many jobs. They do so in steps, because one long step would stop the heartbeats. */
 
@@ -48,6 +48,16 @@ export interface ReasonRow extends Result {
 }
 
 export async function summarizeReasons(operation: Operation, fields: Fields, send: Send): Promise<Result> {
+  try {
+    return await summarize(operation, { ...fields, byStatus: true }, send);
+  } catch (error) {
+    // A node of an earlier release refuses the field.
+    if (!CordwoodError.is(error) || error.code !== 'BAD_COMMAND') throw error;
+    return summarize(operation, fields, send);
+  }
+}
+
+async function summarize(operation: Operation, fields: Fields, send: Send): Promise<Result> {
   let rows = new Map<string, ReasonRow>();
   let otherJobs = 0;
   const trim = (most: number): ReasonRow[] => {
@@ -61,7 +71,19 @@ export async function summarizeReasons(operation: Operation, fields: Fields, sen
       rows.set(row.pattern, joined(rows.get(row.pattern), row));
     if (rows.size > 20 * MAX_REASONS) trim(10 * MAX_REASONS);
   }
+  // Once rows have been left out, a plain pattern might choose their jobs too.
+  if (otherJobs === 0) dropNeedlessStatuses(rows);
   return { reasons: trim(MAX_REASONS), otherJobs };
+}
+
+/** A row keeps the status in its pattern only if that tells it from another row. */
+function dropNeedlessStatuses(rows: Map<string, ReasonRow>): void {
+  const counts = new Map<string, number>();
+  for (const plain of Array.from(rows.keys(), withoutStatus)) counts.set(plain, (counts.get(plain) ?? 0) + 1);
+  for (const [key, row] of rows) {
+    const pattern = withoutStatus(key);
+    if (counts.get(pattern) === 1) rows.set(key, { ...row, pattern, reason: row.reason === key ? pattern : row.reason });
+  }
 }
 
 /** Returns one row for two with the same pattern. */

@@ -37,11 +37,18 @@ export function patternOf(reason: string): string {
   return words.join(' ').replace(TOKEN, (token) => (TOKEN_VARIES.test(token) ? ANY : token));
 }
 
-/** Like `patternOf`, from the level `statuses` on: a status that the pattern lacks is added, as in `the API answered … [503]`. */
+/**
+ * Narrows the pattern of a reason to its status, as in `the API answered … [503]`; 0 stands for none. No plain pattern ends
+ * like that, so a filter can take both kinds.
+ */
 export function patternWithStatus(reason: string): string {
-  const pattern = patternOf(reason);
-  const [status] = ANY_STATUS.exec(reason.slice(0, MAX_LENGTH)) ?? [];
-  return status === undefined || pattern.includes(status) ? pattern : `${pattern} [${status}]`;
+  const [status = 0] = ANY_STATUS.exec(reason.slice(0, MAX_LENGTH)) ?? [];
+  return `${patternOf(reason)} [${status}]`;
+}
+
+/** Returns the plain pattern for one of either kind. */
+export function withoutStatus(pattern: string): string {
+  return pattern.replace(/ \[[0-9]+\]$/, '');
 }
 
 /** Returns a text that is true of two reasons with this pattern: it keeps only the words in which they agree. */
@@ -49,17 +56,22 @@ export function commonReason(a: string, b: string, pattern: string): string {
   if (a === b) return a;
   const [ofA, ofB] = [wordsOf(a), wordsOf(b)];
   const shared = ofA.map((word, i) => (word === ofB[i] ? word : ANY));
-  return ofA.length !== ofB.length || saysNothing(shared) ? pattern : shared.join(' ');
+  return ofA.length !== ofB.length || saysNothing(shared) ? pattern.replace(/ \[0\]$/, '') : shared.join(' ');
+}
+
+/** Whether a reason has this pattern. A plain one stands for all statuses. */
+export function hasPattern(reason: string, pattern: string, hasStatuses: boolean): boolean {
+  return pattern === (hasStatuses && withoutStatus(pattern) !== pattern ? patternWithStatus(reason) : patternOf(reason));
 }
 
 /** Whether `text` is the reason of a row of the summary, and this reason is one that it stands for. */
-export function isSummaryOf(text: string, reason: string, toPattern: typeof patternOf = patternOf): boolean {
+export function isSummaryOf(text: string, reason: string, hasStatuses = false): boolean {
   if (!text.includes(ANY)) return false;
   const [shown, words] = [wordsOf(text), wordsOf(reason)];
   const fits = (word: string, i: number): boolean =>
     shown[i] === word || (shown[i] === ANY && VARIES.test(word));
   return (
-    (shown.length === words.length && !saysNothing(shown) && words.every(fits)) || toPattern(reason) === text
+    (shown.length === words.length && !saysNothing(shown) && words.every(fits)) || hasPattern(reason, text, hasStatuses)
   );
 }
 

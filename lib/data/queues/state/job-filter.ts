@@ -1,5 +1,5 @@
 import { QueueLevel } from '../levels.ts';
-import { isSummaryOf, patternOf, patternWithStatus, withoutStack } from '../reason-pattern.ts';
+import { hasPattern, isSummaryOf, withoutStack } from '../reason-pattern.ts';
 import type { JobCursor } from './job-cursor.ts';
 import type { JobStore } from './job-store.ts';
 import type { QueueCommand } from './queue-command.ts';
@@ -14,7 +14,7 @@ const MAX_BYTES = 8 * 1024 * 1024;
 export class JobFilter {
   /** The number of the group; 0 if it has no jobs, and null if any group will do. */
   readonly group: number | null;
-  readonly patternOf: (reason: string) => string;
+  readonly hasStatuses: boolean;
   readonly #jobs: JobStore;
   readonly #reason: string | null;
   readonly #pattern: string | null;
@@ -23,7 +23,7 @@ export class JobFilter {
 
   constructor(jobs: JobStore, queue: number, { group, reason, pattern }: Partial<QueueCommand>) {
     this.#jobs = jobs;
-    this.patternOf = jobs.level >= QueueLevel.statuses ? patternWithStatus : patternOf;
+    this.hasStatuses = jobs.level >= QueueLevel.statuses;
     this.group = group?.isGiven === true ? jobs.groups.ids.idOf(queue, group) : null;
     this.#reason = reason?.isGiven === true ? reason.text.toString() : null;
     this.#pattern = pattern?.isGiven === true ? pattern.text.toString() : null;
@@ -45,9 +45,9 @@ export class JobFilter {
     if (this.#reason === null && this.#pattern === null) return true;
     const reason = this.reasonOf(job);
     const wanted = this.#reason ?? '';
-    if (reason === null || !(reason.includes(wanted) || isSummaryOf(wanted, reason, this.patternOf)))
+    if (reason === null || !(reason.includes(wanted) || isSummaryOf(wanted, reason, this.hasStatuses)))
       return false;
-    return this.#pattern === null || this.patternOf(reason) === this.#pattern;
+    return this.#pattern === null || hasPattern(reason, this.#pattern, this.hasStatuses);
   }
 
   /** Returns why a job's last attempt has failed, without the stack; null if none has, or if the job is done. */

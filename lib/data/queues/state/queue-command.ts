@@ -53,6 +53,7 @@ export class QueueCommand extends CommandReader {
   readonly onlyRetries: Slot = this.slot('onlyRetries');
   readonly from: Slot = this.slot('from');
   readonly pattern: Slot = this.slot('pattern');
+  readonly byStatus: Slot = this.slot('byStatus');
   readonly failedTries: Slot = this.slot('failedTries');
   readonly dueMs: Slot = this.slot('dueMs');
   readonly waitsForKey: Slot = this.slot('waitsForKey');

@@ -1,8 +1,10 @@
 // Finding jobs among many, and retrying, discarding and promoting them.
 import t from 'tap';
 import type { FailureSummary } from '../../../../lib/data/queues/client/job-types.ts';
+import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { Queues as Table } from '../../../../lib/data/queues/operations.ts';
 import { commonReason, patternOf, patternWithStatus } from '../../../../lib/data/queues/reason-pattern.ts';
+import { featureOfLevel } from '../../../../lib/machine/features.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { RecordedJobs } from '../support/attempts.ts';
 
@@ -171,4 +173,21 @@ t.test('a pattern tells statuses apart, and no other numbers', async (t) => {
     'slow: # ms',
   ])
     t.notOk(differ(form), form);
+});
+
+t.test('a row chooses exactly its status, and a pattern without one chooses all', async (t) => {
+  const jobs = new RecordedJobs();
+  for (const status of [503, 503, 404, 7]) jobs.addFailed(`the API answered ${status}`);
+  jobs.addFailed('the bank answered 503');
+  t.match(await jobs.carryOut(Table.reasons), { reasons: [{ jobs: 4 }, { jobs: 1 }] }, 'before the level');
+  jobs.part.activate(featureOfLevel(QueueLevel.statuses));
+  const { reasons } = (await jobs.carryOut(Table.reasons)) as unknown as FailureSummary;
+  t.strictSame(await Promise.all(reasons.map(async ({ pattern }) => [pattern, await idsOf(jobs, { pattern })])), [
+    ['the API answered … [503]', [1, 2]],
+    ['the API answered … [404]', [3]],
+    ['the API answered … [0]', [4]],
+    ['the bank answered …', [5]],
+  ]);
+  t.match(jobs.send(Table.reasonsStep, { from: 1 }), { reasons: [{ jobs: 4 }, { jobs: 1 }] }, 'as earlier clients ask');
+  t.strictSame(await jobs.carryOut(Table.retry, { pattern: 'the API answered …' }), { retried: 4 });
 });

@@ -4,6 +4,7 @@ import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { writeArrayHeader, writeList } from '../../../../bytes/msgpack-in-place.ts';
 import { get48 } from '../../../../machine/shared/due-times.ts';
 import { joined, type ReasonRow } from '../../on-call-runs.ts';
+import { patternOf, patternWithStatus } from '../../reason-pattern.ts';
 import type { JOB_STATES } from '../../operations.ts';
 import { type JobAnswers, stateOf } from './job-answers.ts';
 import type { JobCursor } from '../job-cursor.ts';
@@ -63,7 +64,7 @@ export class JobSearch {
     writeUintOrNil(out, id === Infinity ? null : id);
   }
 
-  summarize(job: JobCursor, { from, group }: QueueCommand, out: ByteWriter): void {
+  summarize(job: JobCursor, { from, group, byStatus }: QueueCommand, out: ByteWriter): void {
     const jobs = this.#jobs;
     const { key } = job;
     const filter = new JobFilter(jobs, key.queue, { group });
@@ -78,7 +79,7 @@ export class JobSearch {
       jobs.read(job, State.failed);
       if (!filter.matches(job)) continue;
       const reason = filter.reasonOf(job)!;
-      const pattern = filter.patternOf(reason);
+      const pattern = byStatus.number === 1 && filter.hasStatuses ? patternWithStatus(reason) : patternOf(reason);
       if (!rows.has(pattern)) length += pattern.length + reason.length;
       rows.set(
         pattern,
