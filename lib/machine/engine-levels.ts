@@ -65,3 +65,6 @@ export const FRESH_CLAIMS_LEVEL = 4;
 
 /** A restoration that pauses the queues notes which of them were running. */
 export const PAUSE_NOTES_LEVEL = 5;
+
+/** Every leader removes BullMQ's silent workers from their lists, so workers may take long leases. */
+export const ROLL_CALL_LEVEL = 5;

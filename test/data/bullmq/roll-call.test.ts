@@ -1,6 +1,8 @@
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
+import { Presence } from '../../../lib/data/bullmq/client/presence.ts';
 import { Listing } from '../../../lib/data/bullmq/state/calls.ts';
 import { Client } from '../../../lib/index.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
@@ -29,8 +31,21 @@ for (const namespace of [undefined, 'shop'])
     for (const id of ['alive', 'dead']) await enter(id, Listing.longMs);
     t.strictSame(await listedAfter(6), ['alive', 'earlier release']);
     t.equal(await within(200, report('dead')), false, 'it learns that it must list itself again');
+    t.ok(connection.hasRollCall);
     await enter('dies with the leader', Listing.longMs);
     simulation.leader!.crash(false);
     await simulation.run(3000);
     t.strictSame(await listedAfter(6), ['alive', 'earlier release']);
   });
+
+t.test('a worker takes a long lease only when the cluster cannot go back', async (t) => {
+  for (const hasRollCall of [false, true]) {
+    const leases: number[] = [];
+    const send = async (_call: string, _queue: string, [, , forMs]: number[]): Promise<number> => leases.push(forMs!);
+    const presence = new Presence({ hasRollCall, send, reportPresence: async () => true } as never, 'q');
+    await presence.enter('', {});
+    await setImmediate();
+    await presence.leave();
+    t.equal(Math.max(...leases), hasRollCall ? Listing.longMs : Listing.briefMs);
+  }
+});

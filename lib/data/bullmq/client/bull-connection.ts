@@ -6,6 +6,7 @@ import { type AbortListener, forgetAbort, listenForAbort } from '../../../client
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CallOptions, ClientOptions, QueryOptions } from '../../../client/options.ts';
 import type { PartCalls, PinningCalls } from '../../../client/part-calls.ts';
+import { ROLL_CALL_LEVEL } from '../../../machine/engine-levels.ts';
 import { MAX_TIMER_MS } from '../../../util/check-options.ts';
 import { systemRuntime } from '../../../util/runtime.ts';
 import type { Commands, Queries } from '../state/bull-part.ts';
@@ -73,6 +74,11 @@ export class BullConnection {
     const connection = connections.get(given) ?? new BullConnection(given);
     connections.set(given, connection);
     return connection;
+  }
+
+  /** Whether all later leaders will take reports too. Until an upgrade is activated, the cluster may go back. */
+  get hasRollCall(): boolean {
+    return ((this.#calls ??= this.#client?.partCalls)?.level?.('engine') ?? 0) >= ROLL_CALL_LEVEL;
   }
 
   /** Whether that level is known to be in force. Its commands would otherwise finalize an upgrade. */

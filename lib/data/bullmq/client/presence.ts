@@ -9,7 +9,7 @@ const LEAVE_MS = 1000;
 
 /**
  * Keeps a worker or a reader of events on the list of its queue. It takes a long lease and reports to the leader, which
- * writes nothing (see `RollCall`). If the leader takes no reports, it renews a brief lease instead.
+ * writes nothing (see `RollCall`). While a leader might take no reports, it renews a brief lease instead.
  */
 export class Presence {
   readonly #connection: BullConnection;
@@ -47,7 +47,7 @@ export class Presence {
     if (signal.aborted) return;
     this.#isReporting = true;
     this.#cancel = systemRuntime.timer(Listing.reportMs, () => void this.#report(), true);
-    const isListed = await this.#connection.reportPresence(this.#queue, this.#id, signal).catch(() => null);
+    const isListed = this.#connection.hasRollCall ? await this.#connection.reportPresence(this.#queue, this.#id, signal).catch(() => null) : null;
     if (this.#left.signal.aborted || (isListed === true && systemRuntime.now() < this.#renewAtMs)) return;
     this.#renewAtMs = 0;
     const forMs = isListed === null ? Listing.briefMs : Listing.longMs;
