@@ -93,6 +93,20 @@ t.test('all that require loads is a plain script, as Jest needs it', async (t) =
   }
 });
 
+t.test("with Rollup's conditions, the client has no CommonJS", async (t) => {
+  const { metafile } = await build({
+    stdin: { contents: "import { Client } from 'cordwood/client'; console.log(typeof Client.connect);", resolveDir: app },
+    outfile: path.join(base, 'client.mjs'),
+    bundle: true,
+    platform: 'neutral',
+    conditions: ['module'],
+    external: ['node:*'],
+    metafile: true,
+  });
+  t.strictSame(new Set(Object.values(metafile.inputs).map(({ format }) => format)), new Set(['esm']));
+  t.equal(await node(base, 'client.mjs'), 'function');
+});
+
 t.test('a node runs from the package', async (t) => {
   t.equal(await run(NODES), '1\n2');
 });
