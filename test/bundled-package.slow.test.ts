@@ -95,7 +95,10 @@ t.test('all that require loads is a plain script, as Jest needs it', async (t) =
 
 t.test("with Rollup's conditions, the client has no CommonJS", async (t) => {
   const { metafile } = await build({
-    stdin: { contents: "import { Client } from 'cordwood/client'; console.log(typeof Client.connect);", resolveDir: app },
+    stdin: {
+      contents: "import { Client } from 'cordwood/client'; console.log(typeof Client.connect);",
+      resolveDir: app,
+    },
     outfile: path.join(base, 'client.mjs'),
     bundle: true,
     platform: 'neutral',

@@ -194,7 +194,10 @@ export async function bundleLibrary(directory) {
   const entries = new Set([...ENTRIES, ...usedByBenchmarks(at)]);
   await writeThreads(at);
   // Rollup reads no CommonJS without a plugin. It gets this file because it sets the condition `module`, but not `node`.
-  await link({ input: at('lib/client/index.js') }, { file: at('lib/client/standalone.mjs'), format: 'es', codeSplitting: false });
+  await link(
+    { input: at('lib/client/index.js') },
+    { file: at('lib/client/standalone.mjs'), format: 'es', codeSplitting: false },
+  );
   writeFileSync(at('lib/parts/dashboard-program.cjs'), `module.exports = ${pageTexts()};\n`);
   const chunks = await link(
     {

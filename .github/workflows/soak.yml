@@ -33,6 +33,8 @@ jobs:
             run: npm run mutate
           - name: real processes
             run: npm run chaos
+          - name: example apps
+            run: npm run test:apps
           # Shared runners are too noisy for a threshold, so the figures are only recorded.
           - name: benchmarks
             run: |

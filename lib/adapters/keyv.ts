@@ -48,13 +48,13 @@ export class KeyvCordwood extends EventEmitter {
   async set(key: string, value: unknown, ttlMs?: number): Promise<void> {
     // As in Redis, half of a surrogate pair becomes U+FFFD. Keyv's own JSON has none.
     const stored = withKey(key, typeof value === 'string' ? value.replace(/\p{Cs}/gu, '\uFFFD') : value);
-try {
-    await this.#map.put(storedKey(key), stored, { ttlMs: ttlMs ? lifetime(ttlMs) : undefined });
-} catch (error) {
-// Few programs look at the result of `set`, and they would go on reading the value that this one was to replace.
-if (CordwoodError.is(error) && error.code === 'TOO_LARGE') await this.delete(key);
-throw error;
-}
+    try {
+      await this.#map.put(storedKey(key), stored, { ttlMs: ttlMs ? lifetime(ttlMs) : undefined });
+    } catch (error) {
+      // Few programs look at the result of `set`, and they would go on reading the value that this one was to replace.
+      if (CordwoodError.is(error) && error.code === 'TOO_LARGE') await this.delete(key);
+      throw error;
+    }
   }
 
   delete(key: string): Promise<boolean> {

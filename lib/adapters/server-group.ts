@@ -66,7 +66,8 @@ export class ServerGroup {
     const { signal } = this.#left;
     for (let after = revision; ; after = await this.#list()) {
       try {
-        for await (const { type } of this.#members.watch(this.#options.id, { after, signal })) if (type !== 'put') break;
+        for await (const { type } of this.#members.watch(this.#options.id, { after, signal }))
+          if (type !== 'put') break;
       } catch (error) {
         if (!CordwoodError.is(error) || error.code !== 'COMPACTED') throw error;
       }

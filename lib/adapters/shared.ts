@@ -20,7 +20,7 @@ const UNFIT = /[\0\p{Cs}]/u;
 
 /** Returns a key as text, or its hash if it cannot be stored or could be taken for a hash. */
 export function storedKey(given: string | number, maxBytes: number = MAX_MAP_KEY_BYTES): string {
-const key = String(given);
+  const key = String(given);
   const fits =
     key !== '' && Buffer.byteLength(key) <= maxBytes && !UNFIT.test(key) && !key.startsWith(HASHED);
   return fits ? key : HASHED + createHash('sha256').update(key, 'utf16le').digest('hex');
@@ -35,7 +35,7 @@ export function storedName(kind: string, name: string): string {
 export type Stored<Value> = readonly [value: Value, key?: string];
 
 export function withKey<Value>(given: string | number, value: Value): Stored<Value> {
-const key = String(given);
+  const key = String(given);
   return storedKey(key) === key ? [value] : [value, JSON.stringify(key)];
 }
 

@@ -1,4 +1,4 @@
-import { Agent, type IncomingMessage, request as send, type ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream';
 import { newToken } from '../server/access/identities.ts';
 import type { ServerOptions } from '../server/server-options.ts';
@@ -31,10 +31,11 @@ const RULES: Rules<DashboardOptions> = {
     fits: (path) => typeof path === 'string' && path.startsWith('/'),
   },
   access: { form: 'read, write or admin', fits: (access) => RIGHTS.includes(access as string) },
-namespace: filledText,
+  namespace: filledText,
 };
 /** The headers that say what a request means. The app's cookies and credentials are not among them. */
-const PASSED_ON = /^(accept(-encoding)?|content-type|cordwood-.+|idempotency-key|if-.+|last-event-id|request-timeout|x-timeout-ms)$/;
+const PASSED_ON =
+  /^(accept(-encoding)?|content-type|cordwood-.+|idempotency-key|if-.+|last-event-id|request-timeout|x-timeout-ms)$/;
 /** What the page does. It stores no value, so its users can forge neither a session nor a job. */
 const OFFERED = [
   /^(GET|HEAD) /,
@@ -63,6 +64,8 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
   const { token, digest } = newToken('dashboard');
   const privateAuth = JSON.stringify({ users: { dashboard: { tokens: [digest], rights, namespace } } });
   const server = await startServer({ node: options.node, listen: { port: 0 }, privateAuth });
+  // A program without a dashboard does not load this module.
+  const { Agent, request: send } = process.getBuiltinModule('node:http');
   // Without keep-alive, no request meets a connection that the node is just closing.
   const agent = new Agent({ keepAlive: false });
   let isClosed = false;
@@ -70,7 +73,9 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
   const base = options.path?.replace(/\/$/, '');
 
   const forward = (request: AppRequest, response: ServerResponse, path: string): void => {
-    const given = Object.entries(request.headers).filter(([name]) => PASSED_ON.test(name) || (name === 'content-encoding' && !request.readableEnded));
+    const given = Object.entries(request.headers).filter(
+      ([name]) => PASSED_ON.test(name) || (name === 'content-encoding' && !request.readableEnded),
+    );
     const headers = { ...Object.fromEntries(given), authorization: `Bearer ${token}` };
     const sent = send(
       { agent, host: server.host, port: server.port, method: request.method, path, headers },
@@ -108,7 +113,12 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
     else if (below.startsWith('/v1') && isForeign(request))
       refuse(response, 403, 'UNAUTHORIZED', 'requests from pages of another origin are refused');
     else if (!OFFERED.some((route) => route.test(`${request.method!} ${path!}`)))
-      refuse(response, 403, 'UNAUTHORIZED', 'the dashboard makes no such change: use a client, or a port of startServer');
+      refuse(
+        response,
+        403,
+        'UNAUTHORIZED',
+        'the dashboard makes no such change: use a client, or a port of startServer',
+      );
     else if (hasBody(request) && request.readableEnded && request.body === undefined)
       refuse(
         response,

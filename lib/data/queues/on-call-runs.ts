@@ -82,7 +82,8 @@ function dropNeedlessStatuses(rows: Map<string, ReasonRow>): void {
   for (const plain of Array.from(rows.keys(), withoutStatus)) counts.set(plain, (counts.get(plain) ?? 0) + 1);
   for (const [key, row] of rows) {
     const pattern = withoutStatus(key);
-    if (counts.get(pattern) === 1) rows.set(key, { ...row, pattern, reason: row.reason === key ? pattern : row.reason });
+    if (counts.get(pattern) === 1)
+      rows.set(key, { ...row, pattern, reason: row.reason === key ? pattern : row.reason });
   }
 }
 

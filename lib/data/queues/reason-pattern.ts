@@ -61,7 +61,10 @@ export function commonReason(a: string, b: string, pattern: string): string {
 
 /** Whether a reason has this pattern. A plain one stands for all statuses. */
 export function hasPattern(reason: string, pattern: string, hasStatuses: boolean): boolean {
-  return pattern === (hasStatuses && withoutStatus(pattern) !== pattern ? patternWithStatus(reason) : patternOf(reason));
+  return (
+    pattern ===
+    (hasStatuses && withoutStatus(pattern) !== pattern ? patternWithStatus(reason) : patternOf(reason))
+  );
 }
 
 /** Whether `text` is the reason of a row of the summary, and this reason is one that it stands for. */
@@ -71,7 +74,8 @@ export function isSummaryOf(text: string, reason: string, hasStatuses = false): 
   const fits = (word: string, i: number): boolean =>
     shown[i] === word || (shown[i] === ANY && VARIES.test(word));
   return (
-    (shown.length === words.length && !saysNothing(shown) && words.every(fits)) || hasPattern(reason, text, hasStatuses)
+    (shown.length === words.length && !saysNothing(shown) && words.every(fits)) ||
+    hasPattern(reason, text, hasStatuses)
   );
 }
 

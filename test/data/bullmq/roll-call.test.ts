@@ -41,7 +41,8 @@ for (const namespace of [undefined, 'shop'])
 t.test('a worker takes a long lease only when the cluster cannot go back', async (t) => {
   for (const hasRollCall of [false, true]) {
     const leases: number[] = [];
-    const send = async (_call: string, _queue: string, [, , forMs]: number[]): Promise<number> => leases.push(forMs!);
+    const send = async (_call: string, _queue: string, [, , forMs]: number[]): Promise<number> =>
+      leases.push(forMs!);
     const presence = new Presence({ hasRollCall, send, reportPresence: async () => true } as never, 'q');
     await presence.enter('', {});
     await setImmediate();

@@ -182,12 +182,19 @@ t.test('a row chooses exactly its status, and a pattern without one chooses all'
   t.match(await jobs.carryOut(Table.reasons), { reasons: [{ jobs: 4 }, { jobs: 1 }] }, 'before the level');
   jobs.part.activate(featureOfLevel(QueueLevel.statuses));
   const { reasons } = (await jobs.carryOut(Table.reasons)) as unknown as FailureSummary;
-  t.strictSame(await Promise.all(reasons.map(async ({ pattern }) => [pattern, await idsOf(jobs, { pattern })])), [
-    ['the API answered … [503]', [1, 2]],
-    ['the API answered … [404]', [3]],
-    ['the API answered … [0]', [4]],
-    ['the bank answered …', [5]],
-  ]);
-  t.match(jobs.send(Table.reasonsStep, { from: 1 }), { reasons: [{ jobs: 4 }, { jobs: 1 }] }, 'as earlier clients ask');
+  t.strictSame(
+    await Promise.all(reasons.map(async ({ pattern }) => [pattern, await idsOf(jobs, { pattern })])),
+    [
+      ['the API answered … [503]', [1, 2]],
+      ['the API answered … [404]', [3]],
+      ['the API answered … [0]', [4]],
+      ['the bank answered …', [5]],
+    ],
+  );
+  t.match(
+    jobs.send(Table.reasonsStep, { from: 1 }),
+    { reasons: [{ jobs: 4 }, { jobs: 1 }] },
+    'as earlier clients ask',
+  );
   t.strictSame(await jobs.carryOut(Table.retry, { pattern: 'the API answered …' }), { retried: 4 });
 });

@@ -79,7 +79,8 @@ export class JobSearch {
       jobs.read(job, State.failed);
       if (!filter.matches(job)) continue;
       const reason = filter.reasonOf(job)!;
-      const pattern = byStatus.number === 1 && filter.hasStatuses ? patternWithStatus(reason) : patternOf(reason);
+      const pattern =
+        byStatus.number === 1 && filter.hasStatuses ? patternWithStatus(reason) : patternOf(reason);
       if (!rows.has(pattern)) length += pattern.length + reason.length;
       rows.set(
         pattern,
