@@ -10,6 +10,7 @@ import { readDocument } from '../docs/support/fences.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';
 import { root } from '../support/root.ts';
 import { BUILT_IN } from '../../lib/built-in/data-types.ts';
+import { describeWorkflows } from '../../lib/data/workflows/health.ts';
 import { describeNamespaces } from '../../lib/data/namespaces/metrics.ts';
 import { readIdentities } from '../../lib/server/access/identities.ts';
 import { describeWork } from '../../lib/server/metrics/describe-work.ts';
@@ -73,6 +74,8 @@ t.before(async () => {
   describeMachine(sink, metrics);
   const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
   await client.queue('mail').schedule('daily', { everyMs: 86_400_000 }, null);
+  await client.workflow('order', () => undefined).start(null);
+  describeWorkflows(sink, metrics, node.replica.machine);
   describeNamespaces(sink, metrics, node.replica.machine);
   describeWork(sink, workMonitorOf(node)!.survey());
   const httpTotals = new HttpTotals();

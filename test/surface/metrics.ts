@@ -47,6 +47,7 @@ export async function readMetrics(t: Test): Promise<Record<string, string>> {
   await using shop = Client.local(node, { namespace: 'shop' });
   await shop.counter('orders').add();
   await client.merged.counter('likes').add(1);
+  await client.workflow('order', () => undefined).start(null);
   await client.cron('* * * * * *', () => undefined);
   let text = '';
   await until('a base of the backup, and a run of the schedule', async () => {
