@@ -53,7 +53,7 @@ export function chooseTests(root, [mode, ...names]) {
 }
 
 /** The simulator's stories wait for nothing, and much of their time passes until V8 has optimised the simulator. */
-const mayShare = (file) => isQuick(file) || path.posix.dirname(file) === 'sim';
+const mayShare = (file) => isQuick(file) || ['sim', 'sim/repair'].includes(path.posix.dirname(file));
 
 const codeOf = (root, file) => readFileSync(path.join(root, `build/test/${file}.test.js`), 'utf8');
 
@@ -78,7 +78,8 @@ function grouped(root, files) {
       continue;
     }
     const [folder] = file.split('/');
-    if (open.get(folder)?.length < MAX_TOGETHER) open.get(folder).push(file);
+    if (open.get(folder)?.length < (isQuick(file) ? MAX_TOGETHER : MAX_TOGETHER / 2))
+      open.get(folder).push(file);
     else {
       open.set(folder, [file]);
       groups.push(open.get(folder));

@@ -22,6 +22,8 @@ const MIN_JOBS = CORES + 1;
 const MAX_JOBS = 3 * CORES;
 const MAX_IDLE_CORES = 0.25;
 const LOOK_MS = 400;
+/** A file that shares its process gets a line of its own if it takes this long. */
+const NAMED_FROM_MS = 3_000;
 /** Only what hangs is ended: on a busy computer, five nodes take several times as long. */
 const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 480);
 /** Time for a file to say what it was waiting for, after its timeout. */
@@ -125,6 +127,9 @@ async function report(files) {
     appendFileSync(tapFile, `# Subtest: ${name}\n${inner}\n${verdict} - ${name}\n`);
   }
   console.log(`${verdict.padEnd(6)} ${seconds.padStart(6)} s  ${name}`);
+  if (files.length > 1)
+    for (const [, file, ms] of tap.matchAll(/^ok \d+ - (\S+) # time=([\d.]+)ms$/gm))
+      if (ms >= NAMED_FROM_MS) console.log(`${(ms / 1_000).toFixed(1).padStart(13)} s    ${file}`);
   if (failed > 0) {
     const blamed = files.filter((file) => tap.match(new RegExp(`^not ok \\d+ - ${file}( |$)`, 'm')));
     total.files.push(...(blamed.length > 0 ? blamed : files));
