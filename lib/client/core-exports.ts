@@ -54,5 +54,11 @@ export type {
   TickMeta,
 } from '../machine/state-machine.ts';
 export type { CommandInput, CommandSchemas } from './machine-client.ts';
-export type { IfMethodsAreLost, ReadBack } from '../util/read-back.ts';
+export type {
+  IfMethodsAreLost,
+  InputField,
+  MethodNames,
+  ReadBack,
+  StoredInstance,
+} from '../util/read-back.ts';
 export type { SchemaIssue, SchemaResult, StandardSchema, WithSchema } from '../util/standard-schema.ts';

@@ -59,7 +59,7 @@ export interface Declaration extends View {
   /** It is accepted while the disk or the memory is nearly full. */
   readonly makesRoom?: boolean | undefined;
   /** Its `LIMIT` ends when others have made room, so a job whose handler meets it is postponed instead of failed. */
-  readonly limitPasses?: boolean;
+  readonly limitPasses?: boolean | undefined;
   /** It renews a lease. A caller's rate does not delay it, because the lease would run out meanwhile. */
   readonly renews?: boolean | undefined;
   /**
