@@ -11,7 +11,7 @@ import { clusterOptions, namespaceOption, type ClusterOptions, idempotencyKey } 
 import { asUsage, ExitCode, NegativeAnswer, UsageError } from './exit-codes.ts';
 import { warnIfShort } from './numbers.ts';
 import { readValues } from './input.ts';
-import { printLine, printOn, printValues } from './print.ts';
+import { printError, printLine, printOn, printValues } from './print.ts';
 import { dataTypeOf } from '../operations/data-type.ts';
 
 /** Adds the commands of the tables of operations: all of them, or those that begin with the word `only`. */
@@ -163,6 +163,8 @@ function print(request: OperationRequest, result: Result | null, { json, raw }: 
     if (json === true) printLine(jsonText(shownOf(request, result)), taken);
     else if (values !== null) printValues(values, raw === true && 'value' in result ? '' : '\n', taken);
     else printLine(textLines(request, result).join('\n'), taken);
+    const remark = json === true ? undefined : request.operation.remark?.(result);
+    if (remark !== undefined) printError(remark);
     if (unless === 'notFound' && result[confirms!] === false) process.exitCode = ExitCode.negative;
   }
   if (isEmpty) throw new NegativeAnswer('EMPTY', oneLine(emptyText(request)));

@@ -84,6 +84,8 @@ export interface Declaration extends View {
   readonly notFound?: string | undefined;
   readonly conflict?: string | undefined;
   readonly empty?: string | undefined;
+  /** @internal What the command says about a result on stderr, where it disturbs no script. */
+  readonly remark?: ((result: Result) => string | undefined) | undefined;
   /** The field of the result that is printed item by item. Default: the list of an operation that takes `after`. */
   readonly lists?: string | undefined;
   /** This field of a page's last item is the `after` of the next page. Default: the first one of such a list. */

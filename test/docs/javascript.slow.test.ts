@@ -46,6 +46,25 @@ const FRAGMENTS = new Map([
     },
   ],
   [
+    "docs/workflows.md: const payment = await run.step('charge', charge);",
+    {
+      before: `
+        import { Client, StepError, UnrecoverableError } from 'cordwood/client';
+        const client = await Client.connect({ addresses: ['127.0.0.1:12380'] });
+        const charge = () => 'payment';
+        const ship = () => Promise.reject(new UnrecoverableError('no van'));
+        const refund = (payment) => console.log('refunded', payment);
+        const saga = client.workflow('saga', { strict: true }, async (run) => {`,
+      after: `
+        });
+        const working = saga.work({ onError() {} });
+        await saga.result(await saga.start()).catch(({ code }) => console.log(code));
+        await client.close();
+        await working;`,
+      prints: ['refunded payment', 'RUN_FAILED'],
+    },
+  ],
+  [
     'docs/workflows.md: const mismatches = await order.check();',
     {
       before: `

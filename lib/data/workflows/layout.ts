@@ -257,6 +257,8 @@ export interface StepRecord {
   readonly after?: number | undefined;
   /** If it may have been added by a deployment: the highest order that the journal had then. */
   readonly since?: number | undefined;
+  /** The `stamp` of the strict code that has written it. */
+  readonly stamp?: string | undefined;
   readonly startedMs: number;
   readonly endedMs?: number | undefined;
   /** The end of a sleep, a timeout, or the pause before the next attempt. */
@@ -269,6 +271,8 @@ export interface StepRecord {
   readonly postponed?: number | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
+  /** Its last attempt has thrown what JavaScript throws at a bug. */
+  readonly isBug?: true | undefined;
   readonly isTransaction?: true | undefined;
   /** The events that it waits for, and the one that it got. */
   readonly events?: readonly string[] | undefined;

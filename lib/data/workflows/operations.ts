@@ -60,6 +60,11 @@ const retried = data('steps', {
 const notFound = 'the workflow {name} has no run {id}';
 const AS_JSON = { http: { isJson: true } } as const;
 
+/** The state of a held run stays `running`, which scripts wait on. */
+function holdOf({ held }: Result): string | undefined {
+  return held === undefined ? undefined : `held: ${(held as Result)['reason'] as string}`;
+}
+
 /** None of these has a number: each is carried out with requests to maps, queues and transactions. */
 export const Workflows: Operations<
   | 'workflows'
@@ -126,14 +131,19 @@ export const Workflows: Operations<
     ),
     runs: read([name, optional(state), after, limit], {
       summary: 'list the runs, the newest first',
+      help: 'Lists the runs, the newest first. Tab-separated columns: state, id, and why it has failed or is held.',
       answers: list('runs', [id, state, ...times, optional(text('group')), optional(text('reason')), held]),
-      text: '{state}\t{id}\t{reason}',
+      text: (run, cell) =>
+        [run['state'], run['id'], holdOf(run) ?? run['reason']]
+          .filter((datum) => datum !== undefined)
+          .map(cell)
+          .join('\t'),
       http: 'GET /v1/workflows/:name/runs',
       command: 'workflow runs <name> [state]',
     }),
     get: read([name, id], {
       summary: 'print the state of a run',
-      help: 'Prints the state of a run; with --json also its input, and its result or error.',
+      help: 'Prints the state of a run; with --json also its input, and its result or error. If it is held, the reason goes to stderr.',
       answers: [
         id,
         state,
@@ -150,6 +160,7 @@ export const Workflows: Operations<
       ],
       notFound,
       text: '{state}',
+      remark: holdOf,
       http: 'GET /v1/workflows/:name/runs/:id',
       command: 'workflow get <name> <id>',
       at: AS_JSON,

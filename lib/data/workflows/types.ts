@@ -102,7 +102,7 @@ export interface StepContext {
 export interface StepChange {
   /** The name that it had before. It keeps the results and the idempotency key of that name. */
   readonly formerly?: string | undefined;
-  /** It replaces no other step. Strict code needs this if it looks at the result before it has come to the steps that a run has stored. */
+  /** It replaces no other step. Strict code needs this if it looks at the result, or if the text of the workflow's function is unchanged. */
   readonly added?: boolean | undefined;
 }
 

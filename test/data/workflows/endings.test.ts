@@ -50,26 +50,27 @@ for (const strict of [true, false])
     t.match(errors, [{ message: 'no' }, { message: /"refund" of onCancel has the name of a finished step/ }]);
   });
 
-t.test('a cancellation does not repeat the refund of a catch', async (t) => {
-  let refunds = 0;
-  const order = client.workflow('saga', { strict: true, undoOnCancel: true }, async (run) => {
-    run.onCancel(() => run.step(run.id, () => refunds++));
-    await run
-      .step('ship', () => Promise.reject(new UnrecoverableError('no')))
-      .catch(() => run.step('refund', () => refunds++));
-    throw new UnrecoverableError('refunded');
+for (const cause of ['a failed step', 'a timeout'])
+  t.test(`a cancellation does not repeat the refund after ${cause}`, async (t) => {
+    let refunds = 0;
+    const order = client.workflow(cause, { strict: true, undoOnCancel: true }, async (run) => {
+      run.onCancel(() => run.step(run.id, () => refunds++));
+      if (cause === 'a timeout') await run.waitFor('packed', { timeoutMs: 0 });
+      else await run.step('ship', () => Promise.reject(new UnrecoverableError('no'))).catch(() => undefined);
+      await run.step('refund', () => refunds++);
+      throw new UnrecoverableError('refunded');
+    });
+    working(t, order);
+    for (const id of ['refund', 'undo']) {
+      await t.rejects(order.result(await order.start(null, { id })), { code: 'RUN_FAILED' });
+      await order.cancel(id);
+    }
+    await t.rejects(order.result('refund'), CANCELLED);
+    t.match(await until('it is held', async () => (await order.get('undo'))!.held), {
+      reason: /may repeat the step "refund"/,
+    });
+    t.equal(refunds, 2);
   });
-  working(t, order);
-  for (const id of ['refund', 'undo']) {
-    await t.rejects(order.result(await order.start(null, { id })), { code: 'RUN_FAILED' });
-    await order.cancel(id);
-  }
-  await t.rejects(order.result('refund'), CANCELLED);
-  t.match(await until('it is held', async () => (await order.get('undo'))!.held), {
-    reason: /may repeat the step "refund"/,
-  });
-  t.equal(refunds, 2);
-});
 
 t.test('a run from before undoOnCancel undoes a child whose end it has not heard of', async (t) => {
   const old = client.workflow('late', (run) => run.child('book', 'booking', null, { id: 'b' }));

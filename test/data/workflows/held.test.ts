@@ -17,15 +17,19 @@ type Code = (run: WorkflowRun, step: (name: string) => Promise<string>) => unkno
 async function started(t: Test) {
   const flow = client.workflow(t.name);
   const effects: string[] = [];
+  const codes: Code[] = [];
   let worker: Working | undefined;
   await flow.start(null, { id: 'r' });
   const deploy = async (code: Code, options: WorkflowOptions = { strict: true }) => {
     await worker?.stop();
     if (options.version !== undefined) await clock.advance(25_000);
     await flow.retry('r');
-    const next = client.workflow(t.name, options, (run) =>
-      code(run, (name) => run.step(name, () => (effects.push(name), name))),
-    );
+    codes.push(code);
+    const wrapper = (run: WorkflowRun): unknown =>
+      code(run, (name) => run.step(name, () => (effects.push(name), name)));
+    // Workers tell deployments apart by the text of the function.
+    wrapper.toString = () => `code ${codes.indexOf(code)}`;
+    const next = client.workflow(t.name, options, wrapper);
     worker = working(t, next);
     await parked(flow);
     return { ...(await flow.get('r'))!, errors: worker.errors };
@@ -138,6 +142,38 @@ t.test('added steps and waits run, and one that decides the course is declared',
   await flow.send('r', 'approved');
   await flow.send('r', 'end', 1);
   t.strictSame([await flow.result('r'), effects], [1, ['charge', 'audit']]);
+});
+
+const PAUSES: Record<string, Code> = {
+  wait: (run) => run.waitFor('next'),
+  sleep: (run) => run.sleep('next', DAY_MS),
+  child: (run) => run.child('next', 'unserved', null),
+  step: (run) => run.step('next', () => Promise.reject(new Error('down')), { backoffMs: DAY_MS }),
+};
+for (const [kind, pause] of Object.entries(PAUSES))
+  t.test(`unchanged code that turns off before a stored ${kind} is held`, async (t) => {
+    const { deploy, effects, flow } = await started(t);
+    let isLate = false;
+    const code: Code = async (run, step) => {
+      if (isLate) await step('void');
+      return pause(run, step);
+    };
+    await deploy(code);
+    isLate = true;
+    t.match(await deploy(code), { held: { step: 'next', reason: /"void".*clocks/ } });
+    t.strictSame(effects, []);
+    await flow.resume('r');
+    await parked(flow);
+    t.strictSame([effects, (await flow.get('r'))!.held], [['void'], undefined]);
+  });
+
+t.test('a step that is added outside the function of the workflow runs once it is declared', async (t) => {
+  const { deploy } = await started(t);
+  let helper = steps('charge');
+  const code: Code = (run, step) => helper(run, step);
+  await deploy(code);
+  helper = (run, step) => run.step('audit', () => 0, { added: true }).then(() => steps('charge')(run, step));
+  t.has(await deploy(code), WAITING);
 });
 
 t.test('the real result of an added step cannot lead past finished steps', async (t) => {
@@ -276,12 +312,13 @@ t.test('nor does a strict run whose finally has run', async (t) => {
   t.strictSame(effects, ['lock', 'release']);
 });
 
-t.test('without strict, a run whose wait was removed can fail', async (t) => {
-  const { deploy } = await started(t);
-  await deploy(steps(), {});
-  const code: Code = (run) => run.step('charge', () => Promise.reject(new UnrecoverableError('declined')));
-  t.match(await deploy(code, {}), { state: 'failed' });
-});
+for (const error of [new UnrecoverableError('declined'), new TypeError('fetch failed', { cause: 'reset' })])
+  t.test(`without strict, a run whose wait was removed can fail: ${error.message}`, async (t) => {
+    const { deploy } = await started(t);
+    await deploy(steps(), {});
+    const code: Code = (run) => run.step('charge', () => Promise.reject(error), { maxTries: 1 });
+    t.match(await deploy(code, {}), { state: 'failed' });
+  });
 
 t.test('a retry of named steps waives only what followed their failure', async (t) => {
   const { deploy, effects, flow } = await started(t);

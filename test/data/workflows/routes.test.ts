@@ -96,6 +96,10 @@ t.test('held runs are listed, counted, resumed and failed', async (t) => {
   await parked(flow);
   const held = { state: 'running', held: { reason: /a bug/ } };
   t.match(await http('GET', '/buggy/runs/a'), [200, held]);
+  const command = (...words: string[]) =>
+    runProgram(process.execPath, [PROGRAM, 'workflow', ...words, '--addr', server.address]);
+  t.match(await command('get', 'buggy', 'a'), { stdout: /^running\n$/, stderr: /held: .*a bug/ });
+  t.match(await command('runs', 'buggy'), { stdout: /^running\ta\theld: .*a bug/m });
   t.match(await http('GET', '/buggy/held?limit=1'), [200, { runs: [{ id: 'a', ...held }], next: 'a' }]);
   t.match(await http('GET', '/buggy/held?after=a'), [200, { runs: [{ id: 'b' }], next: null }]);
   t.match((await ask(server.port, '/metrics')).text, /^cordwood_workflow_held_runs\{.*"buggy"\} 2$/m);

@@ -13,6 +13,8 @@ import { MAX_DELAY_MS, MAX_PRIORITY } from '../../queues/limits.ts';
 import { checkName, checkWorkflowName, DEFAULT_KEEP_MS } from '../limits.ts';
 import type { RunStartOptions, WorkflowOptions } from '../types.ts';
 
+const STAMP_LENGTH = 6;
+
 const RULES: Rules<WorkflowOptions> = {
   schema: { form: 'a Standard Schema', fits: () => true },
   events: object,
@@ -95,6 +97,11 @@ export class Definition {
       .update(`${this.version} ${String(this.code)}`)
       .update(`${this.isStrict ? ' strict' : ''}${this.undoesOnCancel ? ' undo' : ''}`)
       .digest('base64url'));
+  }
+
+  /** The beginning of the hash, which strict code stores with each step. */
+  get stamp(): string | undefined {
+    return this.isStrict ? this.hash.slice(0, STAMP_LENGTH) : undefined;
   }
 
   /** Checks the name of an event, and returns the schema of its value. */

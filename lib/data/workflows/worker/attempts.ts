@@ -320,7 +320,7 @@ export class Attempts {
         thrown instanceof NestedStep ||
         isUnrecoverable(thrown))
     )
-      return { ...this.#record('failed', tries, reserve().order), error };
+      return { ...this.#record('failed', tries, reserve().order), error, isBug: isBug(thrown) || undefined };
     const postponed = (this.#step.record?.postponed ?? 0) + Number(!counts);
     // A transaction that was not committed has had no effect, so it need not wait for a long backoff.
     const backoff = this.#isTransaction ? DEFAULTS : { backoffMs, maxBackoffMs };
@@ -348,6 +348,7 @@ export class Attempts {
       order,
       after: this.#step.after,
       since: this.#step.since,
+      stamp: this.#step.stamp,
       formerly: this.#formerly,
       startedMs: this.#startedMs,
       endedMs: this.#execution.journal.nowMs,

@@ -60,7 +60,7 @@ export function awaitChild(
 /** Commits the child together with the record of its step. Resolves to that, or to why the child cannot be started. */
 async function startChild(
   journal: Journal,
-  { place, after, since, record: earlier }: Step,
+  { place, after, since, stamp, record: earlier }: Step,
   { name: workflow, schema, label, version }: Definition,
   given: unknown,
   options: ChildOptions,
@@ -98,6 +98,7 @@ async function startChild(
         state: 'waiting',
         after,
         since,
+        stamp,
         startedMs: journal.nowMs,
         tries,
         child: { workflow, id },

@@ -190,8 +190,8 @@ export class Execution extends Replay<Journal> {
       return;
     }
     if (record !== undefined || step.record!.state !== 'waiting') {
-      const { after, since } = step;
-      step.record = { ...(record ?? step.record!), state: 'waiting', after, since };
+      const { after, since, stamp } = step;
+      step.record = { ...(record ?? step.record!), state: 'waiting', after, since, stamp };
       this.#waits.unsaved.add(step);
     }
     this.#waits.add(step, waiter);

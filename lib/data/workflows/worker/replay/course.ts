@@ -64,6 +64,14 @@ export class Course {
       .map(([place]) => place);
   }
 
+  /** Whether the code with this stamp has yet to come to a step that it has stored itself. */
+  missesStepOf(stamp: string | undefined): boolean {
+    if (stamp === undefined) return false;
+    for (const [place, record] of this.#unasked)
+      if (record.stamp === stamp && this.#isMissed(place)) return true;
+    return false;
+  }
+
   /** The steps and children that changed code has carried out on its way, since the run came to where it was. */
   get detour(): Step[] {
     const reached = this.#front.reduce(

@@ -104,7 +104,11 @@ export class DryRun extends Replay {
   #pass(): boolean {
     const rankOf = ({ step }: Deferred): number =>
       2 * Number(step.since !== undefined) + Number(step.record === undefined);
-    const candidates = this.deferred.filter(({ call }) => call.added !== false);
+    // Code that once came to a stored step without these has added nothing: a clock or a flag leads it another way now.
+    const isUnchanged = this.course.missesStepOf(this.definition.stamp);
+    const candidates = this.deferred.filter(
+      ({ call, step }) => call.added ?? (!isUnchanged || step.record !== undefined),
+    );
     const best = candidates.reduce((rank, one) => Math.max(rank, rankOf(one)), 0);
     const passed = new Set(candidates.filter((one) => rankOf(one) === best));
     this.deferred = this.deferred.filter((one) => !passed.has(one));

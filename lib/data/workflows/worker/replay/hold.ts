@@ -1,7 +1,6 @@
 import { describeFailure, isUnrecoverable } from '../../../queues/client/failure.ts';
 import { failureOf, StepError } from '../../errors.ts';
 import { type Held, parsePlace } from '../../layout.ts';
-import type { RunFailure } from '../../types.ts';
 import { describePlace } from './course.ts';
 
 /** Why a run must not go on with the code that a worker has. */
@@ -31,16 +30,11 @@ export function isBug(error: unknown): boolean {
   return BUGS.some((type) => error instanceof type) && (error as Error).cause === undefined;
 }
 
-/** Like `isBug`, for what is stored of an error. */
-export function wasBug(failure: RunFailure): boolean {
-  return BUGS.some(({ name }) => name === failure.name);
-}
-
 /** `action`: what the code does instead of coming to the first of the `missed` places. */
 export function divergence(action: string, missed: readonly string[]): Hold {
   const reason =
     `the journal has ${describePlace(missed[0]!)}, but the code ${action} without having come to it. Roll the code back, or ` +
-    'declare the change: formerly for a new name, added: true for a new step whose result the code looks at, and otherwise ' +
+    'declare the change: formerly for a new name, added: true for a new step, and otherwise ' +
     'version. If the code has not changed, move clocks and random numbers into steps';
   return { kind: 'held', reason, step: parsePlace(missed[0]!).name, missed };
 }

@@ -11,7 +11,7 @@ import { ambiguousName, StepNames, warnOfUnawaited } from '../steps/step-names.t
 import { hasLost, pendingResult, ResultOrder, type Step, type Turn } from '../steps/step.ts';
 import { UnreadEvents } from '../steps/unread-events.ts';
 import { Course, describePlace, hasEffect } from './course.ts';
-import { divergence, type Hold, isBug, isIntended, reordered, thrownBy, unawaited, wasBug } from './hold.ts';
+import { divergence, type Hold, isBug, isIntended, reordered, thrownBy, unawaited } from './hold.ts';
 import type { StoredRun } from './stored-run.ts';
 import { Undoing } from './undoing.ts';
 
@@ -139,6 +139,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       (error: unknown) => {
         // A cancelled run is undone also if it had failed.
         if (this.undoing === undefined || this.holdFor(error) !== undefined) this.fail(error);
+        else this.undoing.noteThrow();
       },
     );
   }
@@ -181,7 +182,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const after =
       this.undoing?.hasBegun === true ? Math.max(this.#lastOrder, this.undoing.from) : this.#lastOrder;
     const since = this.#added.since(after, record);
-    const step: Step = { place, name, branch, after, since, record, saving: undefined, handOver };
+    const { stamp } = this.definition;
+    const step: Step = { place, name, branch, after, since, stamp, record, saving: undefined, handOver };
     branch?.add(place, step);
     this.#added.noteBegin(kind, step);
     if (kind === 'step' || kind === 'child') this.#open.add(step);
@@ -322,7 +324,10 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       return !isEarly && last !== undefined && hasEffect(last) ? { ...hold, beforeError: last } : hold;
     // Code that has carried out new steps may have dropped the wait at which the run was, and may fail as any run does.
     const { detour } = course;
-    const isOfBug = isBug(error) || (error instanceof StepError && wasBug(error.failure));
+    const isOfBug =
+      isBug(error) ||
+      (error instanceof StepError &&
+        detour.some(({ name, record }) => name === error.step && record!.isBug === true));
     if (detour.length > 0 && !isOfBug) return undefined;
     return { ...hold, beforeError: detour.findLast(({ record }) => record!.state === 'done')?.place };
   }

@@ -14,7 +14,9 @@ export class Undoing {
   readonly passed: Map<string, StepRecord> = new Map();
   readonly #handlers: (() => unknown)[] = [];
   readonly #isResumed: boolean;
-  /** Set if a step has failed since the last `onCancel`: the steps that followed, which may have undone work already. */
+  /** The steps since the last `onCancel`. */
+  readonly #latest = new Set<string>();
+  /** Set if a step or the run has failed since then: the steps that may have undone work already. */
   #afterFailure: Set<string> | undefined;
 
   constructor(from: number, isResumed: boolean) {
@@ -24,11 +26,18 @@ export class Undoing {
 
   add(handler: () => unknown): void {
     this.#handlers.push(handler);
-    if (!this.hasBegun) this.#afterFailure = undefined;
+    if (this.hasBegun) return;
+    this.#afterFailure = undefined;
+    this.#latest.clear();
   }
 
   noteFailure(): void {
     if (!this.hasBegun) this.#afterFailure ??= new Set();
+  }
+
+  /** Code that gives up without a failed step, as after a timeout, may have refunded in any of its latest steps. */
+  noteThrow(): void {
+    if (!this.hasBegun) this.#afterFailure ??= this.#latest;
   }
 
   /** Returns a hold if this step of a handler might undo something twice, or be skipped by mistake. */
@@ -37,7 +46,7 @@ export class Undoing {
     const [answer] = this.#afterFailure ?? [];
     let why: string;
     if (record === undefined && answer !== undefined)
-      why = `may repeat ${describePlace(answer)}, which followed a failure. Resume the run to carry it out, or cancel it with force`;
+      why = `may repeat ${describePlace(answer)}, if that has undone work after a failure. Resume the run to carry it out, or cancel it with force`;
     else if ((record?.order ?? Infinity) < this.from && this.#afterFailure?.has(place) !== true)
       why = 'has the name of a finished step. Give it a name of its own, or resume the run to skip it';
     else return undefined;
@@ -52,7 +61,10 @@ export class Undoing {
   stops(kind: StepKind, place: string, record: StepRecord | undefined): boolean {
     if (this.hasBegun) return false;
     if (record !== undefined) this.passed.set(place, record);
-    if (record !== undefined && hasEffect(place)) this.#afterFailure?.add(place);
+    if (record !== undefined && hasEffect(place)) {
+      this.#latest.add(place);
+      this.#afterFailure?.add(place);
+    }
     return kind !== 'race' && (record?.order ?? Infinity) >= this.from;
   }
 

@@ -15,6 +15,7 @@ export interface Step {
   /** For its record. */
   readonly after: number;
   readonly since: number | undefined;
+  readonly stamp?: string | undefined;
   /** What is stored, or is about to be; undefined at first. */
   record: StepRecord | undefined;
   /** Its write that is under way. The next one follows it, so that a repeat of the first cannot undo the second. */
