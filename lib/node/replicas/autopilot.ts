@@ -177,13 +177,19 @@ class Autopilot implements NodeService {
     return config.learners.some(isUp) || this.#steering.expectsLearner || config.voters.length > LEAST_VOTERS;
   }
 
-  /** Resolves when the connected members have the news, or have had time enough. */
+  /** Resolves when the leader and the connected members have the news, or have had time enough. */
   async #tellAll(news: IntroduceRequest): Promise<void> {
     const { electionTimeoutMs, introduce } = this.#deps;
     const limitMs = TELL_LIMIT * electionTimeoutMs;
-    await Promise.allSettled(
-      this.#locator.reached.map((address) => introduce(address, limitMs, undefined, news)),
-    );
+    // Just after a partition, a node hears its leader before its own connection is back.
+    const addresses = new Set([this.#locator.reached, this.#leaderAddress ?? []].flat());
+    await Promise.allSettled([...addresses].map((address) => introduce(address, limitMs, undefined, news)));
+  }
+
+  get #leaderAddress(): string | null {
+    const { config, leader } = this.#deps.core;
+    const member = config.members.find(({ id }) => id === leader);
+    return member === undefined || leader === this.#deps.id ? null : this.#locator.addressOf(member);
   }
 
   /** Resolves to null if no leader is known, or it does not answer. */
@@ -193,8 +199,7 @@ class Autopilot implements NodeService {
   ): Promise<(AddedAnswer & Pick<Introduction, 'config'>) | null> {
     const { core, electionTimeoutMs, id, introduce, runtime } = this.#deps;
     if (core.leader === id) return { ...this.#answer(request), config: core.config };
-    const leader = core.config.members.find((member) => member.id === core.leader);
-    const address = leader === undefined ? null : this.#locator.addressOf(leader);
+    const address = this.#leaderAddress;
     const limitMs = Math.max(1, Math.min(electionTimeoutMs, deadlineMs - runtime.now()));
     return address === null
       ? null
