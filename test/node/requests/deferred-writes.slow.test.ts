@@ -164,6 +164,21 @@ t.test('the take of a client that has gone gets nothing', async (t) => {
   t.equal(handled.length, 1);
 });
 
+t.test('behind a follower, it gets nothing once the leader has heard that its client has gone', async (t) => {
+  const { simulation, leader, bare, producer, handled, work } = await start(t);
+  const gone = bare(simulation.nodes.find((node) => node !== leader));
+  gone.wait();
+  await simulation.run(5);
+  const take = gone.send([QueueOp.take, 'q', null, 'w', null, true], DEFERRABLE);
+  await simulation.run(10);
+  t.equal(take(), undefined);
+  gone.leave();
+  await simulation.run(CONDITIONS.maxDelayMs);
+  void producer.queue('q').push(simulation.nowMs);
+  await work('a');
+  t.equal(handled.length, 1);
+});
+
 t.test('another command waits for the next write, and stays before it', async (t) => {
   const { simulation, leader, bare } = await start(t);
   const { send } = bare();
