@@ -24,6 +24,7 @@ const LEASE_ENDED = Buffer.from('the lease ended: the worker died, or was too sl
 const TOO_LONG = Buffer.from('the job took longer than its time limit');
 const GIVEN_BACK = Buffer.from('its worker gave it back');
 const NO_RUNS_LEFT = Buffer.from('maxRuns allows no further run: ');
+const LOWERED = Buffer.from('it was lowered while the job waited');
 /** The longest pause after a batch has failed. Most of its jobs have done nothing wrong. */
 const BATCH_PAUSE_MS = 1000;
 
@@ -310,7 +311,7 @@ export class JobMoves {
     const { attempts, level, runCounts } = this.#jobs;
     job.extras.lateToken = 0;
     job.extras.write();
-    if (job.state === State.failed && !how.isUnstarted && runCounts.areUsedUp(job)) return null;
+    if (job.state === State.failed && this.#staysFailed(job, how)) return null;
     if (attempts.lastOutcome(job) === 'lost' && job.tries > 0) {
       this.#refund(job);
       if (level >= QueueLevel.runs) runCounts.noteInterruption(job);
@@ -325,6 +326,12 @@ export class JobMoves {
     }
     if (how.isPostponed) return this.#postpone(job, nowMs, how);
     return this.#requeue(job, nowMs, how.delayMs) ? how.delayMs : null;
+  }
+
+  /** A late `giveBack` returns a job's last run only if that never started, and no `onFailed` can have acted on the failure. */
+  #staysFailed(job: JobCursor, { isUnstarted }: GiveBack): boolean {
+    const { notices, runCounts } = this.#jobs;
+    return runCounts.areUsedUp(job) && !(isUnstarted && notices.isUnseen(job.key));
   }
 
   /** Whether a plain push has taken the key of this failing job. It cannot wait again, and nothing has replaced it. */
@@ -443,6 +450,14 @@ export class JobMoves {
     if (level < QueueLevel.runs) return true;
     runCounts.noteInterruption(job);
     return runCounts.add(job, JobRuns.crashes, 1) >= SUSPICIOUS_CRASHES;
+  }
+
+  /** Fails a waiting job that has had all its runs, because `maxRuns` was lowered after the last one. */
+  failUsedUp(job: JobCursor, nowMs: number): void {
+    job.queue.increment(Stat.failed);
+    this.#recordEnd(job, 'failed', nowMs);
+    if (job.extras.isStored) job.extras.note({ reason: NOTHING });
+    this.#bury(job, nowMs, Buffer.concat([NO_RUNS_LEFT, LOWERED]));
   }
 
   /** Makes a job that was just pushed one that has failed permanently, as it was in a backup. */

@@ -30,11 +30,15 @@ import type { QueueCommand } from './queue-command.ts';
 import { DEFAULTS, Head, State } from './queue-head.ts';
 
 const NIL = Uint8Array.of(0xc0);
+/** How many jobs without a run left one take moves to the failed ones. It must never change within a level. */
+const USED_UP_AT_ONCE = 1000;
 
 /** Carries out the commands of workers. Each method takes a cursor that points to the queue. */
 export class WorkerCommands {
   readonly #jobs: JobStore;
   readonly #moves: JobMoves;
+  /** How many jobs without a run left the present take has met. */
+  #usedUp = 0;
 
   constructor(jobs: JobStore, moves: JobMoves) {
     this.#jobs = jobs;
@@ -103,8 +107,9 @@ export class WorkerCommands {
     const start = out.position;
     writeWideArrayHeader(out, 0);
     let count = 0;
+    this.#usedUp = 0;
     for (let most = command.count.number; count < most && out.position - start < MAX_BATCH_BYTES; count++) {
-      if (!this.#readNext(job, command)) break;
+      if (!this.#readNext(job, command, meta.timeMs)) break;
       if (job.hasRecord) most = Math.min(most, largestTakeOf(job));
       if (count >= most) break;
       this.#lease(job, command, out, meta, true);
@@ -121,19 +126,24 @@ export class WorkerCommands {
 
   /** The same for a `take`. Only the library asks for details: the callers of other APIs share a gateway's session. */
   leaseOne(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
-    if (!this.#readNext(job, command)) return false;
+    this.#usedUp = 0;
+    if (!this.#readNext(job, command, meta.timeMs)) return false;
     this.#lease(job, command, out, meta, command.asksForDetails || command.worker.isGiven);
     if (command.asksForDetails) this.#jobs.holders.add(job.key.queue, meta.revision, 1);
     if (command.worker.isGiven || job.leaseBeganMs !== meta.timeMs) this.#noteTake(command, meta, 1);
     return true;
   }
 
-  /** A take that was sent in advance may be from a worker that has frozen since. No job may fail permanently because of that. */
-  #readNext(job: JobCursor, { inAdvance }: QueueCommand): boolean {
-    if (!this.#moves.readNext(job)) return false;
-    return (
-      inAdvance.number !== 1 || (job.tries + 1 < maxTriesOf(job) && !this.#jobs.runCounts.areUsedUp(job, 1))
-    );
+  /** Reads the next job for a take, and fails those before it that have no run left. Returns false if it gets none. */
+  #readNext(job: JobCursor, { inAdvance }: QueueCommand, nowMs: number): boolean {
+    const { runCounts } = this.#jobs;
+    for (; this.#usedUp < USED_UP_AT_ONCE && this.#moves.readNext(job); this.#usedUp++) {
+      // A take that was sent in advance may be from a worker that has frozen since. No job may fail permanently because of that.
+      if (!runCounts.areUsedUp(job))
+        return inAdvance.number !== 1 || (job.tries + 1 < maxTriesOf(job) && !runCounts.areUsedUp(job, 1));
+      this.#moves.failUsedUp(job, nowMs);
+    }
+    return false;
   }
 
   #noteTake({ worker }: QueueCommand, meta: ChangeMeta, count: number): void {

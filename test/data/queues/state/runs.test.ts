@@ -183,3 +183,51 @@ t.test('a take in advance gets no last attempt and no last run', async (t) => {
     t.strictSame(q.drain(), ['precious']);
   }
 });
+
+t.test('a last run that is given back late does not start after its failure was reported', async (t) => {
+  for (const last of [{ maxRuns: 1 }, { maxRuns: 1, key: 'k' }])
+    for (const notice of ['unseen', 'claimed', 'confirmed', 'expired']) {
+      const q = queueWith();
+      const id = q.add('order', last);
+      const job = q.takeAs('w')[0]!;
+      q.pass(30_000);
+      if (notice !== 'unseen') q.send(Queues.takeFailed, { count: 1 });
+      if (notice === 'confirmed') q.send(Queues.ackFailed, { values: [id, q.revision] });
+      if (notice === 'expired') q.pass(30_000);
+      q.report(Queues.giveBack, job, { unstarted: true });
+      t.equal(q.inspect(id).state, notice === 'unseen' ? 'waiting' : 'failed', notice);
+      await q.carryOut(Queues.retry);
+      t.strictSame(q.drain(), ['order']);
+    }
+});
+
+t.test('a lower maxRuns also holds for the jobs that wait', async (t) => {
+  for (const options of [{}, { key: 'k' }, { group: 'g' }, { priority: 5 }])
+    for (const end of ['fail', 'postpone', 'crash']) {
+      const q = queueWith();
+      const id = q.add('has run', options);
+      if (end === 'postpone') postpone(q);
+      else if (end === 'fail') q.report(Queues.fail, q.take()!, { reason: 'no' });
+      else q.takeAs('w');
+      q.pass(30_000);
+      q.add('new');
+      q.withQueue({ maxRuns: 1 });
+      t.strictSame([q.drain(), q.counts, q.outcomes(id).length], [['new'], [0, 0, 0, 1], 1], end);
+      t.match(q.send(Queues.takeFailed, { count: 9 }), { jobs: [{ id, reason: /maxRuns.*lowered/ }] });
+      await q.carryOut(Queues.retry);
+      t.strictSame(q.drain(), ['has run']);
+    }
+});
+
+t.test('one take fails a bounded number of them', async (t) => {
+  const q = queueWith();
+  for (let i = 0; i < 1001; i++) {
+    q.add(i);
+    q.report(Queues.fail, q.take()!, { reason: 'no' });
+  }
+  q.add('new');
+  q.withQueue({ maxRuns: 1 });
+  while (q.counts[1]! > 0) q.pass(1000);
+  t.strictSame([q.takeAs('w', 5), q.counts], [[], [2, 0, 0, 1000]]);
+  t.strictSame(q.drain(), ['new']);
+});

@@ -51,6 +51,11 @@ export class FailureNotices {
     this.#timers.add(key, untilMs);
   }
 
+  /** Whether the notice of a job still waits for its first claim. */
+  isUnseen(key: JobKey): boolean {
+    return this.#unreported.find(key.bytes, JOB_AT, KEY_END) && this.#firstTokenOf(key) === 0;
+  }
+
   isClaimed({ bytes }: JobKey): boolean {
     return this.#claimed.count > 0 && this.#claimed.find(bytes, JOB_AT, KEY_END);
   }

@@ -130,8 +130,8 @@ export class QueueForecast {
     const rankedId = group === null ? 0 : jobs.groups.firstRanked(group, jobs.tables.waiting);
     job.key.id = rankedId || job.queue.get(Head.first);
     if (!(rankedId === 0 ? jobs.readNext(job, State.waiting) : jobs.read(job, State.waiting))) return;
-    // A postponed job may let another go first.
-    if (jobs.runCounts.get(job, JobRuns.behindId) > 0) return;
+    // A postponed job may let another go first, and one without a run left is not taken.
+    if (jobs.runCounts.get(job, JobRuns.behindId) > 0 || jobs.runCounts.areUsedUp(job)) return;
     this.#find(jobs.tables.taken);
     if (jobs.timeLimitMsOf(job) === 0)
       jobs.timers.readNew(job.key, this.#runTime, leaseMs.number || job.queue.get(Head.leaseMs));
