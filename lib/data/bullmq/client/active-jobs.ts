@@ -9,7 +9,7 @@ const MAX_JOBS = 100_000;
 type GiveBack = (id: string, token: string, isUnseen: boolean) => Promise<unknown>;
 
 /**
- * The jobs of a BullMQ worker whose client belongs to the program, so that it ends with that client or its node as the
+ * The jobs of a BullMQ worker. If its client belongs to the program, it ends with that client or its node as the
  * package's own workers do.
  */
 export class ActiveJobs implements ClosableWorker {
@@ -22,6 +22,7 @@ export class ActiveJobs implements ClosableWorker {
   /** Takes and reports that are under way. */
   #calls = 0;
   #stoppedMs = Infinity;
+  #hasHandler = false;
 
   constructor(calls: Partial<PartCalls>, giveBack: GiveBack) {
     this.#giveBack = giveBack;
@@ -31,6 +32,11 @@ export class ActiveJobs implements ClosableWorker {
   /** Whether the worker was stopped so long ago that the nodes of other replicas no longer wait for it. */
   get isLeftBehind(): boolean {
     return systemRuntime.now() - this.#stoppedMs >= AWAITED_MS;
+  }
+
+  /** Whether this job was given to a handler that has ended. Of jobs that are taken by hand, nothing is known. */
+  isOver(id: string): boolean {
+    return this.#hasHandler && !this.#running.has(id);
   }
 
   /** Notes a job that has come. Returns false if it must not start, and is given back. */
@@ -43,6 +49,7 @@ export class ActiveJobs implements ClosableWorker {
   /** Notes a job whose handler runs. */
   keep(id: string, token: string): void {
     const running = this.#running;
+    this.#hasHandler = true;
     if (running.set(id, token).size > MAX_JOBS) running.delete(running.keys().next().value!);
   }
 

@@ -111,7 +111,7 @@ export class WorkerCalls extends QueueReads {
       this.send('giveBack', id, token, true).catch((error: unknown) => this.report(error));
     });
     this.#forgetExit = role === 'worker' ? atExit(() => connection.sendAtExit()) : undefined;
-    const calls = role === 'worker' ? connection.givenCalls : undefined;
+    const calls = role === 'worker' ? (connection.givenCalls ?? {}) : undefined;
     this.#active =
       calls &&
       new ActiveJobs(calls, (id, token, isUnseen) =>
@@ -472,12 +472,21 @@ export class WorkerCalls extends QueueReads {
   /**
    * Sends a progress report or a log line. Handlers often do not await these, and a rejection would end the process. So in a
    * worker, trouble of the cluster goes to its `error` event. One that had to wait may find its job gone, which is no error.
+   * So may one that comes after its handler has ended. A running handler is told, as with Redis, because that may be what stops it.
    */
   async #note<Name extends 'setProgress' | 'log'>(name: Name, inputs: Inputs<Name>): Promise<number> {
     try {
-      return await this.send(name, ...inputs());
+      const given = inputs();
+      const code = await this.send(name, ...given);
+      return code < 0 && this.#active?.isOver((given as unknown as [string])[0]) === true ? 0 : code;
     } catch (first) {
-      if (this.role !== 'worker' || isOfJob(first)) throw first;
+      if (this.role !== 'worker') throw first;
+      if (isTooLarge(first))
+        warnOnce(
+          'CORDWOOD_JOB_PROGRESS',
+          `a progress report or log line in ${this.qualifiedName} is too large, and was not stored: ${(first as Error).message}`,
+        );
+      else if (isOfJob(first)) throw first;
       try {
         return Math.max(0, await this.#repeat(name, inputs, first));
       } catch (error) {

@@ -2,13 +2,14 @@ import { performance } from 'node:perf_hooks';
 import { Status } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { QueueLevel } from '../levels.ts';
-import { QueueOp } from '../operations.ts';
+import { QueueOp, Queues } from '../operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
 import { refusalOf } from '../../../client/calls/check-call.ts';
 import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
+import { withFaultOf } from '../../../client/whose-fault.ts';
 import { isListenedTo } from '../../../util/is-listened-to.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import type { Cancellations } from './cancellations.ts';
@@ -493,6 +494,7 @@ const RESULT_WANTED = -1;
 /** Decodes an answer that is a number or nil. */
 function decodeNumber(status: number, bytes: Uint8Array, start: number, end: number): number | null {
   if (status === Status.empty) return RESULT_WANTED;
-  if (status !== Status.ok) throw machineError(status, bytes, start, end);
+  // Of a worker's reports, only an `ack` with a result can meet a limit.
+  if (status !== Status.ok) throw withFaultOf(Queues.ack, machineError(status, bytes, start, end));
   return decodeOrKeep(bytes, start, end) as number | null;
 }

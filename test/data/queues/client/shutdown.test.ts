@@ -1,10 +1,11 @@
 // What a deployment does to jobs and calls, in virtual time.
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Queue, Worker } from 'bullmq';
+import { type Job, Queue, Worker } from 'bullmq';
 import t from 'tap';
 import { Client } from '../../../../lib/client/index.ts';
 import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
+import { JobStore } from '../../../../lib/data/queues/state/job-store.ts';
 import { loadRest } from '../../../../lib/server/http/gateway/http-gateway.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';
 
@@ -214,4 +215,51 @@ t.test('a paused BullMQ worker reports a long job after an outage', async (t) =>
     await deployment.until('the close of the worker', () => isClosed, 30_000);
   });
   t.ok(isCompleted);
+});
+
+t.test('reports of a BullMQ job reject only to tell a running handler that its job is gone', async (t) => {
+  const errors: unknown[] = [];
+  const outcomes: Record<string, string[]> = {};
+  const report = async (job: Job, progress = ''): Promise<void> => {
+    const results = await Promise.allSettled([job.updateProgress(progress), job.log('line')]);
+    outcomes[job.name] = results.map(({ status }) => status);
+  };
+  await simulated(async (client, _app, { addresses }) => {
+    const warnings = t.capture(process, 'emitWarning');
+    const queue = new Queue('q', { connection: client }, backend);
+    for (const name of ['late', 'large', 'removed']) await queue.add(name, null, { removeOnComplete: true });
+    const handle = async (job: Job): Promise<void> => {
+      if (job.name === 'late') void sleep(500).then(() => report(job));
+      else if (job.name === 'large') await report(job, 'x'.repeat(13 << 20));
+      else await queue.obliterate({ force: true }).then(() => report(job));
+    };
+    const worker = new Worker('q', handle, { connection: { addresses } } as never, backend);
+    worker.on('error', (error) => errors.push(error));
+    await sleep(3000);
+    await Promise.all([worker.close(), queue.close()]);
+    warnings.restore();
+    t.match(warnings(), { length: 1, 0: { args: [/too large/, { code: 'CORDWOOD_JOB_PROGRESS' }] } });
+  });
+  const harmless = ['fulfilled', 'fulfilled'];
+  t.strictSame(outcomes, { late: harmless, large: harmless, removed: ['rejected', 'rejected'] });
+  t.match(errors[0], { code: 'TOO_LARGE' });
+});
+
+t.test('the limit on the size of all queues costs no attempt, whichever call meets it', async (t) => {
+  const jobs = await simulated(async (client) => {
+    const queue = client.queue('q');
+    const ids = await queue.pushMany(['push', 'setGroup', 'finish'], { maxTries: 1, backoffMs: 60_000 });
+    await sleep(1000);
+    t.capture(JobStore.prototype, 'hasRoomFor', () => false);
+    void queue.work(
+      (job) => {
+        if (job.value === 'push') return queue.push(0);
+        return job.value === 'finish' ? job.finish('result') : queue.setGroup('g', { maxTaken: 1 });
+      },
+      { onError: ignore },
+    );
+    await sleep(2000);
+    return Promise.all(ids.map((id) => queue.inspect(id)));
+  });
+  for (const job of jobs) t.match(job, { state: 'delayed', tries: 0, attempts: [{ reason: /4 GiB/ }] });
 });
