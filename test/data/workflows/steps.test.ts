@@ -205,6 +205,7 @@ t.test('events are kept until their wait, in order, and each comes once', async 
     [1, 2, 3, 4].map((value) => ({ name: 'item', value })),
   );
   working(t, flow);
+  await parked(flow);
   await clock.advance(DAY_MS + 1000);
   for (let item = 5; item < 60; item++) await flow.send('c', 'item', item);
   await flow.send('c', 'stop');
