@@ -302,8 +302,6 @@ export interface ShortPages {
   /** Whether they are half of its files or more. */
   readonly areMost: boolean;
   readonly areAllMissing: boolean;
-  /** An empty file is how an operator gives up a missing one. */
-  readonly areAllEmpty: boolean;
   readonly reason: string;
 }
 

@@ -26,12 +26,17 @@ export function amendmentsOf({ firstLoss: index, refused }: Trial): Amendment[] 
   }));
 }
 
-export function showDropped({ dropped, firstLoss, obstacle }: Trial): void {
-  if (obstacle !== null)
-    printLine(
-      `NOT LISTED: the log cannot be replayed here: ${oneLine(obstacle)}. If you go on, the new nodes drop each command in it ` +
-        'that needs a damaged page, and log its entry.',
-    );
+/** Says that the trial could make no list, if that is so. */
+export function showObstacle({ dropsUnreadable, obstacle }: Trial, print: (line: string) => void): void {
+  if (obstacle === null) return;
+  const effect =
+    dropsUnreadable === true
+      ? 'the new nodes drop each command in it that needs a damaged page, and log its entry'
+      : 'commands that depend on the lost entries may fail';
+  print(`NOT LISTED: the log cannot be replayed here: ${oneLine(obstacle)}. If you go on, ${effect}.`);
+}
+
+export function showDropped({ dropped, firstLoss }: Trial): void {
   for (const command of dropped.slice(0, MAX_SHOWN))
     printLine(oneLine(describe(command).slice(0, MAX_LINE_CHARS)));
   if (dropped.length > 0)

@@ -23,7 +23,7 @@ import { builtInMachine } from '../built-in/machine.ts';
 import { ANSWERS_DIRECTORY } from '../log/directory-layout.ts';
 import { SavedStates } from '../log/directory/saved-states.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
-import { amendmentsOf, asJson, listOf, showDropped } from './dropped-commands.ts';
+import { amendmentsOf, asJson, listOf, showDropped, showObstacle } from './dropped-commands.ts';
 import { GIVE_MACHINE, importMachine, ownPartsIn } from './past-machine.ts';
 import { type Trial, tryReplay } from './trial-replay.ts';
 import { describeDoubt, describeLost, standInsFor } from './lost-entries.ts';
@@ -96,6 +96,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
     const cluster = clusterOf(plan, options);
     if (cluster !== null) checkPausable(cluster, plan.config);
     if (options.json !== true || options.dryRun === true) show(plan, lacking, withJournals, cluster, options);
+    else showObstacle(plan.trial, printError);
     const { names: lostData } = lacking.get(plan.ranked[0]!)!;
     if (plan.quorumLeft && !plan.isBlocked && options.force !== true) {
       const isIntact = plan.ranked.every((one) => one.damagedPageFiles + one.lostPlaces === 0);
@@ -136,7 +137,10 @@ async function machineOf(
   const machine = options.machine === undefined ? builtInMachine() : await importMachine(options.machine);
   const isOwn =
     ownPartsIn(config?.features ?? []).length > 0 || disk.exists(`${report.path}/${ANSWERS_DIRECTORY}`);
-  if ((identity.machine ?? machine.name) !== machine.name || (isOwn && options.machine === undefined))
+  const isOther = (identity.machine ?? machine.name) !== machine.name;
+  if (isOther && options.machine !== undefined)
+    throw new UsageError(`--machine is "${machine.name}", but ${report.path} holds the data of "${identity.machine}"`);
+  if (isOther || (isOwn && options.machine === undefined))
     throw new CordwoodError('INCOMPATIBLE_VERSION', `it needs your own code. ${GIVE_MACHINE}`);
   return machine;
 }
@@ -147,7 +151,7 @@ function clusterOf(plan: TriedPlan, options: RecoverOptions): NewCluster | null 
   if (dryRun === true && (cluster === undefined || data === undefined)) return null;
   const { identity, lastTerm, lastIndex } = plan.ranked[0]!;
   // Hosts that write different first entries, as with and without --machine, must not form one cluster.
-  const { firstLoss, refused } = plan.trial;
+  const { dropsUnreadable, firstLoss, refused } = plan.trial;
   const losses = firstLoss < Infinity ? [JSON.stringify([firstLoss, refused])] : [];
   return planCluster(options, [
     'recover',
@@ -155,6 +159,7 @@ function clusterOf(plan: TriedPlan, options: RecoverOptions): NewCluster | null 
     identity.incarnation,
     `${lastTerm}/${lastIndex}`,
     ...losses,
+    ...(dropsUnreadable === true ? ['not listed'] : []),
   ]);
 }
 
@@ -179,12 +184,13 @@ async function carryOut(
 ): Promise<void> {
   const best = plan.ranked[0]!;
   const { term, config, trial } = plan;
-  const restoration = cluster.restoration | (trial.firstLoss < Infinity ? Restoration.lostEntries : 0);
+  const { dropsUnreadable = false, firstLoss } = trial;
+  const restoration = cluster.restoration | (dropsUnreadable || firstLoss < Infinity ? Restoration.lostEntries : 0);
   const successor = {
     ...cluster,
     restoration,
     amendments: amendmentsOf(trial),
-    dropsUnreadable: trial.obstacle !== null,
+    dropsUnreadable,
   };
   // Everything in the log is kept, even entries that may not have been committed. These define the members from now on.
   const added = firstEntries(successor, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
@@ -286,6 +292,7 @@ function show(
       'All other entries are kept. Later commands run without the lost ones, so those that depended on them may have ' +
         'other results than their clients were told. A continuous backup may lose less.',
     );
+  showObstacle(plan.trial, printLine);
   showDropped(plan.trial);
   if (plan.healsItself && plan.trial.blockedAt === Infinity && !plan.quorumLeft)
     printLine('No recovery is needed: a start repairs these logs.');

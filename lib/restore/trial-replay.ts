@@ -3,6 +3,7 @@ import { messageOf } from '../../protocol/errors.ts';
 import type { LoggedCommand } from '../../protocol/peer/peer-repair.ts';
 import { recordsIn } from '../../protocol/record.ts';
 import type { BadPage } from '../bytes/paging/bad-pages.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
 import type { Index } from '../core/types.ts';
 import type { SalvagedLog } from '../log/directory/salvage-log.ts';
 import type { Disk } from '../log/disk/disk.ts';
@@ -45,6 +46,8 @@ export interface Trial {
   readonly dropped: readonly DroppedCommand[];
   /** Why the log could not be replayed, so that these lists are empty; null if it was. */
   readonly obstacle: string | null;
+  /** Whether the new nodes are left to drop the commands that need lost pages, because of that obstacle. */
+  readonly dropsUnreadable?: boolean;
 }
 
 /** Replays the log of a stopped node in memory, to find the commands that a recovery drops. */
@@ -68,7 +71,9 @@ export async function tryReplay(
       if (trial !== null) return trial;
     }
   } catch (error) {
-    return { ...nothing, obstacle: messageOf(error) };
+    // A read that may succeed next time is no reason to give up the list.
+    if (error instanceof UsageError || (error instanceof Error && 'syscall' in error)) throw error;
+    return { ...nothing, obstacle: messageOf(error), dropsUnreadable: log.lostPlaces > 0 };
   }
 }
 

@@ -53,12 +53,10 @@ export function findShortPages(
   files: readonly NamedPageFile[],
 ): ShortPages | null {
   const numbers: number[] = [];
-  let [missing, refused, empty] = [0, 0, 0];
+  let [missing, refused] = [0, 0];
   for (const { number, bytes } of files) {
     try {
-      const size = sizeOfFile(disk, pageFilePath(dataPath, number));
-      if (size >= bytes) continue;
-      if (size === 0) empty++;
+      if (sizeOfFile(disk, pageFilePath(dataPath, number)) >= bytes) continue;
     } catch (error) {
       if (diskErrorCode(error) === 'ENOENT') missing++;
       else if (!isLoss(error) || ++refused >= files.length / 2) throw error;
@@ -71,7 +69,6 @@ export function findShortPages(
   return {
     numbers,
     areMost: numbers.length >= files.length / 2,
-    areAllEmpty: empty === numbers.length,
     areAllMissing: missing === files.length,
     reason: `${pageFilePath(dataPath, numbers[0]!)} ${what}${more}`,
   };

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../core/types.ts';
+import type { EntryId, NodeId } from '../../core/types.ts';
 import { LOG_DIRECTORY, PAGES_GONE_FILE } from '../directory-layout.ts';
 import type { LogDamage } from '../log-store.ts';
 import { type AgeMark, ageMarkPath } from './age-mark.ts';
@@ -17,13 +17,15 @@ export interface FoundFiles {
   readonly votes: VoteFile | string;
   readonly isJournal: boolean;
   readonly mark: AgeMark | null;
+  /** See `LogRemains.lastSeen`: a damaged log has come further than its readable beginning. */
+  readonly lastSeen?: EntryId | undefined;
 }
 
 const PUT_BACK = 'Put back the files that belong together, and start the node again';
 
 /** Checks that the other files have come as far as their mark says. Without `log`, null is certain, and damage is not. */
 export function checkAge(
-  { isJournal, mark, path, snapshots, votes }: FoundFiles,
+  { isJournal, lastSeen, mark, path, snapshots, votes }: FoundFiles,
   log?: Pick<RecoveredLog, 'hardState' | 'image'>,
 ): LogDamage | null {
   const { note = null, state = null } = typeof votes === 'string' ? {} : votes;
@@ -31,7 +33,7 @@ export function checkAge(
   const isHealing = state !== null && state.quarantine !== null && !isLossOfVotes(state.quarantine);
   if (mark === null || (isHealing && !isJournal)) return null;
   const term = Math.max(state?.hardState.term ?? 0, log?.hardState.term ?? 0);
-  const index = Math.max(note?.index ?? 0, snapshots.latest?.meta.index ?? 0, log?.image.lastIndex ?? 0);
+  const index = Math.max(note?.index ?? 0, snapshots.latest?.meta.index ?? 0, log?.image.lastIndex ?? 0, lastSeen?.index ?? 0);
   if (mark.term <= term && mark.index <= index) return null;
   const file = ageMarkPath(path, isJournal);
   const reason =

@@ -352,7 +352,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       () => this.transport.close(),
       // A state that may be wrong must not replace the entries from which the next start could compute the right one.
       () =>
-        this.failure === null && !this.answers.isInDoubt
+        this.failure === null && !this.answers.isInDoubt && !fileWatch.isDirectoryLost
           ? this.snapshots.takeLast(fileWatch.needsSnapshot)
           : undefined,
       ...(checksFiles ? [() => this.#checkLastFiles()] : []),

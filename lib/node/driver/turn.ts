@@ -155,9 +155,9 @@ export class Turn implements TurnSteps {
     this.#driver.reclaimer.turn(now);
     health.paging(isBehind, pager.slowReadMs);
     health.applying(applier.applied, core.commitIndex, now);
-    const { isWrong } = this.#driver.answers;
-    health.successors = isWrong ? votersWithState(this.#driver) : pageRepair.successors;
-    health.isRepairing = pageRepair.isOutOfService || isWrong || health.successors.length > 0;
+    const isUnfit = this.#driver.answers.isWrong || this.#driver.fileWatch.isOverdue;
+    health.successors = isUnfit ? votersWithState(this.#driver) : pageRepair.successors;
+    health.isRepairing = pageRepair.isOutOfService || isUnfit || health.successors.length > 0;
   }
 
   /** Applies what is committed, and answers the reads that waited for it. */

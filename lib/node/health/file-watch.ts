@@ -37,6 +37,7 @@ export class FileWatch {
   #reported = new Set<string>();
   #running: { readonly sinceMs: number; readonly done: Promise<void> } | null = null;
   #lost: Error | null = null;
+  #missedSinceMs = 0;
   #pauses = 0;
   #cancel: (() => void) | null = null;
   #isLeaving = false;
@@ -62,6 +63,17 @@ export class FileWatch {
     if (missed.length === 0 || missed.some(({ coveredBy = 0 }) => coveredBy > this.#deps.core.lastIndex))
       return null;
     return `${describe(missed)}, and this node has not saved its data again yet`;
+  }
+
+  /** Whether the refusal has lasted so long that another node should lead. */
+  get isOverdue(): boolean {
+    if (this.refusal === null) return false;
+    return this.#deps.runtime.now() - this.#missedSinceMs >= this.#deps.electionTimeoutMs;
+  }
+
+  /** Whether the path may lead to another directory by now, so that nothing may be written there. */
+  get isDirectoryLost(): boolean {
+    return this.#lost !== null;
   }
 
   /** After the last check: why the next start will not find all data; null if it will. */
@@ -162,6 +174,7 @@ export class FileWatch {
     const { gone, rewritten } = await log.checkFiles(Math.min(core.commitIndex, core.durableIndex), allPages);
     for (const file of [...small.rewritten, ...rewritten])
       logger.error({ code: 'FILES_MISSING', file }, 'a file was gone or damaged, and has been written again');
+    if (this.#missed().length === 0) this.#missedSinceMs = this.#deps.runtime.now();
     this.#gone = [
       ...gone,
       ...small.gone.map((file) => ({ file, offset: 0, reason: 'it cannot be written' })),
@@ -171,6 +184,7 @@ export class FileWatch {
       file.endsWith('.snap') ? `${file} ${log.snapshots.commits}` : file;
     const news = gone.filter((damage) => !this.#reported.has(keyOf(damage)));
     this.#reported = new Set(gone.map(keyOf));
+    if (news.length > 0) logger.error({ code: 'FILES_MISSING' }, describe(news));
     for (const damage of news) this.#deps.onDamage(damage);
     // A service reports the failure of its own store, and that must not hide what this check has found.
     await services.checkFiles().catch(() => undefined);

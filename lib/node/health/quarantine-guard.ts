@@ -80,8 +80,8 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
   }
   if (alone) {
     const text =
-      'the log is damaged and no other node has a copy; `cordwood recover` saves all other entries and lists those that ' +
-      'are lost, and a backup may have those too';
+      'the log is damaged and no other node has a copy; if files were deleted or replaced, put them back; otherwise ' +
+      '`cordwood recover` saves all other entries and lists those that are lost, and a backup may have those too';
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   return where;

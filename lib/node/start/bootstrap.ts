@@ -1,3 +1,4 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { PageDevice } from '../../bytes/paging/page-device.ts';
@@ -189,7 +190,11 @@ async function assemble(
   // Its mark must be on the disk in any case: the list of peers is soon written again.
   const forgot = await forgotten(memory, log, id, bootstrap);
   const quarantine = lost ?? forgot;
-  await restoration.end(log);
+  await restoration.end(log).catch((error: unknown) => {
+    // The snapshot of a later version looks damaged, and a replica would give up its slot for that.
+    if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') mustKnowFeatures(known, resolved.features);
+    throw error;
+  });
   const { state } = restoration;
   const { effects } = state;
   const files = environment.answers;

@@ -7,6 +7,7 @@ import { importMachine } from '../../../lib/restore/past-machine.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import { copyAsKilled, fillStock, itemOf, saveInPages, wipe } from '../../node/support/damaged-directory.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
 import { CommandHost } from '../support/run-command.ts';
 
 const ADDRESS = '127.0.0.1:1';
@@ -95,6 +96,15 @@ await t.test('commands that need a lost page are listed, and all others are kept
   });
 });
 
+await t.test('a recovery that has dropped nothing lets no node drop a command later', async (t) => {
+  const old = await killedAfter(t, fillStock, (client) => client.map('stock').put(itemOf(150), 'sold'));
+  t.match(await recover(old, '--force', '--reuse-ids'), { code: 0 });
+  wipe(`${old}.new/pages`, `${itemOf(150)}!`, 12_000);
+  await withNode(`${old}.new`, (_, node) =>
+    until('the node waits', () => JSON.stringify(node.explain()).includes('may have been acknowledged')),
+  );
+});
+
 await t.test('a finished job whose body is damaged costs no command', async (t) => {
   const old = await killedAfter(
     t,
@@ -161,7 +171,8 @@ for (const isGiven of [true, false])
       await importMachine(file),
     );
     wipe(`${old}/pages`, `${itemOf(150)}!`, 12_000);
-    t.match(await recover(old, ...(isGiven ? ['--machine', file] : ['--force'])), {
+    if (!isGiven) t.match(await recover(old, '--json'), { code: 1, stderr: /NOT LISTED.*--machine/ });
+    t.match(await recover(old, ...(isGiven ? ['--machine', file] : ['--force', '--reuse-ids'])), {
       code: 0,
       stdout: isGiven ? 'In all, 2 commands' : /NOT LISTED.*--machine/,
     });

@@ -1,8 +1,10 @@
 import t from 'tap';
 import type { EntryId } from '../../../lib/core/types.ts';
+import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { OpenedLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import type { MendingProgress } from '../../../lib/log/log-store.ts';
+import { ageMarkPath, writeAgeMark } from '../../../lib/log/recovery/age-mark.ts';
 import { copyOfOffer, EntryCopies } from '../../../lib/log/repair/entry-copies.ts';
 import { salvageEntries } from '../../../lib/log/repair/salvage-entries.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
@@ -48,6 +50,26 @@ t.test('entries that a lost block had replaced do not come back', async (t) => {
   const { recovery, entries } = ask(hurt, peer, 3);
   t.equal(entries, 4);
   t.equal(show({ ...hurt, recovery: recovery! }), show(peer));
+});
+
+t.test('after a power cut, a damaged log is not taken for an older copy', async (t) => {
+  const disk = new MemoryDisk();
+  const { engine } = open(disk, 1, roomy);
+  const writes = [run(1, 1, 2), run(1, 3, 4), run(1, 5, 6), run(1, 7, 8)];
+  const votes = writes.map((entries, i) => {
+    engine.write([writeOf(i, entries, i === 0 ? { term: 3, vote: 0 } : null)]);
+    engine.sync();
+    return disk.content('/d/vote');
+  });
+  disk.kill();
+  // Neither the mark nor the vote file's note is synced, so only the mark may have survived.
+  replaceSmallFile(disk, '/d', 'vote', votes[0]!);
+  disk.mkdir('/d/pages');
+  writeAgeMark(disk, ageMarkPath('/d'), { owner: 7, term: 3, index: 8 });
+  disk.corrupt(SEGMENT, engine.image.current.offsetOf(3) + 16, 0xff);
+  const hurt = open(disk, 2, roomy);
+  t.notOk(hurt.recovery.isOutdated);
+  t.equal(ask(hurt, logOf(writes), 2, { index: 8, term: 1 }).recovery?.lastIndex, 8);
 });
 
 t.test('a record inside a value is not taken for an entry', async (t) => {

@@ -8,6 +8,7 @@ import { silent } from '../../../lib/util/logger.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
+import { copyAsKilled, fillStock, itemOf, saveInPages } from '../support/damaged-directory.ts';
 
 async function singleNode(t: Test) {
   const dataDir = `${testDir(t)}/data`;
@@ -63,6 +64,42 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
     t.match(node.failure, { code: 'LOG_FAILED' });
     t.notOk(fs.existsSync(dataDir));
   });
+});
+
+t.test('a stop writes no snapshot into a directory that has taken the place of its own', async (t) => {
+  const { dataDir, use } = await singleNode(t);
+  await use(async (client, node) => {
+    await fillStock(client);
+    await saveInPages(node);
+    await client.map('stock').put(itemOf(0), 'sold');
+    fs.renameSync(dataDir, `${dataDir}-moved`);
+    fs.cpSync(`${dataDir}-moved/pages`, `${dataDir}/pages`, { recursive: true });
+    fs.mkdirSync(`${dataDir}/snapshots`);
+    await node.close();
+    t.strictSame(fs.readdirSync(`${dataDir}/snapshots`), []);
+  });
+});
+
+t.test('page files that a copy has left empty are given up only on request', async (t) => {
+  const { dataDir, remove, use } = await singleNode(t);
+  await use(async (client, node) => {
+    await fillStock(client);
+    await saveInPages(node);
+    await client.admin.vacuum();
+    copyAsKilled(dataDir, `${dataDir}-copy`);
+  });
+  remove('');
+  fs.renameSync(`${dataDir}-copy`, dataDir);
+  for (const name of fs.readdirSync(`${dataDir}/pages`))
+    if (name.endsWith('.pages')) fs.truncateSync(`${dataDir}/pages/${name}`);
+  const start = (): Promise<unknown> => use((_, node) => node.ready());
+  const refusal = { code: 'LOG_DAMAGED', message: /pages-gone/ };
+  await t.rejects(start(), refusal);
+  fs.writeFileSync(`${dataDir}/damaged`, 'format 1\n9999\n');
+  await t.rejects(start(), refusal, 'known damage in another file is no excuse');
+  fs.writeFileSync(`${dataDir}/pages-gone`, '');
+  await t.resolves(start());
+  await t.resolves(start(), 'one request is enough');
 });
 
 t.test('a client warns of a cluster that has gone back in time, and not of a restart', async (t) => {

@@ -51,7 +51,7 @@ export function nameOf({ file, mishap, state, victims }: Case): string {
 const PAGED_SEEDS = 500_000_000;
 const REFUSALS = /^(LOG_DAMAGED|LOG_FAILED|SNAPSHOT_DAMAGED|WRONG_NODE|EACCES)$/;
 
-class ShopCluster {
+export class ShopCluster {
   readonly simulation: Simulation;
   readonly shop: Shop = new Shop();
   /** These may refuse to start, or stop by themselves. */

@@ -24,7 +24,7 @@ export const FILES: Readonly<Record<string, RegExp>> = {
 export type FileKind = string;
 
 /** `newer` keeps these files, and replaces the others with older ones. The journal stays: it has a history of its own. */
-export const MISHAPS = ['deleted', 'cut', 'older', 'newer', "another node's", 'unreadable'] as const;
+export const MISHAPS = ['deleted', 'cut', 'emptied', 'older', 'newer', "another node's", 'unreadable'] as const;
 export type MishapKind = (typeof MISHAPS)[number];
 
 const OF_JOURNAL = /^data\/(merged\/|journal-mark)/;
@@ -57,6 +57,7 @@ export class Mishap {
     for (const path of this.paths) {
       const own = before.get(path);
       if (kind === 'unreadable') this.#unreadable.add(path);
+      else if (kind === 'emptied') this.#put(path, new Uint8Array(0), isInPlace);
       else if (kind === 'cut') this.#put(path, own!.subarray(0, below(random, own!.length)), isInPlace);
       else this.#put(path, isCopied ? source.get(path) : undefined, isInPlace);
     }

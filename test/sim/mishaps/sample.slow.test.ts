@@ -17,6 +17,7 @@ const CHOSEN: readonly (readonly [
   ['snapshots', 'newer', 'a single node', 'stopped', 4],
   ['vote', 'deleted', 'a single node', 'killed', 5],
   ['page files', 'cut', 'a single node', 'killed', 6],
+  ['page files', 'emptied', 'a single node', 'killed', 10],
   ['pages/', "another node's", 'all three', 'stopped', 7],
   ['pages/', 'newer', 'a single node', 'stopped', 8],
   ['pages/', 'newer', 'all three', 'killed', 37],

@@ -123,6 +123,8 @@ export async function recoverCrdts(
     store.append({ ticket: 0, hardState, resetTo, first: 0, last: 0, records: [] });
   }
   await store.setQuarantine(null);
+  // This lowers `journal-mark`. Otherwise the next start could take the shorter journal for an old copy.
+  await store.checkFiles(Infinity, false);
   return { damage: text, lastIndex: next };
 }
 

@@ -16,7 +16,7 @@ import { isDiskFull, lackedDescriptors } from '../../../log/disk/disk-error.ts';
 import type { LogEvents, LogStore } from '../../../log/log-store.ts';
 import { MERGED } from '../../../machine/features.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../operations.ts';
-import { encodeDrop, type CrdtView, replicaId } from '../state/index.ts';
+import { encodeDrop, type CrdtView, hasSeenNothing, replicaId } from '../state/index.ts';
 import { type Finding, info, problem, warning } from '../../../util/finding.ts';
 import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
@@ -106,7 +106,7 @@ class CrdtService implements NodeService {
   #inheritance: Inheritance | null = null;
   /** Lets the start of the node go on while the journal waits for room, or for a copy. */
   #onWaiting: () => void = () => undefined;
-  /** Whether a member has shown that its own journal is open. */
+  /** Whether a member has shown that its own journal is open, and not empty. */
   #hasMetCopy = false;
   readonly #closed = new AbortController();
 
@@ -154,7 +154,7 @@ class CrdtService implements NodeService {
     } else if (sync !== undefined) sync.handle(from, kind, bytes, start, end);
     else {
       // Another node has CRDT data. This one requests it once its journal is open.
-      this.#hasMetCopy = true;
+      this.#hasMetCopy ||= kind !== PeerKind.mergedQuestion || !hasSeenNothing(bytes.subarray(decodeMerged(bytes, start, end), end));
       this.#openSoon();
     }
   }
@@ -346,7 +346,7 @@ class CrdtService implements NodeService {
   }
 
   /**
-   * Resolves when a member has shown that it has a journal. Until then, a missing or damaged one is not replaced: the same
+   * Resolves when a member has shown that it has CRDT data. Until then, a missing or damaged one is not replaced: the same
    * may have happened on all nodes, and the files may come back.
    */
   async #awaitCopy(what: string): Promise<void> {

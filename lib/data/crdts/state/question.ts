@@ -4,7 +4,7 @@ import type { MergeState } from './merge-state.ts';
 import { readPosition, writePosition } from './position.ts';
 import { copyReplica, isReplicaAt, REPLICA_BYTES, type Replicas } from './replicas.ts';
 import type { ComparisonProgress } from './slice.ts';
-import { VersionVector, writeVector } from './version-vector.ts';
+import { isEmptyVector, VersionVector, writeVector } from './version-vector.ts';
 
 /*
  * A description of the data that a node has, from which another node can tell what it lacks:
@@ -46,6 +46,11 @@ export function writeQuestion(
   writePosition(out, progress?.from ?? null);
   if (progress !== null) out.bytes(progress.start);
   return out.take();
+}
+
+/** Whether the node that asks has never seen a change or a decision. */
+export function hasSeenNothing(question: Uint8Array): boolean {
+  return isEmptyVector(question, VECTOR_AT);
 }
 
 /** A decoded question. */

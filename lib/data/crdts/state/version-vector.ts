@@ -44,6 +44,10 @@ export class VersionVector {
   }
 }
 
+export function isEmptyVector(bytes: Uint8Array, at: number): boolean {
+  return bytes.subarray(at, at + HEADER_BYTES).every((byte) => byte === 0);
+}
+
 /** Writes what this node has. A retired replica is listed if any of its changes are missing, even if all are. */
 export function writeVector(out: ByteWriter, replicas: Replicas, decision: number): void {
   out.u64(decision);

@@ -216,6 +216,6 @@ export class LogRepair {
     return silent.length > 0
       ? `${what}. It waits for ${namedNodes(silent)}: start all members, with this version`
       : `${what}, and no other log has a good copy. If no leader is elected, stop all nodes and run cordwood recover with ` +
-          'all their directories: it keeps all other entries';
+          'all their directories: it keeps all other entries. If files were deleted or replaced, put them back instead';
   }
 }

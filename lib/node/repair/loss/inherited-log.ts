@@ -22,8 +22,8 @@ export class InheritedLog {
 
   /**
    * Whether the operator who made this cluster has given up the commands of the entry `index` that need `page`. That holds for
-   * the gaps of a backup, and for damage unless `Restoration.isSettled`. It never holds for a file that is missing or cut short.
-   * Null: ask again.
+   * the gaps of a backup, and for damage after a restoration without `isSettled`. It never holds for a file that is missing or
+   * cut short. Null: ask again.
    */
   isGivenUp(index: Index, page: BadPage): boolean | null {
     const { core } = this.#deps;
@@ -31,7 +31,7 @@ export class InheritedLog {
     const beginsTerm = (at: Index): boolean => at > index && core.termAt(at) !== core.termAt(at - 1);
     if (!isGap && !page.isCorrupt) return false;
     for (const { index: at } of core.state.configs.all().toReversed()) {
-      if (beginsTerm(at)) return true;
+      if (beginsTerm(at)) return isGap;
       const flags = beginsTerm(at - 1) ? this.#flagsOf(at - 1) : 0;
       if (flags === null) return null;
       if (flags !== 0 && flags !== Restoration.afterLoss)

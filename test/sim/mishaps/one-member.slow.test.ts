@@ -1,0 +1,44 @@
+// What the generated test does not ask of a member that has lost files.
+import t from 'tap';
+import { Random } from '../../../lib/core/random.ts';
+import { systemError } from '../../../lib/log/disk/disk-error.ts';
+import { ShopCluster } from './mishap-run.ts';
+import { Mishap } from './mishap.ts';
+
+t.test('a leader that cannot replace its files hands over', async (t) => {
+  const cluster = new ShopCluster(1, 3, undefined);
+  const { simulation } = cluster;
+  await cluster.day(new Random(1));
+  const leader = simulation.leader!;
+  cluster.victims = [leader];
+  cluster.expectDamage();
+  leader.storage.disk.onCall = ({ operation, path }) => {
+    if (operation === 'open' && path.includes('data/snapshots/')) throw systemError('EACCES', path);
+    return undefined;
+  };
+  await simulation.run(10_000);
+  t.match(JSON.stringify(leader.raft!.explain()), 'FILES_MISSING');
+  t.not(simulation.leader?.id, leader.id);
+  t.ok(await cluster.work(3));
+});
+
+t.test('an empty journal of another member does not replace a lost one', async (t) => {
+  const cluster = new ShopCluster(1, 3, undefined);
+  const { simulation } = cluster;
+  const random = new Random(1);
+  await cluster.day(random);
+  await cluster.stop(true);
+  cluster.victims = simulation.nodes;
+  const disks = simulation.nodes.map(({ storage }) => storage.disk);
+  const [mishap] = disks.map((disk) => new Mishap(disk, 'merged/', 'deleted', new Map(), random));
+  // As if the changes had not reached these two yet.
+  for (const disk of disks.slice(1)) disk.unlink('data/journal-mark');
+  await cluster.start();
+  await simulation.run(3000);
+  t.match(JSON.stringify(simulation.nodes[0]!.raft!.explain()), 'CRDTs wait');
+  await cluster.stop(true);
+  mishap!.undo(true);
+  await cluster.start();
+  await simulation.run(3000);
+  t.ok(await cluster.check(true));
+});
