@@ -40,6 +40,12 @@ export const IDENTITY_FILE = 'identity';
 const IDENTITY_VERSION = 1;
 /** Begins the format of directories whose cluster uses features. */
 const WITH_FEATURES = '2 ';
+/**
+ * The same from level 5 of the engine on. Versions up to 0.3.0 read the snapshot before they check the features. They would take
+ * it for damaged, and a replica would abandon its directory.
+ */
+const WITH_NEWER_SNAPSHOTS = '3 ';
+const isNewerEngine = (feature: string): boolean => Number(/^engine-level:(\d+)$/.exec(feature)?.[1]) >= 5;
 
 export function encodeIdentity(identity: Identity): Uint8Array {
   return encodeCheckedLine({ format: formatOf(identity), ...identity });
@@ -51,7 +57,7 @@ export function encodeIdentity(identity: Identity): Uint8Array {
  */
 function formatOf({ features = [] }: Identity): number | string {
   if (features.length === 0) return IDENTITY_VERSION;
-  return `${WITH_FEATURES}(the cluster uses ${features.join(', ')}: start this node with the version that the other nodes run)`;
+  return `${features.some(isNewerEngine) ? WITH_NEWER_SNAPSHOTS : WITH_FEATURES}(the cluster uses ${features.join(', ')}: start this node with the version that the other nodes run)`;
 }
 
 /** Decodes the output of `encodeIdentity`; throws `LOG_DAMAGED` or `INCOMPATIBLE_VERSION`. */
@@ -59,7 +65,8 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
   const value = decodeCheckedLine(bytes) as (Identity & { readonly format: unknown }) | undefined;
   if (value === undefined) throw new CordwoodError('LOG_DAMAGED', `${file} does not verify`);
   const { format } = value;
-  if (format !== IDENTITY_VERSION && !(typeof format === 'string' && format.startsWith(WITH_FEATURES))) {
+  const hasFeatures = [WITH_FEATURES, WITH_NEWER_SNAPSHOTS].some((start) => String(format).startsWith(start));
+  if (format !== IDENTITY_VERSION && !hasFeatures) {
     throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);
   }
   const { clusterId, nodeId, incarnation, members, createdMs, machine, joined, origin, parent, features } =

@@ -134,6 +134,15 @@ export class BlockedEntry {
     notices.turn(now, NOT_BLOCKED);
   }
 
+  /** Whether this node would let the entry pass once `members` have been removed. */
+  endsWithout(members: readonly NodeId[]): boolean {
+    const { index, obstacle, page } = this;
+    if (obstacle === null || page === null || obstacle.offset < 0) return false;
+    const unansweredThrough = this.#deps.answered.unansweredThrough(obstacle, members);
+    const known = { canSkip: obstacle.canSkip === true, unansweredThrough };
+    return verdictOf([known], this.#inherited.isGivenUp(index, page) === true) !== 'wait';
+  }
+
   get #notice(): OwnNotice {
     const { index, obstacle } = this;
     if (obstacle === null || index === Infinity) return NOT_BLOCKED;

@@ -1,6 +1,11 @@
 /*
  * A node with a bad page corrects it locally, or fetches it from a peer. If no member has it, whatever nobody was answered fails
  * alone. Otherwise the node waits for an operator. There is no further step: see docs/internals/paging.md, "Repair".
+ *
+ * 1. Correct: lib/bytes/paging/block-parity.ts, before a page counts as bad.
+ * 2. Fetch: heal/, in the order that this file decides.
+ * 3. Fail alone: loss/verdict.ts, from the notices that blocked-entry.ts exchanges. This cannot be taken back.
+ * 4. Wait: loss/ways-out.ts says what ends it.
  */
 
 export type RepairState =

@@ -377,7 +377,7 @@ export class PageRepair {
     if (!blocked.isStuck) return REPAIRING;
     const { index, membersDown, page } = blocked;
     if (this.state === 'needs an operator' || membersDown.length > 0)
-      return waysOut(index, page!, membersDown);
+      return waysOut(index, page!, membersDown, blocked.endsWithout(membersDown));
     const late = notices.peerBefore(index);
     const end =
       late === undefined

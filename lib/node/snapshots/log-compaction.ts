@@ -64,6 +64,11 @@ export class LogCompaction {
     const snapshot = log.snapshots.latest;
     if (snapshot === null) return;
     const isAll = which === 'all' || this.#postponed?.which === 'all' || this.#keepsForCopy;
+    // A rewind that is reading an older snapshot needs the entries after that one, so the next turn tries again.
+    if ((core.state.installing?.index ?? Infinity) < snapshot.meta.index) {
+      this.#postponed = { which: isAll ? 'all' : 'old', through: 0 };
+      return;
+    }
     const awaitsCopy = !space.low && this.#deps.pageRepair.awaitsCopy;
     // The newest snapshot may be a leader's that arrived while this node was writing its own, and may not be installed
     // yet. The entries that it covers beyond the commit index may still have another term here, and those that are not

@@ -55,6 +55,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   MEMORY_LOW: FREE_MEMORY,
   MEMORY_FULL: FREE_MEMORY,
   CATCHING_UP: WAIT,
+  ON_HOLD: () => ['Keep all members running. The message says what ends the hold.'],
   SNAPSHOT_FAILED: ({ node }) => [`Free up space on the disk of node ${node}, or do what the message says.`],
   SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or send less.`],
   ANSWERS_DIFFER: ({ node, about }) => [

@@ -3,6 +3,7 @@ import t from 'tap';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
+import { engineFeature } from '../../../lib/machine/features.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 t.test('version 0.1.0 refuses a directory that uses features, with an explanation', async (t) => {
@@ -25,6 +26,16 @@ t.test('version 0.1.0 refuses a directory that uses features, with an explanatio
   again.useFeatures([]);
   t.equal(formatOf(), 1);
   await again.close();
+});
+
+t.test('version 0.3.0 refuses a directory by its format once it cannot read the snapshots', async (t) => {
+  const options = { path: `${testDir(t)}/1`, clusterId: 'wood', nodeId: 1, members: [] };
+  for (const [level, format] of [[5, 3], [4, 2]] as const) {
+    const directory = await DataDirectory.open(options);
+    directory.useFeatures([engineFeature(level)]);
+    t.match(readFileSync(`${options.path}/identity`, 'utf8'), `{"format":"${format} (`);
+    await directory.close();
+  }
 });
 
 t.test("on a full disk, the log's reserve makes room for the features", async (t) => {

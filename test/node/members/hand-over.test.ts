@@ -45,7 +45,7 @@ class LoneNode {
       liveness: { canVote: (id: NodeId) => id === 1 || this.live.has(id) },
       quiescence: { knowsIfLive: () => true },
       space: this.space,
-      pageRepair: { noticeOf: (id: NodeId) => this.heldUp.get(id) },
+      pageRepair: { notices: { indexOf: (id: NodeId) => this.heldUp.get(id)?.index ?? 0 } },
       summaries: {
         look: () => undefined,
         of: (id: NodeId) =>

@@ -501,6 +501,8 @@ export class PageFetch {
     // Earlier releases cannot read a snapshot with such a value.
     if (job.stub === null || !file.isRestored || state.engineLevel < LAST_COPY_LEVEL) return false;
     if (this.#questions.peers.some((peer) => job.denials.get(peer) !== 'lacks')) return false;
+    // A peer has the value again once its file is back.
+    if (job.awaited.length > 0) return false;
     const record = { file: file.number, position, length: RECORD_HEADER_BYTES + bytes };
     // A missing file may have been moved by mistake. An operator gives it up with an empty one.
     if (!isCorrupt && state.pager.files!.device.absenceOf(record) !== 'cut') return false;

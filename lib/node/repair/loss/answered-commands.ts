@@ -38,8 +38,11 @@ export class AnsweredCommands {
     if (!this.#hasRun(command)) this.#furthest = command;
   }
 
-  /** Returns the last committed entry in this node's log; 0 if `command` or a later one may have been answered. */
-  unansweredThrough(command: LoggedCommand): Index {
+  /**
+   * Returns the last committed entry in this node's log; 0 if `command` or a later one may have been answered. The members that
+   * are `leaving` count as removed.
+   */
+  unansweredThrough(command: LoggedCommand, leaving: readonly NodeId[] = []): Index {
     const { core, log, options } = this.#deps;
     const { hardState, lastIndex } = log.recovery;
     // A leader may answer an entry that only its followers have stored.
@@ -47,7 +50,7 @@ export class AnsweredCommands {
     if (command.index <= lastIndex || mayHaveLed || this.#hasRun(command)) return 0;
     // A removed member cannot be asked, so it counts as having run all that it had.
     for (const [peer, last] of this.#shared)
-      if (last >= command.index && !core.config.members.some(({ id }) => id === peer)) return 0;
+      if (last >= command.index && (leaving.includes(peer) || !core.config.members.some(({ id }) => id === peer))) return 0;
     return Math.min(core.commitIndex, core.lastIndex);
   }
 

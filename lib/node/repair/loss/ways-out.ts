@@ -5,22 +5,30 @@ import { namedNodes } from '../../../util/text.ts';
 
 const FAULTS = { missing: 'is missing', cut: 'is cut short', forbidden: 'cannot be opened' } as const;
 
-/** Tells the operator why a node waits at the entry `index`, and how to end that. `down`: the members that do not answer. */
-export function waysOut(index: Index, { absence, file, position }: BadPage, down: readonly NodeId[]): string {
+const GIVE_UP = 'restore a backup, or stop all nodes and run cordwood recover, which lists the commands that it would drop';
+
+/**
+ * Tells the operator why a node waits at the entry `index`, and how to end that. `down`: the members that do not answer. A removal
+ * cannot be taken back, so it is offered only if `removalHelps`.
+ */
+export function waysOut(index: Index, page: BadPage, down: readonly NodeId[], removalHelps: boolean): string {
+  const { absence, file, isCorrupt, position } = page;
   const name = `${PAGE_DIRECTORY}/${file.number}.pages`;
-  const fault = absence === null ? `is damaged at byte ${position}` : FAULTS[absence];
+  const fault = absence === null ? `${isCorrupt ? 'is damaged' : 'cannot be read'} at byte ${position}` : FAULTS[absence];
   const what = file.number === 0 ? 'data that was lost earlier' : `${name}, which ${fault}`;
   const cause = `entry ${index} needs ${what}, and no running member has a copy. Nothing has been dropped, and nothing after it is applied`;
   if (down.length > 0) {
-    const commands = down.map((id) => `cordwood member remove ${id}`).join(', ');
-    return `${cause}: start the members that are down (${namedNodes(down)}), which may have one, or give them up with ${commands}`;
+    const start = `${cause}: start the members that are down (${namedNodes(down)}), which may have one`;
+    return removalHelps
+      ? `${start}, or give them up with ${down.map((id) => `cordwood member remove ${id}`).join(', ')}`
+      : `${start}. Do not remove them: they may have answered it. If their directories are gone for good, ${GIVE_UP}`;
   }
-  const putBack =
-    absence === 'forbidden'
-      ? `let the node read and write ${name}`
-      : `stop the node and put a good ${name} back`;
-  return (
-    `${cause}, because it may have been acknowledged. Either ${file.number === 0 ? '' : `${putBack}, or `}restore a backup, ` +
-    'or stop all nodes and run cordwood recover, which lists the commands that it would drop'
-  );
+  const remedy = file.number === 0 ? '' : `${remedyFor(page, name)}, or `;
+  return `${cause}, because it may have been acknowledged. Either ${remedy}${GIVE_UP}`;
+}
+
+function remedyFor({ absence, isCorrupt }: BadPage, name: string): string {
+  if (absence === 'forbidden') return `let the node read and write ${name} and restart it`;
+  if (absence === null && !isCorrupt) return 'check the disk and the limit of open files and restart the node';
+  return `stop the node and put a good copy of its own ${name} back`;
 }
