@@ -139,7 +139,9 @@ async function machineOf(
     ownPartsIn(config?.features ?? []).length > 0 || disk.exists(`${report.path}/${ANSWERS_DIRECTORY}`);
   const isOther = (identity.machine ?? machine.name) !== machine.name;
   if (isOther && options.machine !== undefined)
-    throw new UsageError(`--machine is "${machine.name}", but ${report.path} holds the data of "${identity.machine}"`);
+    throw new UsageError(
+      `--machine is "${machine.name}", but ${report.path} holds the data of "${identity.machine}"`,
+    );
   if (isOther || (isOwn && options.machine === undefined))
     throw new CordwoodError('INCOMPATIBLE_VERSION', `it needs your own code. ${GIVE_MACHINE}`);
   return machine;
@@ -185,7 +187,8 @@ async function carryOut(
   const best = plan.ranked[0]!;
   const { term, config, trial } = plan;
   const { dropsUnreadable = false, firstLoss } = trial;
-  const restoration = cluster.restoration | (dropsUnreadable || firstLoss < Infinity ? Restoration.lostEntries : 0);
+  const restoration =
+    cluster.restoration | (dropsUnreadable || firstLoss < Infinity ? Restoration.lostEntries : 0);
   const successor = {
     ...cluster,
     restoration,

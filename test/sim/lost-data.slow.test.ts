@@ -319,7 +319,10 @@ t.test('removing the member that is down gives up no command that it may have ru
   }
   await simulation.run(5000);
   const { findings } = cluster.nodes.find(({ id }) => id !== away)!.raft!.explain();
-  t.match(findings.find(({ code }) => code === 'QUARANTINED')?.message, /Do not remove them.*cordwood recover/);
+  t.match(
+    findings.find(({ code }) => code === 'QUARANTINED')?.message,
+    /Do not remove them.*cordwood recover/,
+  );
   const operator = simulation.client({ timeoutMs: 60_000 });
   t.match(await cluster.one(operator.admin.remove(away)), { done: true });
   await cluster.halted(cluster.nodes.filter(({ id }) => id !== away));

@@ -168,7 +168,10 @@ function inspectFiles(
   const mixedUp =
     mark !== null && mark.owner !== owner && !isJournal
       ? { file: ageMarkPath(path), offset: 0, reason: describeForeignPages(path) }
-      : checkAge({ path, snapshots: { latest, unreadable }, votes, mark, isJournal, lastSeen: remains?.lastSeen }, recovered);
+      : checkAge(
+          { path, snapshots: { latest, unreadable }, votes, mark, isJournal, lastSeen: remains?.lastSeen },
+          recovered,
+        );
   if (mixedUp !== null) problems.push(mixedUp);
   const ending = damage === null ? null : remains!.ending;
   const base = latest?.meta ?? { index: 0, term: 0 };

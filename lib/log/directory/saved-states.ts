@@ -1,25 +1,13 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import type { EntryId, Index, SnapshotMeta, Term } from '../../core/types.ts';
-import { DAMAGE_FILE } from '../directory-layout.ts';
 import { attempt } from '../disk/disk-error.ts';
-import {
-  type Disk,
-  readSmallFile,
-  replaceSmallFile,
-  sizeOfFile,
-  withFile,
-  writeFully,
-} from '../disk/disk.ts';
+import { type Disk, sizeOfFile, writeFully } from '../disk/disk.ts';
+import { readDamaged, writeDamaged, writeText } from '../pages/damage-file.ts';
 import { type SalvagedTail, salvageTail } from './salvage-log.ts';
 
 const NAME = /^replaced-\d+-\d+\.backup$/;
 const UNDONE = /^undone-\d+-\d+(-unlisted-\d+)?\.txt(\.tmp)?$/;
 const UNFINISHED = 'replaced.unfinished';
-const DAMAGE_FORMAT = 'format 1';
-const DAMAGE_SPARE = `${DAMAGE_FILE}.spare`;
-/** Room for the numbers of about 500 files. */
-const SPARE_BYTES = 4096;
-const MAX_DAMAGE_BYTES = 1 << 20;
 /** The node's own thread waits for each sync. */
 const SYNC_BYTES = 1 << 20;
 
@@ -47,30 +35,15 @@ export class SavedStates {
 
   /** Durable when this returns. */
   writeUndone(index: Index, text: string): void {
-    this.#writeText(`undone-${index}-${crc32(text)}.txt`, text);
+    writeText(this.#disk, this.#directory, `undone-${index}-${crc32(text)}.txt`, text);
   }
 
-  /** Returns the numbers of page files. They only say where to look, so they need no checksum. */
   readDamaged(): number[] {
-    const path = `${this.#directory}/${DAMAGE_FILE}`;
-    if (!this.#disk.exists(path)) return [];
-    const [format, ...lines] = Buffer.from(readSmallFile(this.#disk, path, MAX_DAMAGE_BYTES))
-      .toString()
-      .split('\n');
-    if (format !== DAMAGE_FORMAT || lines.length === 0) throw new Error(`${path} has an unknown format`);
-    return lines.filter((line) => line !== '').map(Number);
+    return readDamaged(this.#disk, this.#directory);
   }
 
-  /** Writes in place, into a file that is kept as a spare while there are no numbers. So a full disk takes them, too. */
   writeDamaged(numbers: readonly number[]): void {
-    const disk = this.#disk;
-    const [path, spare] = [`${this.#directory}/${DAMAGE_FILE}`, `${this.#directory}/${DAMAGE_SPARE}`];
-    const text = [DAMAGE_FORMAT, ...numbers].join('\n').padEnd(SPARE_BYTES, '\n');
-    if (numbers.length === 0) {
-      if (disk.exists(path)) disk.rename(path, spare);
-      else if (!disk.exists(spare)) this.#writeText(DAMAGE_SPARE, text);
-    } else if (attempt(() => this.#overwrite(path, spare, Buffer.from(text))) === null)
-      this.#writeText(DAMAGE_FILE, text);
+    writeDamaged(this.#disk, this.#directory, numbers);
   }
 
   undonePaths(): string[] {
@@ -137,27 +110,5 @@ export class SavedStates {
 
   get #unfinished(): string {
     return `${this.#directory}/${UNFINISHED}`;
-  }
-
-  #overwrite(path: string, spare: string, bytes: Uint8Array): void {
-    const disk = this.#disk;
-    // The name alone lets a start keep the log, if the file system needs space even to overwrite.
-    if (!disk.exists(path)) disk.rename(spare, path);
-    disk.syncDirectory(this.#directory);
-    withFile(disk, disk.open(path, 'write'), (fd) => {
-      writeFully(disk, fd, [bytes], 0);
-      disk.truncate(fd, bytes.length);
-      disk.datasync(fd);
-    });
-  }
-
-  #writeText(name: string, text: string): void {
-    try {
-      replaceSmallFile(this.#disk, this.#directory, name, Buffer.from(text));
-    } catch (error) {
-      // Half a file would keep the last free bytes.
-      attempt(() => this.#disk.unlink(`${this.#directory}/${name}.tmp`));
-      throw error;
-    }
   }
 }

@@ -1,10 +1,10 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
-import { SavedStates } from '../directory/saved-states.ts';
 import { attempt } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import type { LogDamage, Recovery, ShortPages, StoredSnapshot } from '../log-store.ts';
+import { readDamaged, writeDamaged } from '../pages/damage-file.ts';
 import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
 import { describeForeignPages, ageMarkPath, type AgeMark, readAgeMark } from '../recovery/age-mark.ts';
 import { checkAge, hasNoPeers, whyNotAlone } from '../recovery/mixed-files.ts';
@@ -57,17 +57,16 @@ export function openLogFiles(
     return log?.damage === null && log.image.lastIndex >= index;
   });
   const { replaceablePages, shortPages } = snapshots;
-  const saved = new SavedStates(disk, path);
-  const known = new Set(attempt(() => saved.readDamaged()));
+  const known = new Set(attempt(() => readDamaged(disk, path)));
   // The request holds only once, and the node may stop again before it has noted these files itself.
   if (givesUpPages && shortPages !== undefined)
-    attempt(() => saved.writeDamaged([...new Set([...known, ...shortPages.numbers])]));
-  const isKnown = ({ numbers }: ShortPages): boolean => givesUpPages || numbers.every((number) => known.has(number));
+    attempt(() => writeDamaged(disk, path, [...new Set([...known, ...shortPages.numbers])]));
+  const isKnown = ({ numbers }: ShortPages): boolean =>
+    givesUpPages || numbers.every((number) => known.has(number));
   const votes = VoteFile.open(disk, path, options.owner);
   const files = { path, snapshots, votes, mark, isJournal: options.isJournal === true };
   // The directory may have been put together from copies of different ages.
-  const keepsUnnamed =
-    shortPages !== undefined && (shortPages.areAllMissing || !isKnown(shortPages));
+  const keepsUnnamed = shortPages !== undefined && (shortPages.areAllMissing || !isKnown(shortPages));
   const mayBeMixed = keepsUnnamed || typeof votes === 'string' || checkAge(files) !== null;
   const lastMissingPage = Math.max(0, ...(replaceablePages?.numbers ?? []));
   const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
@@ -120,7 +119,11 @@ export function openLogFiles(
   if (options.peers !== undefined && hasNoPeers(options.peers, files, recovered)) {
     // Earlier versions do not record the age of `pages/`. Other files in the place of the missing ones suggest a later one.
     const isUnmarked = mark === null || mark.index < (snapshots.unreadable[0]?.index ?? 0);
-    const isSwapped = isUnmarked && replaceablePages !== undefined && !isKnown(replaceablePages) && unnamed.some((number) => number > lastMissingPage);
+    const isSwapped =
+      isUnmarked &&
+      replaceablePages !== undefined &&
+      !isKnown(replaceablePages) &&
+      unnamed.some((number) => number > lastMissingPage);
     const absent = keepsUnnamed ? shortPages : isSwapped ? replaceablePages : undefined;
     const refusal = whyNotAlone(seen, recovered, absent?.reason ?? null);
     if (refusal !== null) throw new CordwoodError('LOG_DAMAGED', refusal);

@@ -33,7 +33,12 @@ export function checkAge(
   const isHealing = state !== null && state.quarantine !== null && !isLossOfVotes(state.quarantine);
   if (mark === null || (isHealing && !isJournal)) return null;
   const term = Math.max(state?.hardState.term ?? 0, log?.hardState.term ?? 0);
-  const index = Math.max(note?.index ?? 0, snapshots.latest?.meta.index ?? 0, log?.image.lastIndex ?? 0, lastSeen?.index ?? 0);
+  const index = Math.max(
+    note?.index ?? 0,
+    snapshots.latest?.meta.index ?? 0,
+    log?.image.lastIndex ?? 0,
+    lastSeen?.index ?? 0,
+  );
   if (mark.term <= term && mark.index <= index) return null;
   const file = ageMarkPath(path, isJournal);
   const reason =

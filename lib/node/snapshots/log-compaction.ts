@@ -65,7 +65,7 @@ export class LogCompaction {
     if (snapshot === null) return;
     const isAll = which === 'all' || this.#postponed?.which === 'all' || this.#keepsForCopy;
     // A rewind that is reading an older snapshot needs the entries after that one, so the next turn tries again.
-    if ((core.state.installing?.index ?? Infinity) < snapshot.meta.index) {
+    if (core.installing && core.state.installing!.index < snapshot.meta.index) {
       this.#postponed = { which: isAll ? 'all' : 'old', through: 0 };
       return;
     }

@@ -192,7 +192,8 @@ async function assemble(
   const quarantine = lost ?? forgot;
   await restoration.end(log).catch((error: unknown) => {
     // The snapshot of a later version looks damaged, and a replica would give up its slot for that.
-    if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') mustKnowFeatures(known, resolved.features);
+    if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED')
+      mustKnowFeatures(known, resolved.features);
     throw error;
   });
   const { state } = restoration;

@@ -30,7 +30,10 @@ t.test('version 0.1.0 refuses a directory that uses features, with an explanatio
 
 t.test('version 0.3.0 refuses a directory by its format once it cannot read the snapshots', async (t) => {
   const options = { path: `${testDir(t)}/1`, clusterId: 'wood', nodeId: 1, members: [] };
-  for (const [level, format] of [[5, 3], [4, 2]] as const) {
+  for (const [level, format] of [
+    [5, 3],
+    [4, 2],
+  ] as const) {
     const directory = await DataDirectory.open(options);
     directory.useFeatures([engineFeature(level)]);
     t.match(readFileSync(`${options.path}/identity`, 'utf8'), `{"format":"${format} (`);

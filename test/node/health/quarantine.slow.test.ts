@@ -59,7 +59,7 @@ t.test('a node is repaired through a snapshot, and again from the start after a 
   disk.syncDirectory('node/log');
   disk.syncDirectory('node/snapshots');
   const half = await cluster.boot(victim);
-  t.match(half.status().quarantine, 'was durable once');
+  t.match(half.status().quarantine, 'no log segment');
   // The snapshot arrives, and then the node dies: what it has is whole and not all.
   let cut = false;
   disk.onCall = (call) => {
@@ -72,7 +72,7 @@ t.test('a node is repaired through a snapshot, and again from the start after a 
   disk.onCall = null;
   const node = await cluster.boot(victim);
   // The crash came before the damaged log was replaced, so the start finds the same damage.
-  t.match(node.status().quarantine, 'was durable once', 'it remembers that something is missing');
+  t.match(node.status().quarantine, 'no log segment', 'it remembers that something is missing');
   await until('the end of the quarantine', () => node.status().quarantine === null);
   await cluster.push(200, 210);
   await until(

@@ -2,6 +2,7 @@ import t from 'tap';
 
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
+import { LogCompaction } from '../../../lib/node/snapshots/log-compaction.ts';
 import { SnapshotRounds } from '../../../lib/node/snapshots/snapshot-rounds.ts';
 import { Snapshots, type SnapshotsDeps } from '../../../lib/node/snapshots/snapshots.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
@@ -145,6 +146,24 @@ t.test('a snapshot that replaces a damaged segment covers all entries in it', as
   finish();
   await settle();
   t.strictSame(compacted, [OWN.index, OWN.index], 'no tail is kept');
+});
+
+t.test('a rewind keeps the entries after the snapshot that it is reading', async (t) => {
+  const { parts, compacted, finish } = nodeThatTakesASnapshot();
+  const snapshots = new Snapshots(parts);
+  snapshots.renew({ file: 'log', offset: 1, reason: 'for the test', coveredBy: OWN.index });
+  snapshots.maybeTake();
+  await settle();
+  finish();
+  await settle();
+  compacted.length = 0;
+  const compaction = new LogCompaction(parts, { roomForLog: Infinity });
+  Object.assign(parts.core, { installing: true, state: { installing: { index: 1 } } });
+  compaction.compact('all');
+  t.strictSame(compacted, []);
+  Object.assign(parts.core, { installing: false });
+  compaction.turn();
+  t.equal(compacted.at(-1), OWN.index);
 });
 
 t.test('damaged data is removed even if the core has already compacted that far', async (t) => {

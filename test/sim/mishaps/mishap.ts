@@ -24,7 +24,15 @@ export const FILES: Readonly<Record<string, RegExp>> = {
 export type FileKind = string;
 
 /** `newer` keeps these files, and replaces the others with older ones. The journal stays: it has a history of its own. */
-export const MISHAPS = ['deleted', 'cut', 'emptied', 'older', 'newer', "another node's", 'unreadable'] as const;
+export const MISHAPS = [
+  'deleted',
+  'cut',
+  'emptied',
+  'older',
+  'newer',
+  "another node's",
+  'unreadable',
+] as const;
 export type MishapKind = (typeof MISHAPS)[number];
 
 const OF_JOURNAL = /^data\/(merged\/|journal-mark)/;

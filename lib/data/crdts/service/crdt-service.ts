@@ -154,7 +154,9 @@ class CrdtService implements NodeService {
     } else if (sync !== undefined) sync.handle(from, kind, bytes, start, end);
     else {
       // Another node has CRDT data. This one requests it once its journal is open.
-      this.#hasMetCopy ||= kind !== PeerKind.mergedQuestion || !hasSeenNothing(bytes.subarray(decodeMerged(bytes, start, end), end));
+      this.#hasMetCopy ||=
+        kind !== PeerKind.mergedQuestion ||
+        !hasSeenNothing(bytes.subarray(decodeMerged(bytes, start, end), end));
       this.#openSoon();
     }
   }

@@ -50,7 +50,11 @@ export class AnsweredCommands {
     if (command.index <= lastIndex || mayHaveLed || this.#hasRun(command)) return 0;
     // A removed member cannot be asked, so it counts as having run all that it had.
     for (const [peer, last] of this.#shared)
-      if (last >= command.index && (leaving.includes(peer) || !core.config.members.some(({ id }) => id === peer))) return 0;
+      if (
+        last >= command.index &&
+        (leaving.includes(peer) || !core.config.members.some(({ id }) => id === peer))
+      )
+        return 0;
     return Math.min(core.commitIndex, core.lastIndex);
   }
 

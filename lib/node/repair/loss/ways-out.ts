@@ -5,7 +5,8 @@ import { namedNodes } from '../../../util/text.ts';
 
 const FAULTS = { missing: 'is missing', cut: 'is cut short', forbidden: 'cannot be opened' } as const;
 
-const GIVE_UP = 'restore a backup, or stop all nodes and run cordwood recover, which lists the commands that it would drop';
+const GIVE_UP =
+  'restore a backup, or stop all nodes and run cordwood recover, which lists the commands that it would drop';
 
 /**
  * Tells the operator why a node waits at the entry `index`, and how to end that. `down`: the members that do not answer. A removal
@@ -14,7 +15,8 @@ const GIVE_UP = 'restore a backup, or stop all nodes and run cordwood recover, w
 export function waysOut(index: Index, page: BadPage, down: readonly NodeId[], removalHelps: boolean): string {
   const { absence, file, isCorrupt, position } = page;
   const name = `${PAGE_DIRECTORY}/${file.number}.pages`;
-  const fault = absence === null ? `${isCorrupt ? 'is damaged' : 'cannot be read'} at byte ${position}` : FAULTS[absence];
+  const fault =
+    absence === null ? `${isCorrupt ? 'is damaged' : 'cannot be read'} at byte ${position}` : FAULTS[absence];
   const what = file.number === 0 ? 'data that was lost earlier' : `${name}, which ${fault}`;
   const cause = `entry ${index} needs ${what}, and no running member has a copy. Nothing has been dropped, and nothing after it is applied`;
   if (down.length > 0) {
@@ -29,6 +31,7 @@ export function waysOut(index: Index, page: BadPage, down: readonly NodeId[], re
 
 function remedyFor({ absence, isCorrupt }: BadPage, name: string): string {
   if (absence === 'forbidden') return `let the node read and write ${name} and restart it`;
-  if (absence === null && !isCorrupt) return 'check the disk and the limit of open files and restart the node';
+  if (absence === null && !isCorrupt)
+    return 'check the disk and the limit of open files and restart the node';
   return `stop the node and put a good copy of its own ${name} back`;
 }
