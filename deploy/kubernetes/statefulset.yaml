@@ -62,11 +62,11 @@ spec:
           ports:
             - { name: peers, containerPort: 12379 }
             - { name: clients, containerPort: 12380 }
-          # Reading a large log takes time: up to ten minutes here.
+          # A day, because a pod that waits for a restore does not answer, and a restart would end the restore.
           startupProbe:
             httpGet: { path: /healthz, port: clients }
             periodSeconds: 5
-            failureThreshold: 120
+            failureThreshold: 17280
           readinessProbe:
             httpGet: { path: /readyz, port: clients }
             periodSeconds: 5

@@ -33,6 +33,8 @@ export interface Target {
   readonly cluster?: string | undefined;
   /** Begin with the newest base, also if it has gaps that an older one has not; and take an older journal for a missing one. */
   readonly acceptsGaps?: boolean | undefined;
+  /** Nobody can be asked, so a history gives way to any that has outlived it by `ENDED_AFTER_MS`, also one that began empty. */
+  readonly isUnattended?: boolean | undefined;
   /** The caller reads no journal, so it may be missing. */
   readonly skipsJournal?: boolean | undefined;
 }
@@ -90,15 +92,15 @@ export async function listExtents(repository: Repository): Promise<Extent[]> {
 
 /**
  * Chooses the history that has `target`. `passedOver` are those of copies and of other clusters that have it, too. Their
- * writers came later, so the first is probably the one that is meant.
+ * writers came later, so the first is probably the one that is meant. `outlived` have given way because of `isUnattended`.
  *
  * @throws CordwoodError `NOT_FOUND`; `CONFLICT` if nothing speaks for one of several
  */
 export function chooseHistory(
   extents: readonly Extent[],
-  { wallMs, timeMs = wallMs ?? Infinity, index, history: wanted, cluster }: Target,
+  { wallMs, timeMs = wallMs ?? Infinity, index, history: wanted, cluster, isUnattended }: Target,
   shown: string,
-): { chosen: Extent; passedOver: Extent[] } {
+): { chosen: Extent; passedOver: Extent[]; outlived: Extent[] } {
   if (extents.length === 0) throw new CordwoodError('NOT_FOUND', `${shown} holds no complete backup`);
   const named = extents.filter(
     ({ history }) => wanted === undefined || wanted.split('/')[0] === history.name,
@@ -116,9 +118,14 @@ export function chooseHistory(
   // Indexes repeat after a restore, and nothing says which time is meant.
   const own = having.filter(({ history }) => index === undefined && history.cluster === cluster);
   const rivals = own.length > 0 ? own : having;
-  const left = rivals.filter(
+  const current = rivals.filter(
     (one) => index !== undefined || !rivals.some((other) => ends(other, one, timeMs)),
   );
+  const outlived =
+    isUnattended === true && index === undefined
+      ? current.filter((one) => current.some((other) => outlives(other, one, timeMs)))
+      : [];
+  const left = current.filter((one) => !outlived.includes(one));
   if (left.length === 0) throw severalHistories(shown, rivals);
   const [chosen, ...passedOver] = left as [Extent, ...Extent[]];
   const isLater = ({ history }: Extent): boolean =>
@@ -138,7 +145,7 @@ export function chooseHistory(
       `${shown} lacks what happened ${range}: choose one of these two times`,
     );
   }
-  return { chosen, passedOver };
+  return { chosen, passedOver, outlived };
 }
 
 export function severalHistories(shown: string, extents: readonly Extent[]): CordwoodError {
@@ -182,6 +189,10 @@ function ends(other: Extent, one: Extent, timeMs: number): boolean {
     const isComparable = origin === undefined || other.history.cluster === one.history.cluster;
     if (hasEnded && one.seenMs <= Math.max(origin?.seenMs ?? 0, isComparable ? other.fromMs : 0)) return true;
   }
+  return outlives(other, one, timeMs);
+}
+
+function outlives(other: Extent, one: Extent, timeMs: number): boolean {
   // A clock that was days ahead must not let a history outlive one that began after its last upload.
   if (other.seenMs <= (originIn(one, other)?.seenMs ?? 0)) return false;
   return Math.min(other.toMs, timeMs) > one.seenMs + ENDED_AFTER_MS;

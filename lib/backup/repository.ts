@@ -39,6 +39,8 @@ const INLINE_BYTES = 32 << 10;
  */
 export class Repository {
   readonly shown: string;
+  /** What a command calls it. */
+  readonly url: string;
   /** The key that encrypts; null if there is none. */
   readonly keyId: string | null;
   readonly #options: RepositoryOptions;
@@ -50,6 +52,7 @@ export class Repository {
   constructor(options: RepositoryOptions) {
     this.#options = options;
     this.shown = options.shown;
+    this.url = options.url ?? options.shown;
     this.keyId = options.keys[0]?.id ?? null;
     this.#runtime = options.runtime ?? systemRuntime;
     // Other threads do not follow a simulated clock.

@@ -27,6 +27,7 @@ export interface RestorePoint {
   /** See `chooseHistory`. */
   readonly extent: Extent;
   readonly passedOver: readonly Extent[];
+  readonly outlived: readonly Extent[];
   /** Its state knows which commands of `entries` to refuse. */
   readonly base: Image<AboutBase>;
   /** See `Base.gaps`. */
@@ -55,7 +56,7 @@ interface Route {
  */
 export async function findRestorePoint(repository: Repository, given: Target): Promise<RestorePoint> {
   const extents = await listExtents(repository);
-  const { chosen, passedOver } = chooseHistory(extents, given, repository.shown);
+  const { chosen, passedOver, outlived } = chooseHistory(extents, given, repository.shown);
   const target =
     given.wallMs === undefined ? given : { ...given, timeMs: clusterTimeOf(chosen, given.wallMs) };
   await checkNoneNewer(repository, extents, chosen, target);
@@ -106,6 +107,7 @@ export async function findRestorePoint(repository: Repository, given: Target): P
     history,
     extent: chosen,
     passedOver,
+    outlived,
     base: { ...image, content: () => unlessExpired(content()) },
     gaps: base.gaps ?? 0,
     end,

@@ -51,8 +51,19 @@ export interface JobChoice {
   readonly live: Set<JobId>;
   /** Those that have finished, or have been brought back before. */
   readonly spent: Set<JobId>;
-  /** The copy adds those that it brings back. */
-  readonly copied: JobId[];
+  /** The copy sets this if it has left jobs that a repeat may be able to bring back. */
+  hasDeferred?: boolean;
+}
+
+/** What a command in the log says about the jobs of a queue. */
+export interface JobReport {
+  readonly name: string;
+  /** The jobs that have finished or been cancelled, with the tokens of their workers. */
+  readonly jobs: readonly (readonly [id: JobId, token?: unknown])[];
+  /** Whether they were cancelled, which may be the very mistake that a restore takes back. */
+  readonly isCancel?: boolean;
+  /** Set if the queue gives its ids again after this command; `unlessBusy` if a taken job makes the cluster refuse it. */
+  readonly reusesIds?: 'always' | 'unlessBusy';
 }
 
 /** What a restore must know of a kind of queue, so that it runs no job twice. */
@@ -65,9 +76,11 @@ export interface JobTracking {
   ): AsyncIterable<{ id: JobId; isLive: boolean }>;
   /** Whether the running cluster has the queue, with or without jobs. */
   isThere(client: Client, name: string): Promise<boolean>;
-  /** The ops with which workers report that they have finished jobs. */
+  /** The ops of the commands that finish or cancel jobs. */
   readonly finishing: readonly number[];
-  finishedBy(command: Elements): { readonly name: string; readonly ids: readonly JobId[] };
+  finishedBy(command: Elements, source: CopySource): JobReport;
+  /** Returns the jobs that workers have, each with its token if that is known. */
+  taken(source: CopySource, name: string): ReadonlyMap<JobId, unknown>;
   resume(client: Client, name: string): Promise<unknown>;
 }
 
@@ -80,8 +93,11 @@ export interface Replacement extends Pick<CopyOptions, 'onNote'> {
 
 /** A command of a copy, and how many keys, jobs or values it holds. */
 export interface CopyStep {
+  /** Empty if there is nothing to send. */
   readonly body: Uint8Array;
   readonly items: number;
+  /** The old ids of the jobs that no later restore may bring back once this step is done. */
+  readonly jobIds?: readonly JobId[];
   /**
    * It must not run twice, so it runs in a transaction that counts it. The same state must always give the same number of
    * these; one with an empty body only counts, and its items are those that the cluster still has. Any other step must be harmless to repeat.
@@ -122,6 +138,8 @@ export interface DataCopy {
   readonly deletionOf: (command: Elements) => Deletion | null;
   /** How many keys, jobs or values the backup has under this name. */
   count(source: CopySource, name: string): number;
+  /** Whether a second copy would double the data, because its values have no identity. */
+  readonly accumulates?: boolean;
   readonly jobs?: JobTracking | undefined;
 }
 
@@ -152,6 +170,8 @@ export interface Stash {
 export interface Capture {
   /** How many keys or jobs it has kept. */
   readonly count: number;
+  /** Whether a further piece must come. Default: as long as `piece` returns a test. */
+  readonly isOpen?: boolean | undefined;
   /** What it counts. Default: `DataCopy.item`. */
   readonly item?: string;
   /**
@@ -160,7 +180,9 @@ export interface Capture {
    */
   piece(command: Elements, state: CopySource, run: () => unknown): ((command: Elements) => boolean) | null;
   /** Is given the later commands with these ops that have succeeded, and yields what they have made obsolete, in words for people. */
-  readonly later?: { readonly ops: readonly number[]; supersede(command: Elements): Iterable<string> };
+  readonly later?:
+    | { readonly ops: readonly number[]; supersede(command: Elements): Iterable<string> }
+    | undefined;
   /** Absent: the stash has the data under its own name, and it is copied like that of a backup. */
   steps?(options: CopyOptions): Iterable<CopyStep> | AsyncIterable<CopyStep>;
 }

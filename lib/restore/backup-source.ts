@@ -120,11 +120,18 @@ export function shortfallOf({ end, extent }: RestorePoint, { wallMs }: Target): 
   );
 }
 
-/** Asks for a choice if another history could be meant. Among those that have recorded nothing, the first is taken. */
-export function checkOthers({ extent, history, passedOver }: RestorePoint, shown: string): void {
+/** Asks for a choice if another history could be meant. Scripts rely on getting one, so they are only warned. */
+export function checkOthers(
+  { extent, history, outlived, passedOver }: RestorePoint,
+  { isUnattended }: Target,
+  shown: string,
+): void {
+  if (outlived.length > 0)
+    toStderr(
+      `warning: this is the history ${history.name}, which lacks the older data of ${listText(outlived)}. --history chooses`,
+    );
   if (passedOver.length === 0) return;
-  const all = [extent, ...passedOver];
-  if (all.some(({ origins }) => origins.length > 0)) throw severalHistories(shown, all);
+  if (isUnattended !== true) throw severalHistories(shown, [extent, ...passedOver]);
   toStderr(
     `this is the history ${history.name}, which began first. A copy or another cluster has written to the same place: ` +
       `${listText(passedOver)}. --history chooses`,

@@ -1,5 +1,4 @@
 import { CordwoodError } from '../../protocol/errors.ts';
-import { recordsIn } from '../../protocol/record.ts';
 import { UnreadablePage } from '../bytes/paging/bad-pages.ts';
 import type { Client } from '../client/client.ts';
 import { toStderr } from '../command-line/numbers.ts';
@@ -7,8 +6,9 @@ import type { LogSlice } from '../log/log-store.ts';
 import type { CopySource, JobChoice, JobId } from '../operations/data-copy.ts';
 import { counted, oneLine } from '../util/text.ts';
 import type { Item } from './copy-sender.ts';
-import type { JobReceipts } from './job-receipts.ts';
-import { bodyOf, commandOf, framesOf, opIn, readChange } from './logged-commands.ts';
+import type { Receipts } from './receipts.ts';
+import { EndedJobs } from './ended-jobs.ts';
+import { visitCommands } from './logged-commands.ts';
 
 /** The log after a restored state. */
 export interface LaterLog {
@@ -21,7 +21,7 @@ export interface JobFacts {
   readonly client: Client;
   readonly source: CopySource;
   readonly namespace: string;
-  readonly receipts: JobReceipts;
+  readonly receipts: Receipts;
   /** Null for a file. */
   readonly later: LaterLog | null;
   /** See `CopyOptions.isInPlace`. */
@@ -39,12 +39,12 @@ export interface JobFacts {
 export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promise<void> {
   const missing = new Map<Item, Set<JobId>>();
   for (const item of items.filter(({ copy }) => copy.jobs !== undefined)) {
-    const ids = await compare(item, (item.jobs = { live: new Set(), spent: new Set(), copied: [] }), facts);
+    const ids = await compare(item, (item.jobs = { live: new Set(), spent: new Set() }), facts);
     if (ids.size > 0 && !facts.repeats && !facts.isBeside) missing.set(item, ids);
   }
-  const { later, namespace } = facts;
+  const { later } = facts;
   const isCurrent = missing.size > 0 && (await later?.isCurrent()) === true;
-  if (missing.size > 0 && later !== null) await markFinished(later, namespace, missing).catch(withAdvice);
+  if (missing.size > 0 && later !== null) await markEnded(later, missing, facts).catch(withAdvice);
   for (const [{ as, copy }, { size }] of missing)
     if (size > 0 && !isCurrent)
       toStderr(
@@ -83,28 +83,29 @@ async function compare(
   return missing;
 }
 
-/** A report that the cluster has refused counts, too: the job's handler has run to its end. */
-async function markFinished(
+async function markEnded(
   later: LaterLog,
-  namespace: string,
   missing: ReadonlyMap<Item, Set<JobId>>,
+  { namespace, receipts, source }: JobFacts,
 ): Promise<void> {
-  const items = [...missing.keys()];
-  const byOp = new Map(items.flatMap((item) => item.copy.jobs!.finishing.map((op) => [op, item] as const)));
-  const byName = new Map(items.map((item) => [`${item.kind} ${item.name}`, item]));
-  const mark = (change: Uint8Array): void => {
-    const like = byOp.get(opIn(change));
-    const report = like && readChange(change, (elements) => like.copy.jobs!.finishedBy(elements));
-    const item = report && byName.get(`${like.kind} ${report.name}`);
-    if (item) for (const id of report.ids) if (missing.get(item)!.delete(id)) item.jobs!.spent.add(id);
-  };
-  for await (const { bytes } of later.entries())
-    for (const at of recordsIn(bytes))
-      for (const frame of framesOf(bytes, at)) {
-        const body = bodyOf(frame);
-        const command = body && commandOf(body);
-        if (command?.namespace === namespace) command.changes.forEach(mark);
-      }
+  const ended = new EndedJobs(source, namespace, missing);
+  await visitCommands(later.entries(), (command, entriesBefore) => ended.read(command, entriesBefore));
+  // The copies of an earlier restore may have finished before their queue was dropped again.
+  for (const item of ended.withOthers)
+    for (const id of await receipts.read(item)) if (missing.get(item)!.delete(id)) item.jobs!.spent.add(id);
+  for (const [item, cancelled] of ended.cancelled) {
+    const ids = [...cancelled].filter((id) => missing.get(item)!.has(id));
+    if (ids.length > 0)
+      toStderr(
+        oneLine(
+          `warning: this takes back the cancellation of ${counted(ids.length, 'job')} in the ${item.copy.noun} ${item.as}, such as ${ids.slice(0, 10).join(', ')}`,
+        ),
+      );
+  }
+  if (ended.namespaceDrops > 1 && ended.withOthers.size > 0)
+    toStderr(
+      'warning: the namespace has been dropped more than once, so jobs that were restored in between run again',
+    );
 }
 
 function withAdvice(error: unknown): never {

@@ -4,8 +4,7 @@ import { unlessLost, UnreadablePage } from '../bytes/paging/bad-pages.ts';
 import { workflowCopy } from '../data/workflows/copy.ts';
 import { storeName, upkeepName } from '../data/workflows/layout.ts';
 import type { CopyOptions, CopySource, DataCopy } from '../operations/data-copy.ts';
-import type { CopyProgress } from './copy-progress.ts';
-import { CopySender, type Item } from './copy-sender.ts';
+import { type CopyRecords, CopySender, type Item } from './copy-sender.ts';
 import { StepProgress } from './progress-disk.ts';
 
 export const NEVER_COPIED = 'locks, CRDTs, idempotency keys and the results of finished jobs';
@@ -71,12 +70,12 @@ export async function copyAll(
   source: CopySource,
   items: readonly Item[],
   options: Omit<CopyOptions, 'as' | 'onGap' | 'onLeft' | 'onNote'>,
-  progress: CopyProgress,
+  records: CopyRecords,
   done: number,
   onLeft?: (item: Item, what: string) => void,
 ): Promise<void> {
   const shown = new StepProgress('writing to the cluster', null);
-  const sender = new CopySender(options.client, progress, done, (bytes) => shown.add(bytes));
+  const sender = new CopySender(options.client, records, done, (bytes) => shown.add(bytes));
   try {
     for (const item of items) {
       const onGap = (what: string): void => void item.lost.push(what);

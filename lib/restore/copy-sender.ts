@@ -1,16 +1,18 @@
 import type { Answer } from '../client/client-core.ts';
 import type { Client } from '../client/client.ts';
-import type { CopyStep, DataCopy, JobChoice } from '../operations/data-copy.ts';
+import type { CopyStep, DataCopy, JobChoice, JobId } from '../operations/data-copy.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../protocol/errors.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { CopyProgress } from './copy-progress.ts';
+import type { Receipts } from './receipts.ts';
 
 /** Commands in flight. Few enough to leave the cluster to its other clients. */
 export const WINDOW = 512;
 export const WINDOW_BYTES: number = 2 << 20;
 const TRANSACTION_STEPS = 128;
 const TRANSACTION_BYTES = 256 << 10;
+const IDS_IN_RECEIPT = 1000;
 
 /** One map, queue, … that is to be copied. */
 export interface Item {
@@ -27,12 +29,21 @@ export interface Item {
   jobs?: JobChoice;
 }
 
+/** Where a copy records what it has done. */
+export interface CopyRecords {
+  readonly progress: CopyProgress;
+  readonly receipts: Receipts;
+}
+
 type ItemStep = readonly [Item, CopyStep];
 
-/** Sends the steps of a restore to the running cluster, in order. Those that add data go in transactions with its progress. */
+/** Sends the steps of a restore to the running cluster, in order. Those that add data go in transactions with its progress and receipts. */
 export class CopySender {
   readonly #client: Client;
   readonly #progress: CopyProgress;
+  readonly #receipts: Receipts;
+  /** The steps in flight outside transactions. Their receipts follow them, while their queue is still paused. */
+  readonly #unnoted: ItemStep[] = [];
   readonly #onBytes: (bytes: number) => void;
   /** Of the steps that add data: how many an earlier attempt has done, how many have been sent, and how many have come. */
   readonly #doneBefore: number;
@@ -45,9 +56,15 @@ export class CopySender {
   #windowSteps = 0;
   #windowBytes = 0;
 
-  constructor(client: Client, progress: CopyProgress, doneBefore: number, onBytes: (bytes: number) => void) {
+  constructor(
+    client: Client,
+    { progress, receipts }: CopyRecords,
+    doneBefore: number,
+    onBytes: (bytes: number) => void,
+  ) {
     this.#client = client;
     this.#progress = progress;
+    this.#receipts = receipts;
     this.#done = this.#doneBefore = doneBefore;
     this.#onBytes = onBytes;
   }
@@ -61,7 +78,9 @@ export class CopySender {
     if (step.isLast === true) this.#last.push([item, step]);
     else if (step.adds !== true) {
       this.#sendBatch();
-      this.#send(step.body, (answer) => count([item, step], answer));
+      this.#unnoted.push([item, step]);
+      if (length > 0) this.#send(step.body, (answer) => count([item, step], answer));
+      else item.kept += step.items;
     } else if (this.#seen < this.#doneBefore) {
       this.#seen++;
       item[length > 0 ? 'written' : 'kept'] += step.items;
@@ -71,7 +90,10 @@ export class CopySender {
         this.#sendBatch();
       this.#seen++;
       if (length > 0) this.#batch.push([item, step]);
-      else item.kept += step.items;
+      else {
+        item.kept += step.items;
+        this.#unnoted.push([item, step]);
+      }
       this.#batchBytes += length;
     }
     if ((this.#windowBytes += length) >= WINDOW_BYTES || ++this.#windowSteps >= WINDOW) await this.#settle();
@@ -87,7 +109,7 @@ export class CopySender {
   #sendBatch(): void {
     const batch = this.#batch;
     if (batch.length === 0) return;
-    const commands = batch.map(([, { body }]) => body);
+    const commands = [...batch, ...this.#receiptsOf(batch)].map(([, { body }]) => body);
     this.#send(this.#progress.transactionOf(this.#done, this.#seen, commands), (answer) => {
       if (answer.status === Status.ok) {
         for (const [item, step] of batch) item.written += step.items;
@@ -103,6 +125,23 @@ export class CopySender {
     [this.#done, this.#batch, this.#batchBytes] = [this.#seen, [], 0];
   }
 
+  #receiptsOf(steps: readonly ItemStep[]): ItemStep[] {
+    const ids = new Map<Item, JobId[]>();
+    for (const [item, { jobIds }] of steps) {
+      if (jobIds === undefined || item.jobs === undefined) continue;
+      if (!ids.has(item)) ids.set(item, []);
+      ids.get(item)!.push(...jobIds);
+    }
+    const receipts: ItemStep[] = [];
+    for (const [item, rest] of ids)
+      while (rest.length > 0)
+        receipts.push([
+          item,
+          { body: this.#receipts.commandFor(item, rest.splice(0, IDS_IN_RECEIPT)), items: 0 },
+        ]);
+    return receipts;
+  }
+
   #send(body: Uint8Array, onAnswer: (answer: Answer) => void): void {
     const sent = this.#client.command(body).then(onAnswer);
     // It is awaited with its window.
@@ -114,6 +153,11 @@ export class CopySender {
   async #settle(): Promise<void> {
     for (const result of await Promise.allSettled(this.#sent))
       if (result.status === 'rejected') throw result.reason;
+    await Promise.all(
+      this.#receiptsOf(this.#unnoted.splice(0)).map(async (receipt) =>
+        count(receipt, await this.#client.command(receipt[1].body)),
+      ),
+    );
     this.#onBytes(this.#windowBytes);
     [this.#sent, this.#windowSteps, this.#windowBytes] = [[], 0, 0];
   }

@@ -40,6 +40,11 @@ export class DeletionReplay implements ReplayWatcher {
     this.capture = deletion.capture?.(stashIn(this.stash));
   }
 
+  /** Whether the log ends before the last piece of the deletion. */
+  get isOpen(): boolean {
+    return this.#isNext !== null && (this.capture!.isOpen ?? true);
+  }
+
   onCommand(body: Uint8Array, { revision = 0, timeMs }: ApplyMeta, run: () => Answer): void {
     const deletion = this.#deletion;
     if (this.revision === null) {

@@ -2,11 +2,12 @@ import { readU32 } from '../../protocol/byte-writer.ts';
 import { Kind, Limits, RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
-import { recordBodyBytes, recordKind } from '../../protocol/record.ts';
+import { recordBodyBytes, recordKind, recordsIn } from '../../protocol/record.ts';
 import { arrayLength, headerBytes, msgpackEnd, opOf } from '../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../bytes/namespace-reader.ts';
 import { EntryKind } from '../core/types.ts';
 import { TransactionOp } from '../data/transactions/operations.ts';
+import type { LogSlice } from '../log/log-store.ts';
 import { keyEnd } from '../machine/sessions/command-runner.ts';
 import type { Elements } from '../operations/data-copy.ts';
 
@@ -43,6 +44,22 @@ export function commandOf(body: Uint8Array): LoggedCommand {
   if (opIn(command) !== TransactionOp.commit) return { namespace, conditions: null, changes: [command] };
   const [, conditions = [], changes = []] = piecesOf(command).map(piecesOf);
   return { namespace, conditions, changes };
+}
+
+/** Calls `visit` with each command, and the number of entries before its own. */
+export async function visitCommands(
+  slices: AsyncIterable<LogSlice>,
+  visit: (command: LoggedCommand, entriesBefore: number) => void,
+): Promise<void> {
+  let entries = 0;
+  for await (const { bytes } of slices)
+    for (const at of recordsIn(bytes)) {
+      for (const frame of framesOf(bytes, at)) {
+        const body = bodyOf(frame);
+        if (body !== null) visit(commandOf(body), entries);
+      }
+      entries++;
+    }
 }
 
 export function opIn(change: Uint8Array): number {

@@ -105,5 +105,7 @@ function moveAside(files: SystemVolumeFiles, slots: readonly number[]): void {
   }
   if (!fs.existsSync(aside)) return;
   for (const folder of [aside, files.path]) new NodeDisk().syncDirectory(folder);
-  toStderr(`the slots of the old cluster are now in ${aside}: delete that when you no longer need them`);
+  toStderr(
+    `the slots of the old cluster are now in ${aside}. They may have newer data than the backup, so check the new cluster before you delete them`,
+  );
 }

@@ -42,7 +42,7 @@ import { awaitShipped } from './await-shipped.ts';
 import { chooseJobs, type LaterLog } from './choose-jobs.ts';
 import { copyAll, itemsOf, NEVER_COPIED } from './copy-items.ts';
 import { DestructiveCommands } from './destructive-commands.ts';
-import { JobReceipts } from './job-receipts.ts';
+import { Receipts } from './receipts.ts';
 import { Obstacle } from '../backup/obstacle.ts';
 
 export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
@@ -133,7 +133,7 @@ async function restorePart(
       if (done === null) await makeRoom(client, source, items, options, failed);
       else toStderr('this continues a restore that was interrupted; --replace would begin anew');
       await warnOfPieces(origin, from, items);
-      const receipts = new JobReceipts(client, origin.clusterId, from, past.revision);
+      const receipts = new Receipts(client, origin.clusterId, from, past.revision);
       const repeats = options.repeatJobs === true || options.replace === true;
       await chooseJobs(items, {
         client,
@@ -146,13 +146,15 @@ async function restorePart(
         repeats,
       });
       if (done === null) await progress.begin().catch(failed);
+      if (isInPlace && origin.later !== null && items.some(({ copy }) => copy.accumulates === true))
+        await receipts.noteRestore(kind === undefined ? undefined : items[0]).catch(failed);
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
       const copying = { client, isInPlace, isPaused: options.paused === true, skipsIds };
-      await copyAll(source, items, copying, progress, done ?? 0).catch(failed);
-      await receipts.write(items).catch(failed);
+      await copyAll(source, items, copying, { progress, receipts }, done ?? 0).catch(failed);
       if (options.replace === true && !isBeside)
-        for (const { jobs, notes } of items)
-          if (jobs?.copied.length) notes.push('with --replace, jobs that have finished since run again');
+        for (const { jobs, notes, written } of items)
+          if (jobs !== undefined && written > 0)
+            notes.push('with --replace, jobs that have finished since run again');
       if (options.merge === true && to === from) await mergeLostValues(read).catch(failed);
       // Not a failure: if the counter is gone after all, a repeat would add everything again.
       await progress.forget().catch((error: unknown) => {

@@ -114,13 +114,13 @@ function beginningWithTail(backup: BackupFile, successor: Successor, stateMs: nu
 }
 
 async function restoreContinuous(url: string, options: RestoreOptions, cache: DownloadCache): Promise<void> {
-  const target = targetOf(options);
+  const target = { ...targetOf(options), isUnattended: options.voters === undefined && !process.stdin.isTTY };
   const { places } = checkPlan(options);
   const repository = openRepository(url, options, (store) =>
     places.length > 1 ? cache.around(store, options.data!) : store,
   );
   const point = await findRestorePoint(repository, target);
-  checkOthers(point, repository.shown);
+  checkOthers(point, target, repository.shown);
   const shortfall = shortfallOf(point, target);
   if (shortfall !== null) toStderr(shortfall);
   if (point.gaps > 0) toStderr(LACKS_DATA);

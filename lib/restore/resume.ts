@@ -11,7 +11,7 @@ import { Namespaces } from '../data/namespaces/operations.ts';
 import { tryOn } from '../operations/data-copy.ts';
 import { NOTES_MAP, PAUSED_PREFIX } from '../operations/restore-notes.ts';
 import { oneLine } from '../util/text.ts';
-import { notesOn } from './job-receipts.ts';
+import { notesOn } from './receipts.ts';
 
 /** `cordwood resume`: lets the queues run that `--paused` has paused. */
 export async function resume(options: ClusterOptions): Promise<void> {

@@ -18,6 +18,7 @@ import { type CopySource, type DataCopy, itemsIn, tryOn } from '../operations/da
 import { NOTES_MAP } from '../operations/restore-notes.ts';
 import { counted, oneLine } from '../util/text.ts';
 import { recordTimeMs } from '../../protocol/record.ts';
+import { followDrop } from './after-drop.ts';
 import { awaitShipped } from './await-shipped.ts';
 import { isContinuous, openRepository, type SourceOptions } from './backup-source.ts';
 import { copyAll, itemsOf, NEVER_COPIED } from './copy-items.ts';
@@ -25,13 +26,15 @@ import { CopyProgress } from './copy-progress.ts';
 import type { Item } from './copy-sender.ts';
 import { DeletionReplay } from './deletion-replay.ts';
 import { DestructiveCommands, type LoggedDeletion } from './destructive-commands.ts';
-import { JobReceipts } from './job-receipts.ts';
+import { Receipts } from './receipts.ts';
 import { importMachine } from './past-machine.ts';
 import { contentOf, PastState } from './past-state.ts';
 
 export interface UndoOptions extends ClusterOptions, SourceOptions {
   readonly machine?: string;
   readonly dryRun?: boolean;
+  readonly otherCluster?: boolean;
+  readonly acceptStale?: boolean;
   readonly yes?: boolean;
 }
 
@@ -123,6 +126,7 @@ class Undo {
       `${deletion.text}, of ${wallText(before.extent, timeMs)}, in the namespace ${namespace}`,
     );
     if (await this.#isUndone()) return this.#end('undoneBefore', 'it has been undone before');
+    const isCurrent = await this.#awaitBackup();
     const [past, scratch] = [new PastState(), new PastState()];
     const forget = removeOnSignal(() => [past, scratch].forEach(({ remove }) => remove()));
     try {
@@ -133,6 +137,11 @@ class Undo {
         onLeft: (what) => this.#leave(what),
       });
       const source = await this.#plan(past, replay);
+      if (replay.isOpen)
+        this.#say(
+          'but not',
+          `what further pieces remove: repeat this command when ${isCurrent ? 'the deletion has ended' : 'the backup has caught up'}`,
+        );
       if (this.#items.length === 0) return this.#end('nothing', 'it has removed nothing that can come back');
       for (const { copy, name, removed } of this.#items)
         this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
@@ -140,7 +149,7 @@ class Undo {
       if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
       if (this.#options.yes !== true && !(await confirm('Bring it back?')))
         return this.#end('declined', 'the answer was not yes');
-      return await this.#copy(source, replay.revision!).catch(partly);
+      return await this.#copy(source, replay).catch((error: unknown) => partly(error, this.#items));
     } finally {
       forget();
       await Promise.all([past.close(), scratch.close()]);
@@ -148,26 +157,42 @@ class Undo {
   }
 
   #checkCluster(): void {
-    const { base, history } = this.#mistake.before;
+    const { base } = this.#mistake.before;
     if (base.about.clusterId === this.#client.clusterId) return;
     const text = `this is the backup of another cluster, ${base.about.clusterId}, and not of ${this.#client.clusterId}`;
-    if (this.#options.history === undefined)
+    if (this.#options.otherCluster !== true)
       throw new CordwoodError(
         'CONFLICT',
-        `${text}. Check --addr. If the cluster was restored from it after the deletion, add --history ${history.name}`,
+        `${text}. Check --addr. If this cluster was restored to a state after the deletion, add --other-cluster; from an earlier one, it would get the data twice`,
       );
     toStderr(`warning: ${text}`);
+  }
+
+  /** Resolves to whether the backup reaches the present. Only then is it known what has finished or been deleted since. */
+  async #awaitBackup(): Promise<boolean> {
+    const { before, repository } = this.#mistake;
+    if (await awaitShipped(this.#client, repository, before.history, this.#options.timeout)) return true;
+    const text =
+      'this history does not reach the present, so it may lack pieces of the deletion, and what happened since';
+    if (this.#options.acceptStale !== true && before.base.about.clusterId === this.#client.clusterId)
+      throw new CordwoodError(
+        'BACKUP_UNAVAILABLE',
+        `${text}. Nothing was changed: cordwood explain says whether the backup is behind. If a later history has begun, add --accept-stale`,
+      );
+    toStderr(`warning: ${text}`);
+    return false;
+  }
+
+  #receipts({ revision }: DeletionReplay): Receipts {
+    const { before, namespace } = this.#mistake;
+    return new Receipts(this.#client, before.base.about.clusterId, namespace, revision!);
   }
 
   /** Finds the items, and resolves to the state that has them. */
   async #plan(past: PastState, replay: DeletionReplay): Promise<CopySource> {
     const { before, deletion, index, namespace, repository } = this.#mistake;
-    const { history = before.history.name, machine, timeout } = this.#options;
+    const { history = before.history.name, machine } = this.#options;
     const { capture, stash } = replay;
-    if (capture !== undefined && !(await awaitShipped(this.#client, repository, before.history, timeout)))
-      toStderr(
-        'warning: the backup does not reach the present, so it may lack pieces of the deletion, and later writes',
-      );
     const point = await findRestorePoint(repository, {
       index: index - 1,
       history,
@@ -207,12 +232,21 @@ class Undo {
     }
     const source = past.source(namespace, Date.now());
     const onGap = (what: string): void => this.#leave(`what the backup lacks: ${what}`);
-    for (const item of await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(
+    const items = await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(
       noneIfAbsent,
-    )) {
-      const obstacle = await item.copy.obstacle?.(source, item.name, this.#client, item.as);
+    );
+    await followDrop(before.laterEntries(), source, namespace, items, (what) => this.#leave(what));
+    const isRestored = await this.#receipts(replay).restores();
+    for (const item of items) {
+      const obstacle =
+        item.copy.accumulates === true && isRestored(item)
+          ? 'has been restored since'
+          : await item.copy.obstacle?.(source, item.name, this.#client, item.as);
       if (typeof obstacle !== 'string')
-        this.#items.push({ ...item, removed: item.copy.count(source, item.name) });
+        this.#items.push({
+          ...item,
+          removed: item.copy.count(source, item.name) - (item.jobs?.spent.size ?? 0),
+        });
       else
         this.#leave(
           `the ${item.copy.noun} ${item.name}, which ${obstacle}: cordwood restore --as brings it back beside that`,
@@ -221,9 +255,9 @@ class Undo {
     return source;
   }
 
-  async #copy(source: CopySource, revision: number): Promise<number> {
+  async #copy(source: CopySource, replay: DeletionReplay): Promise<number> {
     const [client, items] = [this.#client, this.#items];
-    const { before, deletion, index, key, namespace } = this.#mistake;
+    const { before, deletion, index, key } = this.#mistake;
     const { clusterId } = before.base.about;
     const progress = new CopyProgress(client, [key], { clusterId, index });
     const done = await progress.find();
@@ -233,16 +267,19 @@ class Undo {
       await progress.forget();
       return this.#end('undoneBefore', 'it has been undone before');
     }
-    const receipts = new JobReceipts(client, clusterId, namespace, revision);
+    const receipts = this.#receipts(replay);
     for (const item of items)
       if (item.copy.jobs !== undefined)
-        item.jobs = { live: new Set(), spent: await receipts.read(item), copied: [] };
+        item.jobs = {
+          live: new Set(),
+          spent: new Set([...(item.jobs?.spent ?? []), ...(await receipts.read(item))]),
+        };
     const isNamespace = deletion.kind === undefined;
     await copyAll(
       source,
       items,
       { client, isInPlace: false, isPaused: false, skipsIds: isNamespace },
-      progress,
+      { progress, receipts },
       done ?? 0,
       ({ copy, name }, what) => this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
     );
@@ -251,15 +288,17 @@ class Undo {
       ? itemsIn(source, Maps.list, { name: NOTES_MAP, prefix: UNDONE, withValues: true })
       : [])
       await tryOn(client, Maps.put, { name: NOTES_MAP, key: earlier, value });
-    await receipts.write(items);
-    await tryOn(client, Maps.put, { name: NOTES_MAP, key, value: encodeValue(deletion.text) });
+    // A repeat may bring back the rest. For a namespace, it would also double the counters and stacks.
+    const hasRest = replay.isOpen || (!isNamespace && items.some(({ jobs }) => jobs?.hasDeferred === true));
+    if (!hasRest) await tryOn(client, Maps.put, { name: NOTES_MAP, key, value: encodeValue(deletion.text) });
     await progress.forget();
     for (const { copy, lost, name, notes, written } of items) {
       for (const what of lost) this.#leave(`${copy.noun} ${name}: ${what}, which the backup lacks`);
       this.#say('restored', `${copy.noun} ${name}: ${counted(written, copy.item)}`);
       for (const note of notes) this.#say('', note);
     }
-    return this.#end('undone');
+    if (hasRest) this.#say('', 'repeat this command later for the rest');
+    return this.#end(hasRest ? 'partly' : 'undone');
   }
 
   async #isUndone(): Promise<boolean> {
@@ -276,7 +315,7 @@ class Undo {
   }
 
   #end(
-    outcome: 'undone' | 'undoneBefore' | 'nothing' | 'dryRun' | 'declined',
+    outcome: 'undone' | 'partly' | 'undoneBefore' | 'nothing' | 'dryRun' | 'declined',
     whyUnchanged?: string,
   ): number {
     if (whyUnchanged !== undefined) this.#say('no change', whyUnchanged);
@@ -309,8 +348,11 @@ function noneIfAbsent(error: unknown): Item[] {
   throw error;
 }
 
-function partly(cause: unknown): never {
-  const message = `${messageOf(cause).replace(/\.$/, '')}. A part may be back: repeat the command, which continues, and adds nothing twice`;
+function partly(cause: unknown, items: readonly Item[]): never {
+  const paused = items.some(({ kind }) => kind === 'bullmq')
+    ? '. Until then, its BullMQ queues stay paused'
+    : '';
+  const message = `${messageOf(cause).replace(/\.$/, '')}. A part may be back: repeat the command, which continues, and adds nothing twice${paused}`;
   throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, {
     outcome: 'unknown',
     cause,

@@ -266,6 +266,10 @@ await t.test('recorded descent decides, whatever ids and times say', async (t) =
     history: real.history,
     passedOver: [{ history: empty.history }],
   });
+  t.match(await findRestorePoint(repository, { isUnattended: true }), {
+    history: empty.history,
+    outlived: [{ history: real.history }],
+  });
   const restored = await begin(-3, real, 52);
   t.match(await findRestorePoint(repository, {}), { history: restored.history, passedOver: { length: 0 } });
 });

@@ -11,6 +11,8 @@ export interface OpenStore {
   readonly store: BackupStore;
   /** Its name in messages. It holds no secret. */
   readonly shown: string;
+  /** Set for a bucket: its URL with all settings, as a command needs it. It holds no secret either. */
+  readonly url?: string;
   /** Set for a directory. */
   readonly directory?: string;
 }
@@ -32,7 +34,11 @@ export function openStore(
 ): OpenStore {
   if (/^s3:/i.test(url)) {
     const address = s3AddressOf(url, variables);
-    return { store: new S3Store(address, credentials ?? awsCredentials(variables)), shown: address.shown };
+    return {
+      store: new S3Store(address, credentials ?? awsCredentials(variables)),
+      shown: address.shown,
+      url,
+    };
   }
   const isFile = /^file:\/\/\//i.test(url);
   if (isUrl(url) && !isFile)

@@ -17,6 +17,7 @@ import {
   settlingSteps,
   setup,
 } from './import-steps.ts';
+import { finishedBy } from './job-reports.ts';
 import type { Commands } from './state/bull-part.ts';
 import { BULL_OP, List, type StoredJob } from './state/calls.ts';
 import type { JobRecord } from './state/records.ts';
@@ -49,11 +50,8 @@ export const copy: DataCopy = {
     // A job must not end before its log and its links are there.
     yield setup('pause', as, true);
     yield* part.look(name, (store, queue) => schedulerSteps(store, queue, as));
-    const isWanted = ({ id }: JobRecord): boolean => {
-      if (choice?.live.has(id) === true || choice?.spent.has(id) === true) return false;
-      choice?.copied.push(id);
-      return true;
-    };
+    const isWanted = ({ id }: JobRecord): boolean =>
+      choice?.live.has(id) !== true && choice?.spent.has(id) !== true;
     if (choice?.live.size) onNote(`${choice.live.size} more exist already, and were left as they are`);
     const awaited: PendingLink[] = [];
     for (const list of LISTS)
@@ -129,11 +127,13 @@ export const copy: DataCopy = {
     },
     isThere: async (client, name) => (await settingsOn(client, name)).size > 0,
     finishing: [BULL_OP],
-    finishedBy([, command, inputs]) {
-      const [name, ...rest] = inputs as [string, ...unknown[]];
-      const calls = (command === 'batch' ? rest[0] : [[command, rest]]) as [string, [id: string]][];
-      return { name, ids: calls.filter(([each]) => each === 'complete').map(([, [id]]) => id) };
-    },
+    finishedBy,
+    taken: (source, name) =>
+      partOf(source).look(
+        name,
+        (store, queue) =>
+          new Map(store.jobs(queue, List.active, Infinity, {}).map(({ id, token }) => [id, token])),
+      ),
     resume: async (client, name) => answerOf(await client.command(call('pause', name, false))),
   },
 };

@@ -61,7 +61,7 @@ export function* jobSteps(
       ? (decodeValue(answer.body) as boolean[]).filter((isOwn) => !isOwn).length
       : 0;
   for (const page of pagesOf(jobs.filter(isWanted).map((job) => importOf(store, job, as, nowMs))))
-    yield { body: call('importJobs', as, page), items: page.length, kept };
+    yield { body: call('importJobs', as, page), items: page.length, kept, jobIds: page.map(([[id]]) => id) };
   const { children, logs } = store.tables;
   for (const { id, details, queue, shelf, state } of jobs) {
     let first = 0;

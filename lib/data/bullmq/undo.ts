@@ -20,7 +20,8 @@ import {
   settlingSteps,
   setup,
 } from './import-steps.ts';
-import { List, PAGE_JOBS } from './state/calls.ts';
+import { finishedBy } from './job-reports.ts';
+import { BULL_OP, List, PAGE_JOBS } from './state/calls.ts';
 import type { JobRecord, QueueRecord } from './state/records.ts';
 import type { Store } from './state/store.ts';
 
@@ -76,6 +77,8 @@ function capture(stash: Stash, command: string, name: string): Capture {
   const removed = new Set<string>();
   /** Where each list goes on. The pieces of a drain alternate between its lists. */
   const cursors = new Map<unknown, string | undefined>();
+  /** The keys of the jobs that workers had, by id and token: a newer job may get the same id. */
+  const taken = new Map<string, string>();
   let whole:
     | { lastId: number; settings: readonly (readonly [string, string])[]; schedulers: CopyStep[] }
     | undefined;
@@ -86,12 +89,26 @@ function capture(stash: Stash, command: string, name: string): Capture {
     const awaited: PendingLink[] = [];
     const bodies = Array.from(jobSteps(store, [job], name, stash.source.nowMs, awaited), ({ body }) => body);
     stash.put(key, { key, id, timestamp, bodies, awaited } satisfies Kept);
+    if (job.state === List.active) taken.set(`${id} ${job.token}`, key);
     return { id, key };
+  }
+
+  function* supersede(later: Elements): Generator<string> {
+    const report = finishedBy(later);
+    for (const [id, token] of report.name === name ? report.jobs : [])
+      if (removed.delete(taken.get(`${id} ${String(token)}`) ?? ''))
+        yield `the job ${id}, which has ended since`;
   }
 
   return {
     get count() {
       return removed.size;
+    },
+    get isOpen() {
+      return command === 'drain' ? [...cursors.values()].some((cursor) => cursor !== undefined) : undefined;
+    },
+    get later() {
+      return taken.size === 0 ? undefined : { ops: [BULL_OP], supersede };
     },
     piece([, , given], state, run) {
       const [part, inputs] = [partOf(state), given as Elements];
@@ -159,12 +176,16 @@ async function* importSteps(
 ): AsyncGenerator<CopyStep> {
   const others = await Promise.all(page.map(({ id }) => jobOn(client, as, id)));
   for (const [i, { id, timestamp, bodies, awaited: links }] of page.entries()) {
-    if (jobs?.spent.has(id) === true) onLeft(`the job ${id}, which has been brought back before`);
-    else if ((others[i]?.[4] ?? timestamp) !== timestamp) onLeft(`the job ${id}, whose id a newer job has`);
+    const [job, ...details] = bodies;
+    const isBack = others[i]?.[4] === timestamp;
+    if (!isBack && jobs?.spent.has(id) === true) onLeft(`the job ${id}, which has been brought back before`);
+    else if (!isBack && others[i] !== null)
+      onLeft(`the job ${id}, whose id a newer job has: cordwood restore --as brings it back beside that`);
     else {
-      jobs?.copied.push(id);
       for (const link of links) awaited.push(link);
-      yield* bodies.map((body, n) => ({ body, items: Number(n === 0) }));
+      // An attempt that was interrupted may have brought back the job without its log and its links.
+      yield { body: isBack ? new Uint8Array(0) : job!, items: 1, jobIds: [id] };
+      yield* details.map((body) => ({ body, items: 0 }));
     }
   }
 }

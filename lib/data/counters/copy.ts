@@ -15,6 +15,7 @@ const FOREVER_MS = 2 ** 40;
 export const copy: DataCopy = {
   noun: 'counter',
   item: 'value',
+  accumulates: true,
   *names(source) {
     for (const name of namesIn(source, Counters.counters)) if (!name.startsWith(PROGRESS_PREFIX)) yield name;
   },

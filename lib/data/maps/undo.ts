@@ -1,4 +1,6 @@
+import { randomUUID } from 'node:crypto';
 import { Status } from '../../../protocol/constants.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Result } from '../../../protocol/operations/operation.ts';
 import {
   type Capture,
@@ -11,6 +13,14 @@ import {
 } from '../../operations/data-copy.ts';
 import { MapOp, Maps } from './operations.ts';
 import { ENDED_AT_ONCE } from './state/map-part.ts';
+
+export const WRITING_OPS: readonly number[] = [
+  MapOp.put,
+  MapOp.delete,
+  MapOp.transact,
+  MapOp.clear,
+  MapOp.clearAtOnce,
+];
 
 export function deletionOf([, name, given, after]: Elements): Deletion | null {
   if (typeof name !== 'string' || typeof after === 'string') return null;
@@ -62,13 +72,60 @@ function captureClear(stash: CopySource, name: string, prefix: string): Capture 
     },
     later: {
       // A key that has since been deleted on purpose must stay away, and the running map cannot show that.
-      ops: [MapOp.put, MapOp.delete, MapOp.transact],
+      ops: WRITING_OPS,
       *supersede(command) {
+        if (isClear(command)) {
+          for (const key of command[1] === name ? clearedWithin(stash, command, prefix) : [])
+            if (unstash(key)) yield `the key ${JSON.stringify(key)}, which has been cleared since`;
+          return;
+        }
         const changes = command[0] === MapOp.transact ? (command[2] as Elements[]) : [command.slice(1)];
         for (const [map, key] of changes)
           if (map === name && unstash(key))
             yield `the key ${JSON.stringify(key)}, which has been written or deleted since`;
       },
     },
+  };
+}
+
+function isClear([op]: Elements): boolean {
+  return op === MapOp.clear || op === MapOp.clearAtOnce;
+}
+
+/** Yields the keys that a later clear means. One that is no narrower than the mistake only repeats it. */
+function* clearedWithin(source: CopySource, [, name, prefix]: Elements, mistaken: string): Generator {
+  if (typeof prefix !== 'string' || prefix.length <= mistaken.length) return;
+  for (const { key } of itemsIn(source, Maps.list, { name, prefix, withValues: false })) yield key;
+}
+
+/**
+ * Returns a reader of the commands after the drop of a namespace. It removes the keys that they delete from `source`, and yields
+ * them in words for people. The drop itself may have made a condition fail, so such a deletion counts only after a later put.
+ */
+export function laterDeletions(
+  source: CopySource,
+  maps: ReadonlySet<unknown>,
+): (command: Elements, hasConditions: boolean) => Generator<string> {
+  // In `source`, because that is paged.
+  const written = new Map(Array.from(maps, (name) => [name, randomUUID()]));
+  const has = (name: unknown, key: unknown): boolean =>
+    source.run(encoded(Maps.get, { name, key }), 'read').status === Status.ok;
+  return function* (command, hasConditions) {
+    const [op, first, second, ...rest] = command;
+    let changes: Elements[] = [op === MapOp.put ? [first, second, rest[0]] : [first, second]];
+    if (isClear(command)) changes = Array.from(clearedWithin(source, command, ''), (key) => [first, key]);
+    else if (op === MapOp.transact) changes = second as Elements[];
+    const ownConditions =
+      op === MapOp.transact ? [...(first as Elements), ...rest] : isClear(command) ? [] : rest;
+    const isCertain = !hasConditions && ownConditions.every((each) => each === null);
+    for (const [name, key, ...value] of changes) {
+      if (!maps.has(name) || !has(name, key)) continue;
+      if (value.length > 0)
+        runOn(source, Maps.put, { name: written.get(name), key, value: encodeValue(true) });
+      else if (isCertain || has(written.get(name), key)) {
+        runOn(source, Maps.delete, { name, key });
+        yield `map ${String(name)}: the key ${JSON.stringify(key)}, which has been deleted since`;
+      }
+    }
   };
 }

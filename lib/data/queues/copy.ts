@@ -7,6 +7,7 @@ import {
   type CopySource,
   type CopyStep,
   type DataCopy,
+  type Elements,
   encoded,
   itemsIn,
   namesIn,
@@ -140,16 +141,40 @@ export const copy: DataCopy = {
         client,
       ),
     isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
-    finishing: [QueueOp.ack, QueueOp.ackMany],
-    finishedBy([op, name, which, ofFailed]) {
-      if (op === QueueOp.ack) return { name: String(name), ids: [which as number] };
-      // Each id is followed by its token.
-      return { name: String(name), ids: ofFailed ? [] : (which as number[]).filter((_, i) => i % 2 === 0) };
-    },
+    finishing: [QueueOp.ack, QueueOp.ackMany, QueueOp.cancel],
+    finishedBy: (command, source) => ({
+      name: String(command[1]),
+      isCancel: command[0] === QueueOp.cancel,
+      jobs: idsEndedBy(command, source).map((id) => [id]),
+    }),
+    taken: (source, name) =>
+      new Map(
+        Array.from(
+          readableIds(source, name, 'taken', () => undefined),
+          (id) => [id, undefined],
+        ),
+      ),
     resume: async (client, name) =>
       (await isPausedOn(client, name)) && tryOn(client, Queues.resume, { name }),
   },
 };
+
+function idsEndedBy([op, name, ...fields]: Elements, source: CopySource): number[] {
+  if (op === QueueOp.ack) return [fields[0] as number];
+  if (op === QueueOp.ackMany) {
+    const [idsAndTokens, areFailures] = fields as [number[], unknown];
+    return areFailures ? [] : idsAndTokens.filter((_, i) => i % 2 === 0);
+  }
+  const [key, id] = fields;
+  if (typeof id === 'number') return [id];
+  const ids: number[] = [];
+  for (let from: unknown = 1; typeof key === 'string' && from !== undefined;) {
+    const page: Result = runOn(source, Queues.findStep, { name, key, from, limit: 100 })!;
+    for (const job of page['jobs'] as Result[]) if (job['state'] !== 'failed') ids.push(job['id'] as number);
+    from = page['from'] ?? undefined;
+  }
+  return ids;
+}
 
 function* allIds(source: CopySource, name: string, onGap: (what: string) => void): Generator<number> {
   for (const state of STATES) yield* readableIds(source, name, state, onGap);

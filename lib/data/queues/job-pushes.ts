@@ -23,7 +23,7 @@ export async function* pushSteps(
   const stepOf = async ({ id, push, isLive }: PastJob): Promise<CopyStep> => {
     if (isLive === true || jobs?.live.has(id) === true) return without(1);
     if (jobs?.spent.has(id) === true) {
-      onLeft(`the job ${id}, which has been brought back before`);
+      onLeft(`the job ${id}, which has ended since, or has been brought back before`);
       return without(0);
     }
     const hasLevel = client.partCalls.level('queue') >= QueueLevel.attempts;
@@ -34,13 +34,18 @@ export async function* pushSteps(
       push['waitsForKey'] !== true &&
       (await isHeld(client, name, push['key']))
     ) {
-      onLeft(`the job ${id}, whose key ${JSON.stringify(push['key'])} a newer job has`);
+      const what = `the job ${id}, whose key ${JSON.stringify(push['key'])} a newer job has`;
+      if (push['failedTries'] === undefined || jobs === undefined) {
+        onLeft(what);
+        return { ...without(1), jobIds: [id] };
+      }
+      jobs.hasDeferred = true;
+      onLeft(`${what}; it had failed, and can come back when that one has ended`);
       return without(1);
     }
-    jobs?.copied.push(id);
     // The time of a run is no reason to end an upgrade. A failed job does that anyway.
     const dueMs = hasLevel || push['failedTries'] !== undefined ? push['dueMs'] : undefined;
-    return { body: encoded(Queues.push, { ...push, name, dueMs }), items: 1, adds: true };
+    return { body: encoded(Queues.push, { ...push, name, dueMs }), items: 1, adds: true, jobIds: [id] };
   };
   const asked: PastJob[] = [];
   for await (const job of past)

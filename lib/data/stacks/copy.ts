@@ -19,6 +19,7 @@ const AT_ONCE = 1000;
 export const copy: DataCopy = {
   noun: 'stack',
   item: 'value',
+  accumulates: true,
   names: (source) => namesIn(source, Stacks.list),
   *steps(source, name, { as, onGap }) {
     yield { body: encoded(Stacks.create, { name: as }), items: 0 };

@@ -69,7 +69,7 @@ export async function describeOthers(
 
 /** Names the data in `extents`, and the command that restores it. `voters` is set for replicas that share a volume. */
 export function describeRestore(
-  { shown }: Repository,
+  { keyId, shown, url }: Repository,
   extents: readonly Extent[],
   voters: number | undefined,
   verb = 'run',
@@ -77,9 +77,20 @@ export function describeRestore(
   const current = currentOf(extents);
   const name = current.length === 1 ? current[0]!.history.name : 'NAME';
   const nodes = voters === undefined ? ['--cluster', 'LIST', '--id', 'N'] : ['--voters', voters];
-  const command = shellCommand('cordwood', 'restore', shown, '--history', name, ...nodes, '--data', 'DIR');
+  const key = keyId === null ? [] : ['--backup-key-file', 'FILE'];
+  const command = shellCommand(
+    'cordwood',
+    'restore',
+    url,
+    ...key,
+    '--history',
+    name,
+    ...nodes,
+    '--data',
+    'DIR',
+  );
   return (
-    `${shown} has a backup with data: ${listText(current)}. If the disks were lost, ${verb}: ${command}. ` +
+    `${shown} has a backup with data: ${listText(current)}. If all disks were lost, ${verb}: ${command}. ` +
     "If that data is not wanted here, give this cluster's backup another path"
   );
 }

@@ -26,6 +26,7 @@ import { Obstacle, type ObstacleReason } from '../../backup/obstacle.ts';
 
 /** A predecessor that is alive needs one poll to notice the new claim, and a moment to ship the rest. */
 const HAND_OVER_MS = 4 * CLAIM_POLL_MS;
+const LATEST = { isUnattended: true };
 const RELEASE_POLL_MS = 200;
 const STOP_PREDECESSOR =
   'If the node before this one is still running, stop it in an orderly way, which ships a new base';
@@ -115,7 +116,7 @@ async function checkBeforeClaim(
   const serving = latest === null || (await claims.isReleased(latest)) ? null : latest;
   const extents = await listExtents(repository);
   if (extents.length === 0) return checkNeverShipped(repository);
-  const { chosen, passedOver } = chooseHistory(extents, {}, repository.shown);
+  const { chosen, passedOver } = chooseHistory(extents, LATEST, repository.shown);
   // Nobody is there to read a warning.
   if (passedOver.length > 0) throw severalHistories(repository.shown, [chosen, ...passedOver]);
   try {
@@ -134,7 +135,7 @@ async function checkBackup(
   check: (config: Config) => void,
   readsAll: boolean,
 ): Promise<void> {
-  const point = await findRestorePoint(repository, {});
+  const point = await findRestorePoint(repository, LATEST);
   const { about } = point.base;
   if (about.machine !== machine)
     throw new CordwoodError(
@@ -178,7 +179,7 @@ async function claim(
 
 /** Resolves to null only if nothing has ever been shipped. */
 async function latestPoint(repository: Repository): Promise<RestorePoint | null> {
-  if ((await listExtents(repository)).length > 0) return findRestorePoint(repository, {});
+  if ((await listExtents(repository)).length > 0) return findRestorePoint(repository, LATEST);
   await checkNeverShipped(repository);
   return null;
 }

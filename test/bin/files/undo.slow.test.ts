@@ -1,5 +1,11 @@
 // `cordwood undo` for each kind of deletion, and what a restore of a part does with jobs that have finished.
+import assert from 'node:assert/strict';
+import { cpSync } from 'node:fs';
 import t from 'tap';
+import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
+import { encoded } from '../../../lib/operations/data-copy.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { mistakes } from './mistakes.ts';
 
@@ -60,7 +66,10 @@ await t.test('each discard brings back its own jobs, as failed ones', async (t) 
   t.match(await undo(rest!), { items: [{ removed: 1051, written: 1050 }], left: [/key "k"/] });
   await undo(single!);
   t.match(await queue.status(), { failed: 2100, waiting: 2 });
-  t.strictSame([(await queue.take())!.value, (await queue.take())!.value], ['newer', 'single']);
+  const newer = (await queue.take())!;
+  t.strictSame([newer.value, (await queue.take())!.value], ['newer', 'single']);
+  await newer.ack();
+  t.match(await undo(rest!), { outcome: /^undone$/, items: [{ written: 1 }] }, 'the key is free now');
 });
 
 await t.test('deletions in one entry are told apart, and see the commands before them', async (t) => {
@@ -148,6 +157,12 @@ await t.test('a restore runs no finished job again, unless it is told to', async
   t.equal(back.value, 'dropped');
   await back.ack();
   t.match(await restore(to, 'part', '--queue', 'pay'), { code: 0, stdout: /: 0 jobs/ });
+  await queue.drop();
+  t.match(
+    await restore(to, 'part', '--queue', 'pay'),
+    { code: 0, stdout: /: 0 jobs/ },
+    'also after a second drop',
+  );
   t.match(await undo((await deletions('part'))[0]!), {
     items: [{ written: 0 }],
     left: [/brought back before/],
@@ -158,4 +173,76 @@ await t.test('a restore runs no finished job again, unless it is told to', async
   t.equal(await queue.take(), undefined);
   await cordwood('resume');
   t.equal((await queue.take())!.value, 'acked');
+});
+
+await t.test(
+  'a job that has ended after its drop stays away, and a restore names those that were cancelled',
+  async (t) => {
+    const queue = clientOf('ended').queue('pay');
+    for (const key of ['taken', 'cancelled', 'wanted']) await queue.push(key, { key });
+    const to = node.status().commitIndex;
+    const job = (await queue.take())!;
+    await queue.drop();
+    await Promise.allSettled([job.ack(), queue.cancel('cancelled')]);
+    t.match(await undo((await deletions('ended'))[0]!), { items: [{ written: 1 }], left: [/ended since/] });
+    t.equal((await queue.take())!.value, 'wanted');
+    t.match(await restore(to, 'ended', '--queue', 'pay', '--merge'), {
+      stdout: /pay: 1 job/,
+      stderr: /cancellation of 1 job/,
+    });
+  },
+);
+
+await t.test('an undo adds nothing that a restore has added, even one that was interrupted', async (t) => {
+  const client = clientOf('both');
+  const [queue, counter] = [client.queue('mail'), client.counter('n')];
+  await Promise.all([queue.pushMany(numbers(300)), counter.add(5)]);
+  const to = node.status().commitIndex;
+  await Promise.all([queue.drop(), counter.delete(), queue.set({ maxJobs: 200 })]);
+  const entries = await deletions('both');
+  t.match(await restore(to, 'both', '--queue', 'mail'), { stderr: /A part may have been restored/ });
+  t.match(await restore(to, 'both', '--counter', 'n'), { code: 0 });
+  await queue.set({ maxJobs: 1000 });
+  for (const entry of entries) await undo(entry);
+  t.strictSame([(await queue.status())!.waiting, await counter.get()], [300, 5]);
+});
+
+for (const mistake of ['clear', 'drop'])
+  await t.test(`keys that were erased after a ${mistake} stay away`, async (t) => {
+    const namespace = `erased-${mistake}`;
+    const users = clientOf(namespace).map('users');
+    await Promise.all(['ann/1', 'bob', 'eve'].map((key) => users.put(key, 1)));
+    await (mistake === 'clear' ? users.clear() : cordwood('namespace', 'drop', namespace));
+    const entry = (await deletions(mistake === 'clear' ? namespace : 'default')).at(-1)!;
+    await users.clear('ann/');
+    await users.put('bob', 2);
+    await clientOf(namespace).transaction(async (tx) => {
+      if ((await tx.map('users').get('bob')) === 2) tx.map('users').delete('bob');
+    });
+    await clientOf(namespace).command(
+      encodeValue([MapOp.transact, [['users', 'eve', 1]], [['users', 'eve']]]),
+    );
+    t.match(await undo(entry), { left: [/"ann.1"/, /"bob"/] });
+    t.strictSame([await users.count(), await users.get('eve')], [1, 1]);
+  });
+
+await t.test('an undo that has not seen all pieces can be completed', async (t) => {
+  const client = clientOf('pieces');
+  const map = client.map('m');
+  await Promise.all(numbers(5000).map((n) => map.put(`a${n}`, n)));
+  const piece = async (after: unknown): Promise<unknown> => {
+    const { body, status } = await client.command(encoded(Maps.clear, { name: 'm', after }));
+    assert.equal(status, Status.ok);
+    return (decodeValue(body) as unknown[])[1];
+  };
+  let after = await piece(undefined);
+  const [entry] = await deletions('pieces');
+  cpSync(url, `${url}-stale`, { recursive: true });
+  t.match(await undo(entry!), { outcome: 'partly' });
+  while (after !== null) after = await piece(after);
+  t.match(await cordwood('undo', `${url}-stale`, entry!, '--yes', '--timeout', '2000'), {
+    stderr: /Nothing was changed.*--accept-stale/,
+  });
+  t.match(await undo(entry!), { outcome: /^undone$/ });
+  t.equal(await map.count(), 5000);
 });

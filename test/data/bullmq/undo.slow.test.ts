@@ -55,6 +55,42 @@ await t.test('a restore leaves out the jobs that have completed and were removed
   t.match(await restore(to, 'part', '--bullmq', 'mail'), { code: 0, stdout: /: 0 jobs/ });
 });
 
+await t.test('a restore leaves out a job with a large result, and names one that was removed', async (t) => {
+  const queue = kept(new Queue('mail', optionsOf('large')));
+  await queue.add('large', 0, { removeOnComplete: true });
+  const removed = await queue.add('removed', 0);
+  const to = node.status().commitIndex;
+  const job = await kept(new Worker('mail', null, optionsOf('large'))).getNextJob('token');
+  await job.moveToCompleted('x'.repeat(2 << 20), 'token', false);
+  await removed.remove();
+  await deletions('large');
+  t.match(await restore(to, 'large', '--bullmq', 'mail'), {
+    stdout: /mail: 1 job/,
+    stderr: /cancellation of 1 job/,
+  });
+});
+
+for (const way of ['undo', 'restore'])
+  await t.test(`after obliterate, ${way} tells old jobs from newer ones with their ids`, async (t) => {
+    const queue = kept(new Queue('mail', optionsOf(way)));
+    const worker = kept(new Worker('mail', null, optionsOf(way)));
+    for (const name of ['finished', 'wanted']) await queue.add(name, 0);
+    const job = await worker.getNextJob('old');
+    const to = node.status().commitIndex;
+    await queue.obliterate({ force: true });
+    await t.rejects(job.moveToCompleted(1, 'old', false));
+    for (const name of ['one', 'two']) {
+      await queue.add(name, 0, { removeOnComplete: true });
+      await (await worker.getNextJob(name)).moveToCompleted(1, name, false);
+    }
+    const [entry] = await deletions(way);
+    await (way === 'undo' ? undo(entry!) : restore(to, way, '--bullmq', 'mail'));
+    t.strictSame(
+      (await queue.getWaiting()).map(({ name }) => name),
+      ['wanted'],
+    );
+  });
+
 await t.test('resume ends the pauses of a restore, and no others', async (t) => {
   await kept(new Queue('mail', optionsOf('clean'))).pause();
   const [entry] = await deletions('clean');
@@ -69,7 +105,8 @@ await t.test('resume ends the pauses of a restore, and no others', async (t) => 
   t.strictSame(await pauses(), [true, true]);
   await cordwood('resume', '--addr', server.address);
   t.strictSame(await pauses(), [false, true]);
-  t.match(await cordwood('undo', url, entry!, '--addr', server.address), {
+  const [, history] = /^history +([\w-]+)/m.exec((await cordwood('inspect', url)).stdout)!;
+  t.match(await cordwood('undo', url, entry!, '--history', history!, '--yes', '--addr', server.address), {
     code: 1,
     stderr: /another cluster/,
   });

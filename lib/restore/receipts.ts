@@ -3,13 +3,14 @@ import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { Result } from '../../protocol/operations/operation.ts';
 import type { Client } from '../client/client.ts';
 import { Maps } from '../data/maps/operations.ts';
-import { type JobId, tryOn } from '../operations/data-copy.ts';
+import { encoded, type JobId, tryOn } from '../operations/data-copy.ts';
 import { NOTES_MAP } from '../operations/restore-notes.ts';
 import { hashOf } from './copy-progress.ts';
-import type { Item } from './copy-sender.ts';
+
+type Item = Readonly<Record<'kind' | 'name' | 'as', string>>;
 
 const KEEP_MS = 30 * 86_400_000;
-const IDS_IN_NOTE = 2000;
+const RESTORED = 'restored/';
 
 /** Yields the entries of the notes in the client's namespace whose keys begin with `prefix`. */
 export async function* notesOn(client: Client, prefix: string): AsyncGenerator<Result> {
@@ -28,8 +29,8 @@ export async function* notesOn(client: Client, prefix: string): AsyncGenerator<R
   }
 }
 
-/** The old ids of the jobs that restores have brought back. Once its copy has finished, nothing else shows that of a job. */
-export class JobReceipts {
+/** What restores have brought back. Nothing else shows that of a counter, or of a job whose copy has finished. */
+export class Receipts {
   readonly #client: Client;
   readonly #origin: readonly string[];
   readonly #afterRevision: number;
@@ -42,6 +43,7 @@ export class JobReceipts {
     this.#afterRevision = clusterId === client.clusterId ? revision : 0;
   }
 
+  /** Resolves to the old ids of the jobs. */
   async read(item: Item): Promise<Set<JobId>> {
     const ids = new Set<JobId>();
     for await (const { revision, value } of notesOn(this.#client, this.#prefixOf(item)))
@@ -50,19 +52,28 @@ export class JobReceipts {
     return ids;
   }
 
-  async write(items: readonly Item[]): Promise<void> {
-    for (const item of items) {
-      const ids = item.jobs?.copied ?? [];
-      for (let at = 0; at < ids.length; at += IDS_IN_NOTE) {
-        const value = encodeValue(ids.slice(at, at + IDS_IN_NOTE));
-        await tryOn(this.#client, Maps.put, {
-          name: NOTES_MAP,
-          key: this.#prefixOf(item) + randomUUID(),
-          value,
-          ttlMs: KEEP_MS,
-        });
-      }
-    }
+  /** Returns the command that notes these jobs. */
+  commandFor(item: Item, ids: readonly JobId[]): Uint8Array {
+    const key = this.#prefixOf(item) + randomUUID();
+    return encoded(Maps.put, { name: NOTES_MAP, key, value: encodeValue(ids), ttlMs: KEEP_MS });
+  }
+
+  /** Notes the restore of an item under its own name; without one, that of the namespace. */
+  async noteRestore(item?: Item): Promise<void> {
+    const note = { name: NOTES_MAP, key: this.#keyOf(item), value: encodeValue(true), ttlMs: KEEP_MS };
+    await tryOn(this.#client, Maps.put, note);
+  }
+
+  /** Resolves to a test of whether `noteRestore` has covered an item. */
+  async restores(): Promise<(item: Item) => boolean> {
+    const keys = new Set<unknown>();
+    for await (const { key, revision } of notesOn(this.#client, RESTORED))
+      if ((revision as number) > this.#afterRevision) keys.add(key);
+    return (item) => keys.has(this.#keyOf()) || keys.has(this.#keyOf(item));
+  }
+
+  #keyOf(item?: Item): string {
+    return RESTORED + hashOf([...this.#origin, item?.kind, item?.name]);
   }
 
   #prefixOf({ kind, name, as }: Item): string {
