@@ -233,7 +233,7 @@ t.test('reports of a BullMQ job reject only to tell a running handler that its j
       else if (job.name === 'large') await report(job, 'x'.repeat(13 << 20));
       else await queue.obliterate({ force: true }).then(() => report(job));
     };
-    const worker = new Worker('q', handle, { connection: { addresses } } as never, backend);
+    const worker = new Worker('q', handle, { connection: { addresses } }, backend);
     worker.on('error', (error) => errors.push(error));
     await sleep(3000);
     await Promise.all([worker.close(), queue.close()]);
