@@ -84,7 +84,7 @@ t.test('nc has lines for maps', async (t) => {
     'deleted',
     'ERR NOT_FOUND the map "m" has no key "b c"',
     'ERR MALFORMED usage: put MAP KEY VALUE',
-    'ERR MALFORMED usage: get MAP KEY',
+    'ERR MALFORMED usage: get MAP KEY [--unexpired]',
     '',
   ]);
 });

@@ -2,8 +2,7 @@
 import fs from 'node:fs';
 import t, { type Test } from 'tap';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
-import { builtInMachine, Client, RaftNode, type StateMachine } from '../../../lib/index.ts';
-import { importMachine } from '../../../lib/restore/past-machine.ts';
+import { builtInMachine, Client, collection, defineMachine, RaftNode, type StateMachine } from '../../../lib/index.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import { copyAsKilled, fillStock, itemOf, saveInPages, wipe } from '../../node/support/damaged-directory.ts';
 import { testDir } from '../../support/test-dir.ts';
@@ -149,17 +148,24 @@ await t.test('after one lost entry, no job has the id of another', async (t) => 
   });
 });
 
+/** The command gets it from another copy of the library, as it does from a user's module. */
+const shop = (): StateMachine =>
+  defineMachine({
+    name: 'shop',
+    collections: { stock: collection() },
+    commands: {
+      set: ({ stock }, [key, value]: [string, string]) => void stock.set(key, value),
+      get: ({ stock }, key: string) => stock.get(key),
+    },
+  });
+
 for (const isGiven of [true, false])
   await t.test(`a user's machine, which --machine names: ${isGiven}`, async (t) => {
     const file = `${modules}/machine.mjs`;
     fs.writeFileSync(
       file,
       `import { collection, defineMachine } from '${new URL('../../../lib/index.js', import.meta.url).href}';
-      export default () => defineMachine({
-        name: 'shop',
-        collections: { stock: collection() },
-        commands: { set: ({ stock }, [key, value]) => void stock.set(key, value), get: ({ stock }, key) => stock.get(key) },
-      });`,
+      export default ${shop.toString()};`,
     );
     const set = (client: Client, n: number, value: string): Promise<unknown> =>
       client.send(['set', [itemOf(n), value]]);
@@ -168,7 +174,7 @@ for (const isGiven of [true, false])
       (client) =>
         Promise.all(Array.from({ length: 300 }, (_, n) => set(client, n, `${itemOf(n)}!`.padEnd(300)))),
       (client) => Promise.all([150, 150, 0].map((n) => set(client, n, 'sold'))),
-      await importMachine(file),
+      shop(),
     );
     wipe(`${old}/pages`, `${itemOf(150)}!`, 12_000);
     if (!isGiven) t.match(await recover(old, '--json'), { code: 1, stderr: /NOT LISTED.*--machine/ });
@@ -179,6 +185,6 @@ for (const isGiven of [true, false])
     await withNode(
       `${old}.new`,
       async (client) => t.equal(await client.send(['get', itemOf(0)]), 'sold'),
-      await importMachine(file),
+      shop(),
     );
   });

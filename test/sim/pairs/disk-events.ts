@@ -238,19 +238,17 @@ export const diskEvents: readonly ClusterEvent[] = [
         await deployment.sleep(2200);
         for (const node of nodes.filter((each) => each !== away))
           assert.ok(rot(node, (place, store) => describePlace(store, place).includes(`stack "${MAP}"`)) > 0);
-        await deployment.administer((client) =>
-          assert.rejects(client.pop(MAP, { timeoutMs: 20_000 }), {
-            code: 'DATA_LOST',
-            outcome: 'not_applied',
-          }),
-        );
+        let popped: unknown;
+        const popping = deployment.administer(async (client) => {
+          popped = await client.pop(MAP, { timeoutMs: 20_000 }).catch(String);
+        });
+        await deployment.sleep(300);
+        assert.equal(popped, undefined, 'the pop waits for the member');
         deployment.start(away);
-        await deployment.until('the member', () => away.raft !== null);
+        await popping;
+        assert.ok(value.equals(popped as never));
       });
-      await deployment.administer(async (client) => {
-        assert.ok(value.equals((await client.pop(MAP)) as Buffer));
-        await client.drop(MAP);
-      });
+      await deployment.administer((client) => client.drop(MAP));
     },
   },
   {
