@@ -2,7 +2,14 @@
 import fs from 'node:fs';
 import t, { type Test } from 'tap';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
-import { builtInMachine, Client, collection, defineMachine, RaftNode, type StateMachine } from '../../../lib/index.ts';
+import {
+  builtInMachine,
+  Client,
+  collection,
+  defineMachine,
+  RaftNode,
+  type StateMachine,
+} from '../../../lib/index.ts';
 import { crc32 } from '../../../protocol/crc.ts';
 import { copyAsKilled, fillStock, itemOf, saveInPages, wipe } from '../../node/support/damaged-directory.ts';
 import { testDir } from '../../support/test-dir.ts';
