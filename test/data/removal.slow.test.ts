@@ -19,7 +19,11 @@ const DELETED = [
   ...['test/sim/vacuum.slow.test.ts', 'test/server/access/paced-clients.slow.test.ts'],
   // They check what lost files, a recovery and a shutdown do to them.
   ...['test/bin/files/dropped-commands.slow.test.ts', 'test/bin/files/missing-small-files.slow.test.ts'],
-  ...['test/node/health/file-watch.slow.test.ts', 'test/sim/mishaps', 'test/data/queues/client/shutdown.test.ts'],
+  ...[
+    'test/node/health/file-watch.slow.test.ts',
+    'test/sim/mishaps',
+    'test/data/queues/client/shutdown.test.ts',
+  ],
   // They cover all calls, metrics or pages, or a whole app.
   ...['test/sim/round-trips', 'test/surface/metrics.ts', 'test/surface/surface.slow.test.ts'],
   ...['test/server/ui/browser/mounted.slow.test.ts', 'test/cluster/usage/moving-from-redis.ts'],
