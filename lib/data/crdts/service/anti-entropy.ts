@@ -35,7 +35,7 @@ export const OLDER_COPY = 'the CRDT data comes from an older copy of the directo
 
 /** The last comparison of this node's data with that of another one. Both numbers are versions of this node's state. */
 interface Standing {
-  /** The version that was last described to the other node. */
+  /** The version that was last described to the other node; 0 if that node has asked since. */
   told: number;
   /** The version at which both nodes had the same data. */
   equal: number;
@@ -309,9 +309,10 @@ export class AntiEntropy {
       this.differing.add(peer);
       logger.error({ peer }, `CRDT data differs from that of node ${peer}`);
     }
-    // The other node must learn that nothing is missing, or it would keep asking. It is told only once: if that message
-    // is lost, the next comparison follows.
+    // The other node must learn that nothing is missing, or it would keep asking. A question that follows one of this
+    // node may be the reply to it, and replying to replies would never end. But a node that asks again is still waiting.
     if ((missing === null || leads) && standing.told !== this.#version) this.ask(peer);
+    else standing.told = 0;
     this.#compareLater();
   }
 
@@ -345,7 +346,7 @@ export class AntiEntropy {
     const isSettling = runtime.now() - this.#lastReachedMs < COMPARE_EVERY_MS;
     const hasAllKeys = !isSettling && core.config.members.every(({ id }) => id === own || connected.has(id));
     const hasMore = data.step(batch.changes, hasAllKeys ? keys.repeated() : null) || isSettling;
-    batch.madeHere(at);
+    this.madeHere(at);
     const apart = crdtPeers(this.#deps).filter((peer) => !this.isEqual(peer));
     for (const peer of apart) this.ask(peer);
     if (hasMore || apart.length > 0) this.#compareLater();
