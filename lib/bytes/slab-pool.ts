@@ -20,6 +20,7 @@ import { SlabTable, type TabledPool } from './paging/slab-table.ts';
 import { SpilledAges } from './spilled-ages.ts';
 import type { PoolContent } from './paging/pool-content.ts';
 import type { SlabWiper, Survey } from './slab-wiper.ts';
+import { recogniseAcrossCopies } from '../util/across-copies.ts';
 
 export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder, type SlabViews };
 
@@ -566,6 +567,7 @@ export class SlabPool implements PagedPool, TabledPool {
     if (this.#pager !== null) this.#pager.tableBytes += PLACE_BYTES * (this.#places.length - length);
   }
 }
+recogniseAcrossCopies(SlabPool, 'SlabPool');
 
 /** Returns the pools of a machine, see `StateMachine.pools`. */
 export function poolsOf({ pools = [] }: { readonly pools?: readonly object[] | undefined }): SlabPool[] {

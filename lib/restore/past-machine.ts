@@ -3,12 +3,14 @@ import { pathToFileURL } from 'node:url';
 import { drain } from '../backup/repository.ts';
 import { builtInMachine } from '../built-in/machine.ts';
 import { writeText } from '../bytes/msgpack-in-place.ts';
+import { SlabPool } from '../bytes/slab-pool.ts';
 import { UsageError } from '../command-line/exit-codes.ts';
 import type { AnswerRecord } from '../log/directory/answer-files.ts';
 import type { MachinePart } from '../machine/combined/combine.ts';
 import { CLUSTER_FEATURES, covers, supportedFeatures } from '../machine/features.ts';
 import type { ChangeObserver } from '../machine/sessions/machine-changes.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
+import { VERSION } from '../version.ts';
 import { readU32 } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
 import { messageOf } from '../../protocol/errors.ts';
@@ -24,6 +26,11 @@ export function knownFeatures(machine: StateMachine): string[] {
   return [...supportedFeatures(machine), ...CLUSTER_FEATURES];
 }
 
+/** A machine may have `pools` with another meaning: see `adapt`. */
+function isPoolOfOtherVersion(pool: unknown): boolean {
+  return typeof pool === 'object' && pool !== null && 'pageTo' in pool && !(pool instanceof SlabPool);
+}
+
 /** Resolves to the machine that the module of `--machine` makes. */
 export async function importMachine(file: string): Promise<StateMachine> {
   try {
@@ -31,6 +38,10 @@ export async function importMachine(file: string): Promise<StateMachine> {
     if (typeof module.default !== 'function') throw new Error('its default export is not a function');
     const machine = (await (module.default as () => unknown)()) as Partial<StateMachine> | undefined;
     if (typeof machine?.snapshot !== 'function') throw new Error('its function returns no machine');
+    if (Array.isArray(machine.pools) && machine.pools.some(isPoolOfOtherVersion))
+      throw new Error(
+        `it imports another version of cordwood than this command's. Install ${VERSION} for it`,
+      );
     return machine as StateMachine;
   } catch (error) {
     throw new UsageError(`--machine ${file} cannot be used: ${messageOf(error)}`);

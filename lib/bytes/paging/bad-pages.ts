@@ -6,6 +6,7 @@ import type { PageFile, PageFiles } from './page-files.ts';
 import { type Address, positionOf, RECORD_HEADER_BYTES } from './page-record.ts';
 import type { PagedPool } from './paged-pool.ts';
 import type { Slab } from './slab-sizes.ts';
+import { recogniseAcrossCopies } from '../../util/across-copies.ts';
 
 /** Each takes some hundred bytes. The search for more goes on when some have been repaired. */
 const MAX_PAGES = 1 << 16;
@@ -76,6 +77,7 @@ export class UnreadablePage extends CordwoodError {
     Object.defineProperty(this, 'page', { value: page });
   }
 }
+recogniseAcrossCopies(UnreadablePage, 'UnreadablePage');
 
 /** Lets a command read as a query does, so that a bad page does not fail its entry. Returns that page, or null. */
 export function tryReading(pager: { isChanging: boolean } | null, read: () => void): BadPage | null {

@@ -2,6 +2,7 @@ import { type BadPage, UnreadablePage } from './bad-pages.ts';
 import { LongReader } from './long-reader.ts';
 import type { PagedPool } from './paged-pool.ts';
 import type { Slab } from './slab-sizes.ts';
+import { recogniseAcrossCopies } from '../../util/across-copies.ts';
 
 /** Slabs that were fetched and then found in memory are never taken. More than this many are dropped. */
 const MAX_RECORDS = 4096;
@@ -33,6 +34,7 @@ export class ViewReader extends LongReader {
     return bytes;
   }
 }
+recogniseAcrossCopies(ViewReader, 'ViewReader');
 
 /** What `scanSlab` needs of a `SlabPool`. */
 export interface ScannedPool extends PagedPool {

@@ -60,6 +60,7 @@ await t.test('their code is asked for if a timer has shifted the revisions', asy
   await client.send(['note', 'due']);
   await until('the timer', async () => (await client.ask(['has', 'due'])) === false);
   await client.map('orders').put('c', 3);
+  await client.queue('parcels').push('parcel');
   const args = ['--to', await shipped(), '--as', 'later'];
   t.match(await restore(backupTo.url, ...args), { stderr: /INCOMPATIBLE_VERSION.*Give --machine FILE/ });
   writeFileSync(`${dir}/wrong.mjs`, 'export default 1');
@@ -70,4 +71,8 @@ await t.test('their code is asked for if a timer has shifted the revisions', asy
   const module = fileURLToPath(new URL('own-parts-machine.js', import.meta.url));
   t.match(await restoreWith(module), { code: 0 });
   t.equal(await client.map('later').get('c'), 3);
+  // A queue is read from its part, which the module's copy of the library has made.
+  const queue = ['--queue', 'parcels', ...args, '--machine', module];
+  t.match(await run(['restore', backupTo.url, '--addr', server.address, ...queue]), { code: 0 });
+  t.equal((await client.queue('later').take())?.value, 'parcel');
 });

@@ -50,6 +50,7 @@ import { workHealth } from '../../../work-health/work-monitor.ts';
 import { QueueReports } from './queue-reports.ts';
 import { withFactory } from '../../../machine/factories.ts';
 import { pauseNote } from '../../../operations/restore-notes.ts';
+import { recogniseAcrossCopies } from '../../../util/across-copies.ts';
 
 /*
  * The rules in this folder follow those of BullMQ's Redis store: see NOTICE.md.
@@ -351,6 +352,7 @@ export class RulesPart extends CollectionPart {
     );
   }
 }
+recogniseAcrossCopies(RulesPart, 'RulesPart');
 
 /**
  * Keeps the queues of BullMQ, for `combine`. It needs no code of BullMQ. Programs reach it through

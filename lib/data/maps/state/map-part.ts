@@ -65,6 +65,7 @@ import { growthOfChange, growthOfCommand, makesRoom } from './map-growth.ts';
 import { getEntry, listEntries } from './map-reads.ts';
 import { WatchHistory } from './watch-history.ts';
 import { withFactory } from '../../../machine/factories.ts';
+import { recogniseAcrossCopies } from '../../../util/across-copies.ts';
 
 /**
  * Below level 3, the limit for the size of all keys and values, plus 16 bytes for each entry. It affects results, so it must never change.
@@ -588,6 +589,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return Status.conflict;
   }
 }
+recogniseAcrossCopies(MapPart, 'MapPart');
 
 function tooManyCleared(out: ByteWriter): number {
   return refuseWith(out, Status.limit, 'tooManyKeysCleared', MAX_CLEARED_KEYS);

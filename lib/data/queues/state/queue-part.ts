@@ -66,6 +66,7 @@ import { JobSiding } from './mending/job-siding.ts';
 import { effectOfLoss } from './mending/loss-effects.ts';
 import { discardAndMend } from './mending/mend-queues.ts';
 import { pauseNote } from '../../../operations/restore-notes.ts';
+import { recogniseAcrossCopies } from '../../../util/across-copies.ts';
 
 /**
  * Queues of jobs, for `combine`. A worker takes a job for a limited time, its lease, and acknowledges the job when it
@@ -376,3 +377,4 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     this.#queries = new QueueQueries(jobs, changes);
   }
 }
+recogniseAcrossCopies(QueuePart, 'QueuePart');
