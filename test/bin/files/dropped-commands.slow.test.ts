@@ -14,7 +14,7 @@ import { crc32 } from '../../../protocol/crc.ts';
 import { copyAsKilled, fillStock, itemOf, saveInPages, wipe } from '../../node/support/damaged-directory.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
-import { CommandHost } from '../support/run-command.ts';
+import { CommandHost, run } from '../support/run-command.ts';
 
 const ADDRESS = '127.0.0.1:1';
 const LOST = '<this entry is lost>';
@@ -51,8 +51,20 @@ async function killedAfter(t: Test, saved: Use, logged: Use, machine?: StateMach
   return `${dir}/old`;
 }
 
+/** A user's module is given to the bundled command, in a process of its own. */
 const recover = (old: string, ...more: string[]): ReturnType<CommandHost['run']> =>
-  host.run(['recover', old, '--cluster', ADDRESS, '--id', '1', '--data', `${old}.new`, '--yes', ...more]);
+  (more.includes('--machine') ? { run } : host).run([
+    'recover',
+    old,
+    '--cluster',
+    ADDRESS,
+    '--id',
+    '1',
+    '--data',
+    `${old}.new`,
+    '--yes',
+    ...more,
+  ]);
 const contentOf = (dir: string): unknown =>
   fs
     .readdirSync(dir, { recursive: true, encoding: 'utf8' })
