@@ -347,14 +347,10 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       () => this.#stop(),
       () => this.leaderWatch.stepDown(),
       // Services are checked, too, and must still be open for that.
-      ...(checksFiles ? [() => fileWatch.checkNow(true)] : []),
+      ...(checksFiles ? [() => fileWatch.saveServices()] : []),
       () => this.components.close(),
       () => this.transport.close(),
-      // A state that may be wrong must not replace the entries from which the next start could compute the right one.
-      () =>
-        this.failure === null && !this.answers.isInDoubt && !fileWatch.isDirectoryLost
-          ? this.snapshots.takeLast(fileWatch.needsSnapshot)
-          : undefined,
+      () => this.#takeLastSnapshot(),
       ...(checksFiles ? [() => this.#checkLastFiles()] : []),
       () => this.answerRecorder?.close(),
       // Release the directory only when nothing here can write to it any more.
@@ -390,9 +386,15 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
     this.#failureListeners.clear();
   }
 
+  async #takeLastSnapshot(): Promise<void> {
+    // A state that may be wrong must not replace the entries from which the next start could compute the right one.
+    if (this.failure === null && !this.answers.isInDoubt && !this.fileWatch.isDirectoryLost)
+      await this.snapshots.takeLast(this.fileWatch.needsSnapshot);
+  }
+
   /** The stop does not fail, because programs may delete a directory that they no longer need before they close its node. */
   async #checkLastFiles(): Promise<void> {
-    await this.fileWatch.checkNow(false);
+    await this.fileWatch.saveState(() => this.#takeLastSnapshot());
     const { loss } = this.fileWatch;
     if (loss === null || this.failure !== null) return;
     this.failure = failureOf(loss);

@@ -11,6 +11,8 @@ const CHECK_EVERY = 2;
 const MAX_PAUSE_MS = 2_000;
 /** While nothing is written, so many pauses pass between two checks. */
 const IDLE_PAUSES = 3;
+/** How often a stop repeats a snapshot. A deletion may hit the very one that replaces deleted files. */
+const STOP_RETRIES = 3;
 
 /** Checks the directory itself and its small files. Rejects if it is no longer this node's. See `SmallFiles.restore`. */
 export type CheckDirectory = () => Promise<{ readonly rewritten: string[]; readonly gone: string[] }>;
@@ -20,7 +22,7 @@ export interface FileWatchDeps extends Pick<
   'core' | 'electionTimeoutMs' | 'failed' | 'log' | 'logger' | 'loop' | 'runtime' | 'wake'
 > {
   readonly environment: { readonly checkDirectory?: CheckDirectory };
-  readonly services: { checkFiles(): Promise<void> };
+  readonly services: { checkFiles(): Promise<void>; settleFiles(): Promise<boolean> };
   onDamage(damage: LogDamage): void;
 }
 
@@ -108,6 +110,24 @@ export class FileWatch {
     if (this.#missed().length === 0) return;
     const limits = { deadlineMs: loop.now + CHECK_EVERY * electionTimeoutMs };
     await waitUntil(loop, () => this.#missed().length === 0, limits, '').catch(() => undefined);
+  }
+
+  /** Called before the services close. Checks all files, and again after each snapshot that a service writes. */
+  async saveServices(): Promise<void> {
+    await this.checkNow(true);
+    for (let i = 0; i < STOP_RETRIES && this.#lost === null; i++) {
+      if (!(await this.#deps.services.settleFiles())) return;
+      await this.checkNow(true);
+    }
+  }
+
+  /** Called after the last snapshot of a stop. Takes another while files are missing. */
+  async saveState(takeSnapshot: () => Promise<void>): Promise<void> {
+    await this.checkNow(false);
+    for (let i = 0; i < STOP_RETRIES && this.#missed().length > 0; i++) {
+      await takeSnapshot();
+      await this.checkNow(false);
+    }
   }
 
   /** Resolves after a check that began after this call, or when one has taken `limitMs`: the disk may hang, or be full. */

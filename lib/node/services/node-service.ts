@@ -116,6 +116,8 @@ export interface NodeService {
   ready?(limits: WaitLimits): Promise<void>;
   /** Looks for its own files, and begins to write again those that are gone. `close` waits for that. */
   checkFiles?(): Promise<void>;
+  /** Called at a stop. Waits for files that are being replaced, and resolves to whether `checkFiles` has yet to see them. */
+  settleFiles?(): Promise<boolean>;
   /** With `onlyCheap`, nobody has asked, so the service must not read data for them. */
   findings?(onlyCheap: boolean): Iterable<Finding>;
   /** For status pages and metrics; null if the service holds no data on this node and can accept none. */

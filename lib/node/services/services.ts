@@ -106,6 +106,12 @@ export class Services {
     for (const service of this.#having('checkFiles')) await service.checkFiles();
   }
 
+  async settleFiles(): Promise<boolean> {
+    let isUnchecked = false;
+    for (const service of this.#having('settleFiles')) if (await service.settleFiles()) isUnchecked = true;
+    return isUnchecked;
+  }
+
   *findings(onlyCheap = false): Generator<Finding> {
     for (const service of this.#having('findings')) yield* service.findings(onlyCheap);
   }

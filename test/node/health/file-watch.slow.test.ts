@@ -1,24 +1,49 @@
 // What the simulator's mishaps cannot show: real descriptors, whole folders, and clients over TCP.
 import fs from 'node:fs';
+import { isDeepStrictEqual } from 'node:util';
 import t, { type Test } from 'tap';
 import { Client } from '../../../lib/built-in/client.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { startServer } from '../../../lib/built-in/server.ts';
+import { journalSnapshotMeta } from '../../../lib/log/journal-format.ts';
+import { RemoteSnapshots } from '../../../lib/log/snapshots/remote-snapshots.ts';
+import { FileWatch } from '../../../lib/node/health/file-watch.ts';
 import { silent } from '../../../lib/util/logger.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { copyAsKilled, fillStock, itemOf, saveInPages } from '../support/damaged-directory.ts';
 
+const all = ['log', 'snapshots', 'vote', 'identity', 'identity.parity', 'merged'];
+
 async function singleNode(t: Test) {
   const dataDir = `${testDir(t)}/data`;
   const [peerPort, port] = await freePorts(2);
-  const options = { id: 1, cluster: [`127.0.0.1:${peerPort}`], dataDir, logger: silent };
+  // The election timeout limits how long a stop waits for the disk.
+  const options = {
+    id: 1,
+    cluster: [`127.0.0.1:${peerPort}`],
+    dataDir,
+    logger: silent,
+    electionTimeoutMs: 10_000,
+  };
+  const watches = new Set<FileWatch>();
+  const { turn } = FileWatch.prototype;
+  t.capture(FileWatch.prototype, 'turn', function (this: FileWatch) {
+    watches.add(this);
+    turn.call(this);
+  });
   return {
+    /** Checks the files now. No check is under way when this resolves. */
+    check: (): Promise<void> => [...watches].at(-1)!.checkNow(false),
     dataDir,
     port: port!,
     remove: (...names: string[]): void => {
-      for (const name of names) fs.rmSync(`${dataDir}/${name}`, { recursive: true });
+      for (const name of names) {
+        // The node's threads could add a file to a folder that is being emptied.
+        fs.renameSync(`${dataDir}/${name}`, `${dataDir}-deleted`);
+        fs.rmSync(`${dataDir}-deleted`, { recursive: true, maxRetries: 5 });
+      }
     },
     use: async <T>(action: (client: Client, node: RaftNode) => Promise<T>): Promise<T> => {
       const node = await RaftNode.start(options);
@@ -32,12 +57,12 @@ const add = (client: Client): Promise<unknown[]> =>
   Promise.all([client.counter('c').add(1), client.merged.counter('c').add(1)]);
 
 t.test('a node writes deleted files and folders again: while it runs, and when it stops', async (t) => {
-  const { dataDir, remove, use } = await singleNode(t);
-  const all = ['log', 'snapshots', 'vote', 'identity', 'identity.parity', 'merged'];
+  const { check, dataDir, remove, use } = await singleNode(t);
   const hasSnapshot = (folder: string): boolean =>
     fs.existsSync(folder) && fs.readdirSync(folder).some((name) => name.endsWith('.snap.parity'));
   await use(async (client) => {
     await add(client);
+    await check();
     remove(...all);
     await until('new files', () =>
       [`${dataDir}/snapshots`, `${dataDir}/merged/snapshots`].every(hasSnapshot),
@@ -45,9 +70,12 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
     await add(client);
   });
   await use(async (client, node) => {
+    await node.ready();
+    await check();
     // The journal has not opened its segment yet.
     remove('merged/log');
     t.strictSame(await add(client), [3, 3]);
+    await check();
     remove(...all);
     await node.close({ transfer: false });
     t.equal(node.failure, null);
@@ -59,6 +87,7 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
   fs.renameSync(`${dataDir}/aside`, `${dataDir}/merged`);
   await use(async (client, node) => {
     t.strictSame(await add(client), [5, 5]);
+    await check();
     fs.renameSync(dataDir, `${dataDir}-moved`);
     await node.close();
     t.match(node.failure, { code: 'LOG_FAILED' });
@@ -66,12 +95,50 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
   });
 });
 
+for (const owner of ['journal', 'main state'])
+  for (const moment of ['before', 'after'])
+    t.test(
+      `a stop saves all if files go just ${moment} the commit of a snapshot of the ${owner}`,
+      async (t) => {
+        const { check, remove, use } = await singleNode(t);
+        const isJournal = owner === 'journal';
+        const folders = isJournal ? ['merged'] : ['log', 'snapshots'];
+        let isHit = false;
+        const { create } = RemoteSnapshots.prototype;
+        const createAndHit: typeof create = async function (this: RemoteSnapshots, meta, incoming) {
+          const writer = await create.call(this, meta, incoming);
+          if (isHit || isDeepStrictEqual(meta, journalSnapshotMeta(meta.index)) !== isJournal) return writer;
+          return {
+            ...writer,
+            commit: async (...args) => {
+              isHit = true;
+              if (moment === 'before') remove(...folders);
+              const snapshot = await writer.commit(...args);
+              if (moment === 'after') remove(...folders);
+              return snapshot;
+            },
+          };
+        };
+        t.capture(RemoteSnapshots.prototype, 'create', createAndHit);
+        await use(async (client, node) => {
+          await add(client);
+          await check();
+          remove(...folders);
+          await node.close({ transfer: false });
+          t.ok(isHit);
+          t.equal(node.failure, null);
+        });
+        t.strictSame(await use(add), [2, 2]);
+      },
+    );
+
 t.test('a stop writes no snapshot into a directory that has taken the place of its own', async (t) => {
-  const { dataDir, use } = await singleNode(t);
+  const { check, dataDir, use } = await singleNode(t);
   await use(async (client, node) => {
     await fillStock(client);
     await saveInPages(node);
     await client.map('stock').put(itemOf(0), 'sold');
+    await check();
     fs.renameSync(dataDir, `${dataDir}-moved`);
     fs.cpSync(`${dataDir}-moved/pages`, `${dataDir}/pages`, { recursive: true });
     fs.mkdirSync(`${dataDir}/snapshots`);

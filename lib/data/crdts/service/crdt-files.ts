@@ -155,6 +155,8 @@ export class JournalCompaction {
   #coveredBytes = 0;
   #running: Promise<void> | null = null;
   #lacksFiles = false;
+  /** Whether a snapshot has been under way since the last check of the files began. */
+  #isUnchecked = false;
   #isClosed = false;
 
   constructor(stored: StoredCrdts, deps: Pick<CommonDeps, 'runtime' | 'logger'>) {
@@ -181,6 +183,7 @@ export class JournalCompaction {
    */
   compact(): Promise<void> {
     if (this.#isClosed) return Promise.resolve();
+    this.#isUnchecked = true;
     this.#running ??= this.#compact().finally(() => {
       this.#running = null;
     });
@@ -195,11 +198,18 @@ export class JournalCompaction {
   /** Begins a snapshot if files are gone. One that fails is tried again by the next call. */
   async replaceGoneFiles(): Promise<void> {
     const { store } = this.#stored;
+    this.#isUnchecked = this.#running !== null;
     const gone = (await store.checkFiles(Infinity, false)).gone.find((damage) => isNeeded(damage, store));
     if (gone !== undefined && !this.#lacksFiles)
       this.#deps.logger.error({ code: 'FILES_MISSING', ...gone }, 'CRDT data is being written again');
     this.#lacksFiles = gone !== undefined;
     if (this.#lacksFiles) void this.compact();
+  }
+
+  /** See `NodeService.settleFiles`. */
+  async settle(): Promise<boolean> {
+    await this.#running;
+    return this.#isUnchecked;
   }
 
   /** Replaces all files of the journal. */

@@ -273,6 +273,10 @@ class CrdtService implements NodeService {
     await this.#open?.compaction.replaceGoneFiles();
   }
 
+  async settleFiles(): Promise<boolean> {
+    return (await this.#open?.compaction.settle()) ?? false;
+  }
+
   /** Waits until everything is on the disk, unless that is full, and closes the files. */
   async close(): Promise<void> {
     const { runtime, space } = this.#deps;
