@@ -83,10 +83,7 @@ function* namesIn(state: ReplicatedState): Generator<string> {
 }
 
 /** Yields where the bad pages are, except those below others. Null stands for those that belong to no part. */
-export function* placesIn({
-  machine,
-  pager,
-}: ReplicatedState): Generator<{
+export function* placesIn({ machine, pager }: ReplicatedState): Generator<{
   readonly page: BadPage;
   readonly store: Store;
   readonly place: Place;

@@ -1,4 +1,5 @@
 import { readdirSync, statSync } from 'node:fs';
+import { performance } from 'node:perf_hooks';
 import { LOG_DIRECTORY, PAGE_DIRECTORY, SNAPSHOT_DIRECTORY } from '../log/directory-layout.ts';
 import { attempt } from '../log/disk/disk-error.ts';
 import { NodeDisk } from '../log/disk/node-disk.ts';

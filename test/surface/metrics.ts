@@ -29,7 +29,9 @@ export async function readMetrics(t: Test): Promise<Record<string, string>> {
     ),
   );
   await using _nodes = {
-    [Symbol.asyncDispose]: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+    [Symbol.asyncDispose]: async () => {
+      await Promise.all(nodes.map((node) => node.close()));
+    },
   };
   await nodes[0]!.ready();
   const node = nodes[nodes[0]!.leader!.id - 1]!;

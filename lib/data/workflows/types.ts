@@ -135,7 +135,7 @@ export interface EventOptions extends StepChange {
 }
 
 /** Options of `run.child`. If a run with its `id` exists, the step fails. The default id names the parent and the step. */
-export type ChildOptions = RunStartOptions & StepChange;
+export interface ChildOptions extends RunStartOptions, StepChange {}
 
 /** A workflow as the child of another. A `Workflow` is one. */
 export interface ChildWorkflow<Input = unknown, Result = unknown> {

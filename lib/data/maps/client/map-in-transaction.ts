@@ -167,8 +167,8 @@ export class MapInTransaction<Value = unknown, Input = Value> {
     options: TransactionListOptions = NO_OPTIONS,
   ): AsyncGenerator<{ key: string; value: Value }, void, undefined> {
     // The cursor of a first page is null if it comes from a URL or from JSON.
-    if (options?.after === null) options = { ...options, after: undefined };
-    if (options?.before === null) options = { ...options, before: undefined };
+    for (const bound of ['after', 'before'])
+      if (Reflect.get(Object(options), bound) === null) options = { ...options, [bound]: undefined };
     checkOptions(options, LIST_RULES);
     const { limit = Infinity } = options;
     const range = this.#open(prefix, options);

@@ -42,9 +42,9 @@ export function checkChangeOptions(
 
 /** Like `checkChangeOptions`, for a change that leaves nothing that could expire. */
 export function checkRemovalOptions(attempt: Attempt, options: unknown, obeyed?: readonly string[]): void {
-  if (!namesIn(options).includes('ttlMs')) return checkChangeOptions(attempt, options, obeyed);
-  warnIgnored('ttlMs', 'use it with put of a map or add of a counter');
-  checkChangeOptions(attempt, { ...(options as object), ttlMs: undefined }, obeyed);
+  const hasTtl = namesIn(options).includes('ttlMs');
+  if (hasTtl) warnIgnored('ttlMs', 'use it with put of a map or add of a counter');
+  checkChangeOptions(attempt, hasTtl ? { ...(options as object), ttlMs: undefined } : options, obeyed);
 }
 
 /** A null lock is no absent condition: it may be one that could not be acquired. */
