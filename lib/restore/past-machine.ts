@@ -31,14 +31,14 @@ function isPoolOfOtherVersion(pool: unknown): boolean {
   return typeof pool === 'object' && pool !== null && 'pageTo' in pool && !(pool instanceof SlabPool);
 }
 
-/** Resolves to the machine that the module of `--machine` makes. */
-export async function importMachine(file: string): Promise<StateMachine> {
+/** Resolves to the machine that the module of `--machine` makes. `restore` has always taken one of any version. */
+export async function importMachine(file: string, { anyVersion = false }: { anyVersion?: boolean } = {}): Promise<StateMachine> {
   try {
     const module = (await import(pathToFileURL(path.resolve(file)).href)) as { default?: unknown };
     if (typeof module.default !== 'function') throw new Error('its default export is not a function');
     const machine = (await (module.default as () => unknown)()) as Partial<StateMachine> | undefined;
     if (typeof machine?.snapshot !== 'function') throw new Error('its function returns no machine');
-    if (Array.isArray(machine.pools) && machine.pools.some(isPoolOfOtherVersion))
+    if (!anyVersion && Array.isArray(machine.pools) && machine.pools.some(isPoolOfOtherVersion))
       throw new Error(
         `it imports another version of cordwood than this command's. Install ${VERSION} for it`,
       );
