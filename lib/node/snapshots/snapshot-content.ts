@@ -80,6 +80,8 @@ interface Writing {
   readonly runtime: Runtime;
   /** Asked before each piece. */
   readonly isCancelled?: () => boolean;
+  /** The snapshot must not count before this resolves. */
+  readonly after?: Promise<void>;
   /** For a view that refers to page files. */
   readonly checkpoint?: Checkpoint | undefined;
   /** If there is no hurry: returns how long to pause after a step of the checkpoint. */
@@ -101,7 +103,7 @@ export async function draftSnapshot(
   snapshots: SnapshotStore,
   meta: SnapshotMeta,
   view: SnapshotView,
-  { runtime, isCancelled, checkpoint, pauseMs }: Writing,
+  { runtime, isCancelled, after, checkpoint, pauseMs }: Writing,
 ): Promise<DraftSnapshot | null> {
   const unpin = (): void => checkpoint?.release();
   let draft: DraftSnapshot | null = null;
@@ -119,6 +121,7 @@ export async function draftSnapshot(
         const forMs = pauseMs?.(checkpoint?.savedBytes ?? 0) ?? 0;
         await (forMs > 0 ? pause(runtime, forMs) : yieldToIo(runtime));
       }
+      if (after !== undefined) await after;
       const pages = checkpoint && (await checkpoint.finish());
       if (pages !== undefined && isCancelled?.() === true) {
         await writer.abort();
