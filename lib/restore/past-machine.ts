@@ -32,7 +32,10 @@ function isPoolOfOtherVersion(pool: unknown): boolean {
 }
 
 /** Resolves to the machine that the module of `--machine` makes. `restore` has always taken one of any version. */
-export async function importMachine(file: string, { anyVersion = false }: { anyVersion?: boolean } = {}): Promise<StateMachine> {
+export async function importMachine(
+  file: string,
+  { anyVersion = false }: { anyVersion?: boolean } = {},
+): Promise<StateMachine> {
   try {
     const module = (await import(pathToFileURL(path.resolve(file)).href)) as { default?: unknown };
     if (typeof module.default !== 'function') throw new Error('its default export is not a function');

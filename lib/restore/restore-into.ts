@@ -101,7 +101,8 @@ async function restorePart(
 ): Promise<number> {
   const to = kind === undefined ? (options.as ?? from) : from;
   if (!isNamespace(to)) throw new UsageError(`the name of a namespace ${NAMESPACE_FORM}`);
-  const machine = options.machine === undefined ? undefined : await importMachine(options.machine, { anyVersion: true });
+  const machine =
+    options.machine === undefined ? undefined : await importMachine(options.machine, { anyVersion: true });
   // Connected first, so that a wrong address is not found out after an hour of reading.
   return whileConnected({ ...options, namespace: to }, async (client) => {
     const past = new PastState();
