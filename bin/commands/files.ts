@@ -88,6 +88,7 @@ function registerResume(program: Command): void {
 }
 
 const FOR_CHOICE = ['--to', '--history', '--accept-gaps', '--backup-key-file'];
+const FOR_ANY_TASK = '  For any task:';
 const FOR_NEW_CLUSTER = ['--cluster', '--voters', '--data', '--id', '--new-id', '--reuse-ids'];
 
 function registerRestore(program: Command): void {
@@ -138,14 +139,16 @@ function registerRestore(program: Command): void {
     30_000,
   );
   const forRunning = command.options.slice(before);
+  // The tasks are subheadings of one section, where scripts that read the help look for all options.
   const taskOf = (option: Option): string => {
-    if (FOR_CHOICE.includes(option.long!)) return 'Choose the state:';
-    if (FOR_NEW_CLUSTER.includes(option.long!)) return 'Make a new cluster:';
-    if (option.long === '--lost') return 'Bring lost keys back:';
-    if (forPart.includes(option)) return 'Copy a part into a running cluster:';
-    return forRunning.includes(option) ? 'Reach the running cluster:' : 'Options:';
+    if (FOR_CHOICE.includes(option.long!)) return 'Options:\n  Choose the state:';
+    if (FOR_NEW_CLUSTER.includes(option.long!)) return '  Make a new cluster:';
+    if (option.long === '--lost') return '  Bring lost keys back:';
+    if (forPart.includes(option)) return '  Copy a part into a running cluster:';
+    return forRunning.includes(option) ? '  Reach the running cluster:' : FOR_ANY_TASK;
   };
   for (const option of command.options) option.helpGroup(taskOf(option));
+  command.optionsGroup(FOR_ANY_TASK).helpOption('-h, --help', 'print this help');
   command.action(async (source: string, options: RestoreOptions & RestoreIntoOptions) => {
     const isGiven = (option: Option): boolean =>
       command.getOptionValueSource(option.attributeName()) === 'cli';
