@@ -57,9 +57,15 @@ t.test('without a new version, the majority takes the state of the leader that h
 });
 
 t.test('also if that leader is replaced at once', async (t) => {
-  for (const seed of [1, 2]) {
+  for (const seed of [1, 2, 3, 4, 5, 6]) {
     const [cluster, leader] = await overdrawn(WITHOUT_VERSION, seed);
     await cluster.replace(WITHOUT_VERSION, leader);
+    // By then, a wrong node may lead or be outvoted. It stops, and is repaired at its next start.
+    if (cluster.errors.size > 0) {
+      t.strictSame([await cluster.balances(), cluster.errors.has(leader)], [[-50, -50], false]);
+      t.match([...cluster.errors.values()], [{ code: 'STATE_DIVERGED' }]);
+      await cluster.start(WITHOUT_VERSION, ...cluster.errors.keys());
+    }
     t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
   }
 });
