@@ -133,8 +133,8 @@ for (const jobs of [40, 41])
     void producer
       .queue('q')
       .take()
-      .then((job) => (left = job?.tries));
-    await simulation.run(20);
+      .then((job) => (left = job?.tries ?? null));
+    await simulation.until('the answer to the take', () => left !== undefined, 100);
     t.strictSame([handled.length, left], [jobs, 1]);
   });
 
