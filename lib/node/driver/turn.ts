@@ -15,8 +15,8 @@ const MAX_UNAPPLIED_BYTES = 32 << 20;
 /**
  * One turn of a node, in this order: the clock advances; waiting requests are proposed and waiting reads are asked; the
  * core's effects are drained once, with one write for each peer and one batch for the log thread; committed entries are
- * applied and reads are served; every sink that got answers is flushed once. What was ready in the sockets has been
- * given to the core before, because input comes before timers.
+ * applied and reads are served; every sink that got answers is flushed; the other components have their turn. What was
+ * ready in the sockets has been given to the core before, because input comes before timers.
  */
 export class Turn implements TurnSteps {
   readonly #driver: Driver;
@@ -62,6 +62,9 @@ export class Turn implements TurnSteps {
 
     pipeline.committed(core.commitIndex, now);
     const unserved = this.#apply(now);
+    // Callers do not wait for the upkeep below, which takes as long as a small entry once it has left the CPU's caches.
+    replies.flush();
+    transport.flush();
     this.#page();
     roleWatcher.followRole();
     driver.levelWatch.follow();
@@ -164,8 +167,8 @@ export class Turn implements TurnSteps {
   #apply(now: number): Unserved {
     const { core, applier, giveWay, loop, reads, state, waiters, waiting } = this.#driver;
     const { applyBatching, holds } = this.#driver;
-    const { limit } = holds;
     const { applied } = applier;
+    const limit = applied < core.commitIndex ? holds.limit : 0;
     if (limit > 0 && !giveWay.pauses(applied, core.commitIndex, now) && !applyBatching.holds(applied, now))
       applier.advance(Math.min(core.commitIndex, limit));
     // The entries just applied may have shown a difference.

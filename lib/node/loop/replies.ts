@@ -11,7 +11,7 @@ import { refusedChannel } from '../../util/diagnostics.ts';
 
 /**
  * The destination of the answers to some requests: a client connection, a peer that forwarded them, or an in-process
- * client. The node writes response frames into `out`, and calls `flush` once at the end of a turn in which it wrote
+ * client. The node writes response frames into `out`, and calls `flush` before the end of a turn in which it wrote
  * any.
  */
 export interface Sink {
@@ -63,7 +63,7 @@ export function dismiss(sink: Sink): void {
   sink.recipient = undefined;
 }
 
-/** The sinks that were written to in this turn. Each of them is flushed once, at the end of the turn. */
+/** The sinks that were written to in this turn. Each of them is flushed once for all that a step of the turn has written. */
 export class Replies {
   /**
    * The first `#count` of these are in use; the space after them is kept. With hundreds of connections, a `Set` took
