@@ -13,8 +13,8 @@ import type { NodeId } from './types.ts';
 /** This many commits that are less than half a hold apart are a stream. A burst would save little. */
 const STREAM_COMMITS = 128;
 /**
- * A follower is spare once it has lost this many races in a row. Between equally fast ones, a commit gains from whichever
- * happens to be first, and holding one back would make callers wait longer.
+ * By default, a follower is spare once it has lost this many races in a row. Between equally fast ones, a commit gains from
+ * whichever happens to be first, and holding one back would make callers wait longer.
  */
 const LOST_RACES = 8;
 /** An interruption counts against this many of them. */
@@ -42,7 +42,7 @@ export interface CommitPace {
 
 /** Called when the leader's commit index has advanced. */
 export function chooseSpares(s: CoreState): void {
-  const { spareHoldMs = 0 } = s.options;
+  const { spareHoldMs = 0, spareAfterRaces = LOST_RACES } = s.options;
   if (spareHoldMs === 0) return;
   const { commitPace: pace, commitIndex, nowMs } = s;
   // One stall of a second must not make the next hundred commits wait for a follower that has just died.
@@ -60,7 +60,8 @@ export function chooseSpares(s: CoreState): void {
     // Those that have the entry are a quorum with the leader, whatever copies and zones a write needs.
     if (!isStream || pr.match >= commitIndex || nowMs < pr.servesUntilMs) pr.heldUntilMs = null;
     // One that has not even been sent the entry is catching up.
-    else if (pr.next > commitIndex && ++pr.lostRaces >= LOST_RACES) pr.heldUntilMs ??= nowMs + spareHoldMs;
+    else if (pr.next > commitIndex && ++pr.lostRaces >= spareAfterRaces)
+      pr.heldUntilMs ??= nowMs + spareHoldMs;
   }
 }
 

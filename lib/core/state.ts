@@ -38,6 +38,8 @@ export interface CoreOptions {
   readonly maxInflightBytes: number;
   /** How long entries may be held back from a follower that commits do not need (spare-followers.ts). Default 0. */
   readonly spareHoldMs?: number;
+  /** How many commits in a row must not have needed a follower before that. Default 8. */
+  readonly spareAfterRaces?: number;
   /** Size of the record of an entry without a body. */
   readonly emptyEntryBytes: number;
   /** Leader leases: voters keep their promises across restarts (lease.ts). Default false. */

@@ -1,3 +1,4 @@
+import { isLoopback, parseAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
@@ -349,6 +350,8 @@ function openCore(options: ResolvedOptions, log: LogStore, bootstrap: Config, ap
       maxInflightMessages: 64,
       maxInflightBytes: 16 << 20,
       spareHoldMs: Math.min(SPARE_HOLD_MS, options.heartbeatMs / 2),
+      // Nodes on one host share its disk and cores, so there a follower that loses a race has only delayed the winner.
+      ...(isLoopback(parseAddress(options.peerAddress).host) && { spareAfterRaces: 1 }),
       emptyEntryBytes: RECORD_HEADER_BYTES,
       leases: options.leaseReads,
       seed: options.runtime.random(),

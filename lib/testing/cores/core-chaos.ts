@@ -87,6 +87,7 @@ class Scenario {
       maxInflightBytes: pick(rng, [100, 1000, 100_000]),
       // With 20 ms only the highest load becomes a stream, and with 200 ms most do.
       spareHoldMs: seed % 8 === 4 ? 20 : hasSpare ? 200 : 0,
+      spareAfterRaces: seed % 3 === 0 ? 1 : 8,
       emptyEntryBytes: 40,
       leases: pick(rng, [false, false, true]),
     };

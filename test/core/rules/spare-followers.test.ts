@@ -4,10 +4,10 @@ import { rule } from '../support/rule.ts';
 const HOLD_MS = 20;
 
 /** A leader that has committed `count` entries in quick succession, and holds nothing back until node 3 loses one more race. */
-function streaming(count = 300): LoneCore {
-  const n = new LoneCore({ spareHoldMs: HOLD_MS, maxInflightBytes: 1 << 20 }).lead();
+function streaming(count = 300, options: { spareAfterRaces?: number } = {}): LoneCore {
+  const n = new LoneCore({ spareHoldMs: HOLD_MS, maxInflightBytes: 1 << 20, ...options }).lead();
   for (let i = 0; i < count; i++) n.propose().ack(1).ack(3).flush();
-  for (let i = 0; i < 7; i++) outrun(n);
+  for (let i = 1; i < (options.spareAfterRaces ?? 8); i++) outrun(n);
   return n;
 }
 
@@ -20,6 +20,7 @@ rule('a follower becomes spare', {
   given: () => streaming(),
   yes: {
     'if a commit in a stream has not needed it': (n) => isHeld(outrun(n)),
+    'after fewer races, if the options say so': () => isHeld(outrun(streaming(300, { spareAfterRaces: 1 }))),
   },
   no: {
     'if the commit has needed it': (n) => isHeld(outrun(n), 1),
