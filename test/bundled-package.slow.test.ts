@@ -93,21 +93,36 @@ t.test('all that require loads is a plain script, as Jest needs it', async (t) =
   }
 });
 
-t.test("with Rollup's conditions, the client has no CommonJS", async (t) => {
-  const { metafile } = await build({
-    stdin: {
-      contents: "import { Client } from 'cordwood/client'; console.log(typeof Client.connect);",
-      resolveDir: app,
-    },
-    outfile: path.join(base, 'client.mjs'),
-    bundle: true,
-    platform: 'neutral',
-    conditions: ['module'],
-    external: ['node:*'],
-    metafile: true,
+for (const conditions of [['module'], ['module', 'node']])
+  t.test(`Rollup needs no plugin for CommonJS, with the conditions ${conditions.join(', ')}`, async (t) => {
+    const entries = ['client', 'protocol', 'primitives', 'data-type', 'bullmq'];
+    const { metafile } = await build({
+      stdin: {
+        contents: `${entries.map((entry, i) => `export * as _${i} from 'cordwood/${entry}';`).join('')}
+          import { Client } from 'cordwood/client';
+          console.log(typeof Client.connect);`,
+        resolveDir: app,
+      },
+      outfile: path.join(base, 'client.mjs'),
+      bundle: true,
+      platform: 'neutral',
+      conditions,
+      external: ['node:*'],
+      metafile: true,
+    });
+    const others = Object.entries(metafile.inputs).filter(([, { format }]) => format !== 'esm');
+    t.strictSame(others, []);
+    t.equal(await node(base, 'client.mjs'), 'function');
   });
-  t.strictSame(new Set(Object.values(metafile.inputs).map(({ format }) => format)), new Set(['esm']));
-  t.equal(await node(base, 'client.mjs'), 'function');
+
+t.test('a bundle has each class once, whichever way it is loaded', async (t) => {
+  const contents = `import { CordwoodError, JobQueue } from 'cordwood/client';
+    import * as protocol from 'cordwood/protocol';
+    const all = require('cordwood');
+    console.log(all.JobQueue === JobQueue, all.CordwoodError === CordwoodError, protocol.CordwoodError === CordwoodError);`;
+  const outfile = path.join(base, 'once.cjs');
+  await build({ stdin: { contents, resolveDir: app }, outfile, bundle: true, platform: 'node' });
+  t.equal(await node(base, 'once.cjs'), 'true true true');
 });
 
 t.test('a node runs from the package', async (t) => {

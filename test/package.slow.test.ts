@@ -82,10 +82,9 @@ t.test('the tarball has all that the README leads to, and neither sources nor ma
 });
 
 t.test('types come before code in every export', async (t) => {
-  for (const [name, target] of Object.entries(manifest.exports)) {
-    const code = name === './client' ? ['import', 'default'] : ['default'];
-    if (typeof target !== 'string') t.strictSame(Object.keys(target), ['require', 'types', ...code]);
-  }
+  for (const target of Object.values(manifest.exports))
+    if (typeof target !== 'string')
+      t.strictSame(Object.keys(target), ['module', 'require', 'types', 'default']);
 });
 
 t.test('an ES module, on the versions of Node that have what it needs', async (t) => {

@@ -1,11 +1,12 @@
 // Replaces the compiled library with a few shared chunks in lib/parts/. It runs after bundle.mjs.
 //
-// The chunks are CommonJS, which Node, Jest and bundlers all load. Each entry point has a small file for `require` and
-// one for `import`. Both lead to the same chunks, so each class exists once. Nothing is minified.
+// Node and Jest get chunks of CommonJS. Each entry point has a small file for `require` and one for `import`. Both lead
+// to the same chunks, so each class exists once. Bundlers set the condition `module`, for `require` too, and get ES modules
+// throughout: Rollup reads no CommonJS without a plugin. Nothing is minified.
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import path from 'node:path';
-import { link, programText, rewrite, root, serving } from './bundle.mjs';
+import { isExternal, link, programText, rewrite, root, serving } from './bundle.mjs';
 
 const { exports } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'));
 /** Such as `lib/client/index`. */
@@ -19,11 +20,12 @@ const scriptsIn = (folder) =>
   );
 const relative = (from, to) => path.relative(from, to).replaceAll(path.sep, '/');
 
-/** Writes the types for `require`, and the code that serves it as long as the library is not bundled. */
+/** Writes the types for `require`, and the code that serves it and bundlers as long as the library is not bundled. */
 export function writeRequireEntries(directory) {
   for (const entry of ENTRIES) {
     const [file, module] = [path.resolve(root, directory, entry), `'./${path.basename(entry)}.js'`];
     writeFileSync(`${file}.cjs`, `module.exports = require(${module});\n`);
+    writeFileSync(`${file}.mjs`, `export * from ${module};\n`);
     writeFileSync(
       `${file}.d.cts`,
       `// @ts-ignore Both kinds of module have the same types.\nexport * from ${module};\n`,
@@ -105,12 +107,12 @@ Object.assign(kept, { 'node:timers': { ...timers }, 'node:timers/promises': { ..
 };
 
 /** Replaces portable-programs.ts with a function that returns `expression`. */
-const programs = (expression) => ({
+const programs = (expression, imports = '') => ({
   name: 'programs',
   resolveId: { filter: { id: /-program\.cjs$/ }, handler: (id) => ({ id, external: true }) },
   load: {
     filter: { id: /portable-programs\.js$/ },
-    handler: () => `export function portableProgram(name) { return ${expression}; }`,
+    handler: () => `${imports} export function portableProgram(name) { return ${expression}; }`,
   },
 });
 
@@ -147,7 +149,7 @@ const embedded = (at) => ({
   },
 });
 
-/** Writes the log thread's file, and the texts for apps that leave the threads' files behind. */
+/** Writes the log thread's file, and the texts for apps that leave the threads' files behind. Returns the log thread's. */
 async function writeThreads(at) {
   const logWorker = at('lib/log/thread/log-worker.js');
   await link(
@@ -161,8 +163,41 @@ async function writeThreads(at) {
     transform: { define: { 'import.meta.url': 'undefined' } },
     plugins: [programs(JSON.stringify(log)), page(pageTexts()), rewrite(withLatePiscina)],
   });
+  // As long as the function is not called, V8 makes no string of its text.
   for (const [name, text] of Object.entries({ log, node }))
-    writeFileSync(at(`lib/parts/${name}-program.cjs`), `module.exports = ${JSON.stringify(text)};\n`);
+    writeFileSync(at(`lib/parts/${name}-program.cjs`), `module.exports = () => ${JSON.stringify(text)};\n`);
+  return log;
+}
+
+/** A pool is made only for a thread's file, and a bundled app has none. */
+const withoutPiscina = {
+  name: 'without-piscina',
+  resolveId: { filter: { id: /^piscina$/ }, handler: () => '\0piscina' },
+  load: { filter: { id: /^\0piscina$/ }, handler: () => 'export class Piscina {}' },
+};
+
+/** Writes the ES modules for bundlers. They share only the largest text with the CommonJS chunks. */
+async function writeModules(at, log) {
+  await link(
+    {
+      input: Object.fromEntries(ENTRIES.map((entry) => [entry, entryFor(at(entry))])),
+      cwd: at('.'),
+      external: (id) => id !== 'piscina' && isExternal(id),
+      preserveEntrySignatures: 'strict',
+      makeAbsoluteExternalsRelative: false,
+      transform: { define: { 'import.meta.url': 'undefined' } },
+      plugins: [
+        // Rollup finds no export in that file without its plugin. For a namespace, that is only a warning.
+        programs(
+          `name === 'log-worker' ? ${JSON.stringify(log)} : (nodeProgram.default?.() ?? null)`,
+          "import * as nodeProgram from './node-program.cjs';",
+        ),
+        page(pageTexts()),
+        withoutPiscina,
+      ],
+    },
+    { dir: at('.'), format: 'es', entryFileNames: '[name].mjs', chunkFileNames: 'lib/parts/[name].mjs' },
+  );
 }
 
 /** Returns the function that names a module's chunk. What `cordwood` loads is in four; the bundler splits the rest. */
@@ -192,12 +227,7 @@ function entryFor(module) {
 export async function bundleLibrary(directory) {
   const at = (name) => path.resolve(root, directory, name);
   const entries = new Set([...ENTRIES, ...usedByBenchmarks(at)]);
-  await writeThreads(at);
-  // Rollup reads no CommonJS without a plugin. It gets this file because it sets the condition `module`, but not `node`.
-  await link(
-    { input: at('lib/client/index.js') },
-    { file: at('lib/client/standalone.mjs'), format: 'es', codeSplitting: false },
-  );
+  await writeModules(at, await writeThreads(at));
   writeFileSync(at('lib/parts/dashboard-program.cjs'), `module.exports = ${pageTexts()};\n`);
   const chunks = await link(
     {
@@ -210,7 +240,7 @@ export async function bundleLibrary(directory) {
       makeAbsoluteExternalsRelative: false,
       transform: { define: { 'import.meta.url': '__moduleUrl' } },
       plugins: [
-        programs(`name === 'log-worker' ? require('./log-program.cjs') : require('./node-program.cjs')`),
+        programs(`name === 'log-worker' ? require('./log-program.cjs')() : require('./node-program.cjs')()`),
         page(`require('./dashboard-program.cjs')`),
         embedded(at),
         ...[withConstantImports, withPlainExports, withLateBuiltIns, withLatePiscina, portable].map(rewrite),

@@ -91,7 +91,7 @@ function refuse(level, log) {
 }
 
 /** Packages stay outside, except the one that all threads need: it has 17 files, and each thread would load them. */
-const isExternal = (id) => id !== '@msgpack/msgpack' && !/^[.\0]/.test(id) && !path.isAbsolute(id);
+export const isExternal = (id) => id !== '@msgpack/msgpack' && !/^[.\0]/.test(id) && !path.isAbsolute(id);
 
 /** A licence goes where its package does. */
 function licences({ moduleIds }) {

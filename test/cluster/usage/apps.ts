@@ -1,5 +1,5 @@
 /**
- * The examples that need other people's programs, with the real ones: PM2, Fastify, webpack, Next.js, Jest and Vitest. They
+ * The examples that need other people's programs, with the real ones: PM2, Fastify, webpack, Rollup, Next.js, Jest and Vitest. They
  * are over 400 packages, and PM2 is under the AGPL, so they are no dependencies: `npm run test:apps` installs them in a
  * temporary project.
  */
@@ -61,6 +61,28 @@ t.test('webpack', { timeout: 300_000 }, async (t) => {
   t.equal(built.stdout.trim(), '');
   const { stdout, stderr } = await start(process.execPath, ['app.cjs'], { cwd: out }).finished;
   t.equal(stdout, '1\n2\n', stderr);
+});
+
+t.test('Rollup, without its plugin for CommonJS', { timeout: 300_000 }, async (t) => {
+  install('rollup@4', '@rollup/plugin-node-resolve@16');
+  const { dir, node } = open('tests');
+  const program = `
+    import { RaftNode, Client as Same } from 'cordwood';
+    import { Client } from 'cordwood/client';
+    const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir: 'data' });
+    console.log(Same === Client, await Client.local(node).counter('starts').add());
+    await node.close();`;
+  fs.writeFileSync(path.join(dir, 'app.js'), program);
+  const out = testPlace(t);
+  const script = `
+    import { rollup } from 'rollup';
+    import { nodeResolve } from '@rollup/plugin-node-resolve';
+    const plugins = [nodeResolve({ exportConditions: ['node'] })];
+    const bundle = await rollup({ input: 'app.js', plugins, external: ['ws', 'prom-client'] });
+    await bundle.write({ dir: ${JSON.stringify(out)}, entryFileNames: 'app.mjs', chunkFileNames: '[name].mjs' });`;
+  t.match(await node('--input-type=module', '--eval', script), { code: 0 });
+  const { stdout, stderr } = await start(process.execPath, ['app.mjs'], { cwd: out }).finished;
+  t.equal(stdout, 'true 1\n', stderr);
 });
 
 t.test('the web application under PM2: reloaded and killed under load', { timeout: 600_000 }, async (t) => {
