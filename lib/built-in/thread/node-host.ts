@@ -95,6 +95,7 @@ export function hostNode(port: MessagePort, { blocking, memory }: NodeThreadData
     },
     // This ends only the thread.
     exit: () => process.exit(),
+    flushAtExit: () => node.closeHooks.onExit?.(),
     use: (member, args) => use(node, member, args),
     noteWork: (phase) => node.closeHooks.note(link, phase),
     setFindings: (given) => void (findings = given),

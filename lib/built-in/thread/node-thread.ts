@@ -35,6 +35,7 @@ export class NodeThread {
   isOver = false;
   readonly #channels = new Map<number, ChannelEvents>();
   #lastId = 0;
+  #isStuck = false;
 
   /** @throws CordwoodError `LOG_FAILED` if the package is incomplete */
   constructor(logger: Logger | undefined) {
@@ -95,6 +96,17 @@ export class NodeThread {
 
   openChannel(namespace: string | undefined): Channel {
     return new ThreadChannel(this.link, this.nextId(), namespace, this.#channels);
+  }
+
+  /** Holds up an exiting process, which would end the thread at once, until the node has passed on what it was sent. */
+  flushAtExit(): void {
+    if (this.isOver || this.#isStuck) return;
+    try {
+      this.link.block('flushAtExit');
+    } catch {
+      // Each worker of the process calls this, and each would wait as long again.
+      this.#isStuck = true;
+    }
   }
 
   /** Ends a thread whose node has closed, or could not start. */

@@ -30,6 +30,8 @@ export type Views = Record<(typeof VIEWS)[number], unknown>;
 export interface NodeSide {
   start(options: object): Promise<Pick<Node, (typeof FACTS)[number]>>;
   exit(): void;
+  /** The process is exiting: see `CloseHooks.onExit`. */
+  flushAtExit(): void;
   /** Calls a method of the node, or reads a property. */
   use(member: keyof Node, args: readonly unknown[]): unknown;
   noteWork(phase: WorkPhase | undefined): void;

@@ -86,6 +86,7 @@ class ThreadNode extends EventSource<NodeEvents> {
     this.#thread = thread;
     this.closed = thread.ended.then(() => clearInterval(this.#findingsTimer));
     this.closeHooks.onPhase = (phase) => thread.link.tell('noteWork', phase);
+    this.closeHooks.onExit = () => thread.flushAtExit();
     thread.events = {
       onLeader: (leader) => this.emitEvent('leader', leader),
       onFailure: (failure) => this.emitEvent('failure', failure),

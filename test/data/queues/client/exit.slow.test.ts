@@ -47,7 +47,9 @@ for (const roles of [['alone'], ['follower', 'leader']])
     });
     await Promise.all(nodes.map((one) => one.ready()));
     await nodes.pop()!.close();
-    for (const role of roles) {
+    for (const role of roles.flatMap((one) => [one, `${one} with a thread`])) {
+      // A single node has only one place, which the program needs.
+      if (voters === 1) await nodes.pop()?.close();
       await run(role, 'exiting-replica', dataDir);
       const own = Client.local((nodes[0] ??= await start()));
       await own.whenWritable();
