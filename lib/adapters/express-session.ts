@@ -12,10 +12,10 @@ import {
   CLIENT,
   lifetime,
   originalKey,
+  putOrForget,
   type Stored,
   storedKey,
   storedName,
-  withKey,
 } from './shared.ts';
 
 /** Options of a `SessionStore`. They have the names and units of connect-redis. */
@@ -92,10 +92,10 @@ export class SessionStore extends session.Store {
   }
 
   async #save(id: string, data: SessionData, ifRevision?: number): Promise<void> {
-    const [key, leftMs] = [storedKey(id), this.#leftMs(data)];
+    const leftMs = this.#leftMs(data);
     if (leftMs > 0)
-      await this.#map.put(key, withKey(id, JSON.stringify(data)), { ttlMs: lifetime(leftMs), ifRevision });
-    else await this.#map.delete(key, { ifRevision });
+      await putOrForget(this.#map, id, JSON.stringify(data), { ttlMs: lifetime(leftMs), ifRevision });
+    else await this.#map.delete(storedKey(id), { ifRevision });
   }
 
   /** Prolongs a session. It neither brings back one that has ended, nor undoes a change by another request. */

@@ -4,9 +4,9 @@
  * @module cordwood/keyv
  */
 import { EventEmitter } from 'node:events';
-import { type Client, CordwoodError, type ReplicatedMap } from '../client/index.ts';
+import type { Client, ReplicatedMap } from '../client/index.ts';
 import { checkOptions } from '../util/check-options.ts';
-import { CLIENT, lifetime, originalKey, type Stored, storedKey, storedName, withKey } from './shared.ts';
+import { CLIENT, lifetime, originalKey, putOrForget, type Stored, storedKey, storedName } from './shared.ts';
 
 const CALLS_AT_ONCE = 1000;
 
@@ -47,14 +47,8 @@ export class KeyvCordwood extends EventEmitter {
   /** Without `ttlMs`, or with 0, the entry stays. */
   async set(key: string, value: unknown, ttlMs?: number): Promise<void> {
     // As in Redis, half of a surrogate pair becomes U+FFFD. Keyv's own JSON has none.
-    const stored = withKey(key, typeof value === 'string' ? value.replace(/\p{Cs}/gu, '\uFFFD') : value);
-    try {
-      await this.#map.put(storedKey(key), stored, { ttlMs: ttlMs ? lifetime(ttlMs) : undefined });
-    } catch (error) {
-      // Few programs look at the result of `set`, and they would go on reading the value that this one was to replace.
-      if (CordwoodError.is(error) && error.code === 'TOO_LARGE') await this.delete(key);
-      throw error;
-    }
+    const stored = typeof value === 'string' ? value.replace(/\p{Cs}/gu, '\uFFFD') : value;
+    await putOrForget(this.#map, key, stored, { ttlMs: ttlMs ? lifetime(ttlMs) : undefined });
   }
 
   delete(key: string): Promise<boolean> {

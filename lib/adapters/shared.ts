@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import type { Client } from '../client/index.ts';
+import { type Client, CordwoodError, type PutOptions, type ReplicatedMap } from '../client/index.ts';
 import { MAX_COUNTER_NAME_BYTES } from '../data/counters/operations.ts';
 import { MAX_MAP_KEY_BYTES, MAX_TTL_MS } from '../data/maps/operations.ts';
 import { required, type Rule } from '../util/check-options.ts';
@@ -34,7 +34,7 @@ export function storedName(kind: string, name: string): string {
 /** What an entry holds: the value, and as JSON its key if that was hashed. */
 export type Stored<Value> = readonly [value: Value, key?: string];
 
-export function withKey<Value>(given: string | number, value: Value): Stored<Value> {
+function withKey<Value>(given: string | number, value: Value): Stored<Value> {
   const key = String(given);
   return storedKey(key) === key ? [value] : [value, JSON.stringify(key)];
 }
@@ -47,6 +47,26 @@ export function originalKey({
   readonly value: Stored<unknown>;
 }): string {
   return value[1] === undefined ? key : (JSON.parse(value[1]) as string);
+}
+
+/**
+ * Stores a value. One that is too large is refused, and the key is deleted: the libraries hardly report a failed write, so
+ * the program would go on reading the value that this one was to replace.
+ */
+export async function putOrForget<Value>(
+  map: ReplicatedMap<Stored<Value>>,
+  key: string,
+  value: Value,
+  options: Pick<PutOptions, 'ifRevision' | 'ttlMs'>,
+): Promise<void> {
+  try {
+    await map.put(storedKey(key), withKey(key, value), options);
+  } catch (error) {
+    if (!CordwoodError.is(error) || error.code !== 'TOO_LARGE') throw error;
+    await map.delete(storedKey(key), { ifRevision: options.ifRevision });
+    const message = `a value for ${map.name} was not stored, and the old one was deleted: ${error.message}. Keep large data elsewhere`;
+    throw new CordwoodError('TOO_LARGE', message, { cause: error });
+  }
 }
 
 /** Returns the nearest valid `ttlMs`. */

@@ -66,6 +66,13 @@ t.test('events keep their order, and carry whatever Socket.IO can send', async (
   t.strictSame(there.heard, [['over'], odd]);
 });
 
+t.test('an event that is too large is reported, and holds up no other', async (t) => {
+  here.server.to('nobody').emit('large', 'x'.repeat(5_000_000));
+  here.server.emit('small');
+  await until('the next event', () => there.heard.at(-1)?.[0] === 'small');
+  t.match(here.errors.splice(0), [{ code: 'TOO_LARGE' }]);
+});
+
 t.test('requests are answered by all servers', async (t) => {
   t.strictSame(
     await here.server.timeout(10_000).emitWithAck('echo', Buffer.of(1)),

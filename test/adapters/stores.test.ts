@@ -128,6 +128,16 @@ t.test('a number is a key, and a value that is too large leaves no stale one', a
   t.equal(await keyv.get('42'), undefined);
 });
 
+t.test('a session that is too large is refused, and leaves no stale one', async (t) => {
+  const store = new SessionStore({ client, prefix: 'large' });
+  const large = { ...lasting(600_000), text: 'x'.repeat(5_000_000) };
+  for (const save of [() => store.set('s', large), () => store.compareAndSet('s', 's', large)]) {
+    await store.set('s', lasting(600_000));
+    await t.rejects(save(), { code: 'TOO_LARGE', message: /session:large.*deleted.*at most 4194304/ });
+    t.equal(await store.get('s'), null);
+  }
+});
+
 t.test('Keyv takes any key, value and lifetime', async (t) => {
   const keyv = new Keyv({ store: new KeyvCordwood(client), namespace: 'n'.repeat(300), useKeyPrefix: false });
   const other = new Keyv(new KeyvCordwood(client));
