@@ -92,7 +92,7 @@ export async function listExtents(repository: Repository): Promise<Extent[]> {
 
 /**
  * Chooses the history that has `target`. `passedOver` are those of copies and of other clusters that have it, too. Their
- * writers came later, so the first is probably the one that is meant. `outlived` have given way because of `isUnattended`.
+ * writers came later, so the first is probably the one that is meant. `outlived` have given way only because of their times.
  *
  * @throws CordwoodError `NOT_FOUND`; `CONFLICT` if nothing speaks for one of several
  */
@@ -121,18 +121,25 @@ export function chooseHistory(
   const current = rivals.filter(
     (one) => index !== undefined || !rivals.some((other) => ends(other, one, timeMs)),
   );
-  const outlived =
-    isUnattended === true && index === undefined
-      ? current.filter((one) => current.some((other) => outlives(other, one, timeMs)))
-      : [];
-  const left = current.filter((one) => !outlived.includes(one));
+  const yields = (one: Extent): boolean =>
+    isUnattended === true && index === undefined && current.some((other) => outlives(other, one, timeMs));
+  // Names begin with the time of a clock, which may have been wrong. A record says which line was there first.
+  const cameLater = (one: Extent): number =>
+    Number(current.some((other) => originIn(one, other)?.relation === Relation.lacks));
+  const left = current.filter((one) => !yields(one)).sort((a, b) => cameLater(a) - cameLater(b));
+  const outlived = rivals.filter(
+    (one) => !left.includes(one) && !rivals.some((other) => succeeds(other, one)),
+  );
   if (left.length === 0) throw severalHistories(shown, rivals);
   const [chosen, ...passedOver] = left as [Extent, ...Extent[]];
   const isLater = ({ history }: Extent): boolean =>
     history.line !== chosen.history.line ||
     (history.cluster === chosen.history.cluster && history.generation > chosen.history.generation);
   // An idle cluster that was killed and moved looks the same as one that runs beside its copy.
-  const mayHaveEnded = passedOver.some((other) => follows(other, chosen) && chosen.seenMs <= other.fromMs);
+  const mayHaveEnded = passedOver.some(
+    (other) =>
+      follows(other, chosen) && chosen.seenMs <= Math.max(other.fromMs, originIn(other, chosen)?.seenMs ?? 0),
+  );
   if (!passedOver.every(isLater) || (mayHaveEnded && index === undefined))
     throw severalHistories(shown, left);
   const next = named.find((other) => follows(other, chosen));
@@ -153,7 +160,7 @@ export function severalHistories(shown: string, extents: readonly Extent[]): Cor
   return new Obstacle('CONFLICT', 'severalHistories', message);
 }
 
-function follows({ history: later }: Extent, { history: earlier }: Extent): boolean {
+export function follows({ history: later }: Extent, { history: earlier }: Extent): boolean {
   return later.line === earlier.line && later.generation > earlier.generation;
 }
 
@@ -176,26 +183,34 @@ export function currentOf(extents: readonly Extent[]): Extent[] {
   return extents.filter((one) => !extents.some((other) => ends(other, one, Infinity)));
 }
 
-/** Whether `other` had taken the place of `one` at `timeMs`. Only where neither has a record do their names decide. */
+/** Whether `other` had taken the place of `one` at `timeMs`. */
 function ends(other: Extent, one: Extent, timeMs: number): boolean {
   const origin = originIn(other, one);
   // However long an empty cluster has run, the data that it lacks may be what is wanted.
   if (origin !== undefined && !isSuccession(origin)) return false;
-  if (origin !== undefined || follows(other, one)) {
-    if (other.claim > one.claim) return true;
-    // Silence says nothing of a cluster that is idle: `other` may be a drill beside it.
-    const hasEnded = !one.isResting || other.seenMs > one.seenMs + ENDED_AFTER_MS;
-    // The last upload of an earlier leader may arrive after the record. Only one cluster's times can be compared.
-    const isComparable = origin === undefined || other.history.cluster === one.history.cluster;
-    if (hasEnded && one.seenMs <= Math.max(origin?.seenMs ?? 0, isComparable ? other.fromMs : 0)) return true;
-  }
-  return outlives(other, one, timeMs);
+  return succeeds(other, one) || outlives(other, one, timeMs);
+}
+
+/** Whether `other` descends from `one`, and that had ended. Only where there is no record do their names decide. */
+function succeeds(other: Extent, one: Extent): boolean {
+  const origin = originIn(other, one);
+  if (origin === undefined ? !follows(other, one) : !isSuccession(origin)) return false;
+  if (other.claim > one.claim) return true;
+  // Silence says nothing of a cluster that is idle: `other` may be a drill beside it.
+  const hasEnded = !one.isResting || other.seenMs > one.seenMs + ENDED_AFTER_MS;
+  // The last upload of an earlier leader may arrive after the record. Only one cluster's times can be compared.
+  const isComparable = origin === undefined || other.history.cluster === one.history.cluster;
+  return hasEnded && one.seenMs <= Math.max(origin?.seenMs ?? 0, isComparable ? other.fromMs : 0);
 }
 
 function outlives(other: Extent, one: Extent, timeMs: number): boolean {
   // A clock that was days ahead must not let a history outlive one that began after its last upload.
   if (other.seenMs <= (originIn(one, other)?.seenMs ?? 0)) return false;
   return Math.min(other.toMs, timeMs) > one.seenMs + ENDED_AFTER_MS;
+}
+
+export function outlivedText({ name }: History, outlived: readonly Extent[]): string {
+  return `this is the history ${name}, only because it went on for days after ${listText(outlived)}, whose data it may lack`;
 }
 
 export function listText(extents: readonly Extent[]): string {

@@ -11,8 +11,8 @@ export interface RepositoryOptions extends OpenStore {
   readonly runtime?: Runtime | undefined;
   /** Ends all calls with `ABORTED`. */
   readonly signal?: AbortSignal | undefined;
-  /** For how long a call outlasts failures that pass by themselves, and who is told once that it waits. */
-  readonly outlasts?: { readonly ms: number; readonly onWait: (error: CordwoodError) => void } | undefined;
+  /** Set for a restore, which would have to begin anew: calls outlast failures that pass by themselves, and this is told so. */
+  readonly onWait?: ((text: string) => void) | undefined;
   /** Is told of each attempt that fails. */
   readonly onFailure?: ((error: CordwoodError) => void) | undefined;
 }
@@ -26,6 +26,9 @@ const ATTEMPTS = 7;
 /** It doubles with each attempt: three seconds in all. */
 const FIRST_PAUSE_MS = 50;
 const LONGEST_PAUSE_MS = 10_000;
+const OUTLASTS_MS = 15 * 60_000;
+/** Many calls may wait at once, and one line a minute speaks for all. */
+const TELL_MS = 60_000;
 const ANSWER_MS = 10_000;
 /** An upload may be as slow as this. The size of a download is not known beforehand. */
 const MIN_BYTES_PER_MS = 100;
@@ -48,6 +51,7 @@ export class Repository {
   readonly #envelope: Envelope;
   /** Each ends one call that is in flight. */
   readonly #calls = new Set<() => void>();
+  #toldMs = -Infinity;
 
   constructor(options: RepositoryOptions) {
     this.#options = options;
@@ -118,8 +122,8 @@ export class Repository {
   }
 
   async #call<T>(what: string, limitMs: number, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const { signal, onFailure, outlasts } = this.#options;
-    const untilMs = this.#runtime.now() + (outlasts?.ms ?? 0);
+    const { signal, onFailure, onWait } = this.#options;
+    const untilMs = this.#runtime.now() + (onWait === undefined ? 0 : OUTLASTS_MS);
     const ended = new AbortController();
     const end = (): void => ended.abort();
     // One listener for all calls: Node warns of more than ten.
@@ -127,6 +131,7 @@ export class Repository {
     try {
       for (let attempt = 1; ; attempt++) {
         throwIfAborted(signal);
+        const pauseMs = Math.min(FIRST_PAUSE_MS * 2 ** (attempt - 1), LONGEST_PAUSE_MS);
         try {
           return await this.#attempt(limitMs, ended.signal, run);
         } catch (cause) {
@@ -135,18 +140,24 @@ export class Repository {
           onFailure?.(error);
           const waits = cause instanceof TransientFailure && this.#runtime.now() < untilMs;
           if (attempt >= ATTEMPTS && !waits) throw error;
-          if (attempt === ATTEMPTS) outlasts?.onWait(error);
+          if (attempt >= ATTEMPTS) this.#tell(error, pauseMs, untilMs);
         }
-        await pause(
-          this.#runtime,
-          Math.min(FIRST_PAUSE_MS * 2 ** (attempt - 1), LONGEST_PAUSE_MS),
-          ended.signal,
-        );
+        await pause(this.#runtime, pauseMs, ended.signal);
       }
     } finally {
       this.#calls.delete(end);
       if (this.#calls.size === 0) signal?.removeEventListener('abort', this.#endCalls);
     }
+  }
+
+  #tell({ message }: Error, pauseMs: number, untilMs: number): void {
+    const nowMs = this.#runtime.now();
+    if (nowMs < this.#toldMs + TELL_MS) return;
+    this.#toldMs = nowMs;
+    const minutes = Math.ceil((untilMs - nowMs) / 60_000);
+    this.#options.onWait!(
+      `${message}. Trying again in ${Math.round(pauseMs / 1000)} s, and for up to ${minutes} more min`,
+    );
   }
 
   readonly #endCalls = (): void => {

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { readKeyFile } from '../backup/backup-keys.ts';
-import { listText, severalHistories, type Target, wallText } from '../backup/choose-history.ts';
+import { listText, outlivedText, severalHistories, type Target, wallText } from '../backup/choose-history.ts';
 import { Repository } from '../backup/repository.ts';
 import type { RestorePoint } from '../backup/restore-point.ts';
 import { isUrl, openStore } from '../backup/stores/open-store.ts';
@@ -62,9 +62,6 @@ export function refuseDirectory(given: string): void {
   );
 }
 
-/** A restore that gave up would have to begin anew. */
-const OUTLASTS_MS = 15 * 60_000;
-
 /** `wrap` is given the store, unless that is a directory. */
 export function openRepository(
   url: string,
@@ -74,17 +71,11 @@ export function openRepository(
   const keyFile = backupKeyFile ?? (process.env['CORDWOOD_BACKUP_KEY_FILE'] || undefined);
   const keys = keyFile === undefined ? [] : readKeyFile(keyFile);
   const { directory, shown, store } = openStore(url);
-  let toldMs = 0;
-  const onWait = ({ message }: Error): void => {
-    if (Date.now() - toldMs < 60_000) return;
-    toldMs = Date.now();
-    toStderr(`${message}. Trying again for up to ${OUTLASTS_MS / 60_000} minutes`);
-  };
   return new Repository({
     store: directory === undefined ? wrap(store) : store,
     shown,
     keys,
-    outlasts: { ms: OUTLASTS_MS, onWait },
+    onWait: toStderr,
   });
 }
 
@@ -126,14 +117,11 @@ export function checkOthers(
   { isUnattended }: Target,
   shown: string,
 ): void {
-  if (outlived.length > 0)
-    toStderr(
-      `warning: this is the history ${history.name}, which lacks the older data of ${listText(outlived)}. --history chooses`,
-    );
+  if (outlived.length > 0) toStderr(`warning: ${outlivedText(history, outlived)}. --history chooses`);
   if (passedOver.length === 0) return;
   if (isUnattended !== true) throw severalHistories(shown, [extent, ...passedOver]);
   toStderr(
-    `this is the history ${history.name}, which began first. A copy or another cluster has written to the same place: ` +
+    `warning: this is the history ${history.name}, which began first. A copy or another cluster has written to the same place: ` +
       `${listText(passedOver)}. --history chooses`,
   );
 }

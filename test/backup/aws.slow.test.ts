@@ -6,6 +6,7 @@ import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
+import { parseKeys } from '../../lib/backup/backup-keys.ts';
 import { Repository } from '../../lib/backup/repository.ts';
 import { openStore } from '../../lib/backup/stores/open-store.ts';
 import { Client, RaftNode } from '../../lib/index.ts';
@@ -13,6 +14,8 @@ import { systemRuntime } from '../../lib/util/runtime.ts';
 import { run } from '../bin/support/run-command.ts';
 import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';
+import { backupsOfV1, checkBackupOfV1 } from './support/backup-v1.ts';
+import { KEY } from './support/memory-store.ts';
 
 const objects = new Map<string, Buffer>();
 const downloads: string[] = [];
@@ -53,6 +56,7 @@ function answer({ headers, method, url }: IncomingMessage, body: Buffer): [numbe
     return [400, error('InvalidRequest')];
   if (headers['x-amz-server-side-encryption'] !== 'aws:kms')
     return [403, error('AccessDenied', 'explicit deny for token-9f3a')];
+  if (headers['if-none-match'] === '*' && objects.has(key)) return [412, error('PreconditionFailed')];
   objects.set(key, body);
   return [200, ''];
 }
@@ -120,16 +124,48 @@ await t.test('throttling is outlasted, and a refusal has the words of the store'
   const timer: typeof systemRuntime.timer = (ms, callback) =>
     ms > 10_000 ? systemRuntime.timer(ms, callback) : ((nowMs += ms), systemRuntime.timer(0, callback));
   const runtime = { ...systemRuntime, now: () => nowMs, timer };
+  const told: string[] = [];
   const repository = new Repository({
     ...openStore('s3://shop'),
     keys: [],
     runtime,
-    outlasts: { ms: 600_000, onWait: () => undefined },
+    onWait: (text) => told.push(text),
   });
   throttled = 40;
   await t.resolves(repository.names('').next());
+  t.match(told, [/SlowDown.* in 3 s, and for up to 15 more/, / in 10 s, and for up to 14 more/]);
+  t.equal(told.length, 6, 'one line a minute');
   throttled = 100;
   await t.rejects(repository.names('').next(), /SlowDown/);
   throttled = 0;
   await t.rejects(repository.put('x', new Uint8Array(1)), /403 AccessDenied \(explicit deny for …\).*\?sse=/);
+});
+
+await t.test('a node that restores itself waits for a store that throttles, and says so', async (t) => {
+  const told: string[] = [];
+  const quiet = (): void => undefined;
+  const warn = (_: unknown, text: string): void => {
+    told.push(text);
+    throttled = 0;
+  };
+  throttled = Infinity;
+  await using node = await RaftNode.start({
+    id: 1,
+    cluster: ['127.0.0.1:0'],
+    dataDir: `${dir}/diskless`,
+    logger: { debug: quiet, info: quiet, warn, error: quiet },
+    backupTo: { url, restoreIfEmpty: true },
+  });
+  await using client = Client.local(node);
+  t.equal(await client.map('orders').get('a'), 1);
+  t.match(told[0], /SlowDown.*Trying again/);
+});
+
+await t.test('what version 0.3.0 has written to a bucket can be read', async (t) => {
+  // Its `S3Store` put each object, unchanged, under the bucket's path and the object's name.
+  for (const [kind, stored] of backupsOfV1()) {
+    for (const [name, bytes] of stored) objects.set(`v1/${kind}/${name}`, bytes);
+    const keys = kind === 'plain' ? [] : parseKeys(KEY, 'the key');
+    await checkBackupOfV1(t, new Repository({ ...openStore(`s3://shop/v1/${kind}`), keys }));
+  }
 });

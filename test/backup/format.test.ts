@@ -1,8 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import path from 'node:path';
-import { Readable } from 'node:stream';
-import { gunzipSync } from 'node:zlib';
 import t from 'tap';
 import { parseKeys } from '../../lib/backup/backup-keys.ts';
 import { listExtents } from '../../lib/backup/choose-history.ts';
@@ -28,7 +24,7 @@ import { EntryKind } from '../../lib/core/types.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
 import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
-import { root } from '../support/root.ts';
+import { backupsOfV1, checkBackupOfV1 } from './support/backup-v1.ts';
 import { KEY, MemoryStore, OTHER_KEY } from './support/memory-store.ts';
 import { recordOrigins } from '../../lib/node/backup/lineage.ts';
 
@@ -235,7 +231,11 @@ await t.test('which history is meant', async (t) => {
 
   const stranger = new Author(repository, { startMs: START_MS + 3 * DAY_MS });
   await stranger.base(77);
-  t.equal(await endOf(repository), 77, 'the others have been silent for days');
+  t.match(
+    await findRestorePoint(repository, {}),
+    { end: { index: 77 }, outlived: [{ history: old.history }, { history: restored.history }] },
+    'the others have been silent for days, which is a guess, and is reported',
+  );
   const copy = new Author(repository, { startMs: START_MS + 3 * DAY_MS + 5000 });
   await copy.base(99);
   t.match(await findRestorePoint(repository, {}), {
@@ -271,34 +271,30 @@ await t.test('recorded descent decides, whatever ids and times say', async (t) =
     outlived: [{ history: real.history }],
   });
   const restored = await begin(-3, real, 52);
-  t.match(await findRestorePoint(repository, {}), { history: restored.history, passedOver: { length: 0 } });
+  for (const isUnattended of [false, true])
+    t.match(await findRestorePoint(repository, { isUnattended }), {
+      history: restored.history,
+      passedOver: { length: 0 },
+      outlived: { length: 0 },
+    });
+  const early = await begin(-4, null, 2);
+  t.match(
+    await findRestorePoint(repository, { isUnattended: true }),
+    { history: restored.history, passedOver: [{ history: early.history }] },
+    'an empty cluster whose clock is behind has not begun first',
+  );
+  await writeSign(repository, restored.history, { timeMs: START_MS - 3 * DAY_MS + 60_000, rests: 1 });
+  await begin(-3.5, restored, 53);
+  await t.rejects(
+    findRestorePoint(repository, { isUnattended: true }),
+    { code: 'CONFLICT' },
+    'nor does such a clock let a silent history pass over its descendant',
+  );
 });
 
 await t.test('what version 0.3.0 has written can be restored', async (t) => {
-  const text = gunzipSync(readFileSync(path.join(root, 'test/fixtures/backup-v1.json.gz'))).toString();
-  const whole = async (chunks: AsyncIterable<Uint8Array>): Promise<Buffer> =>
-    Buffer.concat(await Readable.from(chunks).toArray());
-  for (const [kind, objects] of Object.entries(JSON.parse(text) as Record<string, Record<string, string>>)) {
-    const store = new MemoryStore(
-      new Map(Object.entries(objects).map(([name, bytes]) => [name, Buffer.from(bytes, 'base64')])),
-    );
-    const point = await findRestorePoint(store.repository(kind === 'plain' ? '' : KEY), {});
-    t.match(point.base.about, {
-      clusterId: 'shop',
-      machine: 'stack',
-      meta: { index: 2, config: { voters: [1] } },
-    });
-    t.ok((await whole(point.base.content())).equals(Buffer.alloc((4 << 20) + 5, 'state')));
-    t.equal(String(await whole(point.journal!.content())), 'journal');
-    const entries: string[] = [];
-    for await (const { bytes } of point.entries())
-      entries.push(
-        ...Buffer.from(bytes)
-          .toString()
-          .match(/entry \d/g)!,
-      );
-    t.strictSame(entries, ['entry 3', 'entry 4', 'entry 5']);
-  }
+  for (const [kind, objects] of backupsOfV1())
+    await checkBackupOfV1(t, new MemoryStore(objects).repository(kind === 'plain' ? '' : KEY));
 });
 
 await t.test('a copy that keeps little leaves the history of an idle cluster alone', async (t) => {

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { chooseHistory, listExtents, severalHistories } from '../../backup/choose-history.ts';
+import { chooseHistory, listExtents, outlivedText, severalHistories } from '../../backup/choose-history.ts';
 import { type Claim, Claims } from '../../backup/claims.ts';
 import { listHistories, Pieces } from '../../backup/object-names.ts';
 import { Repository } from '../../backup/repository.ts';
@@ -43,7 +43,7 @@ const ADVICE: Readonly<Record<ObstacleReason, string>> = {
 /**
  * Fills the empty directory of a single node with the latest state in its backup. The node keeps the cluster's id and
  * continues the history, so it needs no new base, and clients of its predecessor go on. A store that does not answer
- * fails the start: it is not an empty one.
+ * fails the start, after minutes if it only throttles: it is not an empty one.
  *
  * @throws CordwoodError what `findRestorePoint` throws; `SUPERSEDED`, `UNSUPPORTED`, `INCOMPATIBLE_VERSION`
  */
@@ -60,7 +60,8 @@ export async function restoreIfEmpty(
   try {
     checkEmpty(directory);
     const { id: nodeId, logger, members, runtime } = resolved;
-    const repository = new Repository({ ...settings, runtime, signal: options.joinSignal });
+    const warn = (text: string): void => logger.warn({ needsOperator: true }, text);
+    const repository = new Repository({ ...settings, runtime, signal: options.joinSignal, onWait: warn });
     const machine = options.machine.name;
     const whose = { nodeId, members, machine, incarnation: randomUUID() };
     const check = (config: Config): void => checkConfig(config, resolved);
@@ -79,6 +80,7 @@ export async function restoreIfEmpty(
       writeNewDirectory(new NodeDisk(), directory, { ...whose, clusterId: clusterIdOf(resolved) }, empty);
       return;
     }
+    if (point.outlived.length > 0) warn(outlivedText(point.history, point.outlived));
     const { clusterId, meta } = point.base.about;
     const { index, timeMs } = point.end;
     logger.info(
@@ -97,7 +99,7 @@ export async function restoreIfEmpty(
         owner,
         check,
         isUnchecked: settings.acceptOtherReplay,
-        warn: (text) => logger.warn({ needsOperator: true }, text),
+        warn,
       }),
     );
   } finally {

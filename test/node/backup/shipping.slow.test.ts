@@ -1,4 +1,5 @@
 import t from 'tap';
+import { DAY_MS } from '../../../lib/backup/backup-settings.ts';
 import { type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { Pieces } from '../../../lib/backup/object-names.ts';
@@ -181,6 +182,25 @@ await t.test('a log that is far ahead is shipped in order, in parts that go up t
   await t.rejects(findRestorePoint(repository, { index: last }).then(stateAt), { code: 'BACKUP_DAMAGED' });
   const [{ history, bases }] = (await listExtents(repository)) as [Extent];
   t.equal(await checkRestorable(repository, history, bases[0]!, last), 'parts of the log are missing');
+});
+
+await t.test('a busy cluster makes as many requests as the manual says', async (t) => {
+  const cluster = new ShippingCluster({
+    nodes: 1,
+    settings: { intervalMs: 750 },
+    options: { electionTimeoutMs: 10_000, heartbeatMs: 5000 },
+  });
+  const work = async (ms: number): Promise<void> => {
+    for (const endMs = cluster.simulation.nowMs + ms; cluster.simulation.nowMs < endMs;) {
+      await cluster.finish(cluster.client.counter('n').add(1));
+      await cluster.simulation.run(300);
+    }
+  };
+  await work(5000);
+  const { requests } = cluster.store;
+  await work(120_000);
+  const monthly = ((cluster.store.requests - requests) * 30 * DAY_MS) / 120_000;
+  t.ok(monthly > 3.4e6 && monthly < 3.6e6, `${monthly} in 30 days`);
 });
 
 await t.test('an idle cluster makes no requests for an hour', async (t) => {
