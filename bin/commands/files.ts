@@ -130,7 +130,10 @@ function registerRestore(program: Command): void {
       'if the cluster has data under that name, add to it; keys that a map has stay as they are',
     )
     .option('--replace', 'if the cluster has data under that name, delete that first; implies --repeat-jobs')
-    .option('--repeat-jobs', 'also bring back jobs that have finished since, which then run again');
+    .option(
+      '--repeat-jobs',
+      'also bring back jobs that have or may have finished since, which then run again',
+    );
   const forPart = command.options.slice(before);
   connectionOptions(command).option(
     '--timeout <ms>',
@@ -195,7 +198,10 @@ function registerInspect(program: Command): void {
       '--verify',
       'read every object of a continuous backup; files and directories are always read whole',
     )
-    .option('--since <time>', 'list deletions from this time on (default: at least those of the last day)')
+    .option(
+      '--since <time>',
+      'list deletions from this time on (default: at least those of the last day; with --json, those in the newest 256 MiB)',
+    )
     .option(
       '--max-age <time>',
       'exit status 1 if nothing was shipped for this long; a cluster that is idle gets a day more',

@@ -32,7 +32,10 @@ export interface InspectContinuousOptions extends SourceOptions {
   readonly json?: boolean;
 }
 
-/** Without `--since`, the last day of the log is searched, and so much before that. A week may take hours. */
+/**
+ * Without `--since`, the last day of the log is searched, and so much before that. A week may take hours. With `--json`, it is only
+ * so much: programs that poll rely on its cost, and on which deletions they get.
+ */
 const SEARCHED_BYTES = 256 << 20;
 const SEARCHED_PIECES = 4000;
 
@@ -77,7 +80,7 @@ export async function inspectContinuous(url: string, options: InspectContinuousO
     const parent = extents.find((other) => originIn(extent, other)?.relation === Relation.descends)?.history
       .name;
     histories.push({
-      ...(await reportOf(repository, extent, verified, sinceMs)),
+      ...(await reportOf(repository, extent, verified, sinceMs, options.json !== true)),
       parent,
       beganEmpty: beganEmpty(extent) || undefined,
     });
@@ -126,6 +129,7 @@ async function reportOf(
   extent: Extent,
   verifies: boolean,
   sinceMs: number | null,
+  searchesDay: boolean,
 ): Promise<HistoryReport> {
   const { history, bases } = extent;
   const repository = history.isEncrypted ? given : given.with({ keys: [] });
@@ -137,7 +141,7 @@ async function reportOf(
     const wall = (timeMs: number): number => wallTimeOf(extent, timeMs);
     const search =
       sinceMs === null
-        ? new Search(({ timeMs }) => timeMs >= extent.toMs - DAY_MS, SEARCHED_PIECES)
+        ? new Search(({ timeMs }) => searchesDay && timeMs >= extent.toMs - DAY_MS, SEARCHED_PIECES)
         : new Search(({ timeMs }) => wall(timeMs) >= sinceMs, 0);
     let logBytes = 0;
     const ranges = await surveyHistory(repository, extent, problems, {
@@ -248,7 +252,7 @@ function print(
   }
   for (const { fromMs, toMs, firstIndex, lastIndex } of report.ranges)
     printLine(`restores    ${isoTime(fromMs)} to ${isoTime(toMs)}, entries ${firstIndex} to ${lastIndex}`);
-  for (const { index, timeMs, namespace, command, undo, repeats } of destructive ?? []) {
+  for (const { index, timeMs, namespace, command, undo, remedy, repeats } of destructive ?? []) {
     const where = namespace === DEFAULT_NAMESPACE ? '' : ` in ${oneLine(namespace)}`;
     printLine(
       `deleted     ${isoTime(timeMs)} ${oneLine(command)}${where}; the state before it: ${choice}--to ${index - 1}`,
@@ -259,6 +263,7 @@ function print(
     ];
     if (undo !== undefined)
       printLine(`            ${oneLine(shellCommand('cordwood', 'undo', url, undo, ...flags))}`);
+    if (remedy !== undefined) printLine(`            ${remedy}`);
     if (repeats !== undefined) printLine(`            it goes on, or is repeated, at ${repeats.join(', ')}`);
   }
   if (searchedSinceMs !== undefined)

@@ -2,7 +2,7 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import type { AnsweredSlice } from '../log/directory/new-directory.ts';
 import { withRefusals } from '../machine/sessions/state-snapshot.ts';
 import { baselessText, listBaseless } from './baseless-histories.ts';
-import { chooseHistory, type Extent, listExtents, type Target, timeText } from './choose-history.ts';
+import { chooseHistory, type Extent, follows, listExtents, type Target, timeText } from './choose-history.ts';
 import { type AboutBase, type Image, readBase, readJournal } from './images.ts';
 import { missingCopies } from './journal-chain.ts';
 import { type Chain, chainsOf, PieceReader } from './log-pieces.ts';
@@ -119,6 +119,22 @@ export async function findRestorePoint(repository: Repository, given: Target): P
       yield* reader.entries(pieces, end.index + 1, last);
     },
   };
+}
+
+/** Resolves to whether the cluster with this tag was restored from the state of `point`, or from a later one. */
+export async function isInherited(
+  repository: Repository,
+  { end, extent }: RestorePoint,
+  cluster: string,
+): Promise<boolean> {
+  if (extent.history.cluster === cluster) return false;
+  const first = (await listExtents(repository)).find(({ history }) => history.cluster === cluster);
+  if (first === undefined || !follows(first, extent) || first.lastIndex < end.index) return false;
+  if (first.bases[0]!.index > end.index) return true;
+  // Its first base may be from the middle of the log that it has inherited.
+  const own = repository.with(first.history.isEncrypted ? {} : { keys: [] });
+  const route = await findRoute(own, new PieceReader(own, first.history), first, { index: end.index });
+  return route.end.crc === end.crc;
 }
 
 /** @throws CordwoodError `BACKUP_DAMAGED` if the time that is asked for may lie in a history without a base */

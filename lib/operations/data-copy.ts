@@ -58,8 +58,12 @@ export interface JobChoice {
 /** What a command in the log says about the jobs of a queue. */
 export interface JobReport {
   readonly name: string;
-  /** The jobs that have finished or been cancelled, with the tokens of their workers. */
+  /** The jobs that have succeeded or been cancelled, with the tokens of their workers. */
   readonly jobs: readonly (readonly [id: JobId, token?: unknown])[];
+  /** The jobs of which an attempt has failed, each with the number of such reports that fail it permanently. */
+  readonly failures?: readonly (readonly [id: JobId, token: unknown, limit: number])[];
+  /** The failed job that is to run again; `all` for all of them. */
+  readonly retried?: JobId | { readonly all: true };
   /** Whether they were cancelled, which may be the very mistake that a restore takes back. */
   readonly isCancel?: boolean;
   /** Set if the queue gives its ids again after this command; `unlessBusy` if a taken job makes the cluster refuse it. */
@@ -68,15 +72,20 @@ export interface JobReport {
 
 /** What a restore must know of a kind of queue, so that it runs no job twice. */
 export interface JobTracking {
-  /** Yields the jobs that could still run, and whether the queue of `client` has each. */
+  /** Yields the jobs that have not succeeded, and whether the queue of `client` has each. */
   compare(
     source: CopySource,
     name: string,
     client: Client | null,
-  ): AsyncIterable<{ id: JobId; isLive: boolean }>;
+  ): AsyncIterable<{ id: JobId; isLive: boolean; isFailed: boolean }>;
+  /**
+   * For when no log says it: resolves to a test of whether, by the running queue's own records, a job may have finished since the
+   * backup. Resolves to null if they say nothing, as after a drop.
+   */
+  finishedOn(source: CopySource, name: string, client: Client): Promise<((id: JobId) => boolean) | null>;
   /** Whether the running cluster has the queue, with or without jobs. */
   isThere(client: Client, name: string): Promise<boolean>;
-  /** The ops of the commands that finish or cancel jobs. */
+  /** The ops of the commands that finish, fail, retry or cancel jobs. */
   readonly finishing: readonly number[];
   finishedBy(command: Elements, source: CopySource): JobReport;
   /** Returns the jobs that workers have, each with its token if that is known. */

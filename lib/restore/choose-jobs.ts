@@ -32,50 +32,77 @@ export interface JobFacts {
   readonly repeats: boolean;
 }
 
+/** The jobs of a backup's queue of which the running cluster knows nothing. */
+interface Missing {
+  readonly ids: Set<JobId>;
+  /** Those that had failed. They come back as failed jobs, and so do not run. */
+  readonly failed: Set<JobId>;
+}
+
 /**
  * Sets `jobs` of each queue among `items`, so that none that has finished runs again. The running queue is asked first and the
- * log afterwards: in the other order, a job that finishes in between would be in neither.
+ * log afterwards: in the other order, a job that finishes in between would be in neither. If the log does not reach the present,
+ * the running queue's own records decide.
+ *
+ * @returns a sentence for each queue with jobs of which neither says anything. They come back, or a dropped queue would stay empty.
  */
-export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promise<void> {
-  const missing = new Map<Item, Set<JobId>>();
+export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promise<string[]> {
+  const missing = new Map<Item, Missing>();
   for (const item of items.filter(({ copy }) => copy.jobs !== undefined)) {
-    const ids = await compare(item, (item.jobs = { live: new Set(), spent: new Set() }), facts);
-    if (ids.size > 0 && !facts.repeats && !facts.isBeside) missing.set(item, ids);
+    const jobs = await compare(item, (item.jobs = { live: new Set(), spent: new Set() }), facts);
+    if (jobs.ids.size > 0 && !facts.repeats && !facts.isBeside) missing.set(item, jobs);
   }
-  const { later } = facts;
+  const { client, isInPlace, later, source } = facts;
   const isCurrent = missing.size > 0 && (await later?.isCurrent()) === true;
-  if (missing.size > 0 && later !== null) await markEnded(later, missing, facts).catch(withAdvice);
-  for (const [{ as, copy }, { size }] of missing)
-    if (size > 0 && !isCurrent)
-      toStderr(
-        `warning: this backup does not reach the present, so ${counted(size, 'job')} of the ${copy.noun} ${oneLine(as)} may have finished since, and run again`,
+  const doubts =
+    missing.size > 0 && later !== null ? await markEnded(later, missing, facts).catch(withAdvice) : [];
+  for (const [item, { ids, failed }] of missing) {
+    const { as, copy, name, notes } = item;
+    const runnable = [...ids].filter((id) => !failed.has(id));
+    const back = [...failed].filter((id) => ids.has(id));
+    if (back.length > 0) notes.push(`removed since, and back as failed: ${jobsText(back)}`);
+    if (isCurrent || runnable.length === 0) continue;
+    const mayHaveFinished = isInPlace ? await copy.jobs!.finishedOn(source, name, client) : null;
+    if (mayHaveFinished !== null) for (const id of runnable.filter(mayHaveFinished)) item.jobs!.spent.add(id);
+    else
+      doubts.push(
+        `this backup does not reach the present, so ${counted(runnable.length, 'job')} of the ${copy.noun} ${oneLine(as)} may have finished since, and run again`,
       );
+  }
   for (const { jobs, notes } of items)
     if (jobs?.spent.size)
       notes.push(
-        `left out, as finished since or restored before: ${counted(jobs.spent.size, 'job')}. --repeat-jobs brings them back, too`,
+        `left out, as ${isCurrent ? '' : 'possibly '}finished since or restored before: ${jobsText([...jobs.spent])}. --repeat-jobs brings them back, too`,
       );
+  return doubts;
 }
 
-/** Resolves to the jobs of which the running cluster knows nothing. */
+function jobsText(ids: readonly JobId[]): string {
+  return oneLine(
+    `${counted(ids.length, 'job')} (${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''})`,
+  );
+}
+
 async function compare(
   item: Item,
   { live, spent }: JobChoice,
   { client, isInPlace, receipts, repeats, source }: JobFacts,
-): Promise<Set<JobId>> {
+): Promise<Missing> {
   const tracking = item.copy.jobs!;
   const hasJobs = await item.copy.exists(client, item.as);
   // A queue that is gone has taken the copies of an earlier restore with it.
   const hasReceipts = !repeats && (hasJobs || (await tracking.isThere(client, item.as)));
   const restored = hasReceipts ? await receipts.read(item) : null;
-  const missing = new Set<JobId>();
+  const missing: Missing = { ids: new Set(), failed: new Set() };
   try {
-    for await (const { id, isLive } of tracking.compare(
+    for await (const { id, isFailed, isLive } of tracking.compare(
       source,
       item.name,
       isInPlace && hasJobs ? client : null,
-    ))
-      (isLive ? live : restored?.has(id) === true ? spent : missing).add(id);
+    )) {
+      (isLive ? live : restored?.has(id) === true ? spent : missing.ids).add(id);
+      if (isFailed) missing.failed.add(id);
+    }
   } catch (error) {
     // The copy will end at the same gap.
     if (!(error instanceof UnreadablePage)) throw error;
@@ -83,29 +110,35 @@ async function compare(
   return missing;
 }
 
+/** Resolves to what the log leaves in doubt. */
 async function markEnded(
   later: LaterLog,
-  missing: ReadonlyMap<Item, Set<JobId>>,
+  queues: ReadonlyMap<Item, Missing>,
   { namespace, receipts, source }: JobFacts,
-): Promise<void> {
+): Promise<string[]> {
+  const missing = new Map(Array.from(queues, ([item, { ids }]) => [item, ids]));
   const ended = new EndedJobs(source, namespace, missing);
   await visitCommands(later.entries(), (command, entriesBefore) => ended.read(command, entriesBefore));
+  const leaveOut = (item: Item, ids: Iterable<JobId>): void => {
+    for (const id of ids) if (missing.get(item)!.delete(id)) item.jobs!.spent.add(id);
+  };
   // The copies of an earlier restore may have finished before their queue was dropped again.
-  for (const item of ended.withOthers)
-    for (const id of await receipts.read(item)) if (missing.get(item)!.delete(id)) item.jobs!.spent.add(id);
+  for (const item of ended.withOthers) leaveOut(item, await receipts.read(item));
+  for (const [item, ids] of ended.failed)
+    leaveOut(
+      item,
+      [...ids].filter((id) => !queues.get(item)!.failed.has(id)),
+    );
   for (const [item, cancelled] of ended.cancelled) {
     const ids = [...cancelled].filter((id) => missing.get(item)!.has(id));
     if (ids.length > 0)
       toStderr(
-        oneLine(
-          `warning: this takes back the cancellation of ${counted(ids.length, 'job')} in the ${item.copy.noun} ${item.as}, such as ${ids.slice(0, 10).join(', ')}`,
-        ),
+        `warning: this takes back the cancellation of ${jobsText(ids)} in the ${item.copy.noun} ${oneLine(item.as)}`,
       );
   }
-  if (ended.namespaceDrops > 1 && ended.withOthers.size > 0)
-    toStderr(
-      'warning: the namespace has been dropped more than once, so jobs that were restored in between run again',
-    );
+  return ended.namespaceDrops > 1 && ended.withOthers.size > 0
+    ? ['the namespace has been dropped more than once, so jobs that were restored in between run again']
+    : [];
 }
 
 function withAdvice(error: unknown): never {

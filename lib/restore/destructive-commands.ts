@@ -21,6 +21,8 @@ export interface DestructiveCommand {
   readonly command: string;
   /** What `cordwood undo` calls it: the index, and its number if the entry has several. Absent if it cannot be undone. */
   readonly undo?: string;
+  /** Instead of `undo`: why not, and what brings the data back. */
+  readonly remedy?: string;
   /** The same for the first commands right after it that look alike. They are its later pieces, or repeat it. */
   repeats?: string[];
 }
@@ -40,6 +42,17 @@ const MAX_COMMAND_BYTES = 4096;
 /** A large deletion takes many commands. */
 const SAME_MS = 5000;
 const MOST_REPEATS = 5;
+
+const LOST_REMEDY =
+  'undo cannot take that back, because the cluster could not read those keys: cordwood restore --lost, or --as, brings back what the backup has';
+
+/** The backup has only occasional copies of the CRDTs, so nothing says exactly what a drop has removed. */
+function crdtRemedy(index: Index): string {
+  return (
+    'undo cannot take that back, because changes of CRDTs are not in the log. For their last copy before the drop, restore the backup ' +
+    `into a spare cluster (--to ${index - 1} --cluster ADDRESS --data DIR), start that without --backup-to, and read them there with cordwood merged`
+  );
+}
 
 type Reader = readonly [kind: string | undefined, deletionOf: DataCopy['deletionOf']];
 
@@ -99,6 +112,7 @@ export class DestructiveCommands {
               timeMs,
               namespace: DEFAULT_NAMESPACE,
               command: `drop of the CRDT ${dropped}`,
+              remedy: crdtRemedy(index),
             });
           this.#lastDecision = Math.max(number, this.#lastDecision);
         }
@@ -141,7 +155,13 @@ export class DestructiveCommands {
         part,
       } = decodeDiscard(frame, WRITE_HEADER_BYTES, frame.length);
       if (onlyPauses !== true)
-        this.found.push({ index, timeMs, namespace, command: `discard of lost keys of "${part}"` });
+        this.found.push({
+          index,
+          timeMs,
+          namespace,
+          command: `discard of lost keys of "${part}"`,
+          remedy: LOST_REMEDY,
+        });
     }
     const deletions = this.deletionsAt(records, at);
     for (const [i, { hasLikePieces, namespace, text: command }] of deletions.entries()) {

@@ -3,7 +3,9 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { recordsIn } from '../../protocol/record.ts';
 import { builtInMachine } from '../built-in/machine.ts';
+import type { PageDevice } from '../bytes/paging/page-device.ts';
 import { toStderr } from '../command-line/numbers.ts';
+import { removeOnSignal } from '../command-line/stop-signals.ts';
 import type { AnsweredSlice } from '../log/directory/new-directory.ts';
 import { PageThread } from '../log/thread/page-thread.ts';
 import { WORK } from '../machine/abilities.ts';
@@ -88,6 +90,21 @@ function temporaryDirectory(): string {
   }
 }
 
+/** Where a state keeps what does not fit in memory. */
+export interface Scratch {
+  readonly pages: PageDevice;
+  close(): Promise<void>;
+}
+
+function temporaryScratch(): Scratch {
+  const directory = temporaryDirectory();
+  const pages = new PageThread(directory, PAGE_WAIT_MS);
+  const remove = (): void => rmSync(directory, { recursive: true, force: true });
+  // The copy of the data must not outlast a command that is interrupted.
+  const forget = removeOnSignal(remove);
+  return { pages, close: () => pages.close().finally(remove).finally(forget) };
+}
+
 function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void {
   const index = state.appliedIndex + 1;
   try {
@@ -106,10 +123,11 @@ function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void 
 /** The state in a backup, computed in this process. It has no node, so its time stands still and no timer fires. */
 export class PastState {
   #state!: ReplicatedState;
-  readonly #directory = temporaryDirectory();
-  readonly #pages = new PageThread(this.#directory, PAGE_WAIT_MS);
-  /** The copy of the data must not outlast a command that is interrupted. */
-  readonly remove = (): void => rmSync(this.#directory, { recursive: true, force: true });
+  readonly #scratch: Scratch;
+
+  constructor(scratch: Scratch = temporaryScratch()) {
+    this.#scratch = scratch;
+  }
 
   /** `given`: the user's machine. Without it, the parts of a user are left out. */
   async load(backup: PastContent, given?: StateMachine, watcher?: ReplayWatcher): Promise<void> {
@@ -126,7 +144,7 @@ export class PastState {
     const { effects } = state;
     const comparison = new AnswerComparison(hasStandIns);
     if (effects !== null) state.observe(comparison);
-    state.startPaging(this.#pages, CACHE_BYTES);
+    state.startPaging(this.#scratch.pages, CACHE_BYTES);
     const progress = new StepProgress('reading the backup', backup.bytes);
     async function* counted(): AsyncGenerator<Uint8Array> {
       for await (const chunk of backup.content()) {
@@ -178,7 +196,7 @@ export class PastState {
   /** Instead of `load`: begins without data. */
   beginEmpty(timeMs: number): void {
     const state = (this.#state = new ReplicatedState(builtInMachine()));
-    state.startPaging(this.#pages, CACHE_BYTES / 4);
+    state.startPaging(this.#scratch.pages, CACHE_BYTES / 4);
     state.applyConfig({ index: 1, timeMs, revision: 0 }, knownFeatures(state.machine));
   }
 
@@ -226,6 +244,6 @@ export class PastState {
   }
 
   async close(): Promise<void> {
-    await this.#pages.close().finally(this.remove);
+    await this.#scratch.close();
   }
 }

@@ -3,11 +3,12 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { severalHistories } from '../backup/choose-history.ts';
 import { clusterTagOf } from '../backup/object-names.ts';
-import { findRestorePoint } from '../backup/restore-point.ts';
+import { findRestorePoint, isInherited } from '../backup/restore-point.ts';
 import { UnreadablePage } from '../bytes/paging/bad-pages.ts';
 import { PART_OPTIONS } from '../built-in/copy-imports.ts';
 import type { Client } from '../client/client.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { confirm } from '../command-line/confirm.ts';
 import { connectOptions } from '../command-line/connect-options.ts';
 import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { toStderr } from '../command-line/numbers.ts';
@@ -20,7 +21,6 @@ import type { CopySource } from '../operations/data-copy.ts';
 import { counted, oneLine } from '../util/text.ts';
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
-import { removeOnSignal } from '../command-line/stop-signals.ts';
 import { openBackup } from './open-backup.ts';
 import { describeLostEntries, WITHOUT_ENTRIES } from './backup-gaps.ts';
 import {
@@ -59,6 +59,8 @@ export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
 interface Read extends Origin {
   readonly text: string;
   readonly later: LaterLog | null;
+  /** Whether the running cluster was restored from this state or a later one, and so has inherited its jobs. */
+  readonly isInherited?: boolean;
 }
 
 /** `cordwood restore SOURCE --map NAME` and the like. Resolves to the exit status. */
@@ -106,7 +108,6 @@ async function restorePart(
   // Connected first, so that a wrong address is not found out after an hour of reading.
   return whileConnected({ ...options, namespace: to }, async (client) => {
     const past = new PastState();
-    const forget = removeOnSignal(past.remove);
     try {
       const origin = await withContent(given, options, { from, client }, (content) =>
         past.load(content, machine),
@@ -130,13 +131,14 @@ async function restorePart(
       if (options.replace === true) await progress.forget();
       const done = await progress.find();
       const isBeside = to !== from || items.some(({ as, name }) => as !== name);
-      const isInPlace = origin.clusterId === client.clusterId && !isBeside;
+      const isOwn = origin.clusterId === client.clusterId && !isBeside;
+      const isInPlace = isOwn || (origin.isInherited === true && !isBeside);
       if (done === null) await makeRoom(client, source, items, options, failed);
       else toStderr('this continues a restore that was interrupted; --replace would begin anew');
       await warnOfPieces(origin, from, items);
       const receipts = new Receipts(client, origin.clusterId, from, past.revision);
       const repeats = options.repeatJobs === true || options.replace === true;
-      await chooseJobs(items, {
+      const doubts = await chooseJobs(items, {
         client,
         source,
         namespace: from,
@@ -146,8 +148,10 @@ async function restorePart(
         isBeside,
         repeats,
       });
+      for (const doubt of doubts) toStderr(`warning: ${doubt}`);
+      if (doubts.length > 0 && done === null) await askToRun(options);
       if (done === null) await progress.begin().catch(failed);
-      if (isInPlace && origin.later !== null && items.some(({ copy }) => copy.accumulates === true))
+      if (isOwn && origin.later !== null && items.some(({ copy }) => copy.accumulates === true))
         await receipts.noteRestore(kind === undefined ? undefined : items[0]).catch(failed);
       const skipsIds = kind === undefined && to !== DEFAULT_NAMESPACE;
       const copying = { client, isInPlace, isPaused: options.paused === true, skipsIds };
@@ -176,10 +180,19 @@ async function restorePart(
         );
       return ExitCode.ok;
     } finally {
-      forget();
       await past.close();
     }
   });
+}
+
+/** A person decides whether jobs run that may have finished. Scripts rely on getting them, so they are only warned. */
+async function askToRun({ paused }: RestoreIntoOptions): Promise<void> {
+  if (paused === true || !process.stdin.isTTY || !process.stdout.isTTY) return;
+  if (!(await confirm('Let them run?')))
+    throw new CordwoodError(
+      'CONFLICT',
+      'nothing was changed: --paused brings the jobs back without letting them run, and --as restores them beside their queue',
+    );
 }
 
 /** No single state has all that a deletion in pieces has removed, because clients write between the pieces. */
@@ -241,6 +254,11 @@ async function withContent(
       clusterId: base.about.clusterId,
       index: point.end.index,
       gaps: point.gaps,
+      isInherited: await isInherited(repository, point, target.cluster).catch((error: unknown) => {
+        // The running cluster's own history may be damaged, or have another key. That is no reason to refuse this one.
+        if (CordwoodError.is(error) && error.code !== 'BACKUP_UNAVAILABLE') return false;
+        throw error;
+      }),
     };
   }
   if (!existsSync(given)) refuseContinuousOptions(given, options, ['to']);
@@ -371,12 +389,13 @@ function report(
     toStderr('all was restored but this, which the cluster had lost when the backup was made:');
   for (const text of lost) toStderr(oneLine(text));
   if (json) {
-    const restored = items.map(({ kind, name, as, written, kept, notes }) => ({
+    const restored = items.map(({ kind, name, as, written, kept, jobs, notes }) => ({
       kind,
       name,
       as,
       written,
       kept,
+      ...(jobs !== undefined && jobs.spent.size > 0 && { leftOut: [...jobs.spent] }),
       ...(notes.length > 0 && { notes }),
     }));
     printLine(JSON.stringify({ origin, namespace, restored, ...(lost.length > 0 && { lost }) }));

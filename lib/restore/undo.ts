@@ -1,5 +1,5 @@
 import { CordwoodError, messageOf } from '../../protocol/errors.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { severalHistories, wallText } from '../backup/choose-history.ts';
 import type { Repository } from '../backup/repository.ts';
 import { findRestorePoint, type RestorePoint } from '../backup/restore-point.ts';
@@ -10,14 +10,14 @@ import { confirm } from '../command-line/confirm.ts';
 import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { toStderr } from '../command-line/numbers.ts';
 import { printLine } from '../command-line/print.ts';
-import { removeOnSignal } from '../command-line/stop-signals.ts';
 import { whileConnected } from '../command-line/with-client.ts';
 import { Maps } from '../data/maps/operations.ts';
 import { workflowCopy } from '../data/workflows/copy.ts';
 import { type CopySource, type DataCopy, itemsIn, tryOn } from '../operations/data-copy.ts';
 import { NOTES_MAP } from '../operations/restore-notes.ts';
 import { counted, oneLine } from '../util/text.ts';
-import { recordTimeMs } from '../../protocol/record.ts';
+import { EntryKind } from '../core/types.ts';
+import { recordKind, recordTimeMs } from '../../protocol/record.ts';
 import { followDrop } from './after-drop.ts';
 import { awaitShipped } from './await-shipped.ts';
 import { isContinuous, openRepository, type SourceOptions } from './backup-source.ts';
@@ -26,7 +26,7 @@ import { CopyProgress } from './copy-progress.ts';
 import type { Item } from './copy-sender.ts';
 import { DeletionReplay } from './deletion-replay.ts';
 import { DestructiveCommands, type LoggedDeletion } from './destructive-commands.ts';
-import { Receipts } from './receipts.ts';
+import { notesOn, Receipts } from './receipts.ts';
 import { importMachine } from './past-machine.ts';
 import { contentOf, PastState } from './past-state.ts';
 
@@ -36,6 +36,13 @@ export interface UndoOptions extends ClusterOptions, SourceOptions {
   readonly otherCluster?: boolean;
   readonly acceptStale?: boolean;
   readonly yes?: boolean;
+}
+
+/** What an undo needs of its process. The simulator has its own. */
+export interface UndoHost {
+  connected(namespace: string, work: (client: Client) => Promise<number>): Promise<number>;
+  newState(): PastState;
+  print(line: string): void;
 }
 
 /** The deletion that is to be taken back. */
@@ -58,21 +65,32 @@ const UNDONE = 'undone/';
 
 /** `cordwood undo BACKUP ENTRY`. Resolves to the exit status. */
 export async function undo(url: string, entry: string, options: UndoOptions): Promise<number> {
-  const mistake = await findMistake(url, entry, options);
-  return whileConnected({ ...options, namespace: mistake.namespace }, (client) =>
-    new Undo(client, mistake, options).run(),
-  );
-}
-
-async function findMistake(url: string, entry: string, options: UndoOptions): Promise<Mistake> {
   if (!/^[1-9]\d{0,14}(\.[1-9]\d*)?$/.test(entry))
     throw new UsageError(
       `"${entry}" is not the index of an entry: cordwood inspect prints the command for each deletion`,
     );
   if (!isContinuous(url))
     throw new UsageError(`undo needs a continuous backup (--backup-to), and ${url} is not one`);
+  return undoFrom(openRepository(url, options), entry, options, {
+    connected: (namespace, work) => whileConnected({ ...options, namespace }, work),
+    newState: () => new PastState(),
+    print: printLine,
+  });
+}
+
+/** The same with a backup that is open. */
+export async function undoFrom(
+  repository: Repository,
+  entry: string,
+  options: UndoOptions,
+  host: UndoHost,
+): Promise<number> {
+  const mistake = await findMistake(repository, entry, options);
+  return host.connected(mistake.namespace, (client) => new Undo(client, mistake, options, host).run());
+}
+
+async function findMistake(repository: Repository, entry: string, options: UndoOptions): Promise<Mistake> {
   const [index, number] = entry.split('.').map(Number) as [number, number?];
-  const repository = openRepository(url, options);
   const before = await findRestorePoint(repository, {
     index: index - 1,
     history: options.history,
@@ -81,7 +99,21 @@ async function findMistake(url: string, entry: string, options: UndoOptions): Pr
   if (before.passedOver.length > 0)
     throw severalHistories(repository.shown, [before.extent, ...before.passedOver]);
   const { value: slice } = await before.laterEntries(index).next();
-  const deletions = slice === undefined ? [] : (await DestructiveCommands.load()).deletionsAt(slice.bytes, 0);
+  const commands = await DestructiveCommands.load();
+  const deletions = slice === undefined ? [] : commands.deletionsAt(slice.bytes, 0);
+  if (slice !== undefined && deletions.length === 0) {
+    // Configurations repeat their decisions, so the earlier entries say which are new.
+    commands.beginAfter(before.base.about.meta.config.decisions?.at(-1)?.number ?? 0);
+    if (recordKind(slice.bytes, 0) === EntryKind.config)
+      for await (const { bytes } of before.entries()) commands.read(bytes);
+    commands.read(slice.bytes);
+    const other = commands.found.find((each) => each.index === index);
+    if (other?.remedy !== undefined)
+      throw new CordwoodError(
+        'NOT_FOUND',
+        `entry ${index} is the ${oneLine(other.command)}, and ${other.remedy}`,
+      );
+  }
   if (number === undefined && deletions.length > 1) {
     const choices = deletions.map(({ text }, i) => `${index}.${i + 1} (${text})`);
     throw new CordwoodError(
@@ -108,11 +140,13 @@ class Undo {
   readonly #client: Client;
   readonly #mistake: Mistake;
   readonly #options: UndoOptions;
+  readonly #host: UndoHost;
   readonly #left: string[] = [];
   #leftCount = 0;
   #items: (Item & { readonly removed: number })[] = [];
 
-  constructor(client: Client, mistake: Mistake, options: UndoOptions) {
+  constructor(client: Client, mistake: Mistake, options: UndoOptions, host: UndoHost) {
+    this.#host = host;
     this.#client = client;
     this.#mistake = mistake;
     this.#options = options;
@@ -127,8 +161,7 @@ class Undo {
     );
     if (await this.#isUndone()) return this.#end('undoneBefore', 'it has been undone before');
     const isCurrent = await this.#awaitBackup();
-    const [past, scratch] = [new PastState(), new PastState()];
-    const forget = removeOnSignal(() => [past, scratch].forEach(({ remove }) => remove()));
+    const [past, scratch] = [this.#host.newState(), this.#host.newState()];
     try {
       scratch.beginEmpty(timeMs);
       const replay = new DeletionReplay(deletion, index, {
@@ -151,7 +184,6 @@ class Undo {
         return this.#end('declined', 'the answer was not yes');
       return await this.#copy(source, replay).catch((error: unknown) => partly(error, this.#items));
     } finally {
-      forget();
       await Promise.all([past.close(), scratch.close()]);
     }
   }
@@ -301,8 +333,17 @@ class Undo {
     return this.#end(hasRest ? 'partly' : 'undone');
   }
 
+  /** A restored cluster ships the log that it has inherited, so the entry may have been undone under an earlier history's name. */
   async #isUndone(): Promise<boolean> {
-    return (await tryOn(this.#client, Maps.get, { name: NOTES_MAP, key: this.#mistake.key })) !== null;
+    const { before, deletion, key } = this.#mistake;
+    const entry = key.slice(key.lastIndexOf('/'));
+    for await (const note of notesOn(this.#client, `${UNDONE}${before.history.line}-`))
+      if (
+        (note['key'] as string).endsWith(entry) &&
+        decodeValue(note['value'] as Uint8Array) === deletion.text
+      )
+        return true;
+    return false;
   }
 
   #leave(what: string): void {
@@ -311,7 +352,7 @@ class Undo {
   }
 
   #say(label: string, text: string): void {
-    if (this.#options.json !== true) printLine(label.padEnd(12) + oneLine(text));
+    if (this.#options.json !== true) this.#host.print(label.padEnd(12) + oneLine(text));
   }
 
   #end(
@@ -328,7 +369,7 @@ class Undo {
       notes,
     }));
     if (this.#options.json === true)
-      printLine(
+      this.#host.print(
         JSON.stringify({
           outcome,
           command: deletion.text,

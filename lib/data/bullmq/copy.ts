@@ -17,7 +17,7 @@ import {
   settlingSteps,
   setup,
 } from './import-steps.ts';
-import { finishedBy } from './job-reports.ts';
+import { finishedBy, finishedOn } from './job-reports.ts';
 import type { Commands } from './state/bull-part.ts';
 import { BULL_OP, List, type StoredJob } from './state/calls.ts';
 import type { JobRecord } from './state/records.ts';
@@ -113,18 +113,17 @@ export const copy: DataCopy = {
     partOf(source).look(name, (_, queue) => LISTS.reduce<number>((sum, list) => sum + queue.count(list), 0)),
   jobs: {
     async *compare(source, name, client) {
-      for (const jobs of pagesIn(
-        source,
-        name,
-        LISTS.filter((list) => list !== List.completed),
-      ))
-        yield* await Promise.all(
-          jobs.map(async ([id]) => ({
-            id,
-            isLive: client !== null && (await jobOn(client, name, id)) !== null,
-          })),
-        );
+      for (const list of LISTS.filter((each) => each !== List.completed))
+        for (const jobs of pagesIn(source, name, [list]))
+          yield* await Promise.all(
+            jobs.map(async ([id]) => ({
+              id,
+              isLive: client !== null && (await jobOn(client, name, id)) !== null,
+              isFailed: list === List.failed,
+            })),
+          );
     },
+    finishedOn,
     isThere: async (client, name) => (await settingsOn(client, name)).size > 0,
     finishing: [BULL_OP],
     finishedBy,

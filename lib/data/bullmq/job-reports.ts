@@ -1,7 +1,10 @@
 import { Limits } from '../../../protocol/constants.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
-import type { Elements, JobReport } from '../../operations/data-copy.ts';
+import type { Client } from '../../client/client.ts';
+import type { CopySource, Elements, JobId, JobReport } from '../../operations/data-copy.ts';
+import { answerOf, call, partOf } from './import-steps.ts';
+import { type EventId, type EventRun, List, type QueueEvent } from './state/calls.ts';
 
 type Call = readonly [name: unknown, inputs: Elements];
 
@@ -10,10 +13,40 @@ export function finishedBy([, command, given]: Elements): JobReport {
   const [name, ...inputs] = given as [string, ...unknown[]];
   if (command === 'obliterate') return { name, jobs: [], reusesIds: inputs[0] ? 'always' : 'unlessBusy' };
   if (command === 'remove') return { name, jobs: [[inputs[0] as string]], isCancel: true };
-  const jobs = callsOf(command, inputs)
-    .filter(([each]) => each === 'complete')
-    .map(([, [id, token]]) => [id as string, token] as const);
-  return { name, jobs };
+  if (command === 'rerun') return { name, jobs: [], retried: inputs[0] as string };
+  if (command === 'requeue' && inputs[0] === List.failed) return { name, jobs: [], retried: { all: true } };
+  const calls = callsOf(command, inputs);
+  const reports = (wanted: string): (readonly [string, unknown])[] =>
+    calls.filter(([each]) => each === wanted).map(([, [id, token]]) => [id as string, token]);
+  // A worker sends `fail` only for the last attempt.
+  return { name, jobs: reports('complete'), failures: reports('fail').map((job) => [...job, 1]) };
+}
+
+/** See `JobTracking.finishedOn`. A queue's events name the jobs that have finished, as far as they are not trimmed. */
+export async function finishedOn(
+  source: CopySource,
+  name: string,
+  client: Client,
+): Promise<((id: JobId) => boolean) | null> {
+  let after: EventId = partOf(source).look(name, (_, { eventMs, events }) => [eventMs, events] as const);
+  const [, last] = answerOf(await client.query(call('lastEvent', name))) as EventId;
+  // After `obliterate`, the numbers of events begin anew.
+  if (last < after[1] || last === 0) return null;
+  const finished = new Set<JobId | null>();
+  while (after[1] < last) {
+    const [runs] = answerOf(await client.query(call('events', name, after, 0))) as [EventRun[]];
+    if (runs.length === 0) return () => true;
+    for (const [ms, number, json] of runs) {
+      const events = JSON.parse(json) as QueueEvent[];
+      if (number - events.length < after[1]) return null;
+      if (number - events.length > after[1]) return () => true;
+      for (const [event, id] of events)
+        if (event === 'completed' || event === 'failed') finished.add(id);
+        else if (event === 'waiting') finished.delete(id);
+      after = [ms, number];
+    }
+  }
+  return (id) => finished.has(id);
 }
 
 function callsOf(command: unknown, inputs: Elements): readonly Call[] {

@@ -7,7 +7,6 @@ import {
   type CopySource,
   type CopyStep,
   type DataCopy,
-  type Elements,
   encoded,
   itemsIn,
   namesIn,
@@ -23,6 +22,7 @@ import { JOB_IDS_END } from './state/job-key.ts';
 import { QueuePart } from './state/queue-part.ts';
 import { pauseNote } from '../../operations/restore-notes.ts';
 import { type PastJob, pushSteps } from './job-pushes.ts';
+import { finishedBy } from './job-reports.ts';
 import { deletionOf } from './undo.ts';
 
 /** Failed jobs free their keys for the later ones, and taken jobs were ahead of the waiting ones. */
@@ -31,9 +31,16 @@ const LAST_ID = JOB_IDS_END - 1;
 const ASKED_AT_ONCE = 256;
 
 export async function isPausedOn(client: Client, name: string): Promise<boolean> {
+  return (await detailsOn(client, name))?.['paused'] === true;
+}
+
+async function detailsOn(client: Client, name: string): Promise<Result | undefined> {
   const page = await tryOn(client, Queues.queues, { prefix: name, limit: 1, details: true });
-  const [queue] = (page?.['queues'] ?? []) as Result[];
-  return queue?.['name'] === name && queue['paused'] === true;
+  return ((page?.['queues'] ?? []) as Result[]).find((queue) => queue['name'] === name);
+}
+
+function detailsIn(source: CopySource, name: string): Result {
+  return (runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })!['queues'] as Result[])[0]!;
 }
 
 /**
@@ -47,9 +54,7 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
   async *steps(source, name, options) {
     const { as, client, isInPlace, isPaused, onGap, onNote, skipsIds } = options;
     const part = source.parts.find((each) => each instanceof QueuePart)!;
-    const [details] = runOn(source, Queues.queues, { prefix: name, limit: 1, details: true })![
-      'queues'
-    ] as Result[];
+    const details = detailsIn(source, name);
     const settings = runOn(source, Queues.info, { name })!['settings'] as Result;
     const info = await tryOn(client, Queues.info, { name: as });
     const live = info?.['settings'] as Result | undefined;
@@ -66,8 +71,8 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
     for await (const group of live === undefined ? [] : groupsOn(client, as))
       if (Object.keys(ownLimits(group, live!)).length > 0) limited.add(group['name']);
 
-    if (isPaused || details!['paused'] === true) {
-      if (details!['paused'] !== true && !(await isPausedOn(client, as)))
+    if (isPaused || details['paused'] === true) {
+      if (details['paused'] !== true && !(await isPausedOn(client, as)))
         yield { body: pauseNote('queue', as), items: 0 };
       yield setup(Queues.pause, { name: as });
       onNote(`it is paused${isPaused ? '' : ', as it was then'}: cordwood queue resume lets it run`);
@@ -133,20 +138,29 @@ export const queueCopy = (changed: (push: Fields) => Fields): DataCopy => ({
 export const copy: DataCopy = {
   ...queueCopy((push) => push),
   jobs: {
-    compare: (source, name, client) =>
-      compared(
-        source,
-        name,
-        allIds(source, name, () => undefined),
-        client,
-      ),
+    async *compare(source, name, client) {
+      for (const state of STATES) {
+        const ids = readableIds(source, name, state, () => undefined);
+        for await (const job of compared(source, name, ids, client))
+          yield { ...job, isFailed: state === 'failed' };
+      }
+    },
+    // The totals do not say which jobs have ended. They only grow, until a drop resets them.
+    async finishedOn(source, name, client) {
+      type Totals = Readonly<Record<string, number>> | undefined;
+      const old = detailsIn(source, name)['totals'] as Totals;
+      const live = (await detailsOn(client, name))?.['totals'] as Totals;
+      if (!old || !live || Object.entries(old).some(([key, count]) => live[key]! < count)) return null;
+      // A queue that was made again may have outgrown the old totals.
+      if (client.partCalls.level('queue') >= QueueLevel.runs) {
+        const serial = (await tryOn(client, Queues.serial, { name }))?.['serial'];
+        if (serial !== runOn(source, Queues.serial, { name })!['serial']) return null;
+      }
+      return ['done', 'failed'].some((key) => live[key]! > old[key]!) ? () => true : null;
+    },
     isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
-    finishing: [QueueOp.ack, QueueOp.ackMany, QueueOp.cancel],
-    finishedBy: (command, source) => ({
-      name: String(command[1]),
-      isCancel: command[0] === QueueOp.cancel,
-      jobs: idsEndedBy(command, source).map((id) => [id]),
-    }),
+    finishing: [QueueOp.ack, QueueOp.ackMany, QueueOp.cancel, QueueOp.fail, QueueOp.retry],
+    finishedBy,
     taken: (source, name) =>
       new Map(
         Array.from(
@@ -158,23 +172,6 @@ export const copy: DataCopy = {
       (await isPausedOn(client, name)) && tryOn(client, Queues.resume, { name }),
   },
 };
-
-function idsEndedBy([op, name, ...fields]: Elements, source: CopySource): number[] {
-  if (op === QueueOp.ack) return [fields[0] as number];
-  if (op === QueueOp.ackMany) {
-    const [idsAndTokens, areFailures] = fields as [number[], unknown];
-    return areFailures ? [] : idsAndTokens.filter((_, i) => i % 2 === 0);
-  }
-  const [key, id] = fields;
-  if (typeof id === 'number') return [id];
-  const ids: number[] = [];
-  for (let from: unknown = 1; typeof key === 'string' && from !== undefined;) {
-    const page: Result = runOn(source, Queues.findStep, { name, key, from, limit: 100 })!;
-    for (const job of page['jobs'] as Result[]) if (job['state'] !== 'failed') ids.push(job['id'] as number);
-    from = page['from'] ?? undefined;
-  }
-  return ids;
-}
 
 function* allIds(source: CopySource, name: string, onGap: (what: string) => void): Generator<number> {
   for (const state of STATES) yield* readableIds(source, name, state, onGap);

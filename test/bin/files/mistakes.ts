@@ -15,6 +15,8 @@ export interface Mistakes {
   kept<T extends { close(): unknown }>(one: T): T;
   clientOf(namespace: string): Client;
   cordwood(...args: string[]): Promise<CommandResult>;
+  /** The same at a terminal, with the answer to a question. */
+  answering(typed: string, ...args: string[]): Promise<CommandResult>;
   /** Waits for the backup, and resolves to what `inspect` offers to undo in a namespace. */
   deletions(namespace: string): Promise<string[]>;
   undo(entry: string, ...flags: string[]): Promise<unknown>;
@@ -53,6 +55,7 @@ export async function mistakes(t: Test): Promise<Mistakes> {
     url,
     kept,
     cordwood,
+    answering: (typed, ...args) => host.run(args, { CORDWOOD_ADDR: address }, true, typed),
     clientOf: (namespace) => kept(Client.local(node, { namespace })),
     async deletions(namespace) {
       const { commitIndex } = node.status();

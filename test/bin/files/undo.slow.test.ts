@@ -1,15 +1,18 @@
 // `cordwood undo` for each kind of deletion, and what a restore of a part does with jobs that have finished.
 import assert from 'node:assert/strict';
-import { cpSync } from 'node:fs';
+import { cpSync, readdirSync } from 'node:fs';
 import t from 'tap';
 import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
 import { encoded } from '../../../lib/operations/data-copy.ts';
+import { Client, RaftNode } from '../../../lib/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { NOTES_MAP } from '../../../lib/operations/restore-notes.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { mistakes } from './mistakes.ts';
 
-const { clientOf, cordwood, deletions, node, restore, undo, url } = await mistakes(t);
+const { answering, clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
 const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
 
 await t.test('a clear comes back with all its pieces, once, and nothing newer is touched', async (t) => {
@@ -245,4 +248,120 @@ await t.test('an undo that has not seen all pieces can be completed', async (t) 
   });
   t.match(await undo(entry!), { outcome: /^undone$/ });
   t.equal(await map.count(), 5000);
+});
+
+await t.test('a job that has failed permanently and was removed does not run again', async (t) => {
+  const queue = clientOf('failed').queue('pay');
+  await queue.set({ maxTries: 2, backoffMs: 0 });
+  const fail = async (final: boolean): Promise<unknown> =>
+    (await queue.take({ waitMs: 5000 }))!.fail('no', { final });
+  const old = await queue.push('old');
+  await fail(true);
+  const [final, exhausted, retried] = await queue.pushMany(['final', 'exhausted', 'retried', 'pending']);
+  const to = node.status().commitIndex;
+  const jobs = [(await queue.take())!, (await queue.take())!, (await queue.take())!, (await queue.take())!];
+  for (const [i, job] of jobs.slice(0, 3).entries()) await job.fail('no', { final: i !== 1 });
+  await fail(false);
+  await jobs[3]!.fail('no');
+  await queue.retry(retried);
+  await queue.drop();
+  t.match(JSON.parse((await restore(to, 'failed', '--queue', 'pay', '--json')).stdout), {
+    restored: [{ leftOut: [final, exhausted], notes: [`back as failed: 1 job (${old})`, /left out/] }],
+  });
+  t.match(await queue.status(), { waiting: 2, failed: 1 });
+});
+
+await t.test('from a file, only the jobs of a dropped queue run without a flag', async (t) => {
+  const queue = clientOf('file').queue('pay');
+  await queue.push('failed');
+  await (await queue.take())!.fail('no', { final: true });
+  const ids = await queue.pushMany(['a', 'b']);
+  await cordwood('backup', `${url}.backup`);
+  const part = ['restore', `${url}.backup`, '--namespace', 'file', '--queue', 'pay'];
+  const work = async (count: number): Promise<void> => {
+    for (let left = count; left > 0; left--) await (await queue.take())!.ack();
+  };
+  await work(2);
+  await queue.discard();
+  t.match(await cordwood(...part), { code: 0, stdout: `: 2 jobs (${ids.join(', ')}). --repeat-jobs` });
+  await cordwood(...part, '--merge');
+  t.match(await queue.status(), { waiting: 0, failed: 1 }, 'also when it is typed twice');
+
+  await queue.drop();
+  t.match(await answering('no', ...part), { code: 1, stderr: /may have finished[^]*nothing was changed/ });
+  t.equal(await queue.status(), undefined);
+  t.match(await cordwood(...part), { code: 0, stderr: /warning: .*2 jobs .* may have finished/ });
+  await work(2);
+  await cordwood(...part, '--merge');
+  t.match(await queue.status(), { waiting: 0, failed: 1 });
+
+  await queue.drop();
+  await queue.pushMany(numbers(9));
+  await (await queue.take())!.fail('no', { final: true });
+  await work(8);
+  await cordwood('map', 'clear', NOTES_MAP, '--namespace', 'file');
+  await cordwood(...part, '--merge');
+  t.match(
+    await queue.status(),
+    { waiting: 2 },
+    'also if the app has gone on, and done more than ever before',
+  );
+});
+
+await t.test('the drop of a CRDT cannot be undone, and both commands name the way back', async (t) => {
+  const likes = clientOf('default').merged.counter('likes');
+  await likes.add(7);
+  await until('the copy', () =>
+    readdirSync(url, { recursive: true }).some((name) => /journals.*-/.test(name as string)),
+  );
+  await until('the backup', () => node.metrics().backup!.lagMs === 0);
+  await likes.drop();
+  await deletions('default');
+  const { stdout } = await cordwood('inspect', url);
+  const [, to] = /CRDT counter likes.*\n +undo cannot .*not in the log.*\(--to (\d+) /.exec(stdout)!;
+  t.match(await cordwood('undo', url, String(Number(to) + 1), '--yes'), {
+    code: 1,
+    stderr: new RegExp(`CRDT counter likes.*not in the log.*--to ${to} `),
+  });
+  await cordwood('restore', url, '--to', to!, '--voters', '1', '--data', `${url}-spare`);
+  await using spare = await RaftNode.start({ autopilot: true, voters: 1, dataDir: `${url}-spare` });
+  await using client = Client.local(spare);
+  t.equal(await client.merged.counter('likes').get(), 7);
+});
+
+await t.test('a restored cluster gets nothing twice that it has inherited', async (t) => {
+  const old = clientOf('heir').queue('pay');
+  await old.pushMany(['done', 'waiting']);
+  const to = String(node.status().commitIndex);
+  await deletions('heir');
+  const [copy, dataDir] = [`${url}-ended`, `${url}-heir`];
+  cpSync(url, copy, { recursive: true });
+  const [history] = /(?<=^history +)[\w-]+/m.exec((await cordwood('inspect', copy)).stdout)!;
+  await cordwood('restore', copy, '--voters', '1', '--data', dataDir);
+  const heir = kept(await RaftNode.start({ autopilot: true, voters: 1, dataDir, backupTo: copy }));
+  const { address } = kept(await startServer({ node: heir, listen: { port: 0 } }));
+  const queue = kept(Client.local(heir, { namespace: 'heir' })).queue('pay');
+  await (await queue.take())!.ack();
+  await until('its history', () => heir.metrics().backup!.shippedIndex > 0);
+  const part = ['--namespace', 'heir', '--queue', 'pay', '--merge', '--addr', address];
+  t.match(await cordwood('restore', copy, '--history', history, '--to', to, ...part), {
+    code: 0,
+    stdout: /pay: 0 jobs; 1 more exist already.*\n.*left out, as possibly finished/,
+  });
+});
+
+await t.test('an entry that two histories of a line have is undone only once', async (t) => {
+  const client = clientOf('line');
+  const [counter, notes] = [client.counter('n'), client.map(NOTES_MAP)];
+  await counter.add(5);
+  await counter.delete();
+  const [entry] = await deletions('line');
+  await undo(entry!);
+  // That is how a restored cluster finds the note, if its own history has the entry, too.
+  for await (const { key, value } of notes.list('undone/')) {
+    await notes.delete(key);
+    await notes.put(key.replace(/-1-\w+\//, '-0-00000000/'), value);
+  }
+  t.match(await undo(entry!), { outcome: 'undoneBefore' });
+  t.equal(await counter.get(), 5);
 });

@@ -70,6 +70,28 @@ await t.test('a restore leaves out a job with a large result, and names one that
   });
 });
 
+for (const from of ['log', 'file'])
+  await t.test(`a restore from the ${from} leaves out a job that has failed and was removed`, async (t) => {
+    const queue = kept(new Queue('mail', optionsOf(from)));
+    for (const name of ['done', 'failed', 'drained'])
+      await queue.add(name, 0, { removeOnComplete: true, removeOnFail: true });
+    const to = node.status().commitIndex;
+    if (from === 'file') await cordwood('backup', `${url}.backup`);
+    const worker = kept(new Worker('mail', null, optionsOf(from)));
+    await (await worker.getNextJob('token')).moveToCompleted(1, 'token', false);
+    await (await worker.getNextJob('token')).moveToFailed(new Error('no'), 'token', false);
+    await queue.drain();
+    await deletions(from);
+    const source = from === 'file' ? [`${url}.backup`] : [url, '--to', String(to)];
+    const { stdout, stderr } = await cordwood('restore', ...source, '--namespace', from, '--bullmq', 'mail');
+    t.match(stdout, /left out.*2 jobs \(1, 2\)/);
+    t.notMatch(stderr, /warning/);
+    t.strictSame(
+      (await queue.getWaiting()).map(({ name }) => name),
+      ['drained'],
+    );
+  });
+
 for (const way of ['undo', 'restore'])
   await t.test(`after obliterate, ${way} tells old jobs from newer ones with their ids`, async (t) => {
     const queue = kept(new Queue('mail', optionsOf(way)));

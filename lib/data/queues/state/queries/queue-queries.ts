@@ -73,7 +73,8 @@ export class QueueQueries {
           );
           return Status.ok;
         }
-        if (isThere) this.#writeInfo(job, out);
+        if (isThere && command.ofSerial.number === 1) writeUint(out, job.key.queue);
+        else if (isThere) this.#writeInfo(job, out);
         break;
       case QueueOp.failed:
         if (command.group.isGiven && !command.from.isGiven) return command.refuse(out, NEEDS_FROM);
