@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import type { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Random } from '../../../lib/core/random.ts';
+import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { below, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
@@ -69,8 +70,14 @@ export class ShopCluster {
     });
   }
 
-  async use<T>(use: (client: Client) => Promise<T>): Promise<T> {
-    const client = this.simulation.client({ timeoutMs: 3000 });
+  async use<T>(
+    use: (client: Client) => Promise<T>,
+    at: readonly SimNode[] = this.simulation.nodes,
+  ): Promise<T> {
+    const client = this.simulation.client({
+      timeoutMs: 3000,
+      addresses: at.map(({ id }) => clientAddressOf(id)),
+    });
     return this.#finish(use(client).finally(() => client.close()));
   }
 

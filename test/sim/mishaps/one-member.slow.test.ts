@@ -2,6 +2,7 @@
 import t from 'tap';
 import { Random } from '../../../lib/core/random.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { ShopCluster } from './mishap-run.ts';
 import { Mishap } from './mishap.ts';
 
@@ -42,3 +43,49 @@ t.test('an empty journal of another member does not replace a lost one', async (
   await simulation.run(3000);
   t.ok(await cluster.check(true));
 });
+
+t.test(
+  'a member says that it has lost the changes of a CRDT that only it had, and where they are',
+  async (t) => {
+    const cluster = new ShopCluster(1, 3, undefined);
+    const { simulation } = cluster;
+    const [node, ...others] = simulation.nodes as [SimNode, ...SimNode[]];
+    const said = (): string => JSON.stringify(node.raft!.explain());
+    const add = (by: number): Promise<unknown> =>
+      cluster.use((client) => client.merged.counter('c').add(by), [node]);
+    const read = (at: SimNode): Promise<unknown> =>
+      cluster.use((client) => client.merged.counter('c').get(), [at]);
+    const restart = async (between: () => void): Promise<void> => {
+      await cluster.stop(true);
+      between();
+      await cluster.start();
+      await simulation.run(4000);
+    };
+    await simulation.run(1000);
+    await add(1);
+    await simulation.run(500);
+    for (const other of others) other.crash(false);
+    await add(10);
+    cluster.victims = [node];
+    let mishap!: Mishap;
+    const remove = (): void => {
+      mishap = new Mishap(node.storage.disk, 'merged/', 'deleted', new Map(), new Random(1));
+    };
+    await restart(remove);
+    t.equal(await read(node), 1);
+    t.match(said(), /what only this node had of it is lost/);
+
+    const first = mishap;
+    await restart(() => {
+      remove();
+      first.undo(false);
+    });
+    t.strictSame([await read(node), await read(others[0]!)], [11, 1]);
+    t.match(node.raft!.explain(), {
+      healthy: false,
+      summary: /the other nodes ignore.*move its folder merged/,
+    });
+    await restart(remove);
+    t.strictSame([await read(node), node.raft!.explain().healthy], [1, true]);
+  },
+);

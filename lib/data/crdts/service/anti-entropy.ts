@@ -33,6 +33,11 @@ const KEYS_FEATURE = engineFeature(MERGED_KEYS_LEVEL);
 /** The message about a directory that was copied or restored. */
 export const OLDER_COPY = 'the CRDT data comes from an older copy of the directory';
 
+/** The message about a journal that has come back too late. */
+export const IGNORED_CHANGES: string =
+  'this node has changes of CRDTs that the other nodes ignore, because they went on while its journal was missing or damaged. ' +
+  'Read what you need at this node, and write it again at another. Then stop this node, move its folder merged away, and start it';
+
 /** The last comparison of this node's data with that of another one. Both numbers are versions of this node's state. */
 interface Standing {
   /** The version that was last described to the other node; 0 if that node has asked since. */
@@ -68,6 +73,8 @@ export function crdtPeers({ connected, registry }: AntiEntropyDeps): NodeId[] {
 export class AntiEntropy {
   /** Nodes that have seen the same changes but have another state. */
   readonly differing: Set<NodeId> = new Set();
+  /** Nodes that ignore changes which this one has. */
+  readonly ignoring: Set<NodeId> = new Set();
   /** Whether another node has seen changes of this one that are not in its files. */
   isOlderCopy: boolean = false;
   readonly #deps: AntiEntropyDeps;
@@ -286,6 +293,11 @@ export class AntiEntropy {
       this.isOlderCopy = true;
       const text = `node ${peer} knows later changes of this node, and sends them. Nothing is counted twice`;
       logger.warn({ peer }, `${OLDER_COPY}: ${text}`);
+    }
+    if (!data.isIgnoredBy(question)) this.ignoring.delete(peer);
+    else {
+      if (this.ignoring.size === 0) logger.error({ peer }, IGNORED_CHANGES);
+      this.ignoring.add(peer);
     }
     this.#heard(peer, question);
     const hadKeys = this.#haveKeys.has(peer);

@@ -109,10 +109,6 @@ export async function recoverCrdts(
   const found = damage ?? doubt;
   if (found === null) return { damage: null, lastIndex };
   const text = describeDamage(found);
-  logger.error(
-    { reason: text },
-    'a part of the CRDT data was damaged: the other nodes send what they have of it',
-  );
   let next = lastIndex;
   if (damage !== null) {
     // A snapshot of the data that could be read replaces the damaged journal.

@@ -36,7 +36,7 @@ import { describeDamage } from '../../../node/health/quarantine-guard.ts';
 import { type CrdtDecisionsDeps, CrdtDecisions } from './crdt-decisions.ts';
 import { emptyCrdts, JournalCompaction, recoverCrdts, saveCrdts, type StoredCrdts } from './crdt-files.ts';
 import { CrdtRequests, type CrdtRequestsDeps, NO_ROOM } from './crdt-requests.ts';
-import { AntiEntropy, crdtPeers, OLDER_COPY } from './anti-entropy.ts';
+import { AntiEntropy, crdtPeers, IGNORED_CHANGES, OLDER_COPY } from './anti-entropy.ts';
 import { resumeCrdts, salvageCrdts } from './salvage-crdts.ts';
 
 /** How often a node looks whether its disk is still full. */
@@ -216,10 +216,8 @@ class CrdtService implements NodeService {
     if (this.#open === null) return;
     const { compaction, damage, parity, sync } = this.#open;
     yield* parity.findings();
-    if (damage !== null) {
-      const message = `a part of the CRDT data was damaged, and what only this node had of it is lost: ${damage}`;
-      yield warning('disk', 'MERGED_DAMAGED', message);
-    }
+    if (damage !== null) yield warning('disk', 'MERGED_DAMAGED', describeLoss(damage));
+    if (sync.ignoring.size > 0) yield problem('disk', 'MERGED_DAMAGED', IGNORED_CHANGES);
     if (compaction.failure !== null) {
       const message = `the journal of the CRDT data grows, because no snapshot of it could be taken: ${compaction.failure.message}`;
       yield warning('disk', 'SNAPSHOT_FAILED', message);
@@ -399,6 +397,7 @@ class CrdtService implements NodeService {
       await store.close();
       throw error;
     });
+    if (damage !== null) logger.error({}, describeLoss(damage));
     const journal = new Journal(store, runtime, lastIndex, {
       durable: (batch) => {
         batch.answers.release(replies);
@@ -427,6 +426,10 @@ class CrdtService implements NodeService {
     this.#requests.open(open);
     return open;
   }
+}
+
+function describeLoss(damage: string): string {
+  return `a part of the CRDT data was damaged or missing, and what only this node had of it is lost: ${damage}`;
 }
 
 function droppedName(request: DecodedMap): Uint8Array {

@@ -226,6 +226,18 @@ export class CrdtData {
   }
 
   /**
+   * Whether the asking node lacks changes that it will never accept, because their replica was retired without them. That
+   * happens if a journal comes back after the cluster has gone on without it.
+   */
+  isIgnoredBy(question: Uint8Array): boolean {
+    const { replicas } = this.state;
+    const late = replicas.list.filter(({ last, retiredBy, seen }) => retiredBy > 0 && seen > last);
+    if (late.length === 0) return false;
+    const { vector } = new Question(question, replicas);
+    return late.some((replica) => vector.seenOf(replica) === replica.last);
+  }
+
+  /**
    * Carries out a decision of consensus (`encodeRetire`, `encodeDrop`, `encodeSettle`). Decisions are numbered 1, 2, 3
    * …, and known ones are skipped. Returns the record for the journal, or null if earlier decisions are missing, which
    * the answers of other nodes will contain.
