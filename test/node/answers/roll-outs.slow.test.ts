@@ -57,17 +57,23 @@ t.test('without a new version, the majority takes the state of the leader that h
 });
 
 t.test('also if that leader is replaced at once', async (t) => {
+  let stops = 0;
   for (const seed of [1, 2, 3, 4, 5, 6]) {
     const [cluster, leader] = await overdrawn(WITHOUT_VERSION, seed);
     await cluster.replace(WITHOUT_VERSION, leader);
     // By then, a wrong node may lead or be outvoted. It stops, and is repaired at its next start.
     if (cluster.errors.size > 0) {
       t.strictSame([await cluster.balances(), cluster.errors.has(leader)], [[-50, -50], false]);
-      t.match([...cluster.errors.values()], [{ code: 'STATE_DIVERGED' }]);
+      t.match(
+        [...cluster.errors.values()],
+        [{ code: 'STATE_DIVERGED', message: /start (it|this node) again/i }],
+      );
       await cluster.start(WITHOUT_VERSION, ...cluster.errors.keys());
+      stops++;
     }
     t.strictSame([await cluster.balances(), cluster.errors.size], [[-50, -50, -50], 0]);
   }
+  t.ok(stops <= 3, 'otherwise both wrong nodes are repaired while they run');
 });
 
 t.test('a node that has missed an entry is repaired while the leader that answered it is down', async (t) => {

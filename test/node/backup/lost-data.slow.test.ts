@@ -8,6 +8,7 @@ import { REFUSALS_LEVEL } from '../../../lib/machine/engine-levels.ts';
 import { CLUSTER_FEATURES, engineFeature, supportedFeatures } from '../../../lib/machine/features.ts';
 import { afterRefusal, NO_REFUSALS } from '../../../lib/machine/sessions/refusals.ts';
 import { askMachine } from '../../../lib/machine/state-machine.ts';
+import { AnsweredCommands } from '../../../lib/node/repair/loss/answered-commands.ts';
 import { encoded } from '../../../lib/operations/data-copy.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -106,6 +107,28 @@ await t.test('a shipped take of a job whose value is lost in a crash', async (t)
   await cluster.done([client.push('good', 10)]);
   const later = await findRestorePoint(store.repository(), { index: await shipped() });
   t.equal(later.history.name, point.history.name);
+});
+
+await t.test('a shipped command that version 0.3.0 has undone ends the history', async (t) => {
+  const { client, cluster, shipped, simulation, store } = await rotten(1, 86_400_000);
+  const lost = Buffer.alloc(100, 'lost ');
+  // The piece has an earlier refusal, too.
+  store.before = () => Promise.reject(new Error('it answers 503'));
+  await t.rejects(cluster.done([client.pop('bad')]), { code: 'DATA_LOST' });
+  await cluster.done([client.drop('bad')]);
+  await simulation.run(500);
+  await cluster.done([client.queue('q').push(lost)]);
+  await cluster.save(cluster.leader);
+  await cluster.done([client.queue('q').take()]);
+  store.before = () => undefined;
+  await shipped();
+  // That version refuses a command whether or not it was answered.
+  t.capture(AnsweredCommands.prototype, 'unansweredThrough', ({ index }: { index: number }) => index);
+  crashAndRot(cluster.leader, lost);
+  await cluster.done([client.push('good', 9)]);
+  const point = await findRestorePoint(store.repository(), { index: await shipped() });
+  t.equal(cluster.leader.raft!.state.refusals.commands.length, 2);
+  t.equal(point.history.generation, 2);
 });
 
 await t.test('a restore does not run the timers that the cluster could not', async (t) => {

@@ -117,6 +117,27 @@ t.test('pops go down to the damage while a member is down, and no further', asyn
   t.ok(await goesOn(cluster));
 });
 
+// The leader judges each by the state before all of them. Once they are in the log, the member may be able to run them.
+t.test(
+  'of pops that arrive together, those beyond the damage wait for the member that is down',
+  async (t) => {
+    const cluster = new DamagedCluster(3);
+    const { client, nodes, simulation } = cluster;
+    await cluster.one(client.pushMany('s', around(SHORT, 0)));
+    await cluster.saveAll();
+    await restart(cluster, SHORT, 2);
+    await cluster.lostInBackup().catch(() => undefined);
+    const pops = upTo(4).map(() => codeOf(client.popMany('s', 15)));
+    const asks = (): boolean =>
+      JSON.stringify(nodes[0]!.raft!.explain()).includes('start the members that are down');
+    for (let i = 0; i < 20 && !asks(); i++) await simulation.run(500);
+    t.ok(asks());
+    nodes[2]!.start();
+    t.strictSame((await cluster.done(pops, false)).toSorted(), ['DATA_LOST', 'DATA_LOST', 'ok', 'ok']);
+    t.equal(await cluster.one(client.size('s')), 30);
+  },
+);
+
 for (const [size, retention] of [
   [3, null],
   [1, [0, null, 0]],

@@ -5,10 +5,12 @@ import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import type { Random } from '../../../lib/core/random.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
+import { PAGES_GONE_FILE } from '../../../lib/log/directory-layout.ts';
 import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
 import { below, pick, rngFor, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import { codeOf, DamagedCluster, keepPageFiles, keyOf, upTo } from './damaged-cluster.ts';
@@ -271,8 +273,9 @@ function wipeFiles(node: SimNode, rng: Random, share: number): void {
 }
 
 /**
- * All nodes lose many pages in a crash, after transactions and jobs. Each read must return the acknowledged value or an error,
- * and everything must be there once the files are back. Resolves to the simulated time.
+ * All nodes lose many pages in a crash, after transactions and jobs. Each read must return the acknowledged value or `DATA_LOST`,
+ * unless a node tells its operator what it waits for. Everything must be there once the files are back. If they stay away, a discard
+ * must make the cluster whole, and take nothing that could be read. Resolves to the simulated time.
  */
 export async function lossChaos(seed: number, options: ScenarioOptions = {}): Promise<number> {
   const chaos = new DiskChaos(seed, [1, 3, 3, 3], options, () => builtInMachine());
@@ -303,13 +306,30 @@ export async function lossChaos(seed: number, options: ScenarioOptions = {}): Pr
     ['the outbox', () => waiting('outbox'), orders],
     ...upTo(count).map((n) => [keyOf(n), () => client.map('v').get(keyOf(n), limits), model.get(n)] as const),
   ];
-  const checkAll = async (errors: readonly string[]): Promise<void> => {
-    const checks = reads.map(async ([what, read, acknowledged]) => {
+  /** Resolves to the code of each read. */
+  const check = (some: typeof reads, errors: readonly string[]): Promise<string[]> => {
+    const checks = some.map(async ([what, read, acknowledged]) => {
       const value = read();
-      if (!errors.includes(await codeOf(value)))
-        assert.deepEqual(await value, acknowledged, `${what} is wrong`);
+      const code = await codeOf(value);
+      if (!errors.includes(code)) assert.deepEqual(await value, acknowledged, `${what} is wrong`);
+      return code;
     });
-    await chaos.run(Promise.all(checks));
+    return chaos.run(Promise.all(checks));
+  };
+  // Only a command in the log, or a file that may come back, is a reason to wait.
+  const reason = orders > 0 ? /may have been acknowledged|pages-gone/ : /pages-gone/;
+  /** Repeats the reads until each has an outcome, or a node waits. Resolves to those that have returned their values. */
+  const checkDamaged = async (): Promise<typeof reads> => {
+    const served: typeof reads = [];
+    let open = reads;
+    for (let round = 0; open.length > 0; round++) {
+      assert.ok(round < PATIENCE / 4, `${open[0]![0]} gets no answer, and no node says what it waits for`);
+      const codes = await check(open, ['DATA_LOST', 'BUSY', 'TIMEOUT', 'NO_LEADER']);
+      served.push(...open.filter((_, i) => codes[i] === 'ok'));
+      open = open.filter((_, i) => codes[i] !== 'ok' && codes[i] !== 'DATA_LOST');
+      if (nodes.some(({ raft }) => reason.test(JSON.stringify(raft?.explain().findings ?? [])))) break;
+    }
+    return served;
   };
 
   const putBack = keepPageFiles(nodes);
@@ -319,9 +339,34 @@ export async function lossChaos(seed: number, options: ScenarioOptions = {}): Pr
   for (const node of nodes) node.start();
   await chaos.run(chaos.inject([crash, frozenNode], below(rng, 3)));
   await chaos.simulation.run(pick(rng, [0, 5000]));
-  await checkAll(['DATA_LOST', 'BUSY', 'TIMEOUT', 'NO_LEADER']);
-  putBack();
+  const served = await checkDamaged();
   limits.timeoutMs = 60_000;
-  await checkAll([]);
+  // Commands in the log would need `recover`.
+  if (orders > 0 || rng.next() < 0.25) {
+    putBack();
+    await check(reads, []);
+  } else {
+    await giveUpAndDiscard(chaos);
+    // The counts of queues go down with their lost jobs.
+    await check(
+      served.filter(([what]) => what.startsWith('key')),
+      [],
+    );
+    await chaos.putAll(count);
+  }
   return chaos.finish(count);
+}
+
+/** Does what the messages tell an operator whose files are gone for good. */
+async function giveUpAndDiscard(chaos: DiskChaos): Promise<void> {
+  chaos.simulation.trace('the files are given up');
+  for (const node of chaos.nodes) {
+    node.crash(false);
+    replaceSmallFile(node.storage.disk, DATA_PATH, PAGES_GONE_FILE, new Uint8Array(0));
+    node.start();
+  }
+  for (let round = 0; round < 3; round++) {
+    await chaos.simulation.run(5000);
+    await chaos.run(codeOf(chaos.client.admin.discardLost()));
+  }
 }
