@@ -27,11 +27,11 @@ export function amendmentsOf({ firstLoss: index, refused }: Trial): Amendment[] 
 }
 
 /** Says that the trial could make no list, if that is so. */
-export function showObstacle({ dropsUnreadable, obstacle }: Trial, print: (line: string) => void): void {
+export function showObstacle({ mayWait, obstacle }: Trial, print: (line: string) => void): void {
   if (obstacle === null) return;
   const effect =
-    dropsUnreadable === true
-      ? 'the new nodes drop each command in it that needs a damaged page, and log its entry'
+    mayWait === true
+      ? 'no command is dropped for a damaged page: the new nodes wait at the first that needs one, until cordwood recover can list it'
       : 'commands that depend on the lost entries may fail';
   print(`NOT LISTED: the log cannot be replayed here: ${oneLine(obstacle)}. If you go on, ${effect}.`);
 }

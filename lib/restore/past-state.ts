@@ -114,8 +114,8 @@ function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void 
     if (state.pager.lost?.file.number !== 0) throw cause;
     const text =
       `entry ${index} needs data that the backup lacks. Nothing was changed: --to ${index - 1} restores the state before it. ` +
-      'For what was written later, restore the backup into a new cluster (--cluster, --data), which goes on without such commands. ' +
-      'Start that, run cordwood backup FILE there, and repeat this command with FILE';
+      'For what was written later, restore the backup into a new cluster (--cluster, --data), and start that. If it waits at such ' +
+      'a command, cordwood recover lists and drops them. Then run cordwood backup FILE there, and repeat this command with FILE';
     throw new CordwoodError('DATA_LOST', text, { cause });
   }
 }

@@ -153,7 +153,7 @@ function clusterOf(plan: TriedPlan, options: RecoverOptions): NewCluster | null 
   if (dryRun === true && (cluster === undefined || data === undefined)) return null;
   const { identity, lastTerm, lastIndex } = plan.ranked[0]!;
   // Hosts that write different first entries, as with and without --machine, must not form one cluster.
-  const { dropsUnreadable, firstLoss, refused } = plan.trial;
+  const { firstLoss, refused } = plan.trial;
   const losses = firstLoss < Infinity ? [JSON.stringify([firstLoss, refused])] : [];
   return planCluster(options, [
     'recover',
@@ -161,7 +161,6 @@ function clusterOf(plan: TriedPlan, options: RecoverOptions): NewCluster | null 
     identity.incarnation,
     `${lastTerm}/${lastIndex}`,
     ...losses,
-    ...(dropsUnreadable === true ? ['not listed'] : []),
   ]);
 }
 
@@ -186,15 +185,8 @@ async function carryOut(
 ): Promise<void> {
   const best = plan.ranked[0]!;
   const { term, config, trial } = plan;
-  const { dropsUnreadable = false, firstLoss } = trial;
-  const restoration =
-    cluster.restoration | (dropsUnreadable || firstLoss < Infinity ? Restoration.lostEntries : 0);
-  const successor = {
-    ...cluster,
-    restoration,
-    amendments: amendmentsOf(trial),
-    dropsUnreadable,
-  };
+  const restoration = cluster.restoration | (trial.firstLoss < Infinity ? Restoration.lostEntries : 0);
+  const successor = { ...cluster, restoration, amendments: amendmentsOf(trial) };
   // Everything in the log is kept, even entries that may not have been committed. These define the members from now on.
   const added = firstEntries(successor, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
   const beginning = {

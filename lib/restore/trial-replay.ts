@@ -19,11 +19,13 @@ import { commandStart } from '../node/loop/command-start.ts';
 import { amendmentsIn, refusedBy } from '../node/repair/loss/amendments.ts';
 import { positionOf } from '../node/repair/loss/answered-commands.ts';
 import { forecast } from '../node/repair/loss/forecast.ts';
+import { processLimitBytes } from '../node/shortage/memory-limits.ts';
 import { standInsFor } from './lost-entries.ts';
 import { placesIn, withSnapshot } from './lost-pages.ts';
 
-/** The old directory must not change, so all pages that the log touches stay in memory. */
-const MAX_MEMORY_BYTES = 2 ** 31;
+/** The old directory must not change, so all pages that the log touches stay in memory. They may take this share of the host's. */
+const MEMORY_SHARE = 1 / 2;
+const LEAST_MEMORY_BYTES = 2 ** 31;
 /** An offset that is no frame's and means nothing. With it, an entry has a list, and its frames are screened. */
 const NO_FRAME = 4;
 
@@ -46,8 +48,8 @@ export interface Trial {
   readonly dropped: readonly DroppedCommand[];
   /** Why the log could not be replayed, so that these lists are empty; null if it was. */
   readonly obstacle: string | null;
-  /** Whether the new nodes are left to drop the commands that need lost pages, because of that obstacle. */
-  readonly dropsUnreadable?: boolean;
+  /** Whether the log may have commands that need lost pages, which that obstacle has hidden. The new nodes would wait at them. */
+  readonly mayWait?: boolean;
 }
 
 /** Replays the log of a stopped node in memory, to find the commands that a recovery drops. */
@@ -73,7 +75,7 @@ export async function tryReplay(
   } catch (error) {
     // A read that may succeed next time is no reason to give up the list.
     if (error instanceof UsageError || (error instanceof Error && 'syscall' in error)) throw error;
-    return { ...nothing, obstacle: messageOf(error), dropsUnreadable: log.lostPlaces > 0 };
+    return { ...nothing, obstacle: messageOf(error), mayWait: log.lostPlaces > 0 };
   }
 }
 
@@ -83,6 +85,7 @@ const recordOf = ({ file, position }: BadPage): string => `${file.number} ${posi
 class Replay {
   readonly #entries: () => Iterable<LogSlice>;
   readonly #amended: ReadonlyMap<Index, readonly LoggedCommand[]>;
+  readonly #maxMemoryBytes = Math.max(LEAST_MEMORY_BYTES, MEMORY_SHARE * processLimitBytes());
   readonly #refused = new Map<Index, number[]>();
   /** The records that have stopped a command. A forecast spares the thousands that may follow a run each. */
   readonly #inTheWay = new Set<string>();
@@ -135,7 +138,7 @@ class Replay {
             commands: state.refusals.commands.filter((each) => each.index > index),
           };
           if (this.#refused.get(index)?.some(isOfTick)) list('timers', new Uint8Array(0));
-          if (pager.memoryBytes > MAX_MEMORY_BYTES) throw new Error('it needs more than 2 GiB of memory');
+          if (pager.memoryBytes > this.#maxMemoryBytes) throw new Error('it needs a host with more memory');
         }
     } catch (error) {
       if (pager.lost === null || !this.#getPast(state, pager.lost, bodies.has(pager.lost))) throw error;

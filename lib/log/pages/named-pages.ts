@@ -4,7 +4,7 @@ import type { SpaceNeeds } from '../../bytes/paging/page-device.ts';
 import { MAX_FILE_BYTES, type NamedPageFile, RecordChecker, SLOTS } from '../../bytes/paging/page-record.ts';
 import { PAGE_DIRECTORY, PAGES_GONE_FILE } from '../directory-layout.ts';
 import { type Disk, readFully, sizeOfFile, withFile, writeFully } from '../disk/disk.ts';
-import { diskErrorCode } from '../disk/disk-error.ts';
+import { attempt, diskErrorCode } from '../disk/disk-error.ts';
 import type { ShortPages } from '../log-store.ts';
 import { InnerCopies } from './inner-copies.ts';
 import { isLoss, pageFilePath } from './page-directory.ts';
@@ -76,13 +76,25 @@ export function findShortPages(
 
 const ABSENT = 'is missing or cut short';
 
-/** Puts empty files in the place of missing ones if an operator has asked for that. It holds only once. */
+/**
+ * If an operator has asked for that, puts empty files in the place of missing ones, and fills up those that are cut short with
+ * zeros, which count as damage. It holds only once.
+ */
 export function giveUpIfAsked(disk: Disk, dataPath: string, files: readonly NamedPageFile[]): void {
   const [request, directory] = [`${dataPath}/${PAGES_GONE_FILE}`, `${dataPath}/${PAGE_DIRECTORY}`];
   if (!disk.exists(request)) return;
   disk.mkdir(directory);
-  for (const path of files.map(({ number }) => pageFilePath(dataPath, number)))
+  for (const { number, bytes } of files) {
+    const path = pageFilePath(dataPath, number);
     if (!disk.exists(path)) disk.close(disk.open(path, 'create'));
+    // A file that cannot be opened is reported afterwards.
+    const size = attempt(() => sizeOfFile(disk, path)) ?? 0;
+    if (size > 0 && size < bytes)
+      withFile(disk, disk.open(path, 'write'), (fd) => {
+        writeFully(disk, fd, [Uint8Array.of(0)], bytes - 1);
+        disk.datasync(fd);
+      });
+  }
   disk.syncDirectory(directory);
   disk.unlink(request);
   disk.syncDirectory(dataPath);

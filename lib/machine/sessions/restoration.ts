@@ -19,11 +19,6 @@ export const Restoration = {
    * leaders. The entry at that end has it, too, so that there is one even if ids are reused.
    */
   lostEntries: 8,
-  /**
-   * The log before this entry needs no damaged page, or says which of its commands are dropped for that. Without this flag, the
-   * operator has left it to the nodes to drop them (`InheritedLog`). The state ignores it.
-   */
-  isSettled: 16,
 } as const;
 
 const MARK = 2;

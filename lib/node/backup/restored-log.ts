@@ -16,7 +16,7 @@ import type { LogSlice } from '../../log/log-store.ts';
 import { encodeRecord } from '../../log/segments/log-record.ts';
 import { RESTORATION_LEVEL } from '../../machine/engine-levels.ts';
 import { engineFeature, MERGED, QUORUMS, withFeatures } from '../../machine/features.ts';
-import { encodeRestoration, Restoration } from '../../machine/sessions/restoration.ts';
+import { encodeRestoration } from '../../machine/sessions/restoration.ts';
 import { bootstrapOf } from '../options/options.ts';
 import type { JournalOwner } from '../services/node-service.ts';
 
@@ -25,8 +25,6 @@ export interface Successor {
   readonly members: readonly Member[];
   /** The flags of `Restoration`. */
   readonly restoration: number;
-  /** Whether its nodes may drop the old commands that need damaged pages: see `Restoration.isSettled`. */
-  readonly dropsUnreadable?: boolean;
   /** What `recover` has decided about the old entries. */
   readonly amendments?: readonly Amendment[];
 }
@@ -45,10 +43,10 @@ export function firstEntries(
   term: Term,
   { index, timeMs }: { readonly index: Index; readonly timeMs: number },
 ): LogSlice {
-  const flags = successor.restoration | (successor.dropsUnreadable === true ? 0 : Restoration.isSettled);
+  const flags = successor.restoration;
   const first = firstConfig(successor, config);
   const bodies = [
-    ...(successor.restoration === 0 ? [] : [[EntryKind.noop, encodeRestoration(flags)] as const]),
+    ...(flags === 0 ? [] : [[EntryKind.noop, encodeRestoration(flags)] as const]),
     ...(successor.amendments ?? []).map(
       (amendment) => [EntryKind.config, encodeConfig({ ...first, amendment })] as const,
     ),

@@ -6,13 +6,11 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { PageFetch } from './heal/page-fetch.ts';
 import type { Rewind } from './heal/rewind.ts';
 import type { AnsweredCommands } from './loss/answered-commands.ts';
-import { InheritedLog, type InheritedLogDeps } from './loss/inherited-log.ts';
 import type { LostCommands } from './loss/lost-commands.ts';
 import { NOT_BLOCKED, type RepairNotices, type OwnNotice } from './loss/repair-notices.ts';
 import { verdictOf } from './loss/verdict.ts';
 
-export interface BlockedEntryDeps
-  extends InheritedLogDeps, Pick<CommonDeps, 'connected' | 'options' | 'state'> {
+export interface BlockedEntryDeps extends Pick<CommonDeps, 'connected' | 'core' | 'options' | 'state'> {
   readonly amendments: { readonly limit: Index };
   readonly answered: AnsweredCommands;
   readonly applier: { readonly applied: Index };
@@ -45,12 +43,10 @@ export class BlockedEntry {
   index: Index = Infinity;
   readonly #deps: BlockedEntryDeps;
   readonly #parts: RepairParts;
-  readonly #inherited: InheritedLog;
 
   constructor(deps: BlockedEntryDeps, parts: RepairParts) {
     this.#deps = deps;
     this.#parts = parts;
-    this.#inherited = new InheritedLog(deps);
   }
 
   /** The page that the entry waits for, in the present state; null if it is no longer bad. */
@@ -136,11 +132,11 @@ export class BlockedEntry {
 
   /** Whether this node would let the entry pass once `members` have been removed. */
   endsWithout(members: readonly NodeId[]): boolean {
-    const { index, obstacle, page } = this;
+    const { obstacle, page } = this;
     if (obstacle === null || page === null || obstacle.offset < 0) return false;
     const unansweredThrough = this.#deps.answered.unansweredThrough(obstacle, members);
     const known = { canSkip: obstacle.canSkip === true, unansweredThrough };
-    return verdictOf([known], this.#inherited.isGivenUp(index, page) === true) !== 'wait';
+    return verdictOf([known]) !== 'wait';
   }
 
   get #notice(): OwnNotice {
@@ -148,15 +144,12 @@ export class BlockedEntry {
     if (obstacle === null || index === Infinity) return NOT_BLOCKED;
     const { answered } = this.#deps;
     const blocked = { index, lostAt: null, answeredBefore: answered.answeredBefore(obstacle) };
-    if (this.#isDeniedByRunning && !this.#isDeniedBy()) return { ...blocked, awaitsOperator: true };
-    const isGivenUp = this.#isDeniedBy() ? this.#inherited.isGivenUp(index, this.page!) : null;
-    if (isGivenUp === null) return blocked;
+    if (!this.#isDeniedBy()) return this.#isDeniedByRunning ? { ...blocked, awaitsOperator: true } : blocked;
     const unansweredThrough = answered.unansweredThrough(obstacle);
     const known = { canSkip: obstacle.canSkip === true, ...(unansweredThrough > 0 && { unansweredThrough }) };
     // Without this node's `lostAt`, no member refuses the command, whatever its version.
-    if (obstacle.offset < 0 || verdictOf([known], isGivenUp) === 'wait')
-      return { ...blocked, awaitsOperator: true };
-    return { ...blocked, ...known, lostAt: obstacle.offset, termEnd: answered.termEnd(index), isGivenUp };
+    if (obstacle.offset < 0 || verdictOf([known]) === 'wait') return { ...blocked, awaitsOperator: true };
+    return { ...blocked, ...known, lostAt: obstacle.offset, termEnd: answered.termEnd(index) };
   }
 
   /** Whether this node is right before the entry, and none of `peers` can read its page. By default, those are all. */

@@ -1,11 +1,30 @@
 /*
- * A node with a bad page corrects it locally, or fetches it from a peer. If no member has it, whatever nobody was answered fails
- * alone. Otherwise the node waits for an operator. There is no further step: see docs/internals/paging.md, "Repair".
+ * What a node does about a bad page, which is a record of a page file that does not verify or cannot be read. A node heals or
+ * waits: only an operator gives up what may have been answered. Each stage begins when the one before it has failed.
  *
- * 1. Correct: lib/bytes/paging/block-parity.ts, before a page counts as bad.
- * 2. Fetch: heal/, in the order that this file decides.
- * 3. Fail alone: loss/verdict.ts, from the notices that blocked-entry.ts exchanges. This cannot be taken back.
- * 4. Wait: loss/ways-out.ts says what ends it.
+ * 1. Correct locally. A read tries the parity of its block (lib/bytes/paging/block-parity.ts), and the second copy of an inner
+ *    page (lib/log/pages/inner-copies.ts). Only then is the page listed as bad (lib/bytes/paging/bad-pages.ts). Unless its
+ *    checksum is wrong, it is read again and again: the error may pass, and the file may come back.
+ *
+ * 2. Fetch. The node asks its peers for the keys or bytes that the page held, and builds a new one (heal/page-fetch.ts,
+ *    heal/page-supply.ts). Meanwhile it serves all else, and queries that need the page get `BUSY`. A command that meets the
+ *    page leaves the state half changed. So the node leaves service, goes back to its snapshot, and applies its log up to the
+ *    entry before (heal/rewind.ts, blocked-entry.ts). If pages will not do, or cost more, it fetches the leader's snapshot
+ *    (heal/bulk-repair.ts). If that has damage, too, it first saves its own state (loss/last-copy.ts). Nothing in heal/ changes
+ *    a result.
+ *
+ * 3. Fail alone. If no member has the page, it stays as it is, and is asked for at intervals. Calls that need it fail with
+ *    `DATA_LOST`: the leader keeps such commands out of the log (loss/lost-commands.ts), sets such jobs aside
+ *    (loss/lost-jobs.ts), and pauses such timers (loss/lost-timers.ts). A command that is in the log already is refused only if
+ *    all members are blocked at it, and none can have answered it (loss/repair-notices.ts, loss/answered-commands.ts,
+ *    loss/verdict.ts). If it lacks only the body of a job, it runs without that.
+ *
+ * 4. Wait. Otherwise the node applies nothing more, keeps its files, and says what ends the wait (loss/ways-out.ts): a member or
+ *    a file that comes back, a restore, or `cordwood recover`, which lists the commands that it drops (lib/restore/recover.ts).
+ *    Lost keys stay lost until an operator overwrites or discards them (loss/discard-lost.ts).
+ *
+ * In each turn, page-repair.ts collects the facts, and takes the step that `nextStep` returns. docs/internals/paging.md has the
+ * details, under "Repair".
  */
 
 export type RepairState =

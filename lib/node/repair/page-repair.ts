@@ -67,8 +67,7 @@ export type PageRepairDeps = OfParts &
 
 /**
  * Repairs the damaged pages of a node, and helps its peers with theirs. In each turn it collects the facts, and takes the step that
- * `nextStep` returns. `heal/` has what never changes a result, and `loss/` what follows if no member has a copy. A node that
- * restarts begins again.
+ * `nextStep` returns. The head of next-step.ts tells the whole course. A node that restarts begins again.
  */
 export class PageRepair {
   state: RepairState = 'healthy';
@@ -190,7 +189,7 @@ export class PageRepair {
       ...(this.isOutOfService
         ? [problem('node', 'QUARANTINED', this.reason, { data: { repair: this.state } })]
         : []),
-      ...damageFindings(state, (page) => this.fetch.isHidden(page)),
+      ...damageFindings(state, this.fetch),
       ...this.#faults.findings(),
       ...lastCopy.findings(),
       ...droppedLists.findings(),

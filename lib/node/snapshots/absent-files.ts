@@ -1,3 +1,4 @@
+import type { BadPage } from '../../bytes/paging/bad-pages.ts';
 import type { Absence } from '../../bytes/paging/page-device.ts';
 import type { PageFile, PageFiles } from '../../bytes/paging/page-files.ts';
 import { PAGE_DIRECTORY, PAGES_GONE_FILE } from '../../log/directory-layout.ts';
@@ -12,7 +13,7 @@ const FILES_PER_TURN = 32;
  */
 const VALID = 10;
 
-export const GIVE_UP_ALL: string = `To give up all missing files at once, create the empty file ${PAGES_GONE_FILE} in the node's directory, and restart it`;
+export const GIVE_UP_ALL: string = `To give up all files that are missing or cut short, create the empty file ${PAGES_GONE_FILE} in the node's directory, and restart it`;
 
 /** Each ends a sentence about a page file. */
 export const ABSENCES: Readonly<Record<Absence, string>> = {
@@ -24,6 +25,16 @@ export const ABSENCES: Readonly<Record<Absence, string>> = {
 /** Whether a page file is missing or may not be opened, so that its data may yet come back. */
 export function isAbsent({ device }: PageFiles, { number }: Pick<PageFile, 'number'>): boolean {
   return device.absenceOf({ file: number, position: 0, length: 0 }) !== null;
+}
+
+/** Whether an operator has put an empty file in the place of a page file, to say that it is gone for good. */
+export function isGivenUp({ device }: PageFiles, { number }: Pick<PageFile, 'number'>): boolean {
+  return device.absenceOf({ file: number, position: 0, length: 1 }) === 'cut';
+}
+
+/** Whether a bad page lies behind the end of a file that has not been given up, so that it may yet come back. */
+export function isCutShort(files: PageFiles, { absence, file, isCorrupt }: BadPage): boolean {
+  return absence === 'cut' && !isCorrupt && !isGivenUp(files, file);
 }
 
 /** Ends a sentence about a node, and says what its operator should do. */

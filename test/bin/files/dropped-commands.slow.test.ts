@@ -74,6 +74,9 @@ const contentOf = (dir: string): unknown =>
 const jobsOf = async (client: Client): Promise<unknown[]> =>
   (await client.queue('q').takeMany(9)).map(({ value }) => value);
 
+const waitsForOperator = (node: RaftNode): Promise<unknown> =>
+  until('the node waits', () => JSON.stringify(node.explain()).includes('may have been acknowledged'));
+
 async function pushAndCancel(client: Client): Promise<void> {
   const id = await client.queue('q').push('cancelled');
   await client.queue('q').push('kept');
@@ -118,9 +121,7 @@ await t.test('a recovery that has dropped nothing lets no node drop a command la
   const old = await killedAfter(t, fillStock, (client) => client.map('stock').put(itemOf(150), 'sold'));
   t.match(await recover(old, '--force', '--reuse-ids'), { code: 0 });
   wipe(`${old}.new/pages`, `${itemOf(150)}!`, 12_000);
-  await withNode(`${old}.new`, (_, node) =>
-    until('the node waits', () => JSON.stringify(node.explain()).includes('may have been acknowledged')),
-  );
+  await withNode(`${old}.new`, (_, node) => waitsForOperator(node));
 });
 
 await t.test('a finished job whose body is damaged costs no command', async (t) => {
@@ -201,8 +202,12 @@ for (const isGiven of [true, false])
       code: 0,
       stdout: isGiven ? 'In all, 2 commands' : /NOT LISTED.*--machine/,
     });
+    if (!isGiven) {
+      await withNode(`${old}.new`, (_, node) => waitsForOperator(node), shop());
+      t.match(await recover(`${old}.new`, '--machine', file), { code: 0, stdout: 'In all, 2 commands' });
+    }
     await withNode(
-      `${old}.new`,
+      isGiven ? `${old}.new` : `${old}.new.new`,
       async (client) => t.equal(await client.send(['get', itemOf(0)]), 'sold'),
       shop(),
     );

@@ -9,6 +9,7 @@ import { pageFilesOf } from '../../sim/support/paged-cluster.ts';
 import { unpackLosses } from '../../node/support/old-losses.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
 import { CommandHost } from '../support/run-command.ts';
 
 const JOB = Buffer.alloc(3000, 'job');
@@ -99,10 +100,22 @@ await t.test('of a member that was held up by damage of its own', async (t) => {
   writeFileSync(`${dir}/last`, behind.storage.disk.content(adviceOf(behind)!.split(' ')[0]!));
   const backup = await cluster.one(cluster.leader.raft!.backup());
   writeFileSync(`${dir}/live`, Buffer.concat(await cluster.one(all(backup))));
-  const startFrom = async (file: string) => {
-    const [peer, dataDir] = [`127.0.0.1:${(await freePorts(1))[0]!}`, `${file}-data`];
-    await host.run(['restore', file, '--cluster', peer, '--data', dataDir, '--id', '1']);
-    const node = await RaftNode.start({ id: 1, cluster: [peer], dataDir });
+  const startFrom = async (file: string, needsGap = false) => {
+    const peer = `127.0.0.1:${(await freePorts(1))[0]!}`;
+    const into = (dataDir: string): string[] => ['--cluster', peer, '--data', dataDir, '--id', '1'];
+    const start = (dataDir: string): Promise<RaftNode> =>
+      RaftNode.start({ id: 1, cluster: [peer], electionTimeoutMs: 200, dataDir });
+    await host.run(['restore', file, ...into(`${file}-data`)]);
+    let node = await start(`${file}-data`);
+    if (needsGap) {
+      const waits = (): boolean => JSON.stringify(node.explain()).includes('may have been acknowledged');
+      await until('the node waits', waits).finally(() => node.close());
+      t.match(await host.run(['recover', `${file}-data`, ...into(`${file}-recovered`), '--yes']), {
+        code: 0,
+        stdout: /DROPPED: entry [^]*In all, 1 command /,
+      });
+      node = await start(`${file}-recovered`);
+    }
     const server = await startServer({ node, listen: { port: 0 } });
     t.teardown(() => server.close().then(() => node.close()));
     return (...args: string[]) => host.run([...args, '--addr', server.address]);
@@ -110,7 +123,7 @@ await t.test('of a member that was held up by damage of its own', async (t) => {
 
   const live = await startFrom(`${dir}/live`);
   t.match(await live('restore', `${dir}/last`, '--lost'), { stderr: /new cluster.*cordwood backup FILE/ });
-  const spare = await startFrom(`${dir}/last`);
+  const spare = await startFrom(`${dir}/last`, true);
   t.match(await spare('backup', `${dir}/replayed`), { code: 0 });
   t.match(await live('restore', `${dir}/replayed`, '--lost'), { code: 0, stdout: 'exactly' });
   t.match(await live('map', 'get', 'v', keyOf(7)), { stdout: VALUE });

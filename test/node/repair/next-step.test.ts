@@ -59,9 +59,8 @@ t.test('the steps for all combinations of facts', async (t) => {
 
 t.test('one member that may have answered a command prevents its refusal', async (t) => {
   const [unanswered, ofJob] = [{ unansweredThrough: 9 }, { canSkip: true }];
-  t.equal(verdictOf([unanswered, unanswered], false), 'refuse');
-  t.equal(verdictOf([unanswered, {}], false), 'wait');
-  t.equal(verdictOf([unanswered, ofJob], false), 'wait');
-  t.equal(verdictOf([{ ...unanswered, ...ofJob }, ofJob], true), 'skip lost values');
-  t.equal(verdictOf([{}, {}], true), 'refuse', 'unless an operator has given it up');
+  t.equal(verdictOf([unanswered, unanswered]), 'refuse');
+  t.equal(verdictOf([unanswered, {}]), 'wait');
+  t.equal(verdictOf([unanswered, ofJob]), 'wait');
+  t.equal(verdictOf([{ ...unanswered, ...ofJob }, ofJob]), 'skip lost values');
 });

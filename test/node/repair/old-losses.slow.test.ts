@@ -1,7 +1,9 @@
 // What version 0.3.0 has stored after a loss still opens.
 import t from 'tap';
 import { Client, RaftNode } from '../../../lib/index.ts';
+import { CommandHost } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
 import { itemOf } from '../support/damaged-directory.ts';
 import { unpackLosses } from '../support/old-losses.ts';
 
@@ -39,7 +41,24 @@ opens('without-values', async (client, t) => t.strictSame(await jobsOf(client), 
 opens('recovered-entries', async (client, t) =>
   t.strictSame(await jobsOf(client), ['early', 'cancelled', 'next']),
 );
-opens('recovered-pages', async (client, t) => {
+
+t.test('a command that 0.3.0 has left to the nodes to drop waits until recover lists it', async (t) => {
+  const [old, address] = [`${dir}/recovered-pages`, '127.0.0.1:1'];
+  const node = await RaftNode.start({
+    id: 1,
+    cluster: [address],
+    peerListen: '127.0.0.1:0',
+    electionTimeoutMs: 200,
+    dataDir: old,
+  });
+  const waits = (): boolean => JSON.stringify(node.explain()).includes('may have been acknowledged');
+  await until('the node waits', waits).finally(() => node.close());
+  const host = new CommandHost();
+  t.teardown(() => host.close());
+  const flags = ['--cluster', address, '--id', '1', '--data', `${dir}/recovered-again`, '--yes'];
+  t.match(await host.run(['recover', old, ...flags]), { code: 0, stdout: /DROPPED: entry .*undone/ });
+});
+opens('recovered-again', async (client, t) => {
   await t.rejects(client.map('stock').get(itemOf(150)), { code: 'DATA_LOST' });
   t.match(await client.map('stock').get(itemOf(0)), itemOf(0));
 });

@@ -1,9 +1,11 @@
 // Missing page files cost what they held, and no more.
+import { basename, dirname } from 'node:path/posix';
 import t from 'tap';
 import { replaceSmallFile, withFile } from '../../../lib/log/disk/disk.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { pageFilesOf, valueOf } from '../support/paged-cluster.ts';
+import { isLeafOf, recordsOf } from '../support/rot.ts';
 
 const COUNT = 150;
 const partOf = (n: number): Buffer => valueOf(n).subarray(0, 2000);
@@ -139,6 +141,45 @@ t.test(
     t.strictSame(await cluster.unread(COUNT), []);
   },
 );
+
+for (const [outcome, isWritten] of [
+  ['put back', true],
+  ['given up', false],
+] as const)
+  t.test(
+    `a cut file with the last copy of a value is ${outcome}; its page is written: ${isWritten}`,
+    async (t) => {
+      const cluster = await filled(new DamagedCluster(3));
+      const { client, nodes, simulation } = cluster;
+      const [node, ...others] = nodes as [SimNode, ...SimNode[]];
+      const { disk } = node.storage;
+      const [path, offset] = recordsOf(node, (place) => isLeafOf(place, 0, `v\0${keyOf(7)}`))[0]!;
+      const whole = Uint8Array.from(disk.content(path));
+      const put = (name: string, content: Uint8Array): void => {
+        node.crash(false);
+        replaceSmallFile(disk, dirname(name), basename(name), content);
+      };
+      node.storage.tainted = true;
+      put(path, whole.slice(0, offset));
+      for (const other of others) crashAndRot(other, partOf(7));
+      await start(cluster);
+      await simulation.run(4000);
+      t.match(said(node), /cut short.*last copy.*pages-gone/);
+      // The member cannot run this, and must not take the leader's snapshot in place of its own state.
+      if (isWritten) await cluster.one(client.map('v').put(keyOf(8), valueOf(8)));
+      if (isWritten)
+        await simulation.until('the wait', () => said(node).includes('does not catch up'), 10_000);
+      t.strictSame(await cluster.unread(COUNT), [7], 'the other keys of the page are served');
+      if (outcome === 'put back') put(path, whole);
+      else put('data/pages-gone', new Uint8Array(0));
+      node.start();
+      await simulation.run(4000);
+      t.notMatch(said(node), 'cut short');
+      t.strictSame(await cluster.unread(COUNT), outcome === 'put back' ? [] : [7]);
+      if (outcome === 'given up') await cluster.one(client.map('v').delete(keyOf(7)));
+      await cluster.healed();
+    },
+  );
 
 t.test('a full list has all pages that commands have needed, also after a rewind', async (t) => {
   const cluster = await filled(new DamagedCluster(1));

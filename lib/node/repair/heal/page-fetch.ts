@@ -1,11 +1,11 @@
 import type { RepairAnswer } from '../../../../protocol/peer/peer-repair.ts';
 import type { BadPage } from '../../../bytes/paging/bad-pages.ts';
-import { RECORD_HEADER_BYTES } from '../../../bytes/paging/page-record.ts';
 import type { Place } from '../../../bytes/paging/pool-content.ts';
 import type { Index, NodeId } from '../../../core/types.ts';
 import { LOSS } from '../../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../../machine/engine-levels.ts';
 import type { CommonDeps } from '../../common-deps.ts';
+import { GIVE_UP_ALL, isCutShort, isGivenUp } from '../../snapshots/absent-files.ts';
 import { LossReports } from '../loss/loss-reports.ts';
 import { MAX_CONTENT_BYTES, PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
@@ -27,6 +27,8 @@ const MAX_REMEMBERED_BYTES = 32 << 20;
 /** With more jobs than a batch, looking at all of them takes at most a third of the time. */
 const BATCH_JOBS = 512;
 const LOOK_FACTOR = 3;
+
+const HAS_LAST_COPY = `The other nodes lack a value there, so that file may have its last copy. ${GIVE_UP_ALL}`;
 
 export interface PageFetchDeps extends PageQuestionsDeps, Pick<CommonDeps, 'liveness' | 'state'> {
   readonly applier: { readonly applied: Index };
@@ -64,6 +66,8 @@ export class PageFetch {
   needsTransfer = false;
   /** Whether peers may have much more than they have supplied. */
   peersMayHelp = false;
+  /** Whether a page has been given up since the state was last whole. Unlike its outcome, this outlasts a rewind. */
+  hasFailed = false;
   readonly #deps: PageFetchDeps;
   readonly #questions: PageQuestions;
   readonly #unchanged: Pick<UnchangedSlabs, 'exclude' | 'until'>;
@@ -213,6 +217,7 @@ export class PageFetch {
   turn(now: number, last: Index | null, frozen: BadPage | null, looksAtAll: boolean): void {
     const { options, state } = this.#deps;
     const { bad } = state.pager;
+    this.hasFailed &&= !bad.isEmpty;
     if (this.#search !== null) this.#stepSearch(this.#search);
     if (now < this.dueMs && this.#seen === bad.changes) return;
     const { peers } = this.#questions;
@@ -497,16 +502,15 @@ export class PageFetch {
    */
   #skipValue(job: PageJob, now: number): boolean {
     const { options, state } = this.#deps;
-    const { bytes, file, isCorrupt, position } = job.page;
+    const { file, isCorrupt } = job.page;
     // Earlier releases cannot read a snapshot with such a value.
     if (job.stub === null || !file.isRestored || state.engineLevel < LAST_COPY_LEVEL) return false;
     if (this.#questions.peers.some((peer) => job.denials.get(peer) !== 'lacks')) return false;
     // A peer has the value again once its file is back.
     if (job.awaited.length > 0) return false;
-    const record = { file: file.number, position, length: RECORD_HEADER_BYTES + bytes };
-    // A missing file may have been moved by mistake. An operator gives it up with an empty one.
-    if (!isCorrupt && state.pager.files!.device.absenceOf(record) !== 'cut') return false;
-    // The peers may be about to repair that value, and a short file does not count as lost yet.
+    // A file that is missing or cut short may come back, however long that takes.
+    if (!isCorrupt && !isGivenUp(state.pager.files!, file)) return false;
+    // The peers may be about to repair that value, and an empty file may be a copy that has just begun.
     if (this.#ageOf(job.page) < PATIENCE) job.roundMs = now + options.electionTimeoutMs;
     else job.skipValue();
     return true;
@@ -515,13 +519,18 @@ export class PageFetch {
   #giveUp(job: PageJob, silent: readonly NodeId[], now: number): void {
     const { page, isHidden } = job;
     job.isMoving = false;
+    this.hasFailed = true;
     const { electionTimeoutMs } = this.#deps.options;
     // Whoever is told that a value is lost will overwrite it.
     const mayPass = !page.isCorrupt && this.#ageOf(page) < PATIENCE;
     if (mayPass) job.roundMs = now + (PATIENCE - this.#ageOf(page)) * electionTimeoutMs + 1;
     const awaitsTransfer = isHidden ? this.needsTransfer : job.wasTold('unable');
-    const isLost = !awaitsTransfer && (isHidden || silent.length === 0 || job.wasTold('lacks'));
-    const others = mayPass ? null : this.#questions.describe(job, silent, isLost);
+    // The peers may have all other keys of the page, so calls must go to them rather than fail here.
+    const awaitsFile = job.stub !== null && isCutShort(this.#deps.state.pager.files!, page);
+    const isLost =
+      !awaitsTransfer && !awaitsFile && (isHidden || silent.length === 0 || job.wasTold('lacks'));
+    const cause = awaitsFile ? HAS_LAST_COPY : this.#questions.describe(job, silent, isLost);
+    const others = mayPass ? null : cause;
     page.missing = { text: this.#reports.note(job, others), isLost: isLost && !mayPass };
   }
 }

@@ -1,6 +1,7 @@
 import { CordwoodError, messageOf } from '../../../../protocol/errors.ts';
 import { hasDamagedLog } from '../../../core/quarantine.ts';
 import type { EntryId, Index } from '../../../core/types.ts';
+import { PAGE_DIRECTORY } from '../../../log/directory-layout.ts';
 import type { SavedStates } from '../../../log/directory/saved-states.ts';
 import { attempt } from '../../../log/disk/disk-error.ts';
 import { fullMark } from '../../../log/disk/disk.ts';
@@ -8,7 +9,7 @@ import { pageBytesOf } from '../../../log/pages/named-pages.ts';
 import type { LogTail } from '../../../log/snapshots/backup-file.ts';
 import { type Finding, problem, warning } from '../../../util/finding.ts';
 import type { CommonDeps } from '../../common-deps.ts';
-import { AbsentFiles, cannotOpen, GIVE_UP_ALL } from '../../snapshots/absent-files.ts';
+import { ABSENCES, AbsentFiles, cannotOpen, GIVE_UP_ALL, isCutShort } from '../../snapshots/absent-files.ts';
 import type { DamagedOffer } from '../../snapshots/snapshot-receiver.ts';
 
 /** In election timeouts: the pause after a failure. Each attempt reads all data. */
@@ -118,19 +119,30 @@ export class LastCopy {
       : saved;
   }
 
-  /** What a file holds that cannot be opened cannot be saved, and is of no use once the rest of the state has gone. */
+  /** What is in a file that is absent or cut short cannot be saved, and is of no use once the rest of the state has gone. */
   #awaitsFile(): boolean {
     const { options } = this.#deps;
     const nowMs = options.runtime.now();
     const file = this.#absent.find();
     if (file === 'unknown') return true;
-    if (file !== 'none') {
-      const text = `this node may have the last copy of damaged data, and does not catch up while it ${cannotOpen(file)}. ${GIVE_UP_ALL}`;
+    const obstacle = file === 'none' ? this.#cutFile() : `it ${cannotOpen(file)}`;
+    if (obstacle !== null) {
+      const text = `this node may have the last copy of damaged data, and does not catch up while ${obstacle}. ${GIVE_UP_ALL}`;
       if (text !== this.#awaited.text) options.logger.error({ code: 'LAST_COPY' }, text);
       // Once it is back, its pages need time to be read again. The node may then do without the snapshot.
       this.#awaited = { text, untilMs: nowMs + 2 * RETRY * options.electionTimeoutMs };
     }
     return nowMs < this.#awaited.untilMs;
+  }
+
+  /** Names a file that is cut short, if this node needs what was behind its end. */
+  #cutFile(): string | null {
+    const { bad, files } = this.#deps.state.pager;
+    const cut = [...bad.all()].filter(({ absence }) => absence === 'cut');
+    const page = [...new Map(cut.map((one) => [one.file, one])).values()].find((one) =>
+      isCutShort(files!, one),
+    );
+    return page === undefined ? null : `${PAGE_DIRECTORY}/${page.file.number}.pages ${ABSENCES.cut}`;
   }
 
   /** Any empty file will do: the cluster may have moved on since the node has named one. */

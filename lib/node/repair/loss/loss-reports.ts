@@ -2,6 +2,7 @@ import type { BadPage } from '../../../bytes/paging/bad-pages.ts';
 import { PAGE_DIRECTORY } from '../../../log/directory-layout.ts';
 import { wordsFor } from '../../../machine/paged-parts.ts';
 import { type Finding, problem, warning } from '../../../util/finding.ts';
+import { counted } from '../../../util/text.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import { ABSENCES } from '../../snapshots/absent-files.ts';
 import type { PageJob } from '../heal/page-job.ts';
@@ -65,10 +66,19 @@ function causeOf({ absence, file, isCorrupt, position }: BadPage, name: string):
     : `${name} ${ABSENCES[absence]}`;
 }
 
-/** Returns what `explain` says about bad pages, and about the timers that wait for them. */
-export function damageFindings(state: CommonDeps['state'], isHidden: (page: BadPage) => boolean): Finding[] {
+/** See `PageFetch`. */
+interface Outcomes {
+  readonly hasFailed: boolean;
+  isHidden(page: BadPage): boolean;
+}
+
+/**
+ * Returns what `explain` says about bad pages, and about the timers that wait for them. Damage is a warning until a repair has
+ * failed. From then on it is a problem, because calls fail although the data may not count as lost yet.
+ */
+export function damageFindings(state: CommonDeps['state'], fetch: Outcomes): Finding[] {
   // A hidden page is part of the loss above it, or is left over from a page that has been repaired.
-  const pages = [...state.pager.bad.all()].filter((page) => page.missing === null || !isHidden(page));
+  const pages = [...state.pager.bad.all()].filter((page) => page.missing === null || !fetch.isHidden(page));
   const missing = pages.flatMap((page) => page.missing ?? []);
   const firstLost = missing.findIndex(({ isLost }) => isLost);
   const findings = missing
@@ -76,7 +86,7 @@ export function damageFindings(state: CommonDeps['state'], isHidden: (page: BadP
     .map(({ text, isLost }, i) =>
       isLost
         ? problem('disk', 'DATA_LOST', i === firstLost ? text + RESTORE_FIRST : text)
-        : warning('disk', 'PAGES_DAMAGED', text),
+        : problem('disk', 'PAGES_DAMAGED', text),
     );
   if (missing.length > MAX_FINDINGS)
     findings.push(
@@ -86,13 +96,12 @@ export function damageFindings(state: CommonDeps['state'], isHidden: (page: BadP
         `${missing.length - MAX_FINDINGS} more pages cannot be read; the log names each${state.pager.bad.isFull ? '. Further ones are not listed' : ''}`,
       ),
     );
+  const unread = `${counted(pages.length - missing.length, 'page')} cannot be read`;
   if (pages.length > missing.length)
     findings.push(
-      warning(
-        'disk',
-        'PAGES_DAMAGED',
-        `${pages.length - missing.length} pages cannot be read, and are being repaired`,
-      ),
+      fetch.hasFailed && missing.length === 0
+        ? problem('disk', 'PAGES_DAMAGED', `${unread}. The last repair has failed, and is tried again`)
+        : warning('disk', 'PAGES_DAMAGED', `${unread}, and a repair is under way`),
     );
   const paused = state.timerPauses.owners.slice(0, MAX_FINDINGS).join(', ');
   if (paused !== '') {

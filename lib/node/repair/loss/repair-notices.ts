@@ -28,8 +28,8 @@ export type RepairNoticesDeps = Pick<
   readonly lostCommands: Pick<LostCommands, 'repeatsOf'>;
 };
 
-/** What a node says of itself. `isGivenUp` is not sent: see `InheritedLog`. */
-export type OwnNotice = Omit<RepairNotice, 'refused'> & { readonly isGivenUp?: boolean };
+/** What a node says of itself. */
+export type OwnNotice = Omit<RepairNotice, 'refused'>;
 
 export const NOT_BLOCKED: OwnNotice = { index: 0, lostAt: null };
 
@@ -115,7 +115,7 @@ export class RepairNotices {
     const notices = this.#noticesOfEntry;
     if (notices.some((notice) => notice?.awaitsOperator === true)) return 'wait';
     const lost = notices.flatMap((notice) => (notice === null || notice.lostAt === null ? [] : notice));
-    return lost.length < notices.length ? null : verdictOf(lost, this.#own.isGivenUp === true);
+    return lost.length < notices.length ? null : verdictOf(lost);
   }
 
   /** Whether the members have agreed on a way past this command. */
@@ -246,8 +246,7 @@ export class RepairNotices {
 
   #send(peers: readonly NodeId[], refused = this.refused): void {
     const { registry, transport } = this.#deps;
-    const { isGivenUp: _, ...own } = this.#own;
-    const frame = encodeRepairNotice({ ...own, refused });
+    const frame = encodeRepairNotice({ ...this.#own, refused });
     for (const peer of peers)
       if (registry.supports(peer, PeerFeature.repair)) transport.send(peer, Lane.data, [frame]);
     transport.flush();

@@ -4,13 +4,10 @@ export type Verdict = 'refuse' | 'skip lost values' | 'wait';
 
 /**
  * Decides about a command in the log whose data no member can read, from what each of `members` knows. It is refused only if
- * none can have answered it, or if an operator has given it up (`InheritedLog`). Skipping the body of a job changes no result.
+ * none can have answered it. Skipping the body of a job changes no result.
  */
-export function verdictOf(
-  members: readonly Pick<RepairNotice, 'canSkip' | 'unansweredThrough'>[],
-  isGivenUp: boolean,
-): Verdict {
+export function verdictOf(members: readonly Pick<RepairNotice, 'canSkip' | 'unansweredThrough'>[]): Verdict {
   if (members.every(({ unansweredThrough = 0 }) => unansweredThrough > 0)) return 'refuse';
   if (members.every(({ canSkip }) => canSkip === true)) return 'skip lost values';
-  return isGivenUp ? 'refuse' : 'wait';
+  return 'wait';
 }
