@@ -1,11 +1,14 @@
 import { isUtf8 } from 'node:buffer';
 import { inspect } from 'node:util';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import { encodeCommands } from '../../protocol/peer/peer-repair.ts';
+import { OPERATIONS } from '../built-in/tables.ts';
 import { isoTime, printLine } from '../command-line/print.ts';
 import type { Amendment } from '../core/types.ts';
 import { attempt } from '../log/disk/disk-error.ts';
 import { counted, oneLine } from '../util/text.ts';
+import { commandOf, elementsOf, opIn } from './logged-commands.ts';
 import type { DroppedCommand, Trial } from './trial-replay.ts';
 
 const MAX_SHOWN = 100;
@@ -36,9 +39,9 @@ export function showObstacle({ mayWait, obstacle }: Trial, print: (line: string)
   print(`NOT LISTED: the log cannot be replayed here: ${oneLine(obstacle)}. If you go on, ${effect}.`);
 }
 
-export function showDropped({ dropped, firstLoss }: Trial): void {
+export function showDropped({ dropped, firstLoss, isBuiltIn }: Trial): void {
   for (const command of dropped.slice(0, MAX_SHOWN))
-    printLine(oneLine(describe(command).slice(0, MAX_LINE_CHARS)));
+    printLine(oneLine(describe(command, isBuiltIn).slice(0, MAX_LINE_CHARS)));
   if (dropped.length > 0)
     printLine(
       `In all, ${counted(dropped.length, 'command')} will have no effect, not even on undamaged keys. DROPPED ones need lost data. One that FAILS ` +
@@ -51,8 +54,10 @@ export function showDropped({ dropped, firstLoss }: Trial): void {
 }
 
 /** Returns the content of the file `undone-*.txt`. */
-export function listOf(dropped: readonly DroppedCommand[]): string {
-  return dropped.map((command) => `${describe(command)}\nIn base64: ${asJson(command).base64}\n`).join('\n');
+export function listOf({ dropped, isBuiltIn }: Trial): string {
+  return dropped
+    .map((command) => `${describe(command, isBuiltIn)}\nIn base64: ${asJson(command).base64}\n`)
+    .join('\n');
 }
 
 export function asJson({
@@ -62,12 +67,31 @@ export function asJson({
   return { ...command, base64: Buffer.from(bytes).toString('base64') };
 }
 
-function describe({ bytes, index, timeMs, why }: DroppedCommand): string {
-  const what =
-    why === 'timers'
-      ? 'timers that need lost data'
-      : inspect(readable(bytes, 0), { depth: null, breakLength: Infinity, compact: true });
+function describe({ bytes, index, timeMs, why }: DroppedCommand, isBuiltIn = false): string {
+  const inWords = isBuiltIn ? describeBuiltIn : show;
+  const what = why === 'timers' ? 'timers that need lost data' : inWords(bytes);
   return `${LABELS[why]}: entry ${index}, ${isoTime(timeMs)}: ${what}`;
+}
+
+/** The changes of a transaction come first, because a long line is cut. */
+function describeBuiltIn(bytes: Uint8Array): string {
+  const { changes, conditions, namespace } = commandOf(bytes);
+  const where = namespace === DEFAULT_NAMESPACE ? '' : `in the namespace "${namespace}": `;
+  const what = changes.map(describeOperation).join('; ');
+  if (conditions === null) return where + what;
+  const checks = conditions.length === 0 ? '' : `; if ${conditions.map(describeOperation).join('; ')}`;
+  return `${where}transaction: ${what}${checks}`;
+}
+
+function describeOperation(bytes: Uint8Array): string {
+  const number = opIn(bytes);
+  const known = OPERATIONS.find(({ op }) => op === number);
+  if (known === undefined) return show(bytes);
+  return `${known.audit}(${elementsOf(bytes).slice(1).map(show).join(', ')})`;
+}
+
+function show(value: unknown): string {
+  return inspect(readable(value, 0), { depth: null, breakLength: Infinity, compact: true });
 }
 
 /** Commands have keys, and other commands, as bytes. */

@@ -204,7 +204,7 @@ async function carryOut(
     write(directory, whose) {
       const identity = writeNewDirectory(disk, directory, whose, beginning);
       if (trial.dropped.length > 0)
-        new SavedStates(disk, directory).writeUndone(trial.firstLoss, listOf(trial.dropped));
+        new SavedStates(disk, directory).writeUndone(trial.firstLoss, listOf(trial));
       return identity;
     },
   });

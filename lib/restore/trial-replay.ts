@@ -20,6 +20,7 @@ import { amendmentsIn, refusedBy } from '../node/repair/loss/amendments.ts';
 import { positionOf } from '../node/repair/loss/answered-commands.ts';
 import { forecast } from '../node/repair/loss/forecast.ts';
 import { processLimitBytes } from '../node/shortage/memory-limits.ts';
+import { SERVER_MACHINE } from '../util/default-machine.ts';
 import { standInsFor } from './lost-entries.ts';
 import { placesIn, withSnapshot } from './lost-pages.ts';
 
@@ -46,6 +47,8 @@ export interface Trial {
   /** The entry at which the directory's own node would wait for an operator; `Infinity` if there is none. */
   readonly blockedAt: Index;
   readonly dropped: readonly DroppedCommand[];
+  /** Whether the numbers in these commands are those of the built-in operations. */
+  readonly isBuiltIn?: boolean;
   /** Why the log could not be replayed, so that these lists are empty; null if it was. */
   readonly obstacle: string | null;
   /** Whether the log may have commands that need lost pages, which that obstacle has hidden. The new nodes would wait at them. */
@@ -147,7 +150,15 @@ class Replay {
     const refused = [...this.#refused].flatMap(([index, offsets]) =>
       offsets.map((offset) => ({ index, offset })),
     );
-    return { refused, firstLoss: this.#firstLoss, blockedAt: this.#blockedAt, dropped, obstacle: null };
+    const isBuiltIn = state.machine.name === SERVER_MACHINE;
+    return {
+      refused,
+      firstLoss: this.#firstLoss,
+      blockedAt: this.#blockedAt,
+      dropped,
+      isBuiltIn,
+      obstacle: null,
+    };
   }
 
   #listOf(index: Index): LoggedCommand[] {

@@ -214,10 +214,21 @@ function inspectFiles(
  * @throws CordwoodError `BAD_OPTION`
  */
 export function refuseOtherDirectory(disk: Disk, path: string): void {
-  if (disk.exists(`${path}/${IDENTITY_FILE}`) || disk.exists(`${path}/${LOG_DIRECTORY}`)) return;
+  const isOfNode = (at: string): boolean =>
+    disk.exists(`${at}/${IDENTITY_FILE}`) || disk.exists(`${at}/${LOG_DIRECTORY}`);
+  if (isOfNode(path)) return;
+  // The `dataDir` of replicas has a numbered directory for each.
+  const inside = attempt(() =>
+    disk
+      .readdir(path)
+      .filter((name) => /^\d+$/.test(name))
+      .map((name) => `${path}/${name}`)
+      .filter(isOfNode),
+  );
+  const hint = inside?.length ? `. Those of its nodes are ${inside.sort().join(' ')}` : '';
   throw new CordwoodError(
     'BAD_OPTION',
-    `${path} is not a data directory: it contains neither an identity file nor a log`,
+    `${path} is not a data directory: it contains neither an identity file nor a log${hint}`,
   );
 }
 

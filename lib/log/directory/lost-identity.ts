@@ -6,7 +6,8 @@ import { ownerOfSegments } from '../segments/segment-reader.ts';
 import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity } from './identity.ts';
 import type { DirectoryReport } from './inspect-directory.ts';
 
-const UNKNOWN = 'unknown';
+/** Stands for a cluster or an incarnation that no file names any more. */
+export const UNKNOWN = 'unknown';
 
 /** Reads the identity of a directory, from its parity if the file is missing. Returns null if neither has it. */
 export function storedIdentity(disk: Disk, path: string): Identity | null {

@@ -1,4 +1,5 @@
 import { REPAIRABLE } from '../../log/directory/inspect-directory.ts';
+import { UNKNOWN } from '../../log/directory/lost-identity.ts';
 import { pageFileNumber } from '../../log/pages/page-directory.ts';
 import { canElect, canWrite, isVoter, memberIds } from '../../core/quorum.ts';
 import type { Config, NodeId, Term } from '../../core/types.ts';
@@ -144,6 +145,7 @@ function configOf({ config, identity }: SalvagedLog): Config {
  */
 function isReplaced({ identity }: SalvagedLog, byLog: readonly SalvagedLog[]): boolean {
   const { nodeId, incarnation } = identity;
+  if (incarnation === UNKNOWN) return false;
   const settled = byLog
     .flatMap((one) => configOf(one).members)
     .find((member) => member.id === nodeId && member.incarnation !== undefined);

@@ -102,7 +102,8 @@ await t.test('commands that need a lost page are listed, and all others are kept
   const before = contentOf(old);
   t.match(await recover(old, '--dry-run'), {
     code: 0,
-    stdout: /DROPPED: entry .*sold.*\nFAILS: [^]*In all, 2,?502 commands/,
+    stdout:
+      /DROPPED: entry .*: transaction: \w+\.put\('stock', .*'sold'.*; \w+\.push\('q', 'parcel'.*\nFAILS: .*\.cancel\([^]*In all, 2,?502 commands/,
   });
   t.notOk(fs.existsSync(`${old}.new`));
   t.match(JSON.parse((await recover(old, '--json')).stdout), { droppedCommands: { length: 2502 } });

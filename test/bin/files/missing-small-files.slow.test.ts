@@ -26,6 +26,10 @@ t.test('recover saves a whole log, whichever small file is missing beside it', a
     await until('the snapshot', () => node.status().snapshotIndex > 0);
     await client.counter('c').add(2);
   });
+  fs.cpSync(`${dir}/whole`, `${dir}/replicas/1`, { recursive: true });
+  t.match(await run(['recover', `${dir}/replicas`, '--dry-run']), {
+    stderr: `its nodes are ${dir}/replicas/1`,
+  });
   for (const [i, missing] of [/\/identity$/, /\/(identity|vote|.*\.parity)$/].entries()) {
     const [old, made] = [`${dir}/old${i}`, `${dir}/new${i}`];
     fs.cpSync(`${dir}/whole`, old, { recursive: true, filter: (file) => !missing.test(file) });

@@ -1,7 +1,9 @@
 // What the generated test does not ask of a member that has lost files.
 import t from 'tap';
 import { Random } from '../../../lib/core/random.ts';
+import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
+import { planRecovery } from '../../../lib/node/members/recovery-plan.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { ShopCluster } from './mishap-run.ts';
 import { Mishap } from './mishap.ts';
@@ -89,3 +91,15 @@ t.test(
     t.strictSame([await read(node), node.raft!.explain().healthy], [1, true]);
   },
 );
+
+t.test('recover takes no directory for a replacement because all have lost their identities', async (t) => {
+  const cluster = new ShopCluster(1, 3, undefined);
+  await cluster.day(new Random(1));
+  await cluster.stop(true);
+  const logs = cluster.simulation.nodes.map(({ storage: { disk } }) => {
+    for (const path of disk.files()) if (path.startsWith('data/identity')) disk.unlink(path);
+    return new SalvagedLog(disk, 'data');
+  });
+  const { lost, replaced } = planRecovery(logs);
+  t.strictSame([lost, replaced], [[], []]);
+});
