@@ -290,6 +290,8 @@ export interface Recovery {
   readonly doubtfulPages?: readonly number[];
   /** @internal Set if the damage shows that the node once had a newer state, which may need the present page files. */
   readonly isOutdated?: boolean;
+  /** Set if another file shows that the node has been in a later term than `hardState` has. */
+  readonly reachedTerm?: number;
   /** @internal The page files up to this number are missing and no longer needed. They may come back, so no new file takes their names. */
   readonly lastMissingPage?: number;
   /** @internal */

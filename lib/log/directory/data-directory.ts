@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
-import { readFile } from 'node:fs/promises';
+import { readFile, stat } from 'node:fs/promises';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
@@ -76,6 +76,7 @@ export class DataDirectory {
   /** Called when a file is added to those. */
   onParityFault: (file: string, fault: string) => void = () => undefined;
   readonly #lock: DirectoryLock;
+  readonly #inode: string | null;
   #nextCheck: NodeJS.Timeout | undefined;
   #lockCheck: Promise<CordwoodError | null> | null = null;
   #checks = 0;
@@ -97,11 +98,17 @@ export class DataDirectory {
         checkIdentity(identity, options, directory),
       );
       disk.faults = null;
-      return new DataDirectory(directory, files, isNew, lock);
+      return new DataDirectory(directory, files, isNew, lock, await inodeAt(directory).catch(() => null));
     });
   }
 
-  private constructor(directory: string, files: SmallFiles, isNew: boolean, lock: DirectoryLock) {
+  private constructor(
+    directory: string,
+    files: SmallFiles,
+    isNew: boolean,
+    lock: DirectoryLock,
+    inode: string | null,
+  ) {
     this.files = files;
     this.peers = files.peers;
     this.path = directory;
@@ -109,6 +116,7 @@ export class DataDirectory {
     this.isNew = isNew;
     this.lockRemark = lock.remark;
     this.#lock = lock;
+    this.#inode = inode;
   }
 
   get identity(): Identity {
@@ -205,7 +213,7 @@ export class DataDirectory {
   async #checkLock(): Promise<CordwoodError | null> {
     try {
       if (this.#isClosed || (await this.#lock.isVisible())) return null;
-      if ((await incarnationAt(this.path)) !== this.identity.incarnation) {
+      if (!(await this.#isInPlace())) {
         const message = `${this.path} was moved, removed or replaced while its node ran; start the node where its data is`;
         return new CordwoodError('LOG_FAILED', message);
       }
@@ -214,6 +222,16 @@ export class DataDirectory {
     } catch (error) {
       return CordwoodError.is(error) && error.code === 'DIRECTORY_LOCKED' ? error : null;
     }
+  }
+
+  /**
+   * Whether the path still leads to this node's directory. One that has only been emptied, as by `rm -r dir/*`, is the same
+   * directory, and the node fills it again. An empty one that was created or mounted in its place is not: the data is elsewhere.
+   */
+  async #isInPlace(): Promise<boolean> {
+    const incarnation = await incarnationAt(this.path);
+    if (incarnation !== null) return incarnation === this.identity.incarnation;
+    return this.#inode !== null && (await inodeAt(this.path)) === this.#inode;
   }
 }
 
@@ -231,6 +249,17 @@ async function withLock<T>(
   } catch (error) {
     await lock?.release();
     throw unusable(error, directory);
+  }
+}
+
+/** Returns the device and inode of a directory; null if it is missing, or its file system has no such numbers. */
+async function inodeAt(path: string): Promise<string | null> {
+  try {
+    const { dev, ino } = await stat(path, { bigint: true });
+    return ino === 0n ? null : `${dev}:${ino}`;
+  } catch (error) {
+    if (diskErrorCode(error) === 'ENOENT') return null;
+    throw error;
   }
 }
 

@@ -59,6 +59,17 @@ export function isOutOfReach(error: unknown): boolean {
   return code === 'ENOENT' || code === 'EACCES';
 }
 
+/** Calls `action`. Returns false if it has failed because a file or its directory has been deleted. */
+export function unlessDeleted(action: () => void): boolean {
+  try {
+    action();
+    return true;
+  } catch (error) {
+    if (diskErrorCode(error) !== 'ENOENT') throw error;
+    return false;
+  }
+}
+
 /** Like `isOutOfFiles`, for an error of a thread or of its start, which has the system's code only in its message. */
 export function lackedDescriptors(error: unknown): boolean {
   return /\bE[MN]FILE\b/.test(messageOf(error));

@@ -31,7 +31,7 @@ import {
   snapshotDamage,
 } from '../snapshots/remote-snapshots.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
-import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { PAGE_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 /** Work that can be scheduled: a step of the log, a call on snapshots, or the delivery of an answer. */
 export type DirectStep = LogStep | 'snapshot' | 'deliver';
@@ -176,6 +176,7 @@ export class DirectLogStore implements LogStore {
           this.#scheduler.repair(() => this.#fileCheck.run({ ...needed, committedIndex }), answer),
         ),
       allPages,
+      async () => this.#options.disk.readdir(`${this.#options.path}/${PAGE_DIRECTORY}`),
     );
   }
 

@@ -2,7 +2,7 @@ import { randomFillSync } from 'node:crypto';
 import { posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { HardState, Index, Term } from '../../core/types.ts';
-import { diskError } from '../disk/disk-error.ts';
+import { diskError, unlessDeleted } from '../disk/disk-error.ts';
 import { type Disk, type DiskSpace, readAt, untilRoom, withFile, writeFully } from '../disk/disk.ts';
 import { readEntries } from '../segments/log-reader.ts';
 import { findLog, type RecoveredLog } from '../recovery/log-recovery.ts';
@@ -22,6 +22,7 @@ export interface EngineOptions {
   readonly random?: (bytes: Uint8Array) => void;
   /** Waits a while for space on a full disk; false: there is no point in waiting any longer. Absent: never waits. */
   readonly waitForRoom?: () => boolean;
+  readonly isJournal?: boolean | undefined;
 }
 
 /**
@@ -84,7 +85,13 @@ export class LogEngine {
     this.#writer = new SegmentWriter(disk, directory, options.sizes.fillBytes, () =>
       this.#preallocation.make(),
     );
-    this.#preallocation = new Preallocation(disk, directory, options.sizes, options.waitForRoom);
+    this.#preallocation = new Preallocation(
+      disk,
+      directory,
+      options.sizes,
+      options.waitForRoom,
+      options.isJournal,
+    );
     this.image = recovered?.image ?? new LogImage();
     this.#state = new NodeState(recovered?.hardState ?? { term: 0, vote: 0 });
     this.#tail = new LogTail(
@@ -340,7 +347,7 @@ export class LogEngine {
 
   #reset(write: LogWrite, to: { readonly index: Index; readonly term: Term }): void {
     // Includes all segments in the directory, even those that recovery of a damaged log never read.
-    this.#obsolete = segmentsIn(this.#disk, this.#directory).map(({ path }) => path);
+    unlessDeleted(() => (this.#obsolete = segmentsIn(this.#disk, this.#directory).map(({ path }) => path)));
     if (this.#damage !== null) {
       // Only a journal is reset without a vote file. If an unreadable one came back, it would describe the old log.
       if (this.votes === null)
@@ -355,8 +362,8 @@ export class LogEngine {
 
   #removeObsolete(): void {
     if (this.#obsolete.length === 0) return;
-    for (const path of this.#obsolete) this.#disk.unlink(path);
-    this.#disk.syncDirectory(this.#directory);
+    for (const path of this.#obsolete) unlessDeleted(() => this.#disk.unlink(path));
+    unlessDeleted(() => this.#disk.syncDirectory(this.#directory));
     this.#obsolete = [];
   }
 }

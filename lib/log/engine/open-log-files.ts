@@ -22,7 +22,6 @@ import { DAMAGE_FILE, LOG_DIRECTORY, PAGES_GONE_FILE, SNAPSHOT_DIRECTORY } from 
 export interface OpenOptions extends EngineOptions {
   /** The other nodes that this one began with, or has met. Absent if they are not known. */
   readonly peers?: readonly NodeId[] | undefined;
-  readonly isJournal?: boolean | undefined;
 }
 
 export interface OpenedLogFiles {
@@ -168,6 +167,7 @@ export function openLogFiles(
     ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
     ...(shortPages && { shortPages }),
     ...(outdated !== null || engine.image.prevIndex > base.index ? { isOutdated: true } : {}),
+    ...(mark !== null && mark.term > engine.hardState.term ? { reachedTerm: mark.term } : {}),
     ...(replaceablePages && { lastMissingPage }),
     hardStateKnown: recovered.damage === null || typeof votes !== 'string',
   };

@@ -1,5 +1,5 @@
 import { posix } from 'node:path';
-import { attempt, isDiskFull, isOutOfReach, mayOpenLater } from '../disk/disk-error.ts';
+import { attempt, isDiskFull, isOutOfReach, mayOpenLater, unlessDeleted } from '../disk/disk-error.ts';
 import {
   type Disk,
   type DiskSpace,
@@ -43,13 +43,19 @@ export class Preallocation {
   #bytesUntilCheck = 0;
 
   /** `wait` waits a while for space on a full disk and returns false if there is no point in waiting any longer. */
-  constructor(disk: Disk, directory: string, sizes: LogSizes, wait: (() => boolean) | undefined) {
+  constructor(
+    disk: Disk,
+    directory: string,
+    sizes: LogSizes,
+    wait: (() => boolean) | undefined,
+    isJournal = false,
+  ) {
     this.#disk = disk;
     this.#directory = directory;
     this.#sizes = sizes;
     this.#wait = wait;
     this.#reserve = new Reserve(disk, directory, sizes.reserveBytes);
-    this.spares = new SpareSegments(disk, directory, sizes.spareSegments);
+    this.spares = new SpareSegments(disk, directory, sizes.spareSegments, isJournal);
   }
 
   /** Size of the files kept beside the segments. */
@@ -227,14 +233,17 @@ interface Spare {
 class SpareSegments {
   readonly #disk: Disk;
   readonly #directory: string;
+  /** The node's data directory. */
+  readonly #dataPath: string;
   readonly #limit: number;
   #spares: Spare[] = [];
   #nextName = 1;
 
   /** Takes over the spares that an earlier run left. */
-  constructor(disk: Disk, directory: string, limit: number) {
+  constructor(disk: Disk, directory: string, limit: number, isJournal: boolean) {
     this.#disk = disk;
     this.#directory = directory;
+    this.#dataPath = posix.dirname(isJournal ? posix.dirname(directory) : directory);
     this.#limit = limit;
     for (const name of disk.readdir(directory)) {
       if (!name.endsWith(SUFFIX)) continue;
@@ -262,12 +271,11 @@ class SpareSegments {
     }
     if (fits && this.#spares.length < this.#limit) {
       const spare = this.#newPath();
-      this.#disk.rename(path, spare);
-      this.#spares.push({ path: spare, fileBytes });
+      if (unlessDeleted(() => this.#disk.rename(path, spare))) this.#spares.push({ path: spare, fileBytes });
     } else if (!removeForRoom(this.#disk, path)) {
       return false;
     }
-    this.#disk.syncDirectory(this.#directory);
+    unlessDeleted(() => this.#disk.syncDirectory(this.#directory));
     return true;
   }
 
@@ -285,12 +293,8 @@ class SpareSegments {
       }
       removeForRoom(this.#disk, path);
     }
-    // Somebody may have deleted it. If the directory around it is gone too, the node must stop.
-    if (
-      attempt(
-        () => !this.#disk.exists(this.#directory) && this.#disk.exists(posix.dirname(this.#directory)),
-      ) === true
-    )
+    // Somebody may have deleted it. If the data directory is gone too, the node must stop.
+    if (attempt(() => !this.#disk.exists(this.#directory) && this.#disk.exists(this.#dataPath)) === true)
       this.#disk.mkdir(this.#directory);
     const path = this.#newPath();
     return { path, fd: this.#disk.openDirect(path, 'create', true), fileBytes: 0 };

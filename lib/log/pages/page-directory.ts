@@ -44,8 +44,12 @@ const OF_ONE_FILE: readonly unknown[] = [
 
 const NAME = /^([1-9]\d*)\.(?:pages|inner)$/;
 
+export function pageFileName(number: number): string {
+  return `${number}.pages`;
+}
+
 export function pageFilePath(dataPath: string, number: number): string {
-  return `${dataPath}/${PAGE_DIRECTORY}/${number}.pages`;
+  return `${dataPath}/${PAGE_DIRECTORY}/${pageFileName(number)}`;
 }
 
 /** Returns the number of the page file that `path` is, or has the copies of; null for any other file. */

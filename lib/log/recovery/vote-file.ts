@@ -243,7 +243,10 @@ export class VoteFile {
     encode(bytes, this.#state, this.#generation, this.#owner);
     bytes.copyWithin(COPY_DISTANCE, 0, COPY_BYTES);
     replaceSmallFile(this.#disk, posix.dirname(this.path), VOTE_FILE, bytes);
+    // If this file is deleted too, writes go to the old one until the next check. Without a descriptor, they would end the log.
+    const fd = this.#disk.open(this.path, 'write');
     this.close();
+    this.#fd = fd;
     this.#reach = 0;
     this.noteReach(lastBlock, end);
   }

@@ -1,10 +1,13 @@
-import { isOutOfReach } from '../disk/disk-error.ts';
+import { isOutOfReach, unlessDeleted } from '../disk/disk-error.ts';
 import { type Disk, untilRoom, withFile, writeFully } from '../disk/disk.ts';
 import type { Segment } from './log-image.ts';
 import { encodeSegmentHeader } from './segment-format.ts';
 
 /** A block counts as small if this many of them fit into one piece of zeros. */
 export const SMALL_SHARE = 32;
+
+/** How often a segment is written again if its file is deleted meanwhile. That ends, because the whole directory may be gone. */
+const START_RETRIES = 8;
 
 /** A file for the next segment, opened for writing. */
 export interface OpenSpare {
@@ -75,18 +78,24 @@ export class SegmentWriter {
     blockBytes: number,
     takeSpare: () => OpenSpare,
   ): void {
-    const file = untilRoom(takeSpare, this.#makeRoom);
-    segment.fileBytes = file.fileBytes;
     const end = segment.writeOffset + blockBytes;
     const header = encodeSegmentHeader(segment.header);
-    const wanted = [header, ...this.#withZeros(parts, segment, end)];
-    this.#write(segment, file.fd, wanted, [header, ...parts], 0);
-    this.#disk.datasync(file.fd);
-    this.#disk.rename(file.path, segment.path);
-    this.#disk.syncDirectory(this.#directory);
+    const create = (): void => {
+      const file = untilRoom(takeSpare, this.#makeRoom);
+      this.close();
+      this.#fd = file.fd;
+      segment.fileBytes = file.fileBytes;
+      const wanted = [header, ...this.#withZeros(parts, segment, end)];
+      this.#write(segment, file.fd, wanted, [header, ...parts], 0);
+      this.#disk.datasync(file.fd);
+      this.#disk.rename(file.path, segment.path);
+      this.#disk.syncDirectory(this.#directory);
+    };
+    // A deletion that hits this file has probably hit the others too, and a node that stopped now could not save its data again.
+    let isCreated = false;
+    for (let i = 0; i < START_RETRIES && !isCreated; i++) isCreated = unlessDeleted(create);
+    if (!isCreated) create();
     segment.writeOffset = end;
-    this.close();
-    this.#fd = file.fd;
   }
 
   /**

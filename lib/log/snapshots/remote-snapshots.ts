@@ -14,11 +14,11 @@ import type {
   StoredSnapshot,
 } from '../log-store.ts';
 import { offsetOfDamage, placeOf } from '../pages/named-pages.ts';
-import { pageFileNumber, pageFilePath } from '../pages/page-directory.ts';
+import { pageFileName, pageFileNumber, pageFilePath } from '../pages/page-directory.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 import { encodeSnapshotHeader, fileBytesOf } from './snapshot-format.ts';
 
-/** Appends wait for a check, and a snapshot may name 60,000 page files. */
+/** Appends wait for a check, and a snapshot may name 60,000 page files. So it opens this many, and a listing covers the rest. */
 const PAGES_PER_CHECK = 64;
 
 type Method =
@@ -89,18 +89,29 @@ export class RemoteSnapshots implements PagedSnapshotStore {
     this.#noteParity(snapshot.parityFault ?? null);
   }
 
-  /** Lets `check` look for the newest snapshot, too, unless that is being replaced. */
+  /** Lets `check` look for the newest snapshot, too, unless that is being replaced. `listPages` returns the names in `pages/`. */
   async checkWith(
     check: (needed: Omit<NeededFiles, 'committedIndex'>) => Promise<CheckedFiles>,
     allPages: boolean,
+    listPages: () => Promise<readonly string[]>,
   ): Promise<CheckedFiles> {
+    const needsList = !allPages && (this.latest?.pages?.length ?? 0) > PAGES_PER_CHECK;
+    // The list only chooses files for `check`, so it may be out of date, or missing.
+    const names = needsList
+      ? await listPages().then(
+          (list) => new Set(list),
+          () => null,
+        )
+      : null;
     const { commits, latest } = this;
     if (latest === null || commits > this.#endedCommits) return check({ snapshot: null, pages: [] });
     const { digest, meta, pages = [] } = latest;
     const first = allPages ? null : this.#nextPage;
     const end = first === null ? Infinity : first + PAGES_PER_CHECK;
     const snapshot = { index: meta.index, term: meta.term, digest };
-    const found = await check({ snapshot, pages: pages.slice(first ?? 0, end) });
+    const isDue = ({ number }: NamedPageFile, at: number): boolean =>
+      (at >= (first ?? 0) && at < end) || names?.has(pageFileName(number)) === false;
+    const found = await check({ snapshot, pages: pages.filter(isDue) });
     if (this.commits !== commits)
       return { ...found, gone: found.gone.filter(({ coveredBy }) => coveredBy !== undefined) };
     // Files are seldom deleted alone, so the next check looks for all.

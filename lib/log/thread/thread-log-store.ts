@@ -37,7 +37,7 @@ import {
 import { RingWriter, ringMemory } from './thread-ring.ts';
 import { SnapshotThread } from './snapshot-thread.ts';
 import { WorkerThread } from './worker-thread.ts';
-import { LOG_DIRECTORY, JOURNAL_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { LOG_DIRECTORY, JOURNAL_DIRECTORY, PAGE_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 export interface LogStoreOptions {
   /** The node's data directory, which already has an identity. */
@@ -244,6 +244,7 @@ class ThreadLogStore implements LogStore {
           needed: { ...needed, committedIndex },
         })) as Promise<CheckedFiles>,
       allPages,
+      () => fs.promises.readdir(`${this.#path}/${PAGE_DIRECTORY}`),
     );
   }
 

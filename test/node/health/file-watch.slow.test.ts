@@ -5,6 +5,7 @@ import t, { type Test } from 'tap';
 import { Client } from '../../../lib/built-in/client.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { startServer } from '../../../lib/built-in/server.ts';
+import { claimAlone } from '../../../lib/log/directory-lock/lock-claim.ts';
 import { journalSnapshotMeta } from '../../../lib/log/journal-format.ts';
 import { RemoteSnapshots } from '../../../lib/log/snapshots/remote-snapshots.ts';
 import { FileWatch } from '../../../lib/node/health/file-watch.ts';
@@ -47,7 +48,8 @@ async function singleNode(t: Test) {
     },
     use: async <T>(action: (client: Client, node: RaftNode) => Promise<T>): Promise<T> => {
       const node = await RaftNode.start(options);
-      const client = Client.local(node);
+      // The first CRDT write starts a thread, which takes half a second of CPU: longer than the default on a busy host.
+      const client = Client.local(node, { timeoutMs: 60_000 });
       return action(client, node).finally(() => client.close().finally(() => node.close()));
     },
   };
@@ -94,6 +96,43 @@ t.test('a node writes deleted files and folders again: while it runs, and when i
     t.notOk(fs.existsSync(dataDir));
   });
 });
+
+t.test(
+  'a node fills its directory again after `rm -r dir/*`, but not another one in its place',
+  async (t) => {
+    const { check, dataDir, remove, use } = await singleNode(t);
+    const empty = (): void => remove(...fs.readdirSync(dataDir));
+    await use(async (client, node) => {
+      await add(client);
+      await check();
+      empty();
+      await check();
+      await until('a new snapshot', () => node.status().snapshotIndex > 0);
+      t.strictSame(await add(client), [2, 2]);
+      await t.rejects(claimAlone(dataDir), { code: 'DIRECTORY_LOCKED' });
+      await node.close();
+      t.equal(node.failure, null);
+    });
+    await use(async (client, node) => {
+      await client.counter('c').get();
+      await check();
+      empty();
+      // The journal has not opened its segment yet.
+      t.equal(await client.merged.counter('c').add(1), 3);
+      await node.close();
+      t.equal(node.failure, null);
+    });
+    await use(async (client, node) => {
+      t.strictSame(await add(client), [3, 4]);
+      await check();
+      fs.renameSync(dataDir, `${dataDir}-moved`);
+      fs.mkdirSync(dataDir);
+      await node.close();
+      t.match(node.failure, { code: 'LOG_FAILED', message: /moved/ });
+      t.notOk(fs.existsSync(`${dataDir}/identity`));
+    });
+  },
+);
 
 for (const owner of ['journal', 'main state'])
   for (const moment of ['before', 'after'])
