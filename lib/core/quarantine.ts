@@ -17,6 +17,11 @@
  * acknowledged to L itself is not beyond `index`, and of later entries L counts only new acks. So once this node
  * durably holds L's log up to `index`, every vote it refuses or grants is as good as before.
  *
+ * Files that were replaced by older copies are the exception: the node may have forgotten a later term, whose leader has
+ * committed entries with its help. A deposed leader that has not noticed would confirm stale reads with its acks, and commit
+ * with them. So no ack in quarantine counts for a read or a lease, and a leader below a term of which any file has a trace is
+ * deposed (`reachedTerm`). Older copies that leave no such trace cannot be told from a node that was down.
+ *
  * The node may go through several leaders until it gets there, and asks each of them again.
  *
  * That needs a leader, and there is none if most logs are damaged. But a node often knows with which entry its log ended
@@ -25,6 +30,7 @@
  * - Its driver can fetch the missing entries from any nodes, and give the log back (`regainLog`). The node then is what
  *   it would be after a restart without damage. A leader that has forgotten its acks merely asks for them again.
  */
+import { becomeFollower } from './elections/election.ts';
 import { invariant } from './invariant.ts';
 import type { CoreState, PendingPersist, StoredLog } from './state.ts';
 import { loseTarget } from './elections/transfer.ts';
@@ -45,6 +51,8 @@ export interface Quarantine {
   lostEnd: EntryId | null;
   /** The driver is repairing the damaged log, so nothing may replace it. */
   keepsLog: boolean;
+  /** A term in which the node is known to have been, although its log and its vote file may be older. */
+  readonly reachedTerm: Term;
 }
 
 /** Begins the quarantine: from now on this node does not campaign, and asks each leader again. */
@@ -53,6 +61,7 @@ export function enterQuarantine(
   nonce: number,
   mustRestart: boolean,
   lostEnd: EntryId | null,
+  reachedTerm: Term,
 ): void {
   s.quarantine = {
     nonce,
@@ -62,6 +71,7 @@ export function enterQuarantine(
     needed: 0,
     lostEnd,
     keepsLog: false,
+    reachedTerm,
   };
   s.ackDue = false;
 }
@@ -100,7 +110,9 @@ export function agreesWithLeader(s: CoreState, leader: NodeId): boolean {
   if (s.lossNoticed !== 0) return false;
   const q = s.quarantine;
   if (q === null || q.agreedTerm === s.term) return true;
-  if (!q.keepsLog) s.send(leader, { kind: 'lostLog', term: s.term, nonce: q.nonce });
+  // The term is raised only now, so that a node without a leader changes nothing while an operator puts its files back.
+  if (s.term < q.reachedTerm) becomeFollower(s, q.reachedTerm, 0);
+  else if (!q.keepsLog) s.send(leader, { kind: 'lostLog', term: s.term, nonce: q.nonce });
   return false;
 }
 

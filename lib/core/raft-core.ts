@@ -227,11 +227,16 @@ export class RaftCore extends CoreView {
    * Called when the log has lost something that this node acknowledged, and the loss is recorded on disk. From now on,
    * this node asks the leader to forget those acks. `mustRestart`: the disk accepts no entries until the log has been
    * restarted after the part that is left, with which the core was started. `lostEnd`: the last entry of the log before
-   * the loss, if that is certain.
+   * the loss, if that is certain. `reachedTerm`: a term in which this node has been, if its log may have forgotten that.
    */
-  enterQuarantine(nonce: number, mustRestart: boolean, lostEnd: EntryId | null = null): void {
+  enterQuarantine(
+    nonce: number,
+    mustRestart: boolean,
+    lostEnd: EntryId | null = null,
+    reachedTerm: Term = 0,
+  ): void {
     this.state.lossNoticed = 0;
-    enterQuarantine(this.state, nonce, mustRestart, lostEnd);
+    enterQuarantine(this.state, nonce, mustRestart, lostEnd, reachedTerm);
   }
 
   /** Called in quarantine, when the log that ends with `end` is known to have all committed entries that are left. */

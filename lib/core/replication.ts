@@ -296,7 +296,9 @@ export function handleHeartbeat(s: CoreState, from: NodeId, m: Heartbeat): void 
   agreesWithLeader(s, from);
   const commit = Math.min(m.commit, s.verifiedIndex);
   if (commit > s.commitIndex) advanceCommit(s, commit);
-  s.send(from, { kind: 'heartbeatAck', term: s.term, readSeq: m.readSeq, sentAtMs: m.sentAtMs });
+  // A read round or a lease needs nodes that have been in no later term, and one that has lost files may have forgotten that.
+  const { readSeq, sentAtMs } = hasLost(s) ? { readSeq: 0, sentAtMs: 0 } : m;
+  s.send(from, { kind: 'heartbeatAck', term: s.term, readSeq, sentAtMs });
   askAgain(s);
 }
 

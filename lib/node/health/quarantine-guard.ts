@@ -138,6 +138,7 @@ export class QuarantineGuard {
       this.#nonce(),
       log.recovery.damage !== null,
       ending?.isExact === true ? ending : null,
+      log.recovery.reachedTerm,
     );
     options.logger.error(
       { code: 'QUARANTINED', reason },

@@ -91,6 +91,39 @@ rule('a damaged node reports its loss to the leader', {
   },
 });
 
+rule("a node's ack confirms a read round and a lease", {
+  given: () => new LoneCore().heartbeat().flush(),
+  holds: (n) => {
+    n.hear(1, { kind: 'heartbeat', term: 1, commit: 0, readSeq: 3, sentAtMs: 5, restMs: 0 });
+    const [ack] = n.sent().filter((m) => m.kind === 'heartbeatAck');
+    return ack!.readSeq === 3 || ack!.sentAtMs === 5;
+  },
+  yes: {
+    'with a whole log': (n) => n,
+    'after its quarantine': (n) => n.quarantine().do((core) => core.leaveQuarantine()),
+  },
+  no: {
+    'in quarantine': (n) => n.quarantine(),
+    'once the leader has noticed a loss': (n) => n.refetch(5, 0),
+  },
+});
+
+const replacedByOlder = (): LoneCore => new LoneCore().do((core) => core.enterQuarantine(7, true, null, 3));
+
+rule('a node whose files have forgotten term 3 fetches its log', {
+  given: replacedByOlder,
+  holds: (n) => n.sends({ kind: 'lostLog' }),
+  yes: { 'from a leader of that term': (n) => n.heartbeat(3) },
+  no: { 'from an earlier one': (n) => n.heartbeat(2) },
+});
+
+rule('a node whose files have forgotten term 3 enters it', {
+  given: replacedByOlder,
+  holds: (n) => n.sends({ term: 3 }) || n.core.term === 3,
+  yes: { 'to depose an earlier leader': (n) => n.heartbeat(2) },
+  no: { 'without a leader': (n) => n.timeOut() },
+});
+
 rule('a damaged log is dropped to make room', {
   given: () => emptied().heartbeat(2).refetch(5),
   holds: (n) => n.state.resetTo !== null,
