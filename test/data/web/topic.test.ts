@@ -35,8 +35,14 @@ t.test('a subscriber that has missed messages is told so, and goes on', async (t
   await news.subscribe((text) => (last = text), { onMissed: () => missed++ });
   await Promise.all(Array.from({ length: 100 }, () => news.publish('x'.repeat(10_000))));
   await until('the gap', () => missed > 0);
-  // There may be a second gap, and a message that is published during it is missed, too.
-  await until('the next message', () => news.publish('again').then(() => last === 'again'));
+  // The rest of the burst may cause a second gap, which can swallow the next message, but never in silence.
+  const earlierGaps = missed;
+  await news.publish('next');
+  await until('the next message, or its gap', () => last === 'next' || missed > earlierGaps);
+  const gaps = missed;
+  await news.publish('last');
+  await until('the last message', () => last === 'last');
+  t.equal(missed, gaps);
   await t.rejects(
     news.subscribe(() => 0, { onMised: 1 } as never),
     { message: /did you mean onMissed/ },
