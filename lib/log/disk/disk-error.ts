@@ -28,6 +28,10 @@ export function diskError(error: unknown): CordwoodError {
   if (CordwoodError.is(error)) return error;
   const code = diskErrorCode(error);
   const message = messageOf(error);
+  if (code === 'EACCES') {
+    const advice = 'Check that the user of this process owns the directory, and may read and write all of it';
+    return new CordwoodError('LOG_FAILED', `the disk failed: ${message}. ${advice}`, { cause: error });
+  }
   const full = code === 'ENOSPC' || code === 'EDQUOT';
   return new CordwoodError(full ? 'DISK_FULL' : 'LOG_FAILED', `the disk failed: ${message}`, {
     cause: error,

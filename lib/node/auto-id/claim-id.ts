@@ -67,6 +67,8 @@ export class IdClaim {
       this.#ask(peerAddress, { claim: { id: this.#wanted, ...this.#claimant } }),
     );
     if (typeof answer === 'string' || answer.nodeId === id) return answer;
+    if (answer.nodeId === 0)
+      return `an empty replica answers at the address of node ${id}: put its directory back`;
     return `node ${answer.nodeId} answers at the address of node ${id}`;
   }
 }

@@ -59,7 +59,7 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
   }
   const where = describeDamage(damage);
   if (!recovery.hardStateKnown) {
-    const text = `the log is damaged, and so is the second record of its votes; remove this node and add it again`;
+    const text = `the log is damaged, and so is the second record of its votes; if files were replaced, identity among them, put them back; otherwise ${alone ? 'try `cordwood recover`, or restore a backup' : 'remove this node and add it again'}`;
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone && parseSnapshotName(basename(damage.file)) !== undefined) {

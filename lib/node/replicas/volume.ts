@@ -180,7 +180,9 @@ export class Volume {
     const isCurrent = sinceMs !== null && writtenMs >= sinceMs;
     // People put other directories into slots, as after `cordwood recover`.
     const isOwn = isCurrent || note.incarnation === undefined || note.incarnation === identity?.incarnation;
-    return { slot, identity, unreadable, note: isOwn ? note : {}, isHeld: sinceMs !== null, isCurrent };
+    // If the directory is gone, the replica that takes the slot warns of that.
+    const left = content === null ? { incarnation: note.incarnation } : {};
+    return { slot, identity, unreadable, note: isOwn ? note : left, isHeld: sinceMs !== null, isCurrent };
   }
 
   /** Resolves to the note of a slot if its writer still runs there; otherwise to null. */

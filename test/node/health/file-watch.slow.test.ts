@@ -208,6 +208,23 @@ t.test('page files that a copy has left empty are given up only on request', asy
   await t.resolves(start(), 'one request is enough');
 });
 
+t.test('a lone replica warns if its directory is gone, before it begins anew', async (t) => {
+  const dataDir = testDir(t);
+  const warnings: string[] = [];
+  const logger = { ...silent, warn: (_: object, message: string) => void warnings.push(message) };
+  const run = async (): Promise<boolean> => {
+    const node = await RaftNode.start({ autopilot: true, voters: 1, dataDir, logger });
+    await until('the note', () =>
+      fs.readFileSync(`${dataDir}/places/1/note`, 'utf8').includes('incarnation'),
+    );
+    await node.close();
+    return warnings.some((message) => message.includes('once held data'));
+  };
+  t.notOk(await run());
+  fs.rmSync(`${dataDir}/1`, { recursive: true });
+  t.ok(await run());
+});
+
 t.test('a client warns of a cluster that has gone back in time, and not of a restart', async (t) => {
   const { dataDir, port, remove, use } = await singleNode(t);
   const codes: string[] = [];
