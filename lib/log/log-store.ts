@@ -64,7 +64,7 @@ export interface LogStore {
 
   /**
    * Looks for the files that the next start needs, and for some of the page files unless `allPages` is set. If the current
-   * segment is gone, the log continues in a new one. `committedIndex` is recorded in the `AgeMark`.
+   * segment is gone, the log continues in a new one. `committedIndex` is recorded in the `AgeMark` and the vote file.
    */
   checkFiles(committedIndex: Index, allPages: boolean): Promise<CheckedFiles>;
 
@@ -292,6 +292,8 @@ export interface Recovery {
   readonly isOutdated?: boolean;
   /** Set if another file shows that the node has been in a later term than `hardState` has. */
   readonly reachedTerm?: number;
+  /** An entry that is known to have been committed. The log may have lost it since. */
+  readonly committed?: EntryId;
   /** @internal The page files up to this number are missing and no longer needed. They may come back, so no new file takes their names. */
   readonly lastMissingPage?: number;
   /** @internal */

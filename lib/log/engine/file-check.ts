@@ -20,12 +20,14 @@ import { snapshotName } from '../snapshots/snapshot-format.ts';
 import type { LogEngine } from './log-engine.ts';
 
 const CHANGED = 'the file has been cut short, replaced or damaged';
+/** How much of what was written since the last check is read back. Appends wait for it. */
+const FOLLOWED_BYTES = 256 << 10;
 
 type BlockPlace = Pick<Segment, 'lastBlock' | 'lastBlockOffset'>;
 
 /**
  * Checks that the next start would find the files of an open log. Writes to a file that was deleted or replaced still
- * succeed, so only a look by its name can tell. It reads a few bytes of each file; the scrubber verifies the rest.
+ * succeed, so only a look by its name can tell. It reads little of each file; the scrubber verifies the rest.
  */
 export class FileCheck {
   readonly #disk: Disk;
@@ -43,6 +45,7 @@ export class FileCheck {
     this.#engine = engine;
     this.#path = path;
     this.#owner = owner;
+    for (const segment of engine.image.segments) this.#see(segment);
   }
 
   /** See `LogStore.checkFiles`. Throws if the log cannot go on. */
@@ -62,6 +65,7 @@ export class FileCheck {
       if (attempt(() => votes!.rewrite(engine.image, engine.lastBlock)) === null) gone.push(damage);
       else rewritten.push(damage.file);
     }
+    if (!this.#isJournal) this.#noteCommitted(committedIndex);
     for (const segment of [...engine.image.segments])
       for (const damage of probe(segment.path, () => this.#isInPlace(segment) && !segment.isGone)) {
         segment.isGone = true;
@@ -88,16 +92,43 @@ export class FileCheck {
         Buffer.compare(readAt(disk, fd, 0, SEGMENT_HEADER_BYTES), encodeSegmentHeader(segment.header)) ===
           0 &&
         has(segment) &&
-        has(this.#seen.get(segment) ?? segment);
-      this.#seen.set(segment, { lastBlock: segment.lastBlock, lastBlockOffset: segment.lastBlockOffset });
+        this.#hasNewBlocks(segment, fd);
+      this.#see(segment);
       return isInPlace;
     });
+  }
+
+  /** Follows the blocks from the one that was seen last. A copy that was made after that has it, but lacks some of the next. */
+  #hasNewBlocks(segment: Segment, fd: number): boolean {
+    const first = { lastBlock: segment.header.firstBlock, lastBlockOffset: SEGMENT_HEADER_BYTES };
+    const from = this.#seen.get(segment) ?? first;
+    const length = Math.min(segment.lastBlockOffset - from.lastBlockOffset, FOLLOWED_BYTES);
+    const bytes = readAt(this.#disk, fd, from.lastBlockOffset, length);
+    for (let at = 0, sequence = from.lastBlock; at + BLOCK_HEADER_BYTES <= length; sequence++) {
+      const header = readBlockHeader(bytes, at);
+      if (header.sequence !== sequence) return false;
+      at += BLOCK_HEADER_BYTES + header.bytes;
+    }
+    return true;
+  }
+
+  #see(segment: Segment): void {
+    this.#seen.set(segment, { lastBlock: segment.lastBlock, lastBlockOffset: segment.lastBlockOffset });
   }
 
   #hasDigest(file: string, digest: string): boolean {
     const reader = new SnapshotFileReader(this.#disk, file);
     reader.close();
     return reader.owner === this.#owner && reader.snapshot.digest === digest;
+  }
+
+  /** See `refusalOfLeader`. A start begins with a lower commit index, which must not replace a note that the log still bears out. */
+  #noteCommitted(index: Index): void {
+    const { image, votes } = this.#engine;
+    if (votes === null || index <= image.prevIndex || index > image.lastIndex) return;
+    const noted = votes.committed;
+    if (noted === null || index > noted.index || image.termAt(noted.index) !== noted.term)
+      attempt(() => votes.noteCommitted({ index, term: image.termAt(index) }));
   }
 
   #markAge(committedIndex: Index): void {

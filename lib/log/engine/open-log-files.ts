@@ -168,6 +168,7 @@ export function openLogFiles(
     ...(shortPages && { shortPages }),
     ...(outdated !== null || engine.image.prevIndex > base.index ? { isOutdated: true } : {}),
     ...(mark !== null && mark.term > engine.hardState.term ? { reachedTerm: mark.term } : {}),
+    ...(typeof votes !== 'string' && votes.committed !== null ? { committed: votes.committed } : {}),
     ...(replaceablePages && { lastMissingPage }),
     hardStateKnown: recovered.damage === null || typeof votes !== 'string',
   };

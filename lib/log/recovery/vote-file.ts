@@ -67,6 +67,15 @@ const REACH_BYTES = 48;
 const REACH_BLOCK_BYTES = 24;
 const REACH_VERSION = 1;
 const REACH_MAGIC = 0x52565743; // "CWVR"
+/**
+ * An entry that was committed, in the same sector:
+ * ```
+ * 0     4       8       16     24
+ * | crc | owner | index | term |
+ * ```
+ */
+const COMMIT_OFFSET: number = REACH_OFFSET + 64;
+const COMMIT_BYTES = 24;
 const MAX_REASON_BYTES: number = COPY_BYTES - HEADER_BYTES;
 
 /**
@@ -87,6 +96,8 @@ export class VoteFile {
   #state: VoteState;
   /** The note that was found when the file was opened; null if there was none. */
   readonly note: ReachNote | null;
+  /** The entry that was last noted as committed; null if there is none. */
+  committed: EntryId | null = null;
   /** Whether neither copy verified as it was. */
   isCorrected = false;
   /** The last block that has been noted. */
@@ -140,7 +151,7 @@ export class VoteFile {
       { ...best.state, lastBlock, ...later },
       note,
     );
-    return Object.assign(file, { isCorrected });
+    return Object.assign(file, { isCorrected, committed: readCommitted(disk, path, owner) });
   }
 
   private constructor(
@@ -205,6 +216,17 @@ export class VoteFile {
     }
   }
 
+  /** Records that an entry is committed. It is not synced: what a power cut leaves is older, and so still true. */
+  noteCommitted(entry: EntryId): void {
+    const b = new Uint8Array(COMMIT_BYTES);
+    writeU32(b, 4, this.#owner);
+    writeU64(b, 8, entry.index);
+    writeU64(b, 16, entry.term);
+    writeU32(b, 0, crcOf(b, 4, COMMIT_BYTES));
+    writeFully(this.#disk, this.#fd, [b], COMMIT_OFFSET);
+    this.committed = entry;
+  }
+
   /**
    * Makes the state that was read durable. A process may have died between its write and its fdatasync, and then the
    * state exists only in the kernel's memory. If the node acted on the state and then lost it, it would return to an
@@ -249,6 +271,7 @@ export class VoteFile {
     this.#fd = fd;
     this.#reach = 0;
     this.noteReach(lastBlock, end);
+    if (this.committed !== null) this.noteCommitted(this.committed);
   }
 
   close(): void {
@@ -279,6 +302,12 @@ function readReach(disk: Disk, path: string, owner: number): { block: number; no
   if (crc !== readU32(b, 4) || note.lastBlock > Number.MAX_SAFE_INTEGER) return { block: 0, note: null };
   const hasEnd = readU32(b, 28) === REACH_VERSION && crcOf(b, 28, REACH_BYTES, crc) === readU32(b, 24);
   return { block: note.lastBlock, note: hasEnd ? note : null };
+}
+
+function readCommitted(disk: Disk, path: string, owner: number): EntryId | null {
+  const [b] = readParts(disk, path, [COMMIT_OFFSET], COMMIT_BYTES);
+  if (!b || readU32(b, 0) !== crcOf(b, 4, COMMIT_BYTES) || readU32(b, 4) !== owner) return null;
+  return { index: readU64(b, 8), term: readU64(b, 16) };
 }
 
 /** Reads `length` bytes at each position; null stands for a part that is cut short, or that the disk cannot read. */

@@ -80,6 +80,33 @@ for (const isJournal of [false, true])
     },
   );
 
+for (const isChecked of [true, false])
+  t.test(
+    `a copy that overwrites a segment is noticed, although ${isChecked ? 'it was made after the last check' : 'no check came before'}`,
+    async (t) => {
+      const [disk, path] = [diskWith(() => undefined), testDir(t)];
+      const sizes = { ...tinySizes, minSegmentBytes: 4096, maxSegmentBytes: 4096 };
+      const { engine } = openLogFiles(disk, path, { sizes, owner: OWNER }, true);
+      const check = new FileCheck(disk, engine, path, OWNER);
+      const countGone = (): number => check.run({ committedIndex: 0, snapshot: null, pages: [] }).gone.length;
+      const append = (...indexes: number[]): void => {
+        for (const index of indexes)
+          engine.write([writeOf(index, [entry(index, 1, 1)], { term: 1, vote: 1 })]);
+        engine.sync();
+      };
+      append(1, 2);
+      if (isChecked) t.equal(countGone(), 0);
+      append(3);
+      const file = engine.image.current.path;
+      const copy = fs.readFileSync(file);
+      append(4);
+      fs.writeFileSync(file, copy);
+      append(5);
+      t.equal(countGone(), 1);
+      engine.close();
+    },
+  );
+
 t.test(
   'each check looks for a page file that is missing among thousands, and opens few others',
   async (t) => {

@@ -1,0 +1,47 @@
+import t from 'tap';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { until } from '../../support/until.ts';
+import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
+
+t.jobs = 2;
+
+for (const proof of ['vote file', 'snapshot'])
+  t.test(
+    `a node keeps what its ${proof} shows to be committed, although two older copies elect a leader`,
+    async (t) => {
+      const cluster = await MemoryCluster.start(t, 3);
+      const stopAll = (): Promise<unknown> => Promise.all([1, 2, 3].map((id) => cluster.stop(id)));
+      const copyTwo = (): typeof cluster.disks => cluster.disks.slice(0, 2).map((disk) => disk.clone());
+      await cluster.push(0, 5);
+      const older = copyTwo();
+      await cluster.push(5, 20);
+      const third = cluster.nodes.get(3)!;
+      t.equal(await ask(third, StackOp.size), 20);
+      const { appliedIndex } = third.status();
+      await until('the entries to be durable', () => third.status().durableIndex >= appliedIndex);
+      if (proof === 'vote file') await cluster.logs.get(3)!.checkFiles(appliedIndex, false);
+      else {
+        third.snapshot();
+        await until('the snapshot', () => third.status().snapshotIndex >= appliedIndex);
+      }
+      await stopAll();
+      const newest = copyTwo();
+
+      for (const [i, copy] of older.entries()) putBack(cluster.disks[i]!, copy);
+      for (const id of [1, 2]) await cluster.boot(id);
+      // On a busy host, the first run may have gone through several terms.
+      while ((await cluster.leader()).status().term <= third.status().term) {
+        const { id } = await cluster.leader();
+        await cluster.stop(id);
+        await cluster.boot(id);
+      }
+      const refusing = await cluster.boot(3);
+      await refusing.closed.catch(() => undefined);
+      t.match(refusing.failure, { code: 'LOG_DAMAGED', message: /older copies.*cordwood recover/ });
+      await stopAll();
+
+      for (const [i, copy] of newest.entries()) putBack(cluster.disks[i]!, copy);
+      for (const id of [1, 2, 3]) await cluster.boot(id);
+      t.equal(await ask(cluster.nodes.get(3)!, StackOp.size), 20);
+    },
+  );
