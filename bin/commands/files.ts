@@ -63,6 +63,7 @@ function registerUndo(program: Command): void {
     .option('--dry-run', 'show what would be done, but change nothing')
     .option('--yes', 'do not ask for confirmation')
     .option('--other-cluster', 'bring it back into another cluster than the one that deleted it')
+    .option('--accept-cancelled', 'bring back a run although its deletion has cancelled its children')
     .option('--accept-stale', 'go on although the history does not reach the present')
     .option('--machine <file>', MACHINE_HELP);
   clusterOptions(sourceOptions(command), 30_000).action(

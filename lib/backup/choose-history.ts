@@ -170,6 +170,12 @@ export function originIn(later: Extent, earlier: Extent): Origin | undefined {
   return later.origins.find(({ other }) => other === number);
 }
 
+/** Returns the histories that have gone on with the data of `extent`, and those of them that have taken its place. */
+export function heirsOf(extent: Extent, extents: readonly Extent[]): { all: Extent[]; successors: Extent[] } {
+  const all = extents.filter((other) => follows(other, extent));
+  return { all, successors: all.filter((other) => succeeds(other, extent)) };
+}
+
 export function beganEmpty({ origins }: Extent): boolean {
   return origins.some(({ relation }) => relation === Relation.lacks);
 }

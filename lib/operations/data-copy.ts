@@ -181,6 +181,8 @@ export interface Capture {
   readonly count: number;
   /** Whether a further piece must come. Default: as long as `piece` returns a test. */
   readonly isOpen?: boolean | undefined;
+  /** What bringing it back may set off for good, in words for people. `undo` then needs `--accept-cancelled`. */
+  readonly caution?: string | undefined;
   /** What it counts. Default: `DataCopy.item`. */
   readonly item?: string;
   /**

@@ -1,7 +1,16 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { readKeyFile } from '../backup/backup-keys.ts';
-import { listText, outlivedText, severalHistories, type Target, wallText } from '../backup/choose-history.ts';
+import {
+  heirsOf,
+  listExtents,
+  listText,
+  outlivedText,
+  severalHistories,
+  type Target,
+  wallText,
+} from '../backup/choose-history.ts';
 import { Repository } from '../backup/repository.ts';
 import type { RestorePoint } from '../backup/restore-point.ts';
 import { isUrl, openStore } from '../backup/stores/open-store.ts';
@@ -117,11 +126,29 @@ export function checkOthers(
   { isUnattended }: Target,
   shown: string,
 ): void {
-  if (outlived.length > 0) toStderr(`warning: ${outlivedText(history, outlived)}. --history chooses`);
+  if (outlived.length > 0) toStderr(`${outlivedText(history, outlived)}. --history chooses`);
   if (passedOver.length === 0) return;
   if (isUnattended !== true) throw severalHistories(shown, [extent, ...passedOver]);
   toStderr(
-    `warning: this is the history ${history.name}, which began first. A copy or another cluster has written to the same place: ` +
+    `this is the history ${history.name}, which began first. A copy or another cluster has written to the same place: ` +
       `${listText(passedOver)}. --history chooses`,
   );
+}
+
+/** A `--history` from an earlier day may have been continued since, and its latest state then lacks all that came later. */
+export async function checkHeirs(
+  repository: Repository,
+  { end, extent, history }: RestorePoint,
+  { history: named, index, isUnattended, wallMs }: Target,
+): Promise<void> {
+  if (named === undefined || index !== undefined || wallMs !== undefined) return;
+  const { all, successors } = heirsOf(extent, await listExtents(repository));
+  if (all.length === 0) return;
+  const text = `the history ${history.name} ends at ${wallText(extent, end.timeMs)}, and lacks the later data of ${listText(all)}`;
+  if (successors.length > 0 && isUnattended !== true)
+    throw new CordwoodError(
+      'CONFLICT',
+      `${text}. Nothing was written: leave out --history for the latest state, or add --to ${end.index} for this one`,
+    );
+  toStderr(text);
 }

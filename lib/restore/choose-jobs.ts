@@ -133,7 +133,7 @@ async function markEnded(
     const ids = [...cancelled].filter((id) => missing.get(item)!.has(id));
     if (ids.length > 0)
       toStderr(
-        `warning: this takes back the cancellation of ${jobsText(ids)} in the ${item.copy.noun} ${oneLine(item.as)}`,
+        `this takes back the cancellation of ${jobsText(ids)} in the ${item.copy.noun} ${oneLine(item.as)}`,
       );
   }
   return ended.namespaceDrops > 1 && ended.withOthers.size > 0

@@ -42,6 +42,7 @@ import { awaitShipped } from './await-shipped.ts';
 import { chooseJobs, type LaterLog } from './choose-jobs.ts';
 import { copyAll, itemsOf, NEVER_COPIED } from './copy-items.ts';
 import { DestructiveCommands } from './destructive-commands.ts';
+import { repeatedRuns } from './repeated-runs.ts';
 import { Receipts } from './receipts.ts';
 import { Obstacle } from '../backup/obstacle.ts';
 
@@ -114,7 +115,7 @@ async function restorePart(
       );
       if (origin.clusterId !== client.clusterId)
         toStderr(
-          `warning: this is the backup of another cluster, ${origin.clusterId}, and not of ${client.clusterId}`,
+          `this is the backup of another cluster, ${origin.clusterId}, and not of ${client.clusterId}`,
         );
       const source = past.source(from, Date.now());
       const lost: string[] = [];
@@ -138,7 +139,7 @@ async function restorePart(
       await warnOfPieces(origin, from, items);
       const receipts = new Receipts(client, origin.clusterId, from, past.revision);
       const repeats = options.repeatJobs === true || options.replace === true;
-      const doubts = await chooseJobs(items, {
+      const facts = {
         client,
         source,
         namespace: from,
@@ -147,8 +148,9 @@ async function restorePart(
         isInPlace,
         isBeside,
         repeats,
-      });
-      for (const doubt of doubts) toStderr(`warning: ${doubt}`);
+      };
+      const doubts = [...(await chooseJobs(items, facts)), ...(await repeatedRuns(items, facts))];
+      for (const doubt of doubts) toStderr(doubt);
       if (doubts.length > 0 && done === null) await askToRun(options);
       if (done === null) await progress.begin().catch(failed);
       if (isOwn && origin.later !== null && items.some(({ copy }) => copy.accumulates === true))
@@ -210,7 +212,7 @@ async function warnOfPieces(
           items.some(({ kind, name }) => kind === next.kind && name === next.name)
         )
           toStderr(
-            `warning: "${oneLine(next.text)}" may also have removed what was written while it ran, which this state lacks. ` +
+            `"${oneLine(next.text)}" may also have removed what was written while it ran, which this state lacks. ` +
               `To bring back exactly what it removed: cordwood undo BACKUP ${index + 1}`,
           );
   } catch (error) {

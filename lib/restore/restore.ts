@@ -20,6 +20,7 @@ import {
   shortfallOf,
   type SourceOptions,
   targetOf,
+  checkHeirs,
   checkOthers,
 } from './backup-source.ts';
 import {
@@ -121,6 +122,7 @@ async function restoreContinuous(url: string, options: RestoreOptions, cache: Do
   );
   const point = await findRestorePoint(repository, target);
   checkOthers(point, target, repository.shown);
+  await checkHeirs(repository, point, target);
   const shortfall = shortfallOf(point, target);
   if (shortfall !== null) toStderr(shortfall);
   if (point.gaps > 0) toStderr(LACKS_DATA);
@@ -148,7 +150,8 @@ async function restoreContinuous(url: string, options: RestoreOptions, cache: Do
     write: (directory, whose) =>
       streamNewDirectory(disk, directory, whose, beginningAt(point, cluster, steps)),
   });
-  if (options.json !== true)
+  // Replicas run the same program as before, with its `backupTo`.
+  if (options.json !== true && options.voters === undefined)
     printLine(
       "The new cluster has no backup until you give its nodes the old one's --backup-to, and its key.",
     );

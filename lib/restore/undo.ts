@@ -35,6 +35,7 @@ export interface UndoOptions extends ClusterOptions, SourceOptions {
   readonly dryRun?: boolean;
   readonly otherCluster?: boolean;
   readonly acceptStale?: boolean;
+  readonly acceptCancelled?: boolean;
   readonly yes?: boolean;
 }
 
@@ -143,6 +144,7 @@ class Undo {
   readonly #host: UndoHost;
   readonly #left: string[] = [];
   #leftCount = 0;
+  #caution: string | undefined;
   #items: (Item & { readonly removed: number })[] = [];
 
   constructor(client: Client, mistake: Mistake, options: UndoOptions, host: UndoHost) {
@@ -179,7 +181,15 @@ class Undo {
       for (const { copy, name, removed } of this.#items)
         this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
       if (deletion.kind === undefined) this.#say('but not', NEVER_COPIED);
+      this.#caution = replay.capture?.caution;
+      if (this.#caution !== undefined) this.#say('beware', this.#caution);
       if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
+      if (this.#caution !== undefined && this.#options.acceptCancelled !== true)
+        throw new CordwoodError(
+          'CONFLICT',
+          `${this.#caution}. Nothing was changed. To let it go on, first delete its children and restore their workflow ` +
+            `(cordwood restore --to ${index - 1} --workflow NAME --merge). Then, or to accept the failure, add --accept-cancelled`,
+        );
       if (this.#options.yes !== true && !(await confirm('Bring it back?')))
         return this.#end('declined', 'the answer was not yes');
       return await this.#copy(source, replay).catch((error: unknown) => partly(error, this.#items));
@@ -197,7 +207,7 @@ class Undo {
         'CONFLICT',
         `${text}. Check --addr. If this cluster was restored to a state after the deletion, add --other-cluster; from an earlier one, it would get the data twice`,
       );
-    toStderr(`warning: ${text}`);
+    toStderr(text);
   }
 
   /** Resolves to whether the backup reaches the present. Only then is it known what has finished or been deleted since. */
@@ -211,7 +221,7 @@ class Undo {
         'BACKUP_UNAVAILABLE',
         `${text}. Nothing was changed: cordwood explain says whether the backup is behind. If a later history has begun, add --accept-stale`,
       );
-    toStderr(`warning: ${text}`);
+    toStderr(text);
     return false;
   }
 
@@ -378,6 +388,7 @@ class Undo {
           items,
           left: this.#left,
           leftCount: this.#leftCount,
+          caution: this.#caution,
         }),
       );
     return outcome === 'declined' ? ExitCode.negative : ExitCode.ok;

@@ -98,7 +98,7 @@ const runs: DataCopy = {
 };
 
 /** Returns the id of the run if this is the record of a step that waits for a child. */
-function waitingParent({ key, value }: Result): string | undefined {
+export function waitingParent({ key, value }: Result): string | undefined {
   const [, id] = /^run\/(\P{Cc}+)\p{Cc}step\/\d+\/child\//u.exec(key as string) ?? [];
   return id !== undefined && awaitsChild(decodeValue(value as Uint8Array) as StepRecord) ? id : undefined;
 }
@@ -137,7 +137,7 @@ export function idOf(key: string): string | undefined {
   return /^\w+\/(\P{Cc}+)\p{Cc}/u.exec(key)?.[1];
 }
 
-function isHead({ key }: Result): boolean {
+export function isHead({ key }: Result): boolean {
   return key === keysOf(key as string)?.head;
 }
 

@@ -1,4 +1,5 @@
-import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import type { Result } from '../../../protocol/operations/operation.ts';
 import {
   type Capture,
   type CopySource,
@@ -11,7 +12,7 @@ import {
 import { Maps } from '../maps/operations.ts';
 import { stashEntry } from '../maps/undo.ts';
 import { Queues } from '../queues/operations.ts';
-import { idOf, workflowCopy } from './copy.ts';
+import { idOf, waitingParent, workflowCopy } from './copy.ts';
 import { type Head, RunKeys, storeName, type UpkeepJob, upkeepName } from './layout.ts';
 
 /** Recognises the put with which the deletion of a run begins. */
@@ -30,9 +31,13 @@ export function runDeletionOf([, name, key, head]: Elements): Deletion | null {
 /** Nothing is added to a run once it is marked as removed, so the first piece sees all that the later ones delete. */
 function captureRun(stash: CopySource, workflow: string, id: string): Capture {
   const name = storeName(workflow);
-  const { range, seen } = new RunKeys(id);
-  let count = 0;
+  const { head, range, seen } = new RunKeys(id);
+  let [count, children, hasEnded] = [0, 0, false];
   return {
+    get caution() {
+      if (children === 0 || hasEnded) return undefined;
+      return `the run waits for ${children === 1 ? 'a child' : `${children} children`}, which its deletion has cancelled. It will learn that, and may then fail and compensate for its steps`;
+    },
     get count() {
       return count;
     },
@@ -41,8 +46,13 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
         ...itemsIn(state, Maps.list, { name, prefix, withValues: false }),
       ]);
       // Events are received in the order of their revisions.
-      for (const { key } of entries.sort((a, b) => (a['revision'] as number) - (b['revision'] as number)))
-        stashEntry(stash, name, { ...runOn(state, Maps.get, { name, key }), key });
+      for (const { key } of entries.sort((a, b) => (a['revision'] as number) - (b['revision'] as number))) {
+        const entry: Result = { ...runOn(state, Maps.get, { name, key }), key };
+        if (key === head)
+          hasEnded = (decodeValue(entry['value'] as Uint8Array) as Head).endedMs !== undefined;
+        if (waitingParent(entry) !== undefined) children++;
+        stashEntry(stash, name, entry);
+      }
       if (run() !== undefined) count = entries.length;
       return null;
     },
@@ -51,9 +61,7 @@ function captureRun(stash: CopySource, workflow: string, id: string): Capture {
       // The deletion has cancelled the run's jobs, and this lets a worker add them again.
       const value = encodeValue({ task: 'mend' } satisfies UpkeepJob);
       yield { body: encoded(Queues.push, { name: upkeepName(workflow), value }), items: 0, isLast: true };
-      options.onNote(
-        'if the deletion has cancelled children of the run, or has told its parent, that stays so',
-      );
+      options.onNote('if the deletion has told a parent of the run, that stays so');
     },
   };
 }

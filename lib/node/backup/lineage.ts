@@ -88,6 +88,7 @@ export function describeRestore(
     ...nodes,
     '--data',
     'DIR',
+    '--paused',
   );
   return (
     `${shown} has a backup with data: ${listText(current)}. If all disks were lost, ${verb}: ${command}. ` +

@@ -143,7 +143,38 @@ await t.test('a deleted run goes on where it was', async (t) => {
   await undo(entries[0]!);
   await workflow.send('a', 'go', 'now');
   t.strictSame(await workflow.result('a'), [1, 'now']);
+
+  await workflow.delete('a');
+  const { stderr } = await restore(parseInt(entries[0]!) - 1, 'runs', '--workflow', 'order', '--merge');
+  t.match(stderr, /later steps of 1 run of workflow:order that ended since, such as "a"/);
 });
+
+await t.test(
+  'a run whose deletion has cancelled its child comes back only if that is accepted',
+  async (t) => {
+    const client = clientOf('family');
+    const child = client.workflow('child', (run) => run.waitFor('go'));
+    const parent = client.workflow('parent', (run) => run.child('child', child, null, { id: 'c' }));
+    const stop = new AbortController();
+    const working = Promise.all([child, parent].map((each) => each.work({ signal: stop.signal })));
+    t.teardown(() => (stop.abort(), working));
+    await parent.start(null, { id: 'p' });
+    await until('the child', async () => (await child.get('c')) !== undefined);
+    await parent.delete('p');
+    const [entry] = await deletions('family');
+    t.match(await cordwood('undo', url, entry!, '--yes'), {
+      code: 1,
+      stdout: /^beware +the run waits for a child/m,
+      stderr: /Nothing was changed.*--accept-cancelled/,
+    });
+    t.equal(await parent.get('p'), undefined);
+    await child.delete('c');
+    await restore(parseInt(entry!) - 1, 'family', '--workflow', 'child', '--merge');
+    await undo(entry!, '--accept-cancelled');
+    await child.send('c', 'go', 7);
+    t.equal(await parent.result('p'), 7, 'the advice of the refusal works');
+  },
+);
 
 await t.test('a restore runs no finished job again, unless it is told to', async (t) => {
   const client = clientOf('part');
@@ -348,6 +379,10 @@ await t.test('a restored cluster gets nothing twice that it has inherited', asyn
     code: 0,
     stdout: /pay: 0 jobs; 1 more exist already.*\n.*left out, as possibly finished/,
   });
+  await heir.close();
+  const stale = ['restore', copy, '--history', history, '--data', `${dataDir}-again`];
+  t.match(await cordwood(...stale, '--voters', '1'), { code: 1, stderr: /lacks the later data.*add --to/ });
+  t.match(await cordwood(...stale, '--cluster', '127.0.0.1:1'), { code: 0, stderr: /lacks the later data/ });
 });
 
 await t.test('an entry that two histories of a line have is undone only once', async (t) => {
