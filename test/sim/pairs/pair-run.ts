@@ -183,7 +183,7 @@ export async function runPair(
     features: event.release?.features,
     hasAuth: event.hasAuth,
     snapshotLogBytes: event.snapshotLogBytes,
-    backupStore: event.hasBackup === true ? new MemoryStore() : undefined,
+    backupStore: event.hasBackup === true || workload.hasBackup === true ? new MemoryStore() : undefined,
   });
   const { simulation } = deployment;
   Object.assign(simulation.conditions, workload.conditions);

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Repository } from '../../../lib/backup/repository.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
 import { Random } from '../../../lib/core/random.ts';
@@ -87,6 +88,11 @@ export class Program {
   /** The client addresses of the cluster. */
   get addresses(): string[] {
     return this.#deps.deployment.addresses;
+  }
+
+  /** For workloads with `hasBackup`. */
+  get backup(): Repository {
+    return this.#deps.deployment.backupStore!.repository().with({ runtime: this.endpoint.runtime });
   }
 
   get costs(): Costs {

@@ -13,6 +13,8 @@ export interface Workload {
   readonly since?: Version;
   /** It reaches the cluster only through `program.connect`, so its programs can run in the processes of nodes. */
   readonly canEmbed?: boolean;
+  /** The nodes ship a continuous backup, which `program.backup` reads. */
+  readonly hasBackup?: boolean;
   /** The machine that the nodes run at first. Default: the built-in one. */
   readonly machine?: () => StateMachine;
   /** For what happens only on a network or disk that is faster or slower than usual. */
