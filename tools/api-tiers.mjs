@@ -14,7 +14,7 @@ export const RECOMMENDED = `
   FailOptions ResultOptions FailedJob UnrecoverableError QueueInfo QueueSettings QueueStats QueueStatus GroupInfo
   JobDetails JobAttempt JobFilter JobQuery DelayedJobFilter FailureReason FailureSummary
   GroupLimits Recurrence Schedule ScheduleOptions ScheduleStats CronJob CronOptions CronWork
-  RetryAfterError RunHold RunMismatch RunningStep StepChange RunMapOptions RunReuseOptions RunCancelOptions
+  RetryAfterError RunHold RunMismatch RunningStep StepChange RunMapOptions RunReuseOptions RunSendOptions RunCancelOptions
   Workflow WorkflowRun WorkflowCode WorkflowOptions WorkflowWorkOptions WorkflowInTransaction RunStartOptions RunListOptions
   RunCallOptions RunRetryOptions RunCommandOptions RunState RunSummary RunInfo RunDetails RunFailure StepInfo StepContext StepOptions StepError EventOptions ChildOptions RaceWinner
   ReplicatedMap MapEntry MapEvent MapInfo MapPage MapListOptions PutOptions DeleteOptions WatchOptions KeepOptions

@@ -36,8 +36,20 @@ export function placeOf(round: number, kind: StepKind, count: number, name: stri
 }
 
 export function parsePlace(place: string): { round: number; kind: StepKind; count: number; name: string } {
-  const [round, kind, count, ...name] = place.split('/');
-  return { round: Number(round), kind: kind as StepKind, count: Number(count), name: name.join('/') };
+  const kindAt = place.indexOf('/') + 1;
+  const countAt = place.indexOf('/', kindAt) + 1;
+  const nameAt = place.indexOf('/', countAt) + 1;
+  return {
+    round: Number(place.slice(0, kindAt - 1)),
+    kind: place.slice(kindAt, countAt - 1) as StepKind,
+    count: Number(place.slice(countAt, nameAt - 1)),
+    name: place.slice(nameAt),
+  };
+}
+
+/** Returns the name in the place of a step, and the one that the code has given it if that is another. */
+export function namesOf(place: string, { renamed }: StepRecord): string[] {
+  return [parsePlace(place).name, renamed ?? []].flat();
 }
 
 /** The keys of one run in the map. All but `seen` and `taken` begin with `range`, which a worker reads with one list. */
@@ -133,6 +145,8 @@ export interface Deployed {
   readonly seed?: string | undefined;
   /** `asked`: a worker with other code wants to know whether this one still has workers. `answered`: it has. */
   readonly rollCall?: 'asked' | 'answered' | undefined;
+  /** Workers with this version have stopped renewing its entry in `VERSIONS`. Whoever removes this puts that entry once more. */
+  readonly silentVersion?: number | undefined;
   /** A run was cancelled when there was no room for its `close` job, nor for a key of its own. */
   readonly lacksJobs?: true | undefined;
 }
@@ -141,6 +155,8 @@ export interface Deployed {
 export const CODE_KEY = 'code';
 /** Followed by a version: an entry that lasts while workers of that version live. */
 export const VERSIONS = 'version/';
+/** Followed by a stamp: the hashes of the names of steps which that code is known to have. */
+export const NAMES = 'names/';
 
 /** Followed by an id: a run that was deleted when there was no room for a job that finishes that. */
 export const REMOVING = 'removing/';
@@ -259,12 +275,16 @@ export interface StepRecord {
   readonly since?: number | undefined;
   /** The `stamp` of the strict code that has written it. */
   readonly stamp?: string | undefined;
+  /** Its name in the code, if `formerly` has kept it at the place of another. */
+  readonly renamed?: string | undefined;
   readonly startedMs: number;
   readonly endedMs?: number | undefined;
   /** The end of a sleep, a timeout, or the pause before the next attempt. */
   readonly untilMs?: number | undefined;
   /** The attempts that count, or how many children the step has started. Absent: one. */
   readonly tries?: number | undefined;
+  /** Those of them that a bug in strict code has ended. They lead to a hold, but not to a failure. */
+  readonly bugs?: number | undefined;
   /** The attempts that a lost lock or the time limit of a transaction has ended. */
   readonly lapses?: number | undefined;
   /** The attempts that did not count. Each makes the next pause longer. */
@@ -317,6 +337,8 @@ export interface Message {
   readonly isChecked?: true | undefined;
   /** A wait had taken it when the run continued as new, and no code had read it. */
   readonly isCarried?: true | undefined;
+  /** By this its sender finds it: its idempotency key, or a random one if the sender waits until it is received. */
+  readonly receipt?: string | undefined;
   readonly value?: unknown;
   readonly error?: RunFailure | undefined;
 }

@@ -20,8 +20,8 @@ export function derivedNonce(...parts: readonly (string | number)[]): string {
 /** Returns the idempotency key of a step. */
 export function stepKey(workflow: string, id: string, nonce: string, place: string): string {
   const { round, count, name } = parsePlace(place);
-  const numbers = round > 0 ? [count, round] : count > 0 ? [count] : [];
-  const key = `${[workflow, id, name, ...numbers].map(encodeURIComponent).join('/')}@${nonce}`;
+  const numbers = round > 0 ? `/${count}/${round}` : count > 0 ? `/${count}` : '';
+  const key = `${encodeURIComponent(workflow)}/${encodeURIComponent(id)}/${encodeURIComponent(name)}${numbers}@${nonce}`;
   return key.length <= MAX_KEY_LENGTH ? key : createHash('sha256').update(key).digest('hex');
 }
 

@@ -54,6 +54,15 @@ export interface RunCommandOptions extends RunCallOptions {
   readonly idempotencyKey?: string | undefined;
 }
 
+/** Options of `workflow.send`. */
+export interface RunSendOptions extends RunCommandOptions {
+  /**
+   * Resolves only when a wait of the run has taken the event, and rejects if the run ends without that. There is no time
+   * limit unless `timeoutMs` is given; the run keeps the event after that.
+   */
+  readonly untilReceived?: boolean | undefined;
+}
+
 /** Options of `workflow.start`. */
 export interface RunStartOptions {
   /** Nothing is started while a run with this id exists, whatever its state and input. Default: a random id. */
@@ -102,7 +111,7 @@ export interface StepContext {
 export interface StepChange {
   /** The name that it had before. It keeps the results and the idempotency key of that name. */
   readonly formerly?: string | undefined;
-  /** It replaces no other step. Strict code needs this if it looks at the result, or if the text of the workflow's function is unchanged. */
+  /** It replaces no other step. Strict code needs this where the step could also be a renamed or moved one, or another branch. */
   readonly added?: boolean | undefined;
 }
 
@@ -134,7 +143,7 @@ export interface EventOptions extends StepChange {
   readonly formerly?: string | undefined;
 }
 
-/** Options of `run.child`. If a run with its `id` exists, the step fails. The default id names the parent and the step. */
+/** Options of `run.child`. If a run with its `id` exists, the step fails, or a strict run is held. The default id names the parent and the step. */
 export interface ChildOptions extends RunStartOptions, StepChange {}
 
 /** A workflow as the child of another. A `Workflow` is one. */
@@ -288,6 +297,8 @@ export interface RunMismatch extends Omit<RunHold, 'sinceMs'> {
   readonly id: string;
   /** It may depend on the result of a step with `added: true`, which a check does not call. */
   readonly uncertain?: true;
+  /** The run would not be held, but would carry out a step whose place it is past, and which lacks `added: true`. */
+  readonly undeclared?: true;
 }
 
 /** An attempt of a step that is under way. */

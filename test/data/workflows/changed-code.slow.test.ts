@@ -1,6 +1,6 @@
 // A strict workflow is changed at random, deployed among its old workers, and rolled back. `CHANGE_SEEDS=500` tries more.
 import t, { type Test } from 'tap';
-import { StepError, type WorkflowRun } from '../../../lib/client/index.ts';
+import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { until } from '../../support/until.ts';
@@ -10,7 +10,7 @@ const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 
 /** `effect` is what a step does to the world, whatever its name is. */
 interface Line {
-  readonly kind: 'step' | 'transaction' | 'pair' | 'race' | 'wait' | 'throw' | 'caught';
+  readonly kind: 'step' | 'transaction' | 'pair' | 'race' | 'wait' | 'throw' | 'caught' | 'clock';
   readonly name: string;
   readonly effect: string;
   readonly formerly?: string;
@@ -20,6 +20,7 @@ interface Line {
 
 const line = (kind: Line['kind'], name: string): Line => ({ kind, name, effect: name });
 const WAITS = ['go 0', 'go 1', 'go 2'];
+const waitBefore = (at: number): number => at - (at % 3) - 1;
 
 /** `at` and `other` are lines with steps. */
 const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]> = {
@@ -40,6 +41,9 @@ const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]
   reorder: (old, at, other) => old.with(at, old[other]!).with(other, old[at]!),
   'rename and move': (old, at, other) =>
     old.toSpliced(at, 1).toSpliced(other, 0, { ...old[at]!, name: 'new' }),
+  'move before a wait': (old, at) =>
+    old.toSpliced(at, 1).toSpliced(waitBefore(at), 0, { ...old[at]!, isUnread: true }),
+  'a clock condition': (old, at) => old.toSpliced(at, 0, { ...line('clock', 'new'), isUnread: true }),
   branch: (old, at) => [...old.slice(0, at), { ...old[at]!, name: 'new' }],
   throw: (old, at) => old.toSpliced(at, 0, line('throw', 'bug')),
   'throw in a race': (old, at) => old.toSpliced(at, 0, line('caught', 'bug')),
@@ -63,13 +67,17 @@ async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[
     else if (kind === 'wait') await run.waitFor(name);
     else if (kind === 'pair') await Promise.all([both(), step(' c')]);
     else if (kind === 'race') await run.race(name, { both, late }, { formerly });
-    else await step('');
+    else if (kind !== 'clock' || Date.now() > 0) await step('');
   }
 }
 
-async function deployAndRollBack(t: Test, seed: number, change: string): Promise<void> {
+function picker(seed: number): <Item>(items: readonly Item[]) => Item {
   const rng = new Random(seed);
-  const pick = <Item>(items: readonly Item[]): Item => items[Math.floor(rng.next() * items.length)]!;
+  return (items) => items[Math.floor(rng.next() * items.length)]!;
+}
+
+async function deployAndRollBack(t: Test, seed: number, change: string, isOddRound: boolean): Promise<void> {
+  const pick = picker(seed);
   const kinds = ['step', 'transaction', 'pair', 'race'] as const;
   const lines = WAITS.flatMap((wait, i) => [
     line(pick(kinds), `s${i}`),
@@ -77,9 +85,15 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
     line('wait', wait),
   ]);
   const steps = lines.flatMap(({ kind }, i) => (kind === 'wait' ? [] : i));
-  const changed = CHANGES[change]!(lines, pick(steps), pick(steps));
+  const isMove = change === 'move before a wait';
+  const place = pick(isMove ? steps.slice(2) : steps);
+  const changed = CHANGES[change]!(lines, place, pick(steps));
   const effects: string[] = [];
-  const old = client.workflow(`child ${seed}`, { strict: true }, (run) => follow(run, lines, effects));
+  const code = (run: WorkflowRun): Promise<void> => follow(run, lines, effects);
+  // The steps of the old code are known from its text, or else from a run that has had them all.
+  if (isOddRound)
+    code.toString = () => lines.map(({ name }) => `step('${name}'), step(\`${name} \${part}\`)`).join();
+  const old = client.workflow(`child ${seed}`, { strict: true }, code);
   const next = client.workflow(old.name, { strict: true }, (run) => follow(run, changed, effects));
   const parent = client.workflow(`parent ${seed}`, { strict: true }, (run) =>
     run.child('child', old, null, { id: run.id }).catch((error: unknown) => {
@@ -96,11 +110,24 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
     await parked(old);
   };
 
+  if (isMove && !isOddRound) {
+    const pilot = working(t, old);
+    await old.start(null, { id: 'pilot' });
+    for (const event of WAITS) await old.send('pilot', event);
+    await old.result('pilot');
+    await pilot.stop();
+  }
   working(t, parent);
   const first = working(t, old, { concurrency: 1 });
   for (const id of ids) await parent.start(null, { id });
   await parked(parent);
   await advance([0, 1, 2]);
+  const waitOf = (id: string): number => lines.findIndex(({ name }) => name === unsent.get(id)![0]);
+  // One run is always at the place where the new step could pass for an added one.
+  const critical = isMove ? waitBefore(place) : change === 'a clock condition' ? place : -1;
+  while (waitOf('a') < critical) await old.send('a', unsent.get('a')!.shift()!);
+  await parked(old);
+  const endangered = critical < 0 ? [] : ids.filter((id) => waitOf(id) >= critical);
   const before = effects.length;
   const mismatches = await next.check();
   t.strictSame(
@@ -108,7 +135,17 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
     [[], before],
     'a check has no effect, and the old code fits',
   );
-  if (change === 'add' || change === 'formerly') t.strictSame(mismatches, [], 'the change is safe');
+  if (change === 'add' || change === 'formerly')
+    t.strictSame(
+      mismatches.filter(({ step, undeclared }) => undeclared !== true || step !== 'new'),
+      [],
+      'the change is safe',
+    );
+  t.strictSame(
+    endangered.filter((id) => !mismatches.some((one) => one.id === id && one.undeclared !== true)),
+    [],
+    'a doubtful step is not taken for an added one',
+  );
 
   const canary = working(t, next, { concurrency: 1 });
   await advance([0, 1]);
@@ -116,7 +153,8 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
   await advance([0, 1]);
   await canary.stop();
 
-  const last = working(t, old);
+  // Code without `strict` goes by the names in the journal alone, as that of 0.3.0 does.
+  const last = working(t, client.workflow(old.name, { strict: change !== 'formerly' || isOddRound }, code));
   await advance([WAITS.length]);
   for (const id of ids) {
     const { state, steps: journal } = (await old.inspect(id))!;
@@ -131,8 +169,11 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
       journal.some(({ name }) => name === one.name || name === `${one.name} a`),
     );
     const hasGap = change === 'remove' && stored.some((isStored, i) => isStored && stored[i - 1] === false);
-    const isForeign =
-      state === 'running' && (isReordered || hasGap || journal.some(({ name }) => name.startsWith('new')));
+    const hasNew = change !== 'formerly' && journal.some(({ name }) => name.startsWith('new'));
+    const indexOf = (at: number): number => journal.findIndex(({ name }) => name.startsWith(lines[at]!.name));
+    const hasMoved = isMove && indexOf(place) >= 0 && indexOf(place) < indexOf(critical);
+    t.notOk(endangered.includes(id) && (hasNew || hasMoved), 'no run leaves its course');
+    const isForeign = state === 'running' && (isReordered || hasGap || hasNew || hasMoved);
     if (!isForeign) await parent.result(id, { timeoutMs: 60_000 });
     else {
       const held = await until('it is held', async () => (await old.get(id))!.held);
@@ -153,5 +194,54 @@ async function deployAndRollBack(t: Test, seed: number, change: string): Promise
 const names = Object.keys(CHANGES);
 for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 2 * names.length); seed++) {
   const change = names[seed % names.length]!;
-  t.test(`seed ${seed}: ${change}`, (t) => deployAndRollBack(t, seed, change));
+  t.test(`seed ${seed}: ${change}`, (t) =>
+    deployAndRollBack(t, seed, change, Math.floor(seed / names.length) % 2 === 1),
+  );
+}
+
+const DECISIONS: Record<string, (run: WorkflowRun) => Promise<unknown>> = {
+  'a failed step': (run) =>
+    run.step('ship', () => Promise.reject(new UnrecoverableError('no'))).catch(() => undefined),
+  'a timeout': (run) => run.waitFor('packed', { timeoutMs: 0 }),
+  'an event': (run) => run.waitFor('rejected'),
+  'a race': (run) =>
+    run.race('race', { packed: () => run.waitFor('packed'), late: () => run.sleep('late', 0) }),
+};
+
+/** The code has refunded by itself, and gone on, when it is cancelled. Its `onCancel` has another name for the refund. */
+async function cancelAfterRefund(t: Test, seed: number, decision: string): Promise<void> {
+  const pick = picker(seed);
+  const [before, after] = [0, 1].map(() => pick([[], ['mail'], ['book', 'unbook']]));
+  const throws = pick([false, true]);
+  let refunds = 0;
+  const saga = client.workflow(`saga ${seed}`, { strict: true, undoOnCancel: true }, async (run) => {
+    const other = async (prefix: string, [name, undo]: readonly string[]): Promise<void> => {
+      if (name !== undefined) await run.step(prefix + name, () => 0);
+      if (undo !== undefined) run.onCancel(() => run.step(prefix + undo, () => 0));
+    };
+    run.onCancel(() => run.step('undo the charge', () => refunds++));
+    await other('first ', before!);
+    await DECISIONS[decision]!(run);
+    await run.step('refund', () => refunds++);
+    await other('last ', after!);
+    if (throws) throw new UnrecoverableError('refunded');
+    await run.waitFor('end');
+  });
+  const id = await saga.start(null);
+  await saga.send(id, 'rejected');
+  const { stop } = working(t, saga);
+  await until('it has refunded', () => refunds > 0);
+  await parked(saga);
+  await saga.cancel(id);
+  await parked(saga);
+  t.match([await saga.get(id), refunds], [{ held: { reason: /may repeat the step "refund"/ } }, 1]);
+  await stop();
+}
+
+const decisions = Object.keys(DECISIONS);
+for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 3 * decisions.length); seed++) {
+  const decision = decisions[seed % decisions.length]!;
+  t.test(`seed ${seed}: a cancellation after the refund for ${decision}`, (t) =>
+    cancelAfterRefund(t, seed, decision),
+  );
 }

@@ -1,6 +1,6 @@
 // What happens around the end of a run: undoing, last events, parents and the reuse of its id.
 import t from 'tap';
-import { UnrecoverableError } from '../../../lib/client/index.ts';
+import { CordwoodError, UnrecoverableError } from '../../../lib/client/index.ts';
 import { CODE_KEY, type Deployed } from '../../../lib/data/workflows/layout.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
@@ -115,6 +115,61 @@ t.test('an event that comes while the run ends is received, or else reported', a
   await until('it is reported', () =>
     /without receiving 1 of its events, such as "other"/.test(errors.map(String).join()),
   );
+});
+
+t.test('a sender can wait until its event is received, and is told if it never will be', async (t) => {
+  const flow = client.workflow('receipts', { strict: true }, async (run) => {
+    if ((await run.waitFor('end')) === 'badly') throw new UnrecoverableError('no');
+    await run.waitFor('item');
+  });
+  working(t, flow);
+  const send = (id: string, event: string, options = {}): Promise<unknown> =>
+    flow.send(id, event, null, { untilReceived: true, ...options }).then(
+      () => 'received',
+      (error: unknown) => (CordwoodError.is(error) ? `${error.code} ${error.outcome}` : error),
+    );
+  const endings = {
+    done: [(id: string) => flow.send(id, 'end'), 'received', 'CONFLICT not_applied'],
+    cancelled: [(id: string) => flow.cancel(id), 'CONFLICT not_applied', 'CONFLICT not_applied'],
+    deleted: [(id: string) => flow.delete(id), 'NOT_FOUND not_applied', 'NOT_FOUND not_applied'],
+    failed: [(id: string) => flow.send(id, 'end', 'badly'), 'RUN_FAILED unknown', 'RUN_FAILED unknown'],
+  } as const;
+  for (const [id, [end, ...outcomes]] of Object.entries(endings)) {
+    await flow.start(null, { id });
+    await flow.send(id, 'item', null, { idempotencyKey: 'first' });
+    const sends = [send(id, 'item', { idempotencyKey: 'first' }), send(id, 'other')];
+    await until('both are stored', async () => (await flow.inspect(id))!.events.length === 2);
+    await end(id);
+    t.strictSame(await Promise.all(sends), outcomes, id);
+  }
+  const [id, stop] = [await flow.start(null), new AbortController()];
+  const sending = send(id, 'item', { signal: stop.signal });
+  await until('it is stored', async () => (await flow.inspect(id))!.events.length === 1);
+  stop.abort();
+  t.match(await sending, / unknown$/, 'a sender that stops waiting does not take its event for lost');
+  t.equal(
+    await send('done', 'item', { idempotencyKey: 'first' }),
+    'received',
+    'a repeat gets the same answer',
+  );
+});
+
+t.test('a step after a wait is no refund if it has an onCancel of its own', async (t) => {
+  const effects: string[] = [];
+  const flow = client.workflow('approved', { strict: true, undoOnCancel: true }, async (run) => {
+    for (const name of ['charge', 'book']) {
+      await run.step(name, () => effects.push(name));
+      run.onCancel(() => run.step(`undo ${name}`, () => effects.push(`undo ${name}`)));
+      await run.waitFor('go');
+    }
+  });
+  const id = await flow.start(null);
+  await flow.send(id, 'go');
+  working(t, flow);
+  await parked(flow);
+  await flow.cancel(id);
+  await t.rejects(flow.result(id), CANCELLED);
+  t.strictSame(effects, ['charge', 'book', 'undo book', 'undo charge']);
 });
 
 t.test('a parent hears of the end of a child that has no worker', async (t) => {

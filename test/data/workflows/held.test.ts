@@ -1,4 +1,5 @@
 // Runs whose code has a bug or disagrees with their journal, and the tools that find those before a deployment.
+import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import t, { type Test } from 'tap';
 import { UnrecoverableError, type WorkflowOptions, type WorkflowRun } from '../../../lib/client/index.ts';
@@ -265,6 +266,8 @@ const UNDECLARED: Record<string, Code> = {
     (await step('pay')).length === 3 || steps('charge', 'mail')(run, step),
   'a fallback on an empty new result': async (run, step) =>
     (await step('pay')) || steps('charge', 'mail')(run, step),
+  'a fallback on a comparison with a new result': async (run, step) =>
+    (await step('pay')) === 'charge' || steps('charge', 'mail')(run, step),
   'another order': steps('mail', 'charge'),
 };
 for (const [name, code] of Object.entries(UNDECLARED))
@@ -359,6 +362,77 @@ t.test('a schema that throws holds the run, and uses up no event', async (t) => 
   t.match(await deploy(steps()), { result: 1 });
 });
 
+t.test('a stricter schema is found by check, and holds the run until its rollback or a resume', async (t) => {
+  const { deploy, effects, flow } = await started(t);
+  const schema = {
+    '~standard': { version: 1, vendor: 'test', validate: () => ({ issues: [{ message: 'no' }] }) },
+  } as const;
+  const code: Code = (run, step) =>
+    run
+      .waitFor('go')
+      .then(() => run.waitFor('end'))
+      .catch(() => step('refund'));
+  await flow.send('r', 'go');
+  for (const options of [{ schema }, { events: { go: schema, end: schema } }]) {
+    t.match(await client.workflow(t.name, { strict: true, ...options }, (run) => run.waitFor('go')).check(), [
+      { reason: /schema does not accept/ },
+    ]);
+    t.match(await deploy(code, { strict: true, ...options }), { held: { reason: /does not fit/ } });
+    await clock.advance(10);
+  }
+  t.has(await deploy(code), WAITING);
+  await deploy(code, { strict: true, events: { go: schema, end: schema } });
+  await flow.send('r', 'end');
+  await parked(flow);
+  t.strictSame(effects, []);
+  await flow.resume('r');
+  t.equal(await flow.result('r'), 'refund');
+});
+
+t.test('a child whose id is taken holds the run, and fails only by a resume', async (t) => {
+  const { deploy, flow } = await started(t);
+  await client.workflow('unserved').start(null, { id: 'taken' });
+  const code: Code = (run, step) =>
+    run.child('c', 'unserved', null, { id: 'taken' }).catch(() => step('refund'));
+  t.match(await deploy(code), { held: { step: 'c', reason: /exists already/ } });
+  await flow.resume('r');
+  t.equal(await flow.result('r'), 'refund');
+});
+
+const BUGS: Record<string, () => unknown> = {
+  'a TypeError': bug,
+  'a wrong URL': () =>
+    Promise.reject(new TypeError('Failed to parse URL', { cause: { code: 'ERR_INVALID_URL' } })),
+  'a missing module': () => import(new URL('missing.js', import.meta.url).href),
+  'an assertion': () => assert.fail(),
+  'a bug in Promise.any': () => Promise.any([Promise.resolve().then(bug)]),
+};
+for (const [name, broken] of Object.entries(BUGS))
+  t.test(`${name} leaves a step its attempts for other errors`, async (t) => {
+    const { deploy } = await started(t);
+    let calls = 0;
+    const code =
+      (work: () => unknown): Code =>
+      (run, step) =>
+        run.step('ship', work, { maxTries: 3, backoffMs: 0 }).catch(() => step('refund'));
+    t.match(await deploy(code(broken)), { held: { step: 'ship' } });
+    await deploy(code(() => (++calls < 3 ? Promise.reject(new Error('503')) : 'shipped')));
+    t.equal(await client.workflow(t.name).result('r'), 'shipped');
+  });
+
+t.test('check lists a step that is added without a declaration', async (t) => {
+  const { deploy } = await started(t);
+  await deploy(steps('charge'));
+  const check = (added?: true): Promise<unknown> =>
+    client
+      .workflow(t.name, { strict: true }, (run) =>
+        run.step('audit', bug, { added }).then(() => steps('charge')(run, (name) => run.step(name, bug))),
+      )
+      .check();
+  t.match(await check(), [{ id: 'r', step: 'audit', undeclared: true }]);
+  t.strictSame(await check(true), []);
+});
+
 t.test('a renamed wait leaves a later one with its old name alone', async (t) => {
   const { deploy, flow } = await started(t);
   await flow.send('r', 'ok');
@@ -386,6 +460,37 @@ t.test('a strict wait is renamed only with formerly', async (t) => {
   t.match(await deploy(code()), { held: { step: 'paid' } });
   await flow.send('r', 'end', 1);
   t.match(await deploy(code('paid')), { result: [{ value: 5 }, 1] });
+});
+
+t.test('a renamed step has its new name in new runs, which then need no formerly', async (t) => {
+  const { deploy, flow } = await started(t);
+  let calls = 0;
+  const pay = (): unknown => ++calls > 1 || Promise.reject(new UnrecoverableError('no'));
+  const code =
+    (name: string, formerly?: string): Code =>
+    (run) =>
+      run.step(name, pay, { formerly }).then(() => run.waitFor('end'));
+  t.match(await deploy(code('pay', 'charge')), { state: 'failed', error: { step: 'pay' } });
+  await flow.retry('r', { steps: ['pay'] });
+  await parked(flow);
+  t.match((await flow.inspect('r'))!.steps, [{ name: 'pay', state: 'done' }, { name: 'end' }]);
+  for (const next of [code('pay'), code('settle', 'pay'), code('charge')]) t.has(await deploy(next), WAITING);
+  t.equal(calls, 2);
+});
+
+t.test('a step that depends on the clock is added once it is declared', async (t) => {
+  const { deploy, effects } = await started(t);
+  await deploy(steps('charge'));
+  const code =
+    (added?: true): Code =>
+    async (run, step) => {
+      if (Date.now() > 0) await run.step('void', () => effects.push('void'), { added });
+      return steps('charge')(run, step);
+    };
+  t.match(await deploy(code()), { held: { step: 'charge', reason: /"void".*added: true/ } });
+  t.strictSame(effects, ['charge']);
+  t.has(await deploy(code(true)), WAITING);
+  t.strictSame(effects, ['charge', 'void']);
 });
 
 t.test('a uuid keeps its value, also if another is added before it', async (t) => {

@@ -42,6 +42,33 @@ t.test('a limiter that is stuck is named before the run is held', async (t) => {
   t.match(await until('it is held', async () => (await flow.get(id))!.held), { reason: /limiter/ });
 });
 
+t.test('the wake-ups of a deployment go behind new runs, and behind runs that get an event', async (t) => {
+  const log: string[] = [];
+  const old = client.workflow('behind', { strict: true }, (run) => run.waitFor('go'));
+  const { stop } = working(t, old);
+  for (const id of ['a', 'b', 'c']) await old.start(null, { id });
+  await parked(old);
+  await stop();
+  await old.queue.pause();
+  const next = client.workflow('behind', { strict: true }, async (run) => {
+    await run.step('audit', () => log.push(run.id));
+    return run.waitFor('go');
+  });
+  working(t, next, { concurrency: 1 });
+  await until('all are woken', async () => (await old.queue.status())!.waiting === 3);
+  await next.start(null, { id: 'new' });
+  await next.send('b', 'go');
+  await old.queue.resume();
+  await parked(old);
+  t.strictSame(
+    [log.slice(0, 2).sort(), log.slice(2).sort()],
+    [
+      ['b', 'new'],
+      ['a', 'c'],
+    ],
+  );
+});
+
 t.test('an error names the pause of its step', async (t) => {
   const flow = client.workflow('patient', (run) =>
     run.step('call', ({ tries }) =>

@@ -339,7 +339,7 @@ t.test('a run reaches the new code although an old worker has been the last to s
   const after = client.workflow('restarted', () => 'no approval needed');
   // The workers look every five seconds of real time, so these stand in for them.
   const [old, next] = [before, after].map(
-    (flow) => new RollCall(new RunStore(client.partCalls, 'restarted'), Definition.of(flow).hash),
+    (flow) => new RollCall(new RunStore(client.partCalls, 'restarted'), Definition.of(flow)),
   ) as [RollCall, RollCall];
   const stored = async (): Promise<unknown> => client.map('workflow:restarted').get('code');
   const look = async (...calls: RollCall[]): Promise<void> => {

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../lib/built-in/client.ts';
 import { hasCode } from '../../../lib/data/queues/client/insist.ts';
 import { QueueLevel } from '../../../lib/data/queues/levels.ts';
+import { HandlerStarts } from '../../sim/pairs/handler-starts.ts';
 import { Ledger } from '../../sim/pairs/ledger.ts';
 import type { Program } from '../../sim/pairs/program.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
@@ -25,6 +26,7 @@ export const workloads: readonly Workload[] = [
     steps: 3,
     create() {
       const ledger = new Ledger();
+      const starts = new HandlerStarts();
       /** By run and step: what the code has got. */
       const results = new Map<string, unknown>();
       /** The events that were acknowledged, and the runs that somebody has tried to cancel. */
@@ -45,6 +47,7 @@ export const workloads: readonly Workload[] = [
           (what: string) =>
           async (context: { readonly signal: AbortSignal }): Promise<string> => {
             if (results.has(what)) program.fail(new Error(`${what} runs again although it has finished`));
+            starts.started(program, what);
             // Some steps pass their signal on, and some need the cluster themselves.
             await sleep(rng.between(0, 50), undefined, rng.next() < 0.5 ? { signal: context.signal } : {});
             if (rng.next() < 0.3) await client.map('seen').put('last', what);
@@ -59,9 +62,13 @@ export const workloads: readonly Workload[] = [
           const offers = [step('left'), step('right')];
           same(`${run.id} race`, await firstOf(offers));
           await Promise.all(offers);
+          const ask = (name: string, signal?: AbortSignal): Promise<null> => {
+            starts.started(program, `${run.id} ${name}`);
+            return sleep(rng.between(0, 50), null, { signal });
+          };
           const quote = await run.race('quote', {
-            near: () => run.step('near', () => sleep(rng.between(0, 50)), ONCE),
-            far: () => run.step('far', ({ signal }) => sleep(rng.between(0, 50), null, { signal }), ONCE),
+            near: () => run.step('near', () => ask('near'), ONCE),
+            far: () => run.step('far', ({ signal }) => ask('far', signal), ONCE),
             never: () => run.waitFor('veto'),
           });
           same(`${run.id} quote`, quote.name);
@@ -158,7 +165,8 @@ export const workloads: readonly Workload[] = [
           for (const name of ['workflow:order', 'workflow:shipping']) {
             assert.equal(await client.map(name).count('run/'), 0, `${name} has keys left`);
             assert.equal((await client.queue(name).status())!.failed, 0, `${name} has failed jobs`);
-            assert.equal(await client.map(name).clear(), 1);
+            // What stays is the code, and for strict code the names of its steps.
+            assert.equal(await client.map(name).clear(), name === 'workflow:order' ? 2 : 1);
             await Promise.all([client.queue(name).drop(), client.queue(`${name}/upkeep`).drop()]);
           }
           await Promise.all(ids.map((id) => client.counter(`shipped/${id}`).delete()));

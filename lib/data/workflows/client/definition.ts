@@ -50,6 +50,7 @@ export class Definition {
   readonly label: string;
   readonly #events: ReadonlyMap<string, StandardSchema> | undefined;
   #hash: string | undefined;
+  #stamp: string | undefined;
 
   /** `rest`: the further arguments of `client.workflow`. */
   constructor(name: string, rest: readonly unknown[] = []) {
@@ -101,7 +102,7 @@ export class Definition {
 
   /** The beginning of the hash, which strict code stores with each step. */
   get stamp(): string | undefined {
-    return this.isStrict ? this.hash.slice(0, STAMP_LENGTH) : undefined;
+    return this.isStrict ? (this.#stamp ??= this.hash.slice(0, STAMP_LENGTH)) : undefined;
   }
 
   /** Checks the name of an event, and returns the schema of its value. */

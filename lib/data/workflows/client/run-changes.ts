@@ -11,6 +11,7 @@ import {
   hasFailed,
   type Head,
   type Message,
+  namesOf,
   type Parent,
   parsePlace,
   REMOVING,
@@ -102,10 +103,10 @@ export async function tellParentNow(
 export function sendEvent(
   store: RunStore,
   id: string,
-  { event, value, isChecked }: Pick<Message, 'event' | 'value' | 'isChecked'>,
+  { event, value, isChecked, receipt }: Pick<Message, 'event' | 'value' | 'isChecked' | 'receipt'>,
   { idempotencyKey, ...call }: TransactionOptions,
 ): Promise<boolean> {
-  const message = { event, value: value ?? null, isChecked, sentMs: store.wallNow() };
+  const message = { event, value: value ?? null, isChecked, receipt, sentMs: store.wallNow() };
   return store.edit(
     id,
     (edit) => edit.send(message, idempotencyKey, store),
@@ -137,8 +138,8 @@ export async function retryRun(
     const page = await store.page<StepRecord>(prefix, after, PAGE_LENGTH, query);
     for (const { key, value } of page.entries) {
       const place = key.slice(keys.steps.length);
-      const { kind, name } = parsePlace(place);
-      if (hasFailed(value)) unknown.delete(name);
+      const { kind } = parsePlace(place);
+      if (hasFailed(value)) for (const name of namesOf(place, value)) unknown.delete(name);
       else if (kind === 'step' && value.state === 'waiting' && paused.length < MAX_RETRIED_NAMES)
         paused.push(place);
     }

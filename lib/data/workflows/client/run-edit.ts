@@ -290,7 +290,8 @@ export class RunEdit {
       map.put(keys.seen + key, message.event, { ttlMs: EVENT_KEY_MS });
       this.#sentKeys.set(key, message.event);
     }
-    this.#deliver(head, `${(sent++).toString(36).padStart(10, '0')}-${randomUUID()}`, message);
+    const name = `${(sent++).toString(36).padStart(10, '0')}-${randomUUID()}`;
+    this.#deliver(head, name, key === undefined ? message : { ...message, receipt: key });
     return true;
   }
 

@@ -16,8 +16,8 @@ import {
   type Listed,
   listPrefix,
   type Message,
+  namesOf,
   parsePlace,
-  placeOf,
   RUN_STATES,
   RunKeys,
   type RunProgress,
@@ -64,11 +64,11 @@ export async function inspectRun(
     entries.filter(({ key }) => key.startsWith(prefix)) as Entry<Value>[];
   const orderOf = ({ value }: Entry<StepRecord>): number => value.order ?? Number.MAX_SAFE_INTEGER;
   const ended = new Set(
-    under<StepRecord>(keys.steps).flatMap(({ key, value }) => (value.order === undefined ? [] : key)),
+    under<StepRecord>(`${keys.steps}${head.round ?? 0}/step/`).flatMap(({ key, value }) =>
+      value.order === undefined ? [] : namesOf(key.slice(keys.steps.length), value),
+    ),
   );
-  const running = (head.state === 'running' ? shown : []).filter(
-    ({ name }) => !ended.has(keys.steps + placeOf(head.round ?? 0, 'step', 0, name)),
-  );
+  const running = (head.state === 'running' ? shown : []).filter(({ name }) => !ended.has(name));
   return {
     ...infoOf(id, head, under(keys.input)[0]?.value),
     ...(running.length > 0 && { running }),
@@ -133,7 +133,7 @@ export function stepOf(head: Head, place: string, record: StepRecord): StepInfo 
   const isLeft = record.state === 'waiting' && (head.state === 'done' || head.state === 'cancelled');
   const tries = kind === 'step' ? (record.tries ?? 1) : undefined;
   return {
-    name,
+    name: record.renamed ?? name,
     count,
     kind: record.isTransaction === true ? 'transaction' : kind,
     state: isLeft ? 'abandoned' : record.state,

@@ -28,6 +28,12 @@ export interface Page<Value = unknown> {
 const PAGE_LENGTH = 1000;
 const runners = new WeakMap<PinningCalls, TransactionRunner<Attempt>>();
 
+/** For `catch` of the read of a key that all runs share, and can do without. */
+export function unlessLost(error: unknown): { entries: never[] } {
+  if (CordwoodError.is(error) && error.code === 'DATA_LOST') return { entries: [] };
+  throw error;
+}
+
 /** Reads the map of one workflow, and commits changes to its runs. */
 export class RunStore {
   readonly calls: PinningCalls;

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
@@ -16,6 +17,7 @@ import {
 import { typed } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
 import { jobTimeout } from '../../queues/client/failure.ts';
+import { hasCode } from '../../queues/client/insist.ts';
 import { JobQueue } from '../../queues/client/job-queue.ts';
 import type { Recurrence } from '../../queues/recurrence/recurrence.ts';
 import { describeRun } from '../errors.ts';
@@ -32,6 +34,7 @@ import type {
   RunMismatch,
   RunRetryOptions,
   RunReuseOptions,
+  RunSendOptions,
   RunStartOptions,
   RunState,
   RunSummary,
@@ -40,6 +43,7 @@ import type {
 import type { Transact } from '../worker/context.ts';
 import { mismatchOf } from '../worker/verdict.ts';
 import { workOnRuns } from '../worker/work.ts';
+import { awaitReceipt } from './await-receipt.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';
 import { endAllHolds, endHold } from './end-hold.ts';
 import { cancelRun, removeRun, retryRun, sendEvent, startRun } from './run-changes.ts';
@@ -48,6 +52,7 @@ import { RunStore } from './run-store.ts';
 
 const CALL_RULES: Rules<RunCallOptions> = { signal: abortSignal, timeoutMs: timeMs };
 const COMMAND_RULES = { ...CALL_RULES, idempotencyKey: filledText };
+const SEND_RULES: Rules<RunSendOptions> = { ...COMMAND_RULES, untilReceived: flag };
 const START_CALL_RULES = { ...START_RULES, ...COMMAND_RULES, reuseId: flag };
 const RETRY_RULES: Rules<RunRetryOptions> = {
   ...CALL_RULES,
@@ -141,39 +146,50 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
    */
   async result(id: string, options: RunCallOptions = {}): Promise<Result> {
     checkId(id, options, RESULT_RULES);
-    const { timeoutMs = Infinity } = options;
-    const timeUp = timeoutMs > MAX_TIMER_MS ? null : new AbortController();
-    const cancelTimer = timeUp && runningTimer(this.#store.calls.runtime, timeoutMs, () => timeUp.abort());
-    const signal = timeUp ? AbortSignal.any([options.signal ?? [], timeUp.signal].flat()) : options.signal;
-    try {
-      return resultOf(this.name, id, await awaitEnd(this.#store, id, Infinity, { signal })) as Result;
-    } catch (error) {
-      if (timeUp?.signal.aborted !== true || !CordwoodError.is(error) || error.code !== 'ABORTED')
-        throw error;
-      throw jobTimeout(`${describeRun(this.name, id)} has not ended within ${timeoutMs} ms; it goes on`);
-    } finally {
-      cancelTimer?.();
-    }
+    const head = await this.#waitFor(
+      (signal) => awaitEnd(this.#store, id, Infinity, { signal }),
+      options,
+      () =>
+        jobTimeout(`${describeRun(this.name, id)} has not ended within ${options.timeoutMs} ms; it goes on`),
+    );
+    return resultOf(this.name, id, head) as Result;
   }
 
   /**
    * Sends an event to a run, which keeps it until it waits for it. A repeat with the same `idempotencyKey` adds none.
    *
-   * @throws CordwoodError `NOT_FOUND` if there is no such run, `CONFLICT` if it is done or cancelled, `LIMIT`, `TOO_LARGE`
+   * @throws CordwoodError `NOT_FOUND` if there is no such run, `CONFLICT` if it is done or cancelled, `LIMIT`, `TOO_LARGE`; with
+   *   `untilReceived` also `RUN_FAILED`, after which a retry may still receive the event
    */
   async send<Name extends keyof Events & string>(
     id: string,
     event: Name,
     value?: Events[Name],
-    options: RunCommandOptions = {},
+    options: RunSendOptions = {},
   ): Promise<void> {
-    checkId(id, options, COMMAND_RULES);
+    checkId(id, options, SEND_RULES);
     if (options.idempotencyKey !== undefined)
       checkName('the idempotency key of an event', options.idempotencyKey);
     const schema = this.definition.eventSchema(event);
+    const { untilReceived, ...call } = options;
+    const receipt = untilReceived === true ? (call.idempotencyKey ?? randomUUID()) : undefined;
+    const { runtime } = this.#store.calls;
+    const untilMs = runtime.now() + (call.timeoutMs ?? Infinity);
     await this.#checked(schema, value, (checked) =>
-      sendEvent(this.#store, id, { event, value: checked, isChecked: schema && true }, options),
+      sendEvent(this.#store, id, { event, value: checked, isChecked: schema && true, receipt }, call),
     );
+    if (receipt === undefined) return;
+    const kept = `${describeRun(this.name, id)} has not received the event yet, and keeps it`;
+    await this.#waitFor(
+      (signal) => awaitReceipt(this.#store, id, receipt, signal),
+      { signal: call.signal, timeoutMs: Math.max(0, untilMs - runtime.now()) },
+      () => jobTimeout(kept, 'unknown'),
+    ).catch((error: unknown) => {
+      // The event is stored, so its sender must not take it for lost.
+      throw hasCode(error, 'ABORTED', 'CLOSED')
+        ? new CordwoodError((error as CordwoodError).code, kept, { outcome: 'unknown', cause: error })
+        : error;
+    });
   }
 
   /**
@@ -241,7 +257,7 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
     }
   }
 
-  /** Resolves to the live runs that this code would hold. It replays their journals, calls no step, and only reads. */
+  /** Resolves to the live runs that this code would hold, or give an undeclared step. It replays their journals, calls no step, and only reads. */
   async check(options: RunCallOptions = {}): Promise<RunMismatch[]> {
     checkOptions(options, CALL_RULES);
     this.#requireCode('check its runs');
@@ -320,6 +336,23 @@ export class Workflow<Input = unknown, Result = unknown, Events = AnyEvents> {
   async work(options: WorkflowWorkOptions = {}): Promise<void> {
     this.#requireCode('work');
     await workOnRuns(this.#store, this.definition, this.#transact, options);
+  }
+
+  /** Gives a wait for a run the caller's signal and time limit. */
+  async #waitFor<T>(
+    wait: (signal: AbortSignal | undefined) => Promise<T>,
+    { signal, timeoutMs = Infinity }: RunCallOptions,
+    tooLate: () => CordwoodError,
+  ): Promise<T> {
+    const timeUp = timeoutMs > MAX_TIMER_MS ? null : new AbortController();
+    const cancelTimer = timeUp && runningTimer(this.#store.calls.runtime, timeoutMs, () => timeUp.abort());
+    try {
+      return await wait(timeUp ? AbortSignal.any([signal ?? [], timeUp.signal].flat()) : signal);
+    } catch (error) {
+      throw timeUp?.signal.aborted === true && hasCode(error, 'ABORTED') ? tooLate() : error;
+    } finally {
+      cancelTimer?.();
+    }
   }
 
   #requireCode(action: string): void {

@@ -86,15 +86,10 @@ export class Attempts {
 
   get #key(): string {
     const { id, head, store } = this.#execution.journal;
-    const { place } = this.#step;
-    const formerly = this.#formerly;
+    const { place, record } = this.#step;
+    const formerly = record?.formerly;
     const keyed = formerly === undefined ? place : placeOf(parsePlace(place).round, 'step', 0, formerly);
     return stepKey(store.workflow, id, head!.nonce, keyed);
-  }
-
-  /** A renamed step keeps its key, because an attempt under the old name may have died without a record. */
-  get #formerly(): string | undefined {
-    return (this.#step.record ?? this.#options).formerly;
   }
 
   /** The number of the attempt that runs. */
@@ -182,11 +177,12 @@ export class Attempts {
   #succeed(value: unknown): void {
     const execution = this.#execution;
     const turn = execution.reserve(this.#step);
-    const bytes = this.#encode(value, turn);
+    const record = this.#record('done', this.#tries, turn.order, value);
+    const bytes = encode(record);
     if (bytes instanceof Unfit) {
       execution.settle(turn, null);
       this.#fail(bytes);
-    } else execution.save(this.#step, decode(bytes), turn, undefined, bytes);
+    } else execution.save(this.#step, isStoredAsIs(value) ? record : decode(bytes), turn, undefined, bytes);
   }
 
   /**
@@ -214,7 +210,8 @@ export class Attempts {
         const value = await this.#invoke(transaction, trace);
         phase = 'after';
         transaction.attempt.assertOpen();
-        const bytes = this.#encode(value, (turn ??= execution.reserve(step)));
+        turn ??= execution.reserve(step);
+        const bytes = encode(this.#record('done', this.#tries, turn.order, value));
         // oxlint-disable-next-line typescript/only-throw-error -- it never leaves this class
         if (bytes instanceof Unfit) throw bytes;
         edit.putPart(journal.head!, key, bytes);
@@ -245,17 +242,6 @@ export class Attempts {
     }
     if (turn !== undefined) execution.settle(turn, null);
     this.resume();
-  }
-
-  #encode(value: unknown, { order }: Turn): Uint8Array | Unfit {
-    try {
-      const bytes = encodeValue(this.#record('done', this.#tries, order, value));
-      if (bytes.length > MAX_VALUE_BYTES)
-        checkSize('the result of a step', encodeValue(value), MAX_VALUE_BYTES);
-      return bytes;
-    } catch (error) {
-      return new Unfit(error);
-    }
   }
 
   #fail(thrown: unknown): void {
@@ -313,9 +299,12 @@ export class Attempts {
     const error = failureOf(thrown instanceof Unfit ? thrown.error : thrown);
     const counts = this.#counts(thrown);
     const tries = this.#tries - Number(!counts);
+    // A loser of a race is never held, so its bugs count.
+    const isExcused = counts && this.#context.definition.isStrict && isBug(thrown) && !hasLost(this.#step);
+    const bugs = (this.#step.record?.bugs ?? 0) + Number(isExcused);
     if (
       counts &&
-      (tries >= maxTries ||
+      (tries - bugs >= maxTries ||
         thrown instanceof Unfit ||
         thrown instanceof NestedStep ||
         isUnrecoverable(thrown))
@@ -325,7 +314,7 @@ export class Attempts {
     // A transaction that was not committed has had no effect, so it need not wait for a long backoff.
     const backoff = this.#isTransaction ? DEFAULTS : { backoffMs, maxBackoffMs };
     const pauseMs = counts
-      ? Math.min(backoffMs * 2 ** Math.min(tries - 1, 40), maxBackoffMs)
+      ? Math.min(backoffMs * 2 ** Math.min((isExcused ? tries : tries - bugs) - 1, 40), maxBackoffMs)
       : postponedMs({ ...backoff, jitterPercent: 0 }, 0, postponed);
     const untilMs = Math.ceil(
       this.#execution.journal.nowMs +
@@ -338,6 +327,7 @@ export class Attempts {
       untilMs,
       error,
       lapses,
+      bugs: bugs || undefined,
       postponed: postponed || undefined,
     };
   }
@@ -349,7 +339,8 @@ export class Attempts {
       after: this.#step.after,
       since: this.#step.since,
       stamp: this.#step.stamp,
-      formerly: this.#formerly,
+      renamed: this.#step.renamed,
+      formerly: this.#step.record?.formerly,
       startedMs: this.#startedMs,
       endedMs: this.#execution.journal.nowMs,
       tries: tries === 1 ? undefined : tries,
@@ -368,6 +359,23 @@ export class Attempts {
     };
     return new Trace(`step ${name}`, { kind: INTERNAL_SPAN, attributes }, []);
   }
+}
+
+function encode(record: StepRecord): Uint8Array | Unfit {
+  try {
+    const bytes = encodeValue(record);
+    if (bytes.length > MAX_VALUE_BYTES)
+      checkSize('the result of a step', encodeValue(record.value), MAX_VALUE_BYTES);
+    return bytes;
+  } catch (error) {
+    return new Unfit(error);
+  }
+}
+
+/** Many steps return nothing or an id, and decoding their record would be a tenth of what a worker spends on them. */
+function isStoredAsIs(value: unknown): boolean {
+  if (typeof value === 'number') return Number.isSafeInteger(value) && !Object.is(value, -0);
+  return value === undefined || value === null || typeof value === 'boolean' || typeof value === 'string';
 }
 
 /** The code gets the stored form the first time too, or a `URL` would turn into a string only in a replay. */

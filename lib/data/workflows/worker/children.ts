@@ -43,8 +43,15 @@ export function awaitChild(
   const { journal } = execution;
   const startedMs = journal.nowMs;
   execution.request(startChild(journal, step, child, input, options), (started) => {
-    if (!('state' in started) && started.code !== 'CONFLICT' && execution.definition.isStrict) {
-      execution.holdAt(faultyStep(step.place, 'cannot be started with its input', started, 'a new worker'));
+    // An operator may let the step fail if the id is taken, and the code then undoes its work.
+    if (
+      !('state' in started) &&
+      execution.definition.isStrict &&
+      !(started.code === 'CONFLICT' && journal.isResumedAt(step.place))
+    ) {
+      const what =
+        started.code === 'CONFLICT' ? 'with its id, and fails if that is so at a resume' : 'with its input';
+      execution.holdAt(faultyStep(step.place, `cannot be started ${what}`, started, 'a new worker'));
       return;
     }
     step.record = 'state' in started ? started : { ...step.record, state: 'waiting', startedMs };
@@ -60,7 +67,7 @@ export function awaitChild(
 /** Commits the child together with the record of its step. Resolves to that, or to why the child cannot be started. */
 async function startChild(
   journal: Journal,
-  { place, after, since, stamp, record: earlier }: Step,
+  { place, after, since, stamp, renamed, record: earlier }: Step,
   { name: workflow, schema, label, version }: Definition,
   given: unknown,
   options: ChildOptions,
@@ -99,6 +106,7 @@ async function startChild(
         after,
         since,
         stamp,
+        renamed,
         startedMs: journal.nowMs,
         tries,
         child: { workflow, id },
@@ -184,9 +192,10 @@ export function unheardFailures({ messages, records }: Journal): [string, StepRe
 export function retryChild(
   journal: Journal,
   place: string,
-  { after, startedMs, tries, child }: StepRecord,
+  { after, stamp, renamed, startedMs, tries, child }: StepRecord,
 ): Promise<void> {
   const key = journal.keys.steps + place;
+  const kept = { after, stamp, renamed, startedMs, tries };
   return journal.commit(async (edit, attempt) => {
     const own = new RunEdit(attempt, child!.workflow, child!.id);
     const head = await own.readHead();
@@ -197,16 +206,10 @@ export function retryChild(
         ? await hasRemains(new RunStore(journal.store.calls, child!.workflow), child!.id)
         : head?.isLost === true && head.state !== 'cancelled';
     if (!isLost && (head?.state === 'cancelled' || !isChildOf(head, journal.parentAt(place)))) {
-      edit.putPart(journal.head!, key, { state: 'abandoned', after, startedMs, tries } satisfies StepRecord);
+      edit.putPart(journal.head!, key, { state: 'abandoned', ...kept } satisfies StepRecord);
       return;
     }
-    edit.putPart(journal.head!, key, {
-      state: 'waiting',
-      after,
-      startedMs,
-      tries,
-      child,
-    } satisfies StepRecord);
+    edit.putPart(journal.head!, key, { state: 'waiting', ...kept, child } satisfies StepRecord);
     if (isLost) edit.planRejoin();
     else if (head?.state === 'done') await own.tellParent(head);
     else await own.retry([], [], false);

@@ -4,6 +4,7 @@ import type { Definition } from '../client/definition.ts';
 import type { RunStore } from '../client/run-store.ts';
 import type { WorkflowWorkOptions } from '../types.ts';
 import type { FailureCount } from './failure-count.ts';
+import type { KnownNames } from './known-names.ts';
 
 /** `client.transaction`, whose handle has data types that this folder does not know. */
 export type Transact = <Result>(
@@ -17,6 +18,8 @@ export interface WorkerContext {
   readonly transact: Transact;
   readonly startedMs: number;
   readonly failures: FailureCount;
+  /** Only for strict code. */
+  readonly knownNames: KnownNames | undefined;
   /** Returns that of a test node which replays after every step. */
   readonly replayCheck: () => ReplayCheck | undefined;
   /** Like `onError`, but only the first call counts. */

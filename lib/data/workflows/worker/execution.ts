@@ -102,6 +102,7 @@ export class Execution extends Replay<Journal> {
   }
 
   admit(step: Step, call: Deferred['call']): void {
+    this.context.knownNames?.note(step.name);
     // A race must be decided before its losers get further results.
     const isFree = this.#deferred === undefined || (call.kind === 'race' && this.fits(this.#deferred));
     if (isFree || this.#addedPlaces?.has(step.place) === true) call.resume(step);
@@ -190,8 +191,8 @@ export class Execution extends Replay<Journal> {
       return;
     }
     if (record !== undefined || step.record!.state !== 'waiting') {
-      const { after, since, stamp } = step;
-      step.record = { ...(record ?? step.record!), state: 'waiting', after, since, stamp };
+      const { after, since, stamp, renamed } = step;
+      step.record = { ...(record ?? step.record!), state: 'waiting', after, since, stamp, renamed };
       this.#waits.unsaved.add(step);
     }
     this.#waits.add(step, waiter);

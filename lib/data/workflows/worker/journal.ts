@@ -20,7 +20,7 @@ import { readRefusal, Step } from '../../transactions/client/steps.ts';
 import { TransactionOp } from '../../transactions/operations.ts';
 import { RunEdit } from '../client/run-edit.ts';
 import type { Page } from '../client/run-store.ts';
-import { hasMarks, type Parent, type RunJob, type StepRecord } from '../layout.ts';
+import { hasMarks, type Parent, parsePlace, type RunJob, type StepRecord } from '../layout.ts';
 import type { WorkerContext } from './context.ts';
 import { StoredRun } from './replay/stored-run.ts';
 
@@ -64,6 +64,12 @@ export class Journal extends StoredRun {
   /** What the child of the step at this place knows of its parent. */
   parentAt(place: string): Parent {
     return { workflow: this.store.workflow, id: this.id, nonce: this.head!.nonce, place };
+  }
+
+  /** Whether an operator has just resumed the run after an attempt at this place, or at its input, had held it. */
+  isResumedAt(place: string | undefined): boolean {
+    const { tried } = this.head!;
+    return this.isResumed && tried !== undefined && tried.step === (place && parsePlace(place).name);
   }
 
   async load(): Promise<void> {

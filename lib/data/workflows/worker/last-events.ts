@@ -56,7 +56,7 @@ export async function endUnlessEventCame(
   if (names.length === 0) return;
   const message =
     `the run has ended without receiving ${names.length} of its events, such as ${JSON.stringify(names[0])}, which inspect ` +
-    'shows. To receive all, end the code with a loop of waitFor(event, { timeoutMs: 0 })';
+    'shows. To receive all, end the code with a loop of waitFor(event, { timeoutMs: 0 }). To tell a sender, give send the option untilReceived';
   onError(new CordwoodError('CONFLICT', message), { id });
 }
 

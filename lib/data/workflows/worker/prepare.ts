@@ -7,6 +7,7 @@ import {
   type Head,
   lowestVersionOf,
   lowestVersionWith,
+  namesOf,
   parsePlace,
   type StepRecord,
 } from '../layout.ts';
@@ -78,10 +79,14 @@ export async function prepare(
   return change({ traceparent, canUndo, held: undefined, version: highest || undefined, lowestVersion });
 }
 
+function isNamed(names: readonly string[], place: string, record: StepRecord): boolean {
+  return namesOf(place, record).some((name) => names.includes(name));
+}
+
 /** Returns the places of the steps that began after one of these had failed. Once it succeeds, the code may not come to them. */
 function followersOf({ records }: Journal, names: readonly string[] = []): string[] {
   const first = [...records]
-    .filter(([place, record]) => hasFailed(record) && names.includes(parsePlace(place).name))
+    .filter(([place, record]) => hasFailed(record) && isNamed(names, place, record))
     .reduce((lowest, [, { order }]) => Math.min(lowest, order!), Infinity);
   return [...records].filter(([, { after = 0 }]) => after >= first).map(([place]) => place);
 }
@@ -105,7 +110,7 @@ async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps 
   const isReset = ([place, record]: [string, StepRecord]): boolean =>
     hasFailed(record) &&
     !lost.has(place) &&
-    ((record.order! >= retryFrom && !isFollowed(place)) || retrySteps.includes(parsePlace(place).name));
+    ((record.order! >= retryFrom && !isFollowed(place)) || isNamed(retrySteps, place, record));
   // The code may have answered a failure that stays by undoing the work of the children that it had begun before.
   const lastKept = [...journal.records]
     .filter((entry) => hasFailed(entry[1]) && !isReset(entry))

@@ -66,7 +66,13 @@ export class Race {
         replay.fail(error);
         return;
       }
-      step.record = { state: 'waiting', startedMs, after: step.after, stamp: step.stamp };
+      step.record = {
+        state: 'waiting',
+        startedMs,
+        after: step.after,
+        stamp: step.stamp,
+        renamed: step.renamed,
+      };
       const fields = { state: 'done', winner, lost, ...storable(outcome) } as const;
       replay.finish(step, fields, undefined, replay.reserveFirst(step));
       for (const loser of losers) replay.stopBranch(loser, step.saving!);

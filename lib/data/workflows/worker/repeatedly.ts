@@ -2,7 +2,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { isOutage } from '../../queues/client/failure.ts';
 import type { WorkerContext } from './context.ts';
 
-const PAUSE_MS = 5000;
+export const PAUSE_MS = 5000;
 
 /**
  * Calls `look` now and then every few seconds, until the returned function is called. It reports the first error and goes

@@ -1,6 +1,7 @@
 import { badArgument, CordwoodError, messageOf } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { call, unlessNotFound } from '../../../client/part-calls.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
 import { UnrecoverableError } from '../../queues/client/failure.ts';
 import { hasCode } from '../../queues/client/insist.ts';
 import type { JobDetails, JobInfo } from '../../queues/client/job-types.ts';
@@ -20,7 +21,7 @@ import { mustWait } from './holding.ts';
 import { Journal, RunLost } from './journal.ts';
 import { postpone } from './postpone.ts';
 import { prepare } from './prepare.ts';
-import { divergence, type Hold, unawaited } from './replay/hold.ts';
+import { describeUndeclared, divergence, type Hold, unawaited } from './replay/hold.ts';
 import { callCode } from './run.ts';
 import { testedEnding } from './tested-ending.ts';
 import { verdictOn } from './verdict.ts';
@@ -92,11 +93,15 @@ async function carryOut(context: WorkerContext, journal: Journal): Promise<void>
 
 async function execute(context: WorkerContext, journal: Journal): Promise<Ending> {
   const { definition } = context;
-  const execution = new Execution(
-    context,
-    journal,
-    async () => (await journal.insist(() => verdictOn(context, journal.id)))?.added ?? new Set(),
-  );
+  const execution = new Execution(context, journal, async () => {
+    const verdict = await journal.insist(() => verdictOn(context, journal.id));
+    if (verdict?.undeclared !== undefined)
+      warnOnce(
+        'CORDWOOD_WORKFLOW_ADDED',
+        `in a run of ${definition.label}, ${describeUndeclared(verdict.undeclared)}`,
+      );
+    return verdict?.added ?? new Set();
+  });
   execution.run(() => callCode(execution, execution));
   let ending = await execution.ended;
   if (!definition.isStrict && ending.kind !== 'broken' && ending.kind !== 'held') {
@@ -171,8 +176,11 @@ async function checkInput(
     input = await checkArrival(schema, journal.input, label);
     checkSize('the input of a run', encodeValue(input), MAX_VALUE_BYTES);
   } catch (error) {
-    if (!isStrict || isRefusal(error)) return { kind: 'failed', error, retryFrom: NO_STEP };
-    const reason = `the schema of its input throws: ${messageOf(error)}. It is tried again by a new worker, or after resume`;
+    if (!isStrict || (isRefusal(error) && journal.isResumedAt(undefined)))
+      return { kind: 'failed', error, retryFrom: NO_STEP };
+    const reason = isRefusal(error)
+      ? `its input does not fit the schema: ${messageOf(error)}. It is tried again by a new worker; if the input is wrong, fail the run`
+      : `the schema of its input throws: ${messageOf(error)}. It is tried again by a new worker, or after resume`;
     return { kind: 'held', reason, error, awaits: 'a new worker' };
   }
   await journal.changeHead((edit) => {

@@ -301,7 +301,7 @@ class Run {
     return this.#begin({ kind: 'event', name, formerly, added, events: awaited, outcomeOf, resume });
   }
 
-  /** An event that does not fit its schema fails the wait, in whose record it can still be seen. */
+  /** An event that does not fit its schema fails the wait, in whose record it can still be seen. Strict code waits for an operator first: the schema may be wrong. */
   #accept(step: Step, { key, value: { event, value, isChecked } }: Entry<Message>, turn: Turn): void {
     const execution = this.#execution!;
     const schema = isChecked === true ? undefined : execution.definition.schemaOfReceived(event!);
@@ -312,9 +312,12 @@ class Run {
     const outcome = checkArrival(schema, value, `the event ${JSON.stringify(event)}`).then(
       (checked) => ({ state: 'done', event, value: checked }) as const,
       (error: unknown) => {
-        if (isRefusal(error) || !execution.definition.isStrict)
+        if (!execution.definition.isStrict || (isRefusal(error) && execution.journal.isResumedAt(step.place)))
           return { state: 'failed', event, value, error: failureOf(error) } as const;
-        execution.holdAt(faultyStep(step.place, 'has an event whose schema throws', error, 'a new worker'));
+        const what = isRefusal(error)
+          ? 'has an event that does not fit its schema, for which resume fails it'
+          : 'has an event whose schema throws';
+        execution.holdAt(faultyStep(step.place, what, error, 'a new worker'));
         return undefined;
       },
     );

@@ -1,12 +1,17 @@
+import { messageOf } from '../../../../protocol/errors.ts';
 import type { QueryOptions } from '../../../client/options.ts';
+import { CLOCKS_AND_DICE, watchSources } from '../../../util/watch-sources.ts';
 import type { Definition } from '../client/definition.ts';
 import type { RunStore } from '../client/run-store.ts';
+import { parsePlace } from '../layout.ts';
 import type { RunMismatch } from '../types.ts';
+import { checkArrival } from './arrivals.ts';
 import { type Ending, storable } from './ending.ts';
 import { describeHold } from './holding.ts';
-import { DryRun } from './replay/dry-run.ts';
-import { type Hold, mayBeUndone } from './replay/hold.ts';
-import { opaque, PLACEHOLDERS } from './replay/placeholders.ts';
+import { knownNamesOf } from './known-names.ts';
+import { DryRun, type LookAhead } from './replay/dry-run.ts';
+import { describeUndeclared, type Hold, mayBeUndone } from './replay/hold.ts';
+import { opaque, placeholdersFor } from './replay/placeholders.ts';
 import { StoredRun } from './replay/stored-run.ts';
 import { callCode } from './run.ts';
 
@@ -19,6 +24,8 @@ export interface Verdict {
   readonly isAtRest?: boolean;
   /** The places of the steps that the code has added before stored ones. */
   readonly added?: ReadonlySet<string>;
+  /** Set if some of them have an effect, and lack `added: true`. */
+  readonly undeclared?: readonly string[] | undefined;
 }
 
 interface Code {
@@ -53,16 +60,25 @@ export async function verdictOn(
     };
   if (plain.early.size === 0 || plain.isRollback) return { stored, hold: ending };
   let added: string[] | undefined;
-  for (const placeholder of PLACEHOLDERS) {
+  let undeclared: string[] | undefined;
+  const wasKnown = await knownSteps(stored);
+  for (const placeholder of placeholdersFor(stored.records.get(plain.course.missed[0]!)?.value)) {
     const again = await StoredRun.read(store, id, query);
     if (again === undefined) return undefined;
-    const ahead = new DryRun(definition, again, placeholder);
-    await endOf(ahead);
+    const ahead = await watchSources(CLOCKS_AND_DICE, async (calls) => {
+      const dry = new DryRun(definition, again, {
+        placeholder,
+        isDoubtful: (step, course) => calls.found !== undefined || wasKnown(step, course),
+      });
+      await endOf(dry);
+      return dry;
+    });
     const missed = ahead.unproven;
     if (missed.length > 0) return { stored, hold: { ...ending, missed } };
     added = (added ?? [...ahead.early]).filter((place) => ahead.early.has(place));
+    if (doubt === undefined && ahead.undeclared.length > 0) undeclared ??= ahead.undeclared;
   }
-  return { stored, hold: doubt, added: new Set([...plain.early, ...added!]) };
+  return { stored, hold: doubt, added: new Set([...plain.early, ...added!]), undeclared };
 }
 
 /** For `check`. A worker carries out a step with `added: true` and then looks again, so this must look past such steps. */
@@ -71,16 +87,61 @@ export async function mismatchOf(
   id: string,
   query: QueryOptions,
 ): Promise<RunMismatch | undefined> {
-  const { hold, added } = (await verdictOn(code, id, query)) ?? {};
+  const verdict = await verdictOn(code, id, query);
+  if (verdict === undefined) return undefined;
+  const { added, undeclared } = verdict;
+  const hold = verdict.hold ?? (await misfitIn(code.definition, verdict.stored));
   if (hold !== undefined) return { id, ...describeHold(hold) };
   const stored =
     added !== undefined && added.size > 0 ? await StoredRun.read(code.store, id, query) : undefined;
   if (stored === undefined) return undefined;
-  const ahead = new DryRun(code.definition, stored, opaque);
+  const ahead = new DryRun(code.definition, stored, {
+    placeholder: opaque,
+    isDoubtful: await knownSteps(stored),
+  });
   const ending = await endOf(ahead);
-  if (ending.kind !== 'held' || ahead.unproven.length === 0) return undefined;
-  const reason = `unless the result of an added step leads elsewhere, ${ending.reason}`;
-  return { id, ...describeHold({ ...ending, reason }), uncertain: true };
+  if (ending.kind === 'held' && ahead.unproven.length > 0) {
+    const reason = `unless the result of an added step leads elsewhere, ${ending.reason}`;
+    return { id, ...describeHold({ ...ending, reason }), uncertain: true };
+  }
+  const places = undeclared ?? ahead.undeclared;
+  if (places.length === 0) return undefined;
+  return { id, reason: describeUndeclared(places), step: parsePlace(places[0]!).name, undeclared: true };
+}
+
+/** Returns the hold for an input or an event that no schema has seen yet, and that those of strict code would not accept. */
+async function misfitIn(
+  definition: Definition,
+  { head, steps, input, messages }: StoredRun,
+): Promise<Hold | undefined> {
+  if (!definition.isStrict) return undefined;
+  const { schema, label } = definition;
+  try {
+    if (schema !== undefined && steps === 0 && head!.isChecked !== true)
+      await checkArrival(schema, input, label);
+    for (const { value: message } of messages) {
+      const own = message.event === undefined ? undefined : definition.schemaOfReceived(message.event);
+      if (own !== undefined && message.isChecked !== true)
+        await checkArrival(own, message.value, `the event ${JSON.stringify(message.event)}`);
+    }
+    return undefined;
+  } catch (error) {
+    return {
+      kind: 'held',
+      reason: `it has a value that a schema does not accept: ${messageOf(error)}`,
+      error,
+    };
+  }
+}
+
+/** Code that had a step, and came to a stored one without it, had it further on or in another branch. */
+async function knownSteps({ store, records }: StoredRun): Promise<LookAhead['isDoubtful']> {
+  const stamps = new Set([...records.values()].flatMap(({ stamp }) => stamp ?? []));
+  const codes = await Promise.all(
+    [...stamps].map(async (stamp) => ({ stamp, has: await knownNamesOf(store, stamp) })),
+  );
+  return ({ name, place }, course) =>
+    codes.some(({ stamp, has }) => (has(name) || has(parsePlace(place).name)) && course.missesStepOf(stamp));
 }
 
 function endOf(dry: DryRun): Promise<Ending> {

@@ -24,7 +24,9 @@ import { announceCode } from './deployments.ts';
 import { FailureCount } from './failure-count.ts';
 import { watchHeldRuns } from './held-runs.ts';
 import { RunLost } from './journal.ts';
+import { KnownNames } from './known-names.ts';
 import { watchJobs } from './lost-jobs.ts';
+import { repeatedly } from './repeatedly.ts';
 import { handleRunJob } from './run-job.ts';
 import { handleUpkeep, onFailedJob, reviveUpkeep } from './upkeep.ts';
 
@@ -70,6 +72,7 @@ export async function workOnRuns(
     onFailed,
     startedMs: store.wallNow(),
     failures: new FailureCount(store),
+    knownNames: definition.isStrict ? new KnownNames(store, definition) : undefined,
     replayCheck: () =>
       replayChecks.size === 0 ? undefined : replayChecks.get(store.calls.clusterId?.() ?? ''),
     onStall: (error, id) => {
@@ -93,12 +96,14 @@ export async function workOnRuns(
   const endAnnouncing = announceCode(context);
   const endWatching = watchJobs(context);
   const endReviewing = watchHeldRuns(context);
+  const { failures, knownNames } = context;
+  const endNoting = knownNames && repeatedly(context, () => knownNames.flush());
   let leaving: Promise<unknown> | undefined;
   const leave = async (): Promise<void> => {
     endWatching();
     endReviewing();
-    endAnnouncing();
-    await (leaving ??= context.failures.close());
+    endNoting?.();
+    await (leaving ??= Promise.allSettled([endAnnouncing(), failures.close(), knownNames?.flush()]));
   };
   // A client that closes would drop this last command.
   const removeHook = store.calls.beforeClose?.(leave);

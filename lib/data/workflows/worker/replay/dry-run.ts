@@ -3,6 +3,7 @@ import type { Definition } from '../../client/definition.ts';
 import type { StepRecord } from '../../layout.ts';
 import { type Ending, MAX_STALL_MS, stalled } from '../ending.ts';
 import { hasLost, type Step, type Turn } from '../steps/step.ts';
+import { type Course, hasEffect } from './course.ts';
 import { divergence } from './hold.ts';
 import { opaque, type Placeholder } from './placeholders.ts';
 import { type Call, type Deferred, Replay } from './replay.ts';
@@ -14,24 +15,32 @@ const MIN_ROUNDS = 100;
 const UNKNOWN = Symbol('unknown');
 const BLOCKED: Ending = { kind: 'parked', runAt: Infinity, unsaved: [] };
 
+/** What lets a dry run get past the steps that keep it from the stored ones. */
+export interface LookAhead {
+  readonly placeholder: Placeholder;
+  /** Whether a new step may have been moved, or may belong to another branch. It then needs `added: true`. */
+  readonly isDoubtful: (step: Step, course: Course) => boolean;
+}
+
 /** A replay that calls no step and stores nothing. If the code fits the journal and does not end, it ends as `parked`. */
 export class DryRun extends Replay {
   /** The steps at which the code stands. */
   deferred: Deferred[] = [];
   /** The places at which it has stood before it had come to all stored steps. */
   readonly early: Set<string> = new Set();
-  readonly #placeholder: Placeholder | undefined;
+  /** The steps and children that it has passed as added, although the code does not say so. */
+  readonly undeclared: string[] = [];
+  readonly #lookAhead: LookAhead | undefined;
   /** The stored steps that the code had not come to when it first read a placeholder. */
   #missedAtRead: string[] | undefined;
   #roundsLeft: number;
   #wouldWrite = false;
   #stall: MovableTimer | undefined;
 
-  /** With a `placeholder`, the code gets past the steps that keep it from the stored ones. */
-  constructor(definition: Definition, stored: StoredRun, placeholder?: Placeholder) {
+  constructor(definition: Definition, stored: StoredRun, lookAhead?: LookAhead) {
     super(definition, stored);
-    this.#placeholder = placeholder;
-    this.#roundsLeft = placeholder === undefined ? 0 : MIN_ROUNDS + 2 * stored.steps;
+    this.#lookAhead = lookAhead;
+    this.#roundsLeft = lookAhead === undefined ? 0 : MIN_ROUNDS + 2 * stored.steps;
   }
 
   /** Whether the code waits for just what the journal says, so that a worker would only park the run again. */
@@ -54,7 +63,9 @@ export class DryRun extends Replay {
   override begin<Result>(call: Call<Result>): Promise<Result> {
     const outcomeOf = (record: StepRecord): Result => {
       if (record.value !== UNKNOWN) return call.outcomeOf(record);
-      return (call.added === true ? opaque(() => undefined) : this.#placeholder!(this.#onRead)) as Result;
+      return (
+        call.added === true ? opaque(() => undefined) : this.#lookAhead!.placeholder(this.#onRead)
+      ) as Result;
     };
     return super.begin({ ...call, outcomeOf });
   }
@@ -95,7 +106,7 @@ export class DryRun extends Replay {
     else if (this.fits(deferred)) this.end(BLOCKED);
     else {
       for (const { step } of deferred) this.early.add(step.place);
-      if (this.#placeholder === undefined && !this.isRollback && areDeclared(deferred)) this.end(BLOCKED);
+      if (this.#lookAhead === undefined && !this.isRollback && areDeclared(deferred)) this.end(BLOCKED);
       else if (this.#roundsLeft-- <= 0 || !this.#pass()) this.end(this.divergenceAt(deferred));
     }
   }
@@ -106,13 +117,19 @@ export class DryRun extends Replay {
       2 * Number(step.since !== undefined) + Number(step.record === undefined);
     // Code that once came to a stored step without these has added nothing: a clock or a flag leads it another way now.
     const isUnchanged = this.course.missesStepOf(this.definition.stamp);
+    // A race has no effect but through its steps, and cannot be declared.
+    const isAdded = ({ call, step }: Deferred): boolean =>
+      !isUnchanged && (call.kind === 'race' || !this.#lookAhead!.isDoubtful(step, this.course));
     const candidates = this.deferred.filter(
-      ({ call, step }) => call.added ?? (!isUnchanged || step.record !== undefined),
+      (one) => one.call.added ?? (one.step.record !== undefined || isAdded(one)),
     );
     const best = candidates.reduce((rank, one) => Math.max(rank, rankOf(one)), 0);
     const passed = new Set(candidates.filter((one) => rankOf(one) === best));
     this.deferred = this.deferred.filter((one) => !passed.has(one));
     this.planTurn();
+    for (const { step, call } of passed)
+      if (call.added === undefined && step.record === undefined && hasEffect(step.place))
+        this.undeclared.push(step.place);
     for (const { step, call } of passed)
       if (call.kind === 'race') call.resume(step);
       else this.finish(step, { state: 'done', event: call.events?.names[0], value: UNKNOWN });

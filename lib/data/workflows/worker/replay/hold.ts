@@ -18,7 +18,14 @@ export interface Hold {
   readonly beforeError?: string | undefined;
 }
 
+const MAX_SHOWN = 20;
 const BUGS = [TypeError, ReferenceError, RangeError, SyntaxError];
+const BUG_CODES: readonly unknown[] = [
+  'ERR_ASSERTION',
+  'ERR_INVALID_URL',
+  'ERR_MODULE_NOT_FOUND',
+  'MODULE_NOT_FOUND',
+];
 
 /** Whether strict code declares with this error that its run has failed. */
 export function isIntended(error: unknown): boolean {
@@ -27,15 +34,22 @@ export function isIntended(error: unknown): boolean {
 
 /** Whether the function of a step has thrown what JavaScript throws at a bug. The `TypeError` of `fetch` has a cause. */
 export function isBug(error: unknown): boolean {
-  return BUGS.some((type) => error instanceof type) && (error as Error).cause === undefined;
+  if (error instanceof AggregateError) return (error.errors as unknown[]).some(isPlainBug);
+  return isPlainBug(error);
+}
+
+function isPlainBug(error: unknown): boolean {
+  const { code, cause } = Object(error) as { code?: unknown; cause?: { code?: unknown } | null };
+  if (!BUGS.some((type) => error instanceof type)) return !isUnrecoverable(error) && BUG_CODES.includes(code);
+  return cause === undefined || BUG_CODES.includes(cause?.code);
 }
 
 /** `action`: what the code does instead of coming to the first of the `missed` places. */
 export function divergence(action: string, missed: readonly string[]): Hold {
   const reason =
-    `the journal has ${describePlace(missed[0]!)}, but the code ${action} without having come to it. Roll the code back, or ` +
+    `the journal has ${describePlace(missed[0]!)}, but the code ${action} without having come to it. Deploy code that does, or ` +
     'declare the change: formerly for a new name, added: true for a new step, and otherwise ' +
-    'version. If the code has not changed, move clocks and random numbers into steps';
+    'version. Keep clocks and random numbers inside steps';
   return { kind: 'held', reason, step: parsePlace(missed[0]!).name, missed };
 }
 
@@ -49,6 +63,13 @@ export function thrownBy(error: unknown, next: string | undefined, last: string 
   const advice = next === undefined ? '. To fail a run on purpose, throw an UnrecoverableError' : '';
   const reason = `the code has thrown ${where}: ${describeError(error)}${advice}`;
   return { kind: 'held', reason, step: place && parsePlace(place).name, error };
+}
+
+export function describeUndeclared(places: readonly string[]): string {
+  return (
+    `the code carries out ${places.slice(0, MAX_SHOWN).map(describePlace).join(', ')}, although the run is past that place. If ` +
+    'that is meant, declare it with added: true. Otherwise raise version, and keep the old course for old runs'
+  );
 }
 
 export function mayBeUndone(place: string): Hold {

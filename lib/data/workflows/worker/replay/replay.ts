@@ -90,7 +90,8 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.journal = journal;
     this.ended = new Promise((resolve) => (this.#onEnd = resolve));
     this.isRollback = version > definition.version;
-    this.undoing = undoFrom === undefined ? undefined : new Undoing(undoFrom, isUndoResumed);
+    this.undoing =
+      undoFrom === undefined ? undefined : new Undoing(undoFrom, isUndoResumed, definition.isStrict);
     this.results = new ResultOrder(records.values(), undoFrom);
     this.#added = new AddedSteps(records.values(), this.results.highest);
     this.names = new StepNames(round, records);
@@ -151,11 +152,12 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     const branch = this.branches.current;
     if (branch?.defeat !== undefined) return new Promise(() => undefined);
     if (branch?.past !== undefined) return this.#repeat(branch, call);
-    const name = this.#storedName(call);
-    const [place, isAmbiguous] = this.names.next(kind, name, events);
+    const storedName = this.#storedName(call);
+    const [place, isAmbiguous] = this.names.next(kind, storedName, events);
     let record = journal.records.get(place);
+    const name = record === undefined && kind !== 'event' ? call.name : (record?.renamed ?? storedName);
     if ((isAmbiguous && record === undefined) || this.names.isUsedByLoser(place))
-      this.fail(ambiguousName(kind, name));
+      this.fail(ambiguousName(kind, storedName));
     if (this.undoing?.stops(kind, place, record) === true) return this.#stay(call, record);
     const hold =
       this.undoing === undefined ? this.#checkOrder(place, record) : this.undoing.doubt(place, record);
@@ -183,7 +185,19 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
       this.undoing?.hasBegun === true ? Math.max(this.#lastOrder, this.undoing.from) : this.#lastOrder;
     const since = this.#added.since(after, record);
     const { stamp } = this.definition;
-    const step: Step = { place, name, branch, after, since, stamp, record, saving: undefined, handOver };
+    const renamed = name === storedName ? undefined : name;
+    const step: Step = {
+      place,
+      name,
+      branch,
+      after,
+      since,
+      stamp,
+      renamed,
+      record,
+      saving: undefined,
+      handOver,
+    };
     branch?.add(place, step);
     this.#added.noteBegin(kind, step);
     if (kind === 'step' || kind === 'child') this.#open.add(step);
@@ -214,13 +228,14 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     return new Promise(() => undefined);
   }
 
-  /** A renamed step stays at its old place in the runs that have it there, so a rollback finds it too. */
+  /** A wait stays at its old place only in the runs that have it there, since its event is never received twice. */
   #storedName({ kind, name, formerly }: Call): string {
-    if (formerly === undefined || (kind === 'event' && !this.definition.isStrict)) return name;
+    if (kind !== 'event') return this.names.storedAs(kind, name, formerly);
+    if (formerly === undefined || !this.definition.isStrict) return name;
     const [old, own] = [formerly, name].map((one) => this.journal.records.get(this.names.peek(kind, one)));
     if (old === undefined) return name;
     // Waits repeat their names, so the later of the two belongs to a later call.
-    return own === undefined || (kind === 'event' && (old.after ?? 0) < (own.after ?? 0)) ? formerly : name;
+    return own === undefined || (old.after ?? 0) < (own.after ?? 0) ? formerly : name;
   }
 
   /** Without `strict`: returns the place of an ended wait that this one takes over. */
@@ -240,7 +255,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     { kind, name, formerly, outcomeOf, resume, events }: Call<Result>,
   ): Promise<Result> {
     const { promise, handOver } = pendingResult(outcomeOf);
-    const place = branch.past!.take(kind, name, formerly);
+    const place = branch.past!.take(kind, name, this.names.storedAs(kind, name, formerly));
     if (place === undefined || this.ending !== undefined) return promise;
     if (events !== undefined) this.names.passEmptyWaits(name, events, place);
     this.names.noteLost(place, true);
@@ -403,7 +418,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     if (step.since === undefined) this.reachedOrder = Math.max(this.reachedOrder, order);
     this.#added.noteResult(step);
     this.course.noteResult(step, record);
-    if (record.state === 'failed') this.undoing?.noteFailure();
+    this.undoing?.noteResult(step.place, record);
     if (hasFailed(record)) this.#noteFailure(turn);
     if (record.state === 'timedOut' && step.branch === undefined) this.#timeouts.push(step);
     else this.#timeouts.length = 0;

@@ -20,10 +20,34 @@ export class StepNames {
   /** The places that the losers of decided races have used, and whether a loser of this code has asked for them. */
   readonly #lost = new Map<string, boolean>();
   readonly #empty: EmptyWaits;
+  readonly #unasked: ReadonlyMap<string, StepRecord>;
+  /** By the kind and the new name of each renamed step in the journal: the name in its place. */
+  #renamed: Map<string, string> | undefined;
 
   constructor(round: number, unasked: ReadonlyMap<string, StepRecord>) {
     this.#empty = new EmptyWaits(unasked);
     this.#round = round;
+    this.#unasked = unasked;
+    for (const [place, { renamed }] of unasked) {
+      if (renamed === undefined) continue;
+      const { kind, name } = parsePlace(place);
+      (this.#renamed ??= new Map()).set(`${kind}/${renamed}`, name);
+    }
+  }
+
+  /**
+   * Returns the name under which a step is stored. A renamed one keeps its old place, also in new runs: after a rollback, code
+   * without `strict` would otherwise carry it out again. Its record has the new name, so `formerly` need not stay forever.
+   */
+  storedAs(kind: StepKind, name: string, formerly: string | undefined): string {
+    if (formerly === undefined && this.#renamed === undefined) return name;
+    const names = formerly === undefined ? [name] : [formerly, name];
+    return (
+      names.find((one) => this.#unasked.has(placeOf(this.#round, kind, 0, one))) ??
+      this.#renamed?.get(`${kind}/${name}`) ??
+      this.#renamed?.get(`${kind}/${names[0]}`) ??
+      names[0]!
+    );
   }
 
   /** Returns the place of a step that begins, and whether it could be taken for another one. */

@@ -16,6 +16,7 @@ export interface Step {
   readonly after: number;
   readonly since: number | undefined;
   readonly stamp?: string | undefined;
+  readonly renamed?: string | undefined;
   /** What is stored, or is about to be; undefined at first. */
   record: StepRecord | undefined;
   /** Its write that is under way. The next one follows it, so that a repeat of the first cannot undo the second. */
