@@ -101,7 +101,8 @@ export function refusalOf(options: unknown, names: readonly ChangeOption[]): Typ
   return null;
 }
 
-function adviceFor(name: ChangeOption): string {
+/** Returns the advice for a call that was given the option of another. */
+export function adviceFor(name: ChangeOption): string {
   return `use it with ${OF_SOME_CHANGES[name]}`;
 }
 

@@ -1,5 +1,5 @@
 import { badArgument } from '../../../../protocol/errors.ts';
-import { cannotObey, warnIgnored } from '../../../client/calls/check-call.ts';
+import { adviceFor, cannotObey, warnIgnored } from '../../../client/calls/check-call.ts';
 import { shown } from '../../../util/check-options.ts';
 import type { Attempt } from './attempt.ts';
 
@@ -43,7 +43,7 @@ export function checkChangeOptions(
 /** Like `checkChangeOptions`, for a change that leaves nothing that could expire. */
 export function checkRemovalOptions(attempt: Attempt, options: unknown, obeyed?: readonly string[]): void {
   const hasTtl = namesIn(options).includes('ttlMs');
-  if (hasTtl) warnIgnored('ttlMs', 'use it with put of a map or add of a counter');
+  if (hasTtl) warnIgnored('ttlMs', adviceFor('ttlMs'));
   checkChangeOptions(attempt, hasTtl ? { ...(options as object), ttlMs: undefined } : options, obeyed);
 }
 
