@@ -1,5 +1,4 @@
 import type { OpenViews } from '../open-views.ts';
-import { copyWords } from '../short-copy.ts';
 import type { Slab, SlabPool } from '../slab-pool.ts';
 import {
   appendCells,
@@ -26,6 +25,7 @@ import {
   usedBytes,
   wipePage,
 } from './page.ts';
+import { copyOfKey, shortestAbove, shortestBetween } from './separator-keys.ts';
 
 /** Pages with fewer bytes in use are merged with a neighbour, if the result leaves some space for new entries. */
 const SPARSE_BYTES: number = Math.floor(ROOM_BYTES / 3);
@@ -533,11 +533,6 @@ export function childIndex(found: number): number {
   return found >= 0 ? found : ~found - 1;
 }
 
-/*
- * The keys of inner pages. Each separates two pages and is as short as possible, so that an inner page has many
- * children.
- */
-
 /** Size of a child in an inner page, without its key. */
 const CHILD_CELL_BYTES: number = CELL_HEADER_BYTES + CHILD_BYTES + SLOT_BYTES;
 
@@ -546,43 +541,4 @@ function writeChild(page: DataView, base: number, index: number, key: DataView, 
   const cell = insertCell(page, base, index, key, 0, key.byteLength, CHILD_BYTES);
   if (cell >= 0) setChild(page, base, index, child);
   return cell >= 0;
-}
-
-/** Returns a copy of the shortest prefix of `key[start, end)` that is above the key of a cell. */
-function shortestAbove(page: DataView, cell: number, key: DataView, start: number, end: number): DataView {
-  const from = cell + CELL_HEADER_BYTES;
-  return shortestBetween(page, from, from + keyBytesAt(page, cell), key, start, end);
-}
-
-/** Returns a copy of the shortest prefix of the second key that is above the first one. */
-function shortestBetween(
-  low: DataView,
-  lowStart: number,
-  lowEnd: number,
-  high: DataView,
-  start: number,
-  end: number,
-): DataView {
-  let length = 0;
-  while (
-    lowStart + length < lowEnd &&
-    start + length < end &&
-    low.getUint8(lowStart + length) === high.getUint8(start + length)
-  )
-    length++;
-  return copyOfKey(high, start, Math.min(start + length + 1, end));
-}
-
-/** Copies of keys are cut from this, because an `ArrayBuffer` for each would take longer than the rest of a split. */
-let keyMemory = new ArrayBuffer(0);
-let keyMemoryAt = 0;
-
-/** Returns a copy of `page[start, end)`, which stays valid when the page changes. */
-function copyOfKey(page: DataView, start: number, end: number): DataView {
-  if (keyMemoryAt + end - start > keyMemory.byteLength)
-    [keyMemory, keyMemoryAt] = [new ArrayBuffer(PAGE_BYTES), 0];
-  const copy = new DataView(keyMemory, keyMemoryAt, end - start);
-  keyMemoryAt += end - start;
-  copyWords(page, start, end, copy, 0);
-  return copy;
 }

@@ -1,11 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type BadPage, BadPages, UnreadablePage } from './bad-pages.ts';
+import { CacheWarmer } from './cache-warmer.ts';
 import type { Chunk } from './chunk.ts';
 import { Checkpoint, type SyncPages } from './checkpoint.ts';
 import { ChunkMemory } from './chunk-memory.ts';
 import { Cleaner } from './cleaner.ts';
 import { DiskRoom, noRoomToLoad } from './disk-room.ts';
-import { FileScan } from './file-scan.ts';
 import type { LongReader } from './long-reader.ts';
 import type { PageDevice } from './page-device.ts';
 import { DEFAULT_SIZES, type PageFile, PageFiles, type PageFileSizes } from './page-files.ts';
@@ -88,8 +88,6 @@ export class Pager {
   /** Set while a reader runs that waits for the disk by itself. */
   reader: LongReader | null = null;
   #cleaner: Cleaner | null = null;
-  /** The files that the cache is still to be filled from, the next one last. */
-  #warming: FileScan[] = [];
   #files: PageFiles | null = null;
   #budgetBytes = Infinity;
   #cacheBytes = 0;
@@ -106,6 +104,7 @@ export class Pager {
   /** @internal */
   readonly memory: ChunkMemory = new ChunkMemory();
   readonly bad: BadPages = new BadPages(this.pools.all, this.room);
+  readonly #warmer = new CacheWarmer(this.pools);
   #jobWaiters: (() => void)[] = [];
 
   /** @internal Null until it is connected. */
@@ -361,7 +360,7 @@ export class Pager {
       this.isChanging = isChanging;
       this.bad.startAgain(files);
       for (const file of loading.values()) files.endLoading(file);
-      this.#warming = Array.from(loading.values(), (file) => new FileScan(files, file));
+      this.#warmer.begin(files, loading.values());
     }
   }
 
@@ -554,20 +553,9 @@ export class Pager {
     return this.loading === null && this.lost === null ? this.#cleaner!.step(this) : 0;
   }
 
-  /** Loads one block of the files of the last snapshot that was restored. Returns false if that is over. */
   #warm(): boolean {
-    const scans = this.#warming;
-    if (scans.length === 0) return false;
-    if (this.#cacheBytes >= WARM_SHARE * this.#cacheLimitBytes || this.lost !== null) scans.length = 0;
-    while (scans.at(-1)?.isOver === true) scans.pop();
-    scans.at(-1)?.step({
-      ownerOf: (number, slab, address) => {
-        const pool = this.pools.ownersOf(number, slab, address)?.at(-1);
-        return pool?.isInMemory(slab) === false && !pool.isRetired ? pool : undefined;
-      },
-      visit: (pool, slab, bytes) => pool.load(slab, bytes),
-    });
-    return scans.length > 0;
+    if (this.#cacheBytes >= WARM_SHARE * this.#cacheLimitBytes || this.lost !== null) this.#warmer.stop();
+    return this.#warmer.step();
   }
 
   #guarded<T>(action: (files: PageFiles) => T): T {

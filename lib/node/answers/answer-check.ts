@@ -8,7 +8,6 @@ import type { Divergence } from '../../log/directory/answer-files.ts';
 import { EFFECTS_LEVEL, PROMPT_SUMS_LEVEL } from '../../machine/engine-levels.ts';
 import { engineFeature } from '../../machine/features.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
-import { setNewest } from '../../util/recently-used.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { ConfirmedEntries } from './confirmed-entries.ts';
@@ -16,17 +15,9 @@ import { detailOf, type Dispute, isContradiction, isOpen, isPaused } from './dis
 import { DisputeFacts } from './dispute-facts.ts';
 import { advice, verdictOf } from './divergence.ts';
 import type { Difference, EffectsExchange } from './effects-exchange.ts';
+import { OwnSums } from './own-sums.ts';
 import { TakeOverCheck } from './take-over-check.ts';
 import { UncheckedTails } from './unchecked-tails.ts';
-
-/**
- * The sum of the answers is stored after each entry whose index is a multiple of this, and after the first entry of
- * each second. Multiples give nodes common entries to compare, however fast they are; seconds make a quiet cluster
- * compare, too. For a user's machine it is stored after every entry, so that the last one before a pause counts as well.
- */
-const CHECK_EVERY = 256;
-/** How many of its own sums a node remembers, to compare them with those of nodes that are behind. */
-const MAX_CHECKS = 1024;
 
 /** A question is lost if the data lane of a peer that has just started is not connected yet. */
 const MAX_QUESTIONS = 5;
@@ -75,13 +66,9 @@ export interface AnswerCheckDeps extends Pick<
  */
 export class AnswerCheck {
   readonly #deps: AnswerCheckDeps;
-  /** This node's own sums, oldest first. */
-  readonly #sums = new Map<Index, number>();
-  #lastIndex: Index = 0;
+  readonly #sums = new OwnSums();
   /** The last index at which another node had the same sum. */
   #agreedIndex: Index = 0;
-  /** Second of the cluster's clock, which is the same on all nodes, at the last entry. */
-  #second = 0;
   /** Nodes whose sums differ from this node's. */
   readonly #differing = new Map<NodeId, Dispute>();
   /** Nodes that have been told that this one has answered what they did differently. */
@@ -118,12 +105,12 @@ export class AnswerCheck {
 
   /** Index at which the last sum was taken; 0 if there is none, or it is wrong. */
   get lastIndex(): Index {
-    return this.isWrong ? 0 : this.#lastIndex;
+    return this.isWrong ? 0 : this.#sums.lastIndex;
   }
 
   /** The sum at `lastIndex`; 0 if there is none. */
   get lastSum(): number {
-    return this.#sums.get(this.lastIndex) ?? 0;
+    return this.#sums.at(this.lastIndex) ?? 0;
   }
 
   /** Whether the machine runs a user's code, which may differ between nodes. */
@@ -252,7 +239,6 @@ export class AnswerCheck {
     this.#deps.repair.end();
     this.#sums.clear();
     this.#differing.clear();
-    this.#lastIndex = 0;
     this.#takeOver.review();
   }
 
@@ -271,13 +257,7 @@ export class AnswerCheck {
 
   #takeSum(index: Index): void {
     const { reports, state } = this.#deps;
-    const second = Math.floor(state.timeMs / 1000);
-    // Earlier releases have sums of only those two kinds, and must find the one that is reported to them.
-    const keepsAll = state.effects !== null && state.engineLevel >= EFFECTS_LEVEL;
-    if (second === this.#second && index % CHECK_EVERY !== 0 && !keepsAll) return;
-    this.#second = second;
-    setNewest(this.#sums, index, state.answersHash, MAX_CHECKS);
-    this.#lastIndex = index;
+    if (!this.#sums.take(index, state)) return;
     for (const [id, report] of reports.all()) if (report.checkIndex === index) this.compare(id, report);
   }
 
@@ -306,7 +286,7 @@ export class AnswerCheck {
     // It has given up its state, or has only just started.
     if (report.checkIndex === 0 && !isContradiction(this.#differing.get(from)?.difference?.answeredBy))
       this.#differing.delete(from);
-    const own = this.#sums.get(report.checkIndex);
+    const own = this.#sums.at(report.checkIndex);
     if (own === undefined || this.isWrong) return;
     if (own === report.answersHash) {
       this.#differing.delete(from);
@@ -341,7 +321,7 @@ export class AnswerCheck {
 
   /** Called when a witness has passed on the sum of a leader that went silent. */
   #heedSum(answerer: NodeId, checkIndex: Index, answersHash: number): void {
-    const isEqual = (this.#sums.get(checkIndex) ?? answersHash) === answersHash;
+    const isEqual = (this.#sums.at(checkIndex) ?? answersHash) === answersHash;
     if (isEqual || this.#differing.get(answerer)?.difference || !this.#facts.mayYieldTo(answerer)) return;
     const dispute: Dispute = { report: { checkIndex, answersHash }, isWithLeader: true };
     this.#differing.set(answerer, dispute);
