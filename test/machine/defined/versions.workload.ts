@@ -1,30 +1,35 @@
 import assert from 'node:assert/strict';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { AnswerFiles } from '../../../lib/log/directory/answer-files.ts';
 import { collection, CommandError, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
+import { settle } from '../../../lib/node/answers/settle.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import type { Deployment } from '../../sim/pairs/deployment.ts';
 import type { ClusterEvent } from '../../sim/pairs/pair-run.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 
-/** At first, an order without a coupon is refused. `accepts` says, for the version in force, whether that is corrected. */
-const shop = (version: number, accepts: (inForce: number) => boolean) => (): StateMachine => {
-  const orders = defineMachine({
-    name: 'shop',
-    version,
-    oldestVersion: 1,
-    collections: { orders: collection<boolean>() },
-    commands: {
-      order({ orders }, [id, hasCoupon]: [string, boolean], meta) {
-        if (!hasCoupon && !accepts(meta.version)) throw new CommandError('No coupon.');
-        orders.set(id, hasCoupon);
+/** At first, an order without a coupon is refused. `accepts` says, for the version in force, whether that is corrected. `note` returns what is stored with an order. */
+const shop =
+  (version: number, accepts: (inForce: number) => boolean, note = (): number => 0) =>
+  (): StateMachine => {
+    const orders = defineMachine({
+      name: 'shop',
+      version,
+      oldestVersion: 1,
+      collections: { orders: collection<[hasCoupon: boolean, note: number]>() },
+      commands: {
+        order({ orders }, [id, hasCoupon]: [string, boolean], meta) {
+          if (!hasCoupon && !accepts(meta.version)) throw new CommandError('No coupon.');
+          orders.set(id, [hasCoupon, note()]);
+        },
+        clear({ orders }) {
+          for (const id of [...orders.keys()]) orders.delete(id);
+        },
       },
-      clear({ orders }) {
-        for (const id of [...orders.keys()]) orders.delete(id);
-      },
-    },
-    queries: { ids: ({ orders }) => [...orders.keys()] },
-  });
-  return builtInMachine({ parts: [orders] });
-};
+      queries: { ids: ({ orders }) => [...orders.keys()] },
+    });
+    return builtInMachine({ parts: [orders] });
+  };
 
 /** Long enough for a node that stops to be restarted and repaired. */
 const STEP_MS = 4000;
@@ -58,6 +63,52 @@ function rollOut(
   };
 }
 
+/** All nodes get code that stores random numbers, so no two agree. An operator keeps the leader's state, with the old code. */
+const divergedAndSettled: ClusterEvent = {
+  name: 'replicas diverge, and are settled',
+  refuseWhileDiverged: true,
+  losesNodes: true,
+  errors: ['UNSUPPORTED', 'TIMEOUT', 'NO_LEADER', 'CONNECTION_LOST', 'OUTCOME_UNKNOWN'],
+  async happen(deployment, run) {
+    const { nodes } = deployment;
+    /** Stops the leader last, so that no other node answers in its place. Resolves to it. */
+    const stopAll = async (): Promise<SimNode> => {
+      const leader = await deployment.ready();
+      for (const node of [...nodes.filter((one) => one !== leader), leader]) await deployment.stop(node);
+      return leader;
+    };
+    const startAll = async (code: () => StateMachine): Promise<void> => {
+      for (const node of nodes) {
+        deployment.codes.set(node.id, code);
+        deployment.start(node);
+      }
+      await deployment.ready();
+    };
+    await stopAll();
+    await startAll(
+      shop(
+        1,
+        () => false,
+        () => Math.random(),
+      ),
+    );
+    await run.hold(3 * STEP_MS);
+    await deployment.administer(async (client) => {
+      const refusal = { code: 'UNSUPPORTED', message: /disagree/, outcome: 'not_applied' };
+      await assert.rejects(client.send(['order', ['refused', true]]), refusal);
+      await client.counter('other').add();
+      await client.counter('other').delete();
+    });
+    const { id: keep } = await stopAll();
+    settle(
+      nodes.map(({ id, storage }) => ({ id, answers: new AnswerFiles(storage.answers, '/answers', id) })),
+      { keep },
+    );
+    await startAll(shop(1, () => false));
+    await deployment.sleep(STEP_MS);
+  },
+};
+
 const CODES = {
   'with a version': shop(2, (inForce) => inForce >= 2),
   'without a version': shop(1, () => true),
@@ -70,10 +121,13 @@ const OLDER_RELEASE = 'the features of earlier releases are those of the built-i
 const orders: Workload = {
   name: 'a machine with versions',
   machine: shop(1, () => false),
-  ownEvents: Object.entries(CODES).flatMap(([name, code]) => [
-    rollOut(name, code, 'leader first'),
-    rollOut(name, code, 'leader last'),
-  ]),
+  ownEvents: [
+    ...Object.entries(CODES).flatMap(([name, code]) => [
+      rollOut(name, code, 'leader first'),
+      rollOut(name, code, 'leader last'),
+    ]),
+    divergedAndSettled,
+  ],
   excludes: {
     'rolling upgrade': OLDER_RELEASE,
     'rolling upgrade from 0.2': OLDER_RELEASE,

@@ -35,6 +35,7 @@ export interface DeploymentOptions {
   /** The nodes have an `--auth` file. */
   readonly hasAuth?: boolean | undefined;
   readonly snapshotLogBytes?: number | undefined;
+  readonly refuseWhileDiverged?: boolean | undefined;
   readonly timeouts?: { readonly heartbeatMs: number; readonly electionTimeoutMs: number };
 }
 
@@ -80,6 +81,7 @@ export class Deployment {
         ...options.timeouts,
         minFreeBytes: MIN_FREE_BYTES,
         snapshotLogBytes,
+        refuseWhileDiverged: options.refuseWhileDiverged,
         backupTo: backupStore && { store: backupStore },
       },
       memoryBytes: MEMORY_BYTES,
