@@ -82,7 +82,7 @@ const divergedAndSettled: ClusterEvent = {
         deployment.codes.set(node.id, code);
         deployment.start(node);
       }
-      await deployment.ready();
+      await deployment.sleep(STEP_MS);
     };
     await stopAll();
     await startAll(
@@ -92,20 +92,30 @@ const divergedAndSettled: ClusterEvent = {
         () => Math.random(),
       ),
     );
-    await run.hold(3 * STEP_MS);
+    await run.hold(2 * STEP_MS);
     await deployment.administer(async (client) => {
       const refusal = { code: 'UNSUPPORTED', message: /disagree/, outcome: 'not_applied' };
       await assert.rejects(client.send(['order', ['refused', true]]), refusal);
       await client.counter('other').add();
       await client.counter('other').delete();
     });
-    const { id: keep } = await stopAll();
-    settle(
-      nodes.map(({ id, storage }) => ({ id, answers: new AnswerFiles(storage.answers, '/answers', id) })),
-      { keep },
-    );
-    await startAll(shop(1, () => false));
-    await deployment.sleep(STEP_MS);
+    const kept = await stopAll();
+    const settleAll = async (acceptOtherReplay: boolean): Promise<void> => {
+      const stopped = nodes.map(({ id, storage }) => ({
+        id,
+        answers: new AnswerFiles(storage.answers, '/answers', id),
+      }));
+      settle(stopped, { keep: kept.id, acceptOtherReplay });
+      await startAll(shop(1, () => false));
+    };
+    await settleAll(false);
+    // A node that has stopped in doubt has taken no last snapshot. It refuses its replay, and names this flag.
+    if (kept.raft === null) {
+      for (const node of nodes)
+        if (node.raft?.failure === null) await deployment.stop(node);
+        else deployment.kill(node);
+      await settleAll(true);
+    }
   },
 };
 
