@@ -119,6 +119,13 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
         'UNAUTHORIZED',
         'the dashboard makes no such change: use a client, or a port of startServer',
       );
+    else if (!rights.includes(rightFor(request.method!, path!)))
+      refuse(
+        response,
+        403,
+        'UNAUTHORIZED',
+        `this change needs access: '${rightFor(request.method!, path!)}' in createDashboard`,
+      );
     else if (hasBody(request) && request.readableEnded && request.body === undefined)
       refuse(
         response,
@@ -137,6 +144,12 @@ export async function createDashboard(options: DashboardOptions): Promise<Dashbo
     return server.close();
   };
   return Object.assign(handle, { close, [Symbol.asyncDispose]: close });
+}
+
+/** The node checks this too, but its refusal would name an `--auth` file. */
+function rightFor(method: string, path: string): string {
+  if (method === 'GET' || method === 'HEAD') return 'read';
+  return path.startsWith('/v1/admin/') ? 'admin' : 'write';
 }
 
 /** A browser sends the app's cookie also with a request that a page of another site has made. */

@@ -37,6 +37,7 @@ t.test('a plain server, for a node in a thread', async (t) => {
   await client.queue('q').push(1);
   t.match(await fetch(reading), { status: 200, url: `${reading}/ui/` });
   t.equal(await pause(reading), 403);
+  t.match(await (await fetch(`${reading}/v1/queues/q`, { method: 'DELETE' })).text(), "access: 'write'");
   t.equal(await pause(writing, { origin: 'http://127.0.0.1:1' }), 403);
   t.equal(await pause(writing, { 'sec-fetch-site': 'same-site' }), 403);
   t.equal(await pause(writing, { origin: new URL(writing).origin, authorization: "Bearer the app's" }), 200);
