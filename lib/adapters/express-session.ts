@@ -27,6 +27,10 @@ export interface SessionStoreOptions {
   readonly ttl?: number | ((data: SessionData) => number) | undefined;
   /** A request that does not change its session does not prolong it either. */
   readonly disableTouch?: boolean | undefined;
+  /** Turns a session into text and back. Default `JSON`. */
+  readonly serializer?:
+    | { parse(text: string): SessionData | Promise<SessionData>; stringify(data: SessionData): string }
+    | undefined;
 }
 
 const RULES: Rules<SessionStoreOptions> = {
@@ -37,6 +41,13 @@ const RULES: Rules<SessionStoreOptions> = {
     fits: (ttl) => typeof ttl === 'function' || Number(ttl) > 0,
   },
   disableTouch: flag,
+  serializer: {
+    form: 'an object with parse and stringify',
+    fits: (given) =>
+      ['parse', 'stringify'].every(
+        (name) => typeof Reflect.get(Object(given) as object, name) === 'function',
+      ),
+  },
 };
 /** A touch is a synced write. It is left out if it would gain less than this share of the lifetime, and less than this time. */
 const SLACK = { share: 0.05, ms: 60_000 };
@@ -50,11 +61,13 @@ const SLACK = { share: 0.05, ms: 60_000 };
 export class SessionStore extends session.Store {
   readonly #map: ReplicatedMap<Stored<string>>;
   readonly #options: SessionStoreOptions;
+  readonly #serializer: NonNullable<SessionStoreOptions['serializer']>;
 
   constructor(options: SessionStoreOptions) {
     super();
     checkOptions(options, RULES);
     this.#options = options;
+    this.#serializer = options.serializer ?? JSON;
     this.#map = options.client.map(storedName('session', options.prefix ?? 'sess'), { grace: false });
   }
 
@@ -64,7 +77,7 @@ export class SessionStore extends session.Store {
   ): Promise<SessionData | null | undefined> {
     return answer(done, async () => {
       const stored = await this.#map.get(storedKey(id));
-      return stored === undefined ? null : (JSON.parse(stored[0]) as SessionData);
+      return stored === undefined ? null : this.#serializer.parse(stored[0]);
     });
   }
 
@@ -83,7 +96,10 @@ export class SessionStore extends session.Store {
       for (;;) {
         const entry = await this.#map.entry(storedKey(id));
         const stored =
-          entry && (JSON.parse(entry.value[0]) as { __fastifySessionMetadata?: { generation?: string } });
+          entry &&
+          ((await this.#serializer.parse(entry.value[0])) as {
+            __fastifySessionMetadata?: { generation?: string };
+          });
         if (entry === undefined || (stored?.__fastifySessionMetadata?.generation ?? id) !== generation)
           throw Object.assign(new Error('the session has ended, or was regenerated'), { code: 'ENOENT' });
         if (await this.#save(id, data, entry.revision).then(() => true, unlessConflict)) return;
@@ -94,7 +110,10 @@ export class SessionStore extends session.Store {
   async #save(id: string, data: SessionData, ifRevision?: number): Promise<void> {
     const leftMs = this.#leftMs(data);
     if (leftMs > 0)
-      await putOrForget(this.#map, id, JSON.stringify(data), { ttlMs: lifetime(leftMs), ifRevision });
+      await putOrForget(this.#map, id, this.#serializer.stringify(data), {
+        ttlMs: lifetime(leftMs),
+        ifRevision,
+      });
     else await this.#map.delete(storedKey(id), { ifRevision });
   }
 
@@ -133,12 +152,14 @@ export class SessionStore extends session.Store {
 
   /** Lists all sessions, each with its `id`. */
   override all(done?: (error: unknown, all?: SessionData[]) => void): Promise<SessionData[] | undefined> {
-    return answer(done, () => this.#each((id, json) => ({ ...(JSON.parse(json) as SessionData), id })));
+    return answer(done, () =>
+      this.#each(async (id, text) => ({ ...(await this.#serializer.parse(text)), id })),
+    );
   }
 
-  async #each<T>(pick: (id: string, json: string) => T): Promise<T[]> {
+  async #each<T>(pick: (id: string, text: string) => T | Promise<T>): Promise<T[]> {
     const all: T[] = [];
-    for await (const entry of this.#map.list()) all.push(pick(originalKey(entry), entry.value[0]));
+    for await (const entry of this.#map.list()) all.push(await pick(originalKey(entry), entry.value[0]));
     return all;
   }
 

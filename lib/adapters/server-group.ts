@@ -57,6 +57,18 @@ export class ServerGroup {
     this.#stayListed(await this.#list()).catch(this.#report);
   }
 
+  /** Resolves when the others count this server. Without a majority they cannot, so it gives up after `silenceMs`. */
+  whenListed(): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = systemRuntime.timer(this.#options.silenceMs, resolve, true);
+      const done = (): void => {
+        cancel();
+        resolve();
+      };
+      this.#joined.then(done, done);
+    });
+  }
+
   #list(): Promise<number> {
     const { signal } = this.#left;
     return retry(systemRuntime, signal, () => this.#members.put(this.#options.id, null, { signal }));

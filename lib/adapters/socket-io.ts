@@ -46,6 +46,12 @@ export function createAdapter(
   };
 }
 
+/** What the adapter itself uses of Socket.IO's namespace. */
+interface Namespace {
+  readonly name: string;
+  use?(middleware: (socket: unknown, next: () => void) => void): unknown;
+}
+
 const MAX_NAME_BYTES = 200;
 const warn = warner("Socket.IO's events may not reach all servers");
 
@@ -54,7 +60,7 @@ class CordwoodAdapter extends ClusterAdapter {
   readonly #group: ServerGroup;
 
   constructor(
-    namespace: { readonly name: string },
+    namespace: Namespace,
     client: Client,
     { key = '', silenceMs = 3000, onError = warn }: SocketAdapterOptions,
   ) {
@@ -69,6 +75,8 @@ class CordwoodAdapter extends ClusterAdapter {
         onError: (error) => isolated(() => onError(error)),
       },
     );
+    // Clients reconnect as soon as a server starts. The others would leave them out of their results until it is listed.
+    namespace.use?.((_socket, next) => void this.#group.whenListed().then(() => next()));
   }
 
   override close(): Promise<void> {

@@ -7,12 +7,15 @@ import t from 'tap';
 import { createAdapter } from '../../lib/adapters/socket-io.ts';
 import { Client } from '../../lib/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
-import { until } from '../support/until.ts';
+import { pause, until } from '../support/until.ts';
 
 const { node, client } = await startTestNode({ after: (close) => t.teardown(close) });
 
 /** Starts a server with one socket. */
-async function replica(): Promise<{
+async function replica(
+  own = Client.local(node),
+  silenceMs?: number,
+): Promise<{
   own: Client;
   server: Server;
   socket: Socket;
@@ -21,9 +24,9 @@ async function replica(): Promise<{
 }> {
   const http = createServer().listen(0, '127.0.0.1');
   await once(http, 'listening');
-  const [own, heard, errors] = [Client.local(node), [] as unknown[][], [] as unknown[]];
+  const [heard, errors] = [[] as unknown[][], [] as unknown[]];
   const server = new Server(http, {
-    adapter: createAdapter(own, { onError: (error) => errors.push(error) }),
+    adapter: createAdapter(own, { silenceMs, onError: (error) => errors.push(error) }),
   });
   const browser = io(`http://127.0.0.1:${(http.address() as AddressInfo).port}`, {
     transports: ['websocket'],
@@ -101,4 +104,18 @@ t.test('a server that is cut off serves its own sockets, and the others go on wi
   t.equal((await here.server.fetchSockets()).length, 2);
   t.equal(await members.count(), 2);
   t.strictSame([...here.errors, ...there.errors], []);
+});
+
+t.test('a new server accepts sockets when the others count it, or when it has waited in vain', async (t) => {
+  /** Returns a client whose puts wait for `gate`. */
+  const slow = (gate: Promise<unknown>): Client => {
+    const own = Client.local(node);
+    const map = own.map('socket.io:#/');
+    const put = map.put.bind(map);
+    map.put = (...given) => gate.then(() => put(...given));
+    return Object.assign(own, { map: () => map });
+  };
+  const { socket } = await replica(slow(pause(1000)), 600_000);
+  t.ok((await here.server.fetchSockets()).some(({ id }) => id === socket.id));
+  t.ok((await replica(slow(new Promise(() => undefined)), 10)).socket.connected);
 });

@@ -1,6 +1,7 @@
 // The stores under the real libraries. `npm run test:apps` adds Keyv's own suite, Fastify and NestJS.
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
+import { deserialize, serialize } from 'node:v8';
 import express from 'express';
 import { rateLimit } from 'express-rate-limit';
 import session, { type SessionData } from 'express-session';
@@ -59,6 +60,20 @@ t.test('sessions take any id, and end with their cookies', async (t) => {
   t.strictSame((await store.ids())!.sort(), KEYS.toSorted());
   await clock.advance(600_001);
   t.equal(await store.length(), 0);
+});
+
+t.test('a serializer stores what JSON cannot', async (t) => {
+  const serializer = {
+    stringify: (data: SessionData) => serialize(data).toString('base64'),
+    parse: (text: string) => Promise.resolve(deserialize(Buffer.from(text, 'base64')) as SessionData),
+  };
+  const store = new SessionStore({ client, prefix: 'serializer', serializer });
+  const data = { ...lasting(600_000), account: 7n };
+  await store.set('s', data);
+  await store.compareAndSet('s', 's', data);
+  t.equal(((await store.get('s')) as typeof data).account, 7n);
+  t.has(await store.all(), [{ id: 's', account: 7n }]);
+  t.throws(() => new SessionStore({ client, serializer: {} as never }), { code: 'BAD_OPTION' });
 });
 
 t.test('two servers share logins and a rate limit', async (t) => {
