@@ -11,6 +11,4 @@ export const QueueLevel = {
   runs: 5,
   /** The pattern of a reason can be narrowed to a status. */
   statuses: 5,
-  /** A lease does not run between two leaders. */
-  leaderGaps: 5,
 } as const;

@@ -191,10 +191,6 @@ for (const table of ['taken', 'keys', 'takes'] as const)
     await cluster.done(upTo(100).map((n) => queue.push(n, { key: keyOf(n) + 'x'.repeat(150) })));
     const jobs = await cluster.one(queue.takeMany(100, { leaseMs: HOUR_MS }));
     await lose(cluster, 'queue', leaf(ownerOf(table), 'first'));
-    await cluster.simulation.run(1000);
-    // The first entry of the new leader prolongs the leases, and is refused like a timer that needs the page.
-    const rewinds = table === 'keys' ? 0 : 1;
-    t.equal(cluster.count('rewinds'), rewinds);
     const [a, b, c] = jobs.splice(0, 3);
     t.strictSame(await codesOf(cluster, [a!.extend(), b!.fail('no'), c!.giveBack()]), [
       table === 'keys' ? 'ok' : 'DATA_LOST',
@@ -207,7 +203,7 @@ for (const table of ['taken', 'keys', 'takes'] as const)
       ),
       table === 'takes' ? ['DATA_LOST'] : SOME,
     );
-    t.equal(cluster.count('rewinds'), rewinds, 'the commands cause none');
+    t.equal(cluster.count('rewinds'), 0);
   });
 
 for (const table of ['extras', 'groups', 'turns', 'ranks'] as const)

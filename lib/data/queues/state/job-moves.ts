@@ -20,8 +20,6 @@ import { Policy } from './queue-policies.ts';
  */
 const GRACE_MS = 5000;
 const RENEWALS = 3;
-/** A new leader prolongs no more leases, because a longer step could cost it the lead. The others get the grace alone. */
-const MAX_PROLONGED = 50_000;
 const LEASE_ENDED = Buffer.from('the lease ended: the worker died, or was too slow');
 const TOO_LONG = Buffer.from('the job took longer than its time limit');
 const GIVEN_BACK = Buffer.from('its worker gave it back');
@@ -242,56 +240,25 @@ export class JobMoves {
     jobs.move(job, State.taken, nowMs + withinLimit(job, nowMs, leaseMs));
   }
 
-  /** Called when a new leader has taken over. */
+  /**
+   * Called when a new leader has taken over. A take of its predecessor may have been committed only now, however old its
+   * time stamp is, and its worker has yet to find this leader. So the jobs that workers have count towards rates again.
+   */
   noteLeader(job: JobCursor, nowMs: number): void {
-    const { groups, holders, level } = this.#jobs;
-    this.leaderMs = nowMs;
-    const gapMs = nowMs - (holders.context?.previousEntryMs ?? nowMs);
-    if (level >= QueueLevel.leaderGaps && gapMs > 0) this.#prolongLeases(job, gapMs);
-    if (level >= QueueLevel.debounce && !groups.isEmpty) this.#countTakenAgain(job, nowMs);
-  }
-
-  /**
-   * The time between two leaders may not have passed: after a restart of all nodes, the cluster goes by wall clocks, which may
-   * have been set forward. A worker cannot know of that, so neither its lease nor its time limit runs meanwhile.
-   */
-  #prolongLeases(job: JobCursor, gapMs: number): void {
-    const { extras } = job;
-    let left = MAX_PROLONGED;
-    for (const _ of this.#readTaken(job, () => true)) {
-      if (left-- === 0) return;
-      if (job.holdsPlace) continue;
-      this.#jobs.extend(job, job.timeMs + gapMs);
-      if (extras.deadlineMs === 0) continue;
-      extras.deadlineMs += gapMs;
-      extras.write();
-    }
-  }
-
-  /**
-   * A take of the last leader may have been committed only now, however old its time stamp is, and its worker has yet to
-   * find the new one. So the jobs that workers have count towards rates again.
-   */
-  #countTakenAgain(job: JobCursor, nowMs: number): void {
-    const { groups, level } = this.#jobs;
-    for (const _ of this.#readTaken(job, ({ hasRules }) => hasRules)) {
-      const group = groups.open(job, job.extras.group);
-      groups.countAttempt(group, nowMs + GRACE_MS, level);
-      groups.refresh(group);
-    }
-  }
-
-  /** Reads each taken job of the wanted queues into the cursor. */
-  *#readTaken(job: JobCursor, isWanted: (queue: QueueHead) => boolean): Generator<void> {
     const jobs = this.#jobs;
+    const { groups } = jobs;
+    this.leaderMs = nowMs;
+    if (jobs.level < QueueLevel.debounce || groups.isEmpty) return;
     const { key } = job;
     const taken = jobs.mapOf(State.taken);
     for (key.queue = 0, key.id = 0; taken.seek(key.bytes, JOB_AT, KEY_END); key.queue++, key.id = 0) {
       key.copyFrom(taken.entry.page, taken.entry.keyAt);
-      if (!jobs.openQueueOf(job) || !isWanted(job.queue)) continue;
+      if (!jobs.openQueueOf(job) || !job.queue.hasRules) continue;
       for (; key.seekIn(taken); key.id++) {
         jobs.read(job, State.taken);
-        yield;
+        const group = groups.open(job, job.extras.group);
+        groups.countAttempt(group, nowMs + GRACE_MS, jobs.level);
+        groups.refresh(group);
       }
     }
   }

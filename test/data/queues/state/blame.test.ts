@@ -1,12 +1,8 @@
 // An attempt counts only if this job's handler ran and failed, or took its worker down.
 import t from 'tap';
 import { MAX_ATTEMPTS_BYTES } from '../../../../lib/data/queues/limits.ts';
-import { QueueOp, Queues as Table } from '../../../../lib/data/queues/operations.ts';
-import { ATTACH } from '../../../../lib/machine/abilities.ts';
-import { featureOfLevel } from '../../../../lib/machine/features.ts';
-import type { MachineContext } from '../../../../lib/machine/state-machine.ts';
+import { Queues as Table } from '../../../../lib/data/queues/operations.ts';
 import { type Held, RecordedJobs } from '../support/attempts.ts';
-import { NewJobs } from '../support/queues.ts';
 
 const LEASE_MS = 30_000;
 const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
@@ -129,36 +125,6 @@ t.test('a take that may have had no answer is free, but a job that kills the lea
   crash();
   t.strictSame(jobs.outcomes(2), ['lost']);
 });
-
-for (const level of [4, 5])
-  t.test(
-    `clocks that are set forward at a restart end no lease from level 5 on: level ${level}`,
-    async (t) => {
-      for (const jumpMs of [15_000, 3_600_000]) {
-        const jobs = new NewJobs();
-        jobs.part.activate(featureOfLevel(level));
-        const context = { topics: null, idFloor: 0, previousEntryMs: 0 };
-        jobs.part[ATTACH](context as unknown as MachineContext);
-        for (const options of [{}, { timeLimitMs: 40_000 }, {}]) jobs.push('v', options);
-        const [, limited, extended] = [jobs.take()!, jobs.take()!, jobs.take()!];
-        jobs.run(QueueOp.extend, 'q', limited.id, limited.token, 60_000);
-        jobs.run(QueueOp.extend, 'q', extended.id, extended.token, 60_000);
-        const takenAfter = (ms: number, isRestart = false): number => {
-          context.previousEntryMs = jobs.timeMs;
-          jobs.pass(ms, isRestart);
-          return jobs.part.counts()['queue_taken_jobs']!;
-        };
-        takenAfter(1000);
-        takenAfter(jumpMs, true);
-        takenAfter(jumpMs, true);
-        const counts = [28_999, 1, 9_999, 1, 19_999, 1].map((ms) => takenAfter(ms));
-        t.strictSame(
-          counts,
-          level === 5 ? [3, 2, 2, 1, 1, 0] : jumpMs > 60_000 ? [0, 0, 0, 0, 0, 0] : [1, 0, 0, 0, 0, 0],
-        );
-      }
-    },
-  );
 
 t.test('a suspect that kills its worker before its handler begins fails, too', async (t) => {
   const jobs = withJobs(1);

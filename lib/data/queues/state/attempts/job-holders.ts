@@ -21,7 +21,7 @@ export interface Holders {
  * state: a node knows only the takes that it has applied since its last snapshot was loaded.
  */
 export class JobHolders {
-  context: Pick<MachineContext, 'sessionId' | 'idFloor' | 'previousEntryMs'> | null = null;
+  context: Pick<MachineContext, 'sessionId' | 'idFloor'> | null = null;
   readonly #byToken = new Map<number, Take>();
 
   /** Notes that the command which is being applied has taken jobs. */
