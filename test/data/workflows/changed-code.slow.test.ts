@@ -10,7 +10,7 @@ const { client } = await startTestNode({ after: (close) => t.teardown(close) });
 
 /** `effect` is what a step does to the world, whatever its name is. */
 interface Line {
-  readonly kind: 'step' | 'transaction' | 'pair' | 'race' | 'wait' | 'throw' | 'caught' | 'clock';
+  readonly kind: 'step' | 'transaction' | 'pair' | 'race' | 'wait' | 'throw' | 'caught';
   readonly name: string;
   readonly effect: string;
   readonly formerly?: string;
@@ -43,7 +43,6 @@ const CHANGES: Record<string, (old: Line[], at: number, other: number) => Line[]
     old.toSpliced(at, 1).toSpliced(other, 0, { ...old[at]!, name: 'new' }),
   'move before a wait': (old, at) =>
     old.toSpliced(at, 1).toSpliced(waitBefore(at), 0, { ...old[at]!, isUnread: true }),
-  'a clock condition': (old, at) => old.toSpliced(at, 0, { ...line('clock', 'new'), isUnread: true }),
   branch: (old, at) => [...old.slice(0, at), { ...old[at]!, name: 'new' }],
   throw: (old, at) => old.toSpliced(at, 0, line('throw', 'bug')),
   'throw in a race': (old, at) => old.toSpliced(at, 0, line('caught', 'bug')),
@@ -67,7 +66,7 @@ async function follow(run: WorkflowRun, lines: readonly Line[], effects: string[
     else if (kind === 'wait') await run.waitFor(name);
     else if (kind === 'pair') await Promise.all([both(), step(' c')]);
     else if (kind === 'race') await run.race(name, { both, late }, { formerly });
-    else if (kind !== 'clock' || Date.now() > 0) await step('');
+    else await step('');
   }
 }
 
@@ -124,7 +123,7 @@ async function deployAndRollBack(t: Test, seed: number, change: string, isOddRou
   await advance([0, 1, 2]);
   const waitOf = (id: string): number => lines.findIndex(({ name }) => name === unsent.get(id)![0]);
   // One run is always at the place where the new step could pass for an added one.
-  const critical = isMove ? waitBefore(place) : change === 'a clock condition' ? place : -1;
+  const critical = isMove ? waitBefore(place) : -1;
   while (waitOf('a') < critical) await old.send('a', unsent.get('a')!.shift()!);
   await parked(old);
   const endangered = critical < 0 ? [] : ids.filter((id) => waitOf(id) >= critical);
@@ -199,17 +198,8 @@ for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 2 * names.length
   );
 }
 
-const DECISIONS: Record<string, (run: WorkflowRun) => Promise<unknown>> = {
-  'a failed step': (run) =>
-    run.step('ship', () => Promise.reject(new UnrecoverableError('no'))).catch(() => undefined),
-  'a timeout': (run) => run.waitFor('packed', { timeoutMs: 0 }),
-  'an event': (run) => run.waitFor('rejected'),
-  'a race': (run) =>
-    run.race('race', { packed: () => run.waitFor('packed'), late: () => run.sleep('late', 0) }),
-};
-
 /** The code has refunded by itself, and gone on, when it is cancelled. Its `onCancel` has another name for the refund. */
-async function cancelAfterRefund(t: Test, seed: number, decision: string): Promise<void> {
+async function cancelAfterRefund(t: Test, seed: number): Promise<void> {
   const pick = picker(seed);
   const [before, after] = [0, 1].map(() => pick([[], ['mail'], ['book', 'unbook']]));
   const throws = pick([false, true]);
@@ -221,14 +211,13 @@ async function cancelAfterRefund(t: Test, seed: number, decision: string): Promi
     };
     run.onCancel(() => run.step('undo the charge', () => refunds++));
     await other('first ', before!);
-    await DECISIONS[decision]!(run);
+    await run.step('ship', () => Promise.reject(new UnrecoverableError('no'))).catch(() => undefined);
     await run.step('refund', () => refunds++);
     await other('last ', after!);
     if (throws) throw new UnrecoverableError('refunded');
     await run.waitFor('end');
   });
   const id = await saga.start(null);
-  await saga.send(id, 'rejected');
   const { stop } = working(t, saga);
   await until('it has refunded', () => refunds > 0);
   await parked(saga);
@@ -238,10 +227,7 @@ async function cancelAfterRefund(t: Test, seed: number, decision: string): Promi
   await stop();
 }
 
-const decisions = Object.keys(DECISIONS);
-for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 3 * decisions.length); seed++) {
-  const decision = decisions[seed % decisions.length]!;
-  t.test(`seed ${seed}: a cancellation after the refund for ${decision}`, (t) =>
-    cancelAfterRefund(t, seed, decision),
+for (let seed = 0; seed < Number(process.env['CHANGE_SEEDS'] ?? 8); seed++)
+  t.test(`seed ${seed}: a cancellation after the refund for a failed step`, (t) =>
+    cancelAfterRefund(t, seed),
   );
-}

@@ -154,13 +154,14 @@ t.test('a sender can wait until its event is received, and is told if it never w
   );
 });
 
-t.test('a step after a wait is no refund if it has an onCancel of its own', async (t) => {
+t.test('steps after a wait do not hold the undoing of a saga', async (t) => {
   const effects: string[] = [];
   const flow = client.workflow('approved', { strict: true, undoOnCancel: true }, async (run) => {
     for (const name of ['charge', 'book']) {
       await run.step(name, () => effects.push(name));
       run.onCancel(() => run.step(`undo ${name}`, () => effects.push(`undo ${name}`)));
       await run.waitFor('go');
+      await run.step(`mail ${name}`, () => effects.push('mail'));
     }
   });
   const id = await flow.start(null);
@@ -169,7 +170,7 @@ t.test('a step after a wait is no refund if it has an onCancel of its own', asyn
   await parked(flow);
   await flow.cancel(id);
   await t.rejects(flow.result(id), CANCELLED);
-  t.strictSame(effects, ['charge', 'book', 'undo book', 'undo charge']);
+  t.strictSame(effects, ['charge', 'mail', 'book', 'undo book', 'undo charge']);
 });
 
 t.test('a parent hears of the end of a child that has no worker', async (t) => {

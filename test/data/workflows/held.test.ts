@@ -478,21 +478,6 @@ t.test('a renamed step has its new name in new runs, which then need no formerly
   t.equal(calls, 2);
 });
 
-t.test('a step that depends on the clock is added once it is declared', async (t) => {
-  const { deploy, effects } = await started(t);
-  await deploy(steps('charge'));
-  const code =
-    (added?: true): Code =>
-    async (run, step) => {
-      if (Date.now() > 0) await run.step('void', () => effects.push('void'), { added });
-      return steps('charge')(run, step);
-    };
-  t.match(await deploy(code()), { held: { step: 'charge', reason: /"void".*added: true/ } });
-  t.strictSame(effects, ['charge']);
-  t.has(await deploy(code(true)), WAITING);
-  t.strictSame(effects, ['charge', 'void']);
-});
-
 t.test('a uuid keeps its value, also if another is added before it', async (t) => {
   const { deploy } = await started(t);
   const seen = new Set<string>();

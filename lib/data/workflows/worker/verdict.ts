@@ -1,6 +1,5 @@
 import { messageOf } from '../../../../protocol/errors.ts';
 import type { QueryOptions } from '../../../client/options.ts';
-import { CLOCKS_AND_DICE, watchSources } from '../../../util/watch-sources.ts';
 import type { Definition } from '../client/definition.ts';
 import type { RunStore } from '../client/run-store.ts';
 import { parsePlace } from '../layout.ts';
@@ -61,18 +60,12 @@ export async function verdictOn(
   if (plain.early.size === 0 || plain.isRollback) return { stored, hold: ending };
   let added: string[] | undefined;
   let undeclared: string[] | undefined;
-  const wasKnown = await knownSteps(stored);
+  const isDoubtful = await knownSteps(stored);
   for (const placeholder of placeholdersFor(stored.records.get(plain.course.missed[0]!)?.value)) {
     const again = await StoredRun.read(store, id, query);
     if (again === undefined) return undefined;
-    const ahead = await watchSources(CLOCKS_AND_DICE, async (calls) => {
-      const dry = new DryRun(definition, again, {
-        placeholder,
-        isDoubtful: (step, course) => calls.found !== undefined || wasKnown(step, course),
-      });
-      await endOf(dry);
-      return dry;
-    });
+    const ahead = new DryRun(definition, again, { placeholder, isDoubtful });
+    await endOf(ahead);
     const missed = ahead.unproven;
     if (missed.length > 0) return { stored, hold: { ...ending, missed } };
     added = (added ?? [...ahead.early]).filter((place) => ahead.early.has(place));

@@ -90,8 +90,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.journal = journal;
     this.ended = new Promise((resolve) => (this.#onEnd = resolve));
     this.isRollback = version > definition.version;
-    this.undoing =
-      undoFrom === undefined ? undefined : new Undoing(undoFrom, isUndoResumed, definition.isStrict);
+    this.undoing = undoFrom === undefined ? undefined : new Undoing(undoFrom, isUndoResumed);
     this.results = new ResultOrder(records.values(), undoFrom);
     this.#added = new AddedSteps(records.values(), this.results.highest);
     this.names = new StepNames(round, records);
@@ -418,7 +417,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     if (step.since === undefined) this.reachedOrder = Math.max(this.reachedOrder, order);
     this.#added.noteResult(step);
     this.course.noteResult(step, record);
-    this.undoing?.noteResult(step.place, record);
+    if (record.state === 'failed') this.undoing?.noteFailure();
     if (hasFailed(record)) this.#noteFailure(turn);
     if (record.state === 'timedOut' && step.branch === undefined) this.#timeouts.push(step);
     else this.#timeouts.length = 0;

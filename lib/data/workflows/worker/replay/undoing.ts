@@ -2,8 +2,6 @@ import { parsePlace, type StepKind, type StepRecord } from '../../layout.ts';
 import { describePlace, hasEffect } from './course.ts';
 import type { Hold } from './hold.ts';
 
-type Cause = 'a failure' | 'a wait';
-
 /**
  * The replay of a cancelled run. Its code gets the results that it had at the cancellation, and stays at the steps that had
  * none. Then the functions that it has given to `onCancel` are called, the last one first.
@@ -16,54 +14,42 @@ export class Undoing {
   readonly passed: Map<string, StepRecord> = new Map();
   readonly #handlers: (() => unknown)[] = [];
   readonly #isResumed: boolean;
-  readonly #isStrict: boolean;
   /** The steps since the last `onCancel`. */
-  readonly #latest: string[] = [];
-  /** What the code has got since then to which a refund could be its answer. */
-  #cause: Cause | undefined;
-  /** The steps that may have undone work already, with what they have followed. */
-  readonly #suspects = new Map<string, Cause>();
+  readonly #latest = new Set<string>();
+  /** Whether a step has failed since then. */
+  #hasFailed = false;
+  /** The steps that have followed a failure, and so may have undone work already. */
+  readonly #afterFailure = new Set<string>();
 
-  constructor(from: number, isResumed: boolean, isStrict: boolean) {
+  constructor(from: number, isResumed: boolean) {
     this.from = from;
     this.#isResumed = isResumed;
-    this.#isStrict = isStrict;
   }
 
   add(handler: () => unknown): void {
     this.#handlers.push(handler);
     if (this.hasBegun) return;
-    // A step with an undoing of its own is no refund. After a failure, the handler may be for the next step instead.
-    const last = this.#latest.at(-1)!;
-    if (this.#suspects.get(last) === 'a wait') this.#suspects.delete(last);
-    this.#cause = undefined;
-    this.#latest.length = 0;
+    this.#hasFailed = false;
+    this.#latest.clear();
   }
 
-  noteResult(place: string, { state }: StepRecord): void {
-    if (this.hasBegun || this.#handlers.length === 0) return;
-    if (state === 'failed') this.#cause = 'a failure';
-    else if (this.#isStrict && ['event', 'race'].includes(parsePlace(place).kind)) this.#cause ??= 'a wait';
+  noteFailure(): void {
+    if (!this.hasBegun && this.#handlers.length > 0) this.#hasFailed = true;
   }
 
-  /** Code that gives up without a failed step may have refunded in any of its latest steps. */
+  /** Code that gives up without a failed step, as after a timeout, may have refunded in any of its latest steps. */
   noteThrow(): void {
-    if (this.hasBegun || this.#cause === 'a failure') return;
-    for (const place of this.#latest) this.#suspects.set(place, 'a failure');
+    if (!this.hasBegun && !this.#hasFailed) for (const place of this.#latest) this.#afterFailure.add(place);
   }
 
   /** Returns a hold if this step of a handler might undo something twice, or be skipped by mistake. */
   doubt(place: string, record: StepRecord | undefined): Hold | undefined {
     if (!this.hasBegun || this.#isResumed || !hasEffect(place)) return undefined;
-    const [suspect] = this.#suspects;
+    const [answer] = this.#afterFailure;
     let why: string;
-    if (record === undefined && suspect !== undefined)
-      why =
-        `may repeat ${describePlace(suspect[0])}, if that has undone work after ${suspect[1]}. Resume the run to carry it out, or cancel it with force` +
-        (suspect[1] === 'a wait'
-          ? '. To declare that a step is no refund, call run.onCancel right after it'
-          : '');
-    else if ((record?.order ?? Infinity) < this.from && this.#suspects.get(place) !== 'a failure')
+    if (record === undefined && answer !== undefined)
+      why = `may repeat ${describePlace(answer)}, if that has undone work after a failure. Resume the run to carry it out, or cancel it with force`;
+    else if ((record?.order ?? Infinity) < this.from && !this.#afterFailure.has(place))
       why = 'has the name of a finished step. Give it a name of its own, or resume the run to skip it';
     else return undefined;
     return {
@@ -78,8 +64,8 @@ export class Undoing {
     if (this.hasBegun) return false;
     if (record !== undefined) this.passed.set(place, record);
     if (record !== undefined && hasEffect(place)) {
-      this.#latest.push(place);
-      if (this.#cause !== undefined) this.#suspects.set(place, this.#cause);
+      this.#latest.add(place);
+      if (this.#hasFailed) this.#afterFailure.add(place);
     }
     return kind !== 'race' && (record?.order ?? Infinity) >= this.from;
   }
