@@ -52,6 +52,8 @@ export async function ask(path, { method = 'GET', body, timeoutMs = 10_000, read
   } catch {
     throw new Refused('This node does not answer.', 0, 'NO_ANSWER', method !== 'GET');
   }
+  if (answer.redirected && answer.headers.get('content-type')?.startsWith('text/html') === true)
+    throw new Refused('Your login has ended.', 401, 'UNAUTHORIZED', false);
   if (answer.ok) return text === '' ? undefined : read(text);
   const { code, message, outcome } = errorOf(text);
   throw new Refused(message, answer.status, code, method !== 'GET' && outcome === 'unknown');

@@ -61,6 +61,7 @@ const feed = new Feed({
 
 /** Maximum age of the charts if the messages do not include new figures. */
 const HISTORY_MS = 10_000;
+const MAX_RETRY_MS = 8_000;
 
 async function loadHistory() {
   try {
@@ -73,14 +74,20 @@ async function loadHistory() {
 }
 
 /** Finds out who the user is, and shows the page or the form for a token. */
-async function begin() {
+async function begin(retryMs = 1_000) {
   try {
     session = await askSession();
   } catch (error) {
     if (!(error instanceof Refused)) throw error;
-    setTimeout(() => void begin(), 1_000);
+    // The node answers everybody here, so it is the app or a proxy in front of it that refuses.
+    const isLoggedOut = [401, 403].includes(error.status);
+    feed.fault = isLoggedOut ? 'Your login has ended. Reload the page to log in again.' : error.message;
+    if (isLoggedOut) followAddress();
+    update();
+    setTimeout(() => void begin(Math.min(2 * retryMs, MAX_RETRY_MS)), retryMs);
     return;
   }
+  feed.fault = null;
   names = newNames();
   work.stop();
   login.isOpen = !session.rights.includes('read');

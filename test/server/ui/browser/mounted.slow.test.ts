@@ -76,8 +76,9 @@ t.test(
     );
     await until('all to fail', async () => (await queue.getFailedCount()) === 3);
     await worker.close();
+    let user = 'ann';
     const login: express.Handler = (request, reply, next) =>
-      request.headers['x-user'] === 'ann' ? next() : reply.sendStatus(401);
+      request.headers['x-user'] === user ? next() : reply.sendStatus(401);
     const url = await serve(
       t,
       express()
@@ -111,5 +112,9 @@ t.test(
     await page.getByRole('heading', { name: 'Nodes' }).waitFor();
     await queue.close();
     t.strictSame(browser!.faults, []);
+
+    user = 'nobody';
+    await page.getByText('Your login has ended').waitFor();
+    t.equal(await page.getByText('Reads and writes work').count(), 0, 'the page no longer claims health');
   },
 );
