@@ -478,6 +478,33 @@ t.test('a renamed step has its new name in new runs, which then need no formerly
   t.equal(calls, 2);
 });
 
+t.test('several steps may have the same former name', async (t) => {
+  const { deploy, effects } = await started(t);
+  const code: Code = async (run) => {
+    for (const item of ['a', 'b'])
+      await run.step(`pay ${item}`, () => effects.push(item), { formerly: 'pay' });
+    return run.waitFor('end');
+  };
+  for (let replay = 0; replay < 2; replay++) t.has(await deploy((run, step) => code(run, step)), WAITING);
+  t.strictSame(effects, ['a', 'b']);
+});
+
+t.test('a step is added although the old code had its name as another string', async (t) => {
+  const old = client.workflow(t.name, { strict: true }, async (run) => {
+    await run.step('charge', () => new Error(`order ${run.id}`).message.concat('reminder'));
+    await run.waitFor('end');
+  });
+  const { stop } = working(t, old);
+  await old.start(null);
+  await parked(old);
+  await stop();
+  const next = client.workflow(t.name, { strict: true }, async (run) => {
+    for (const name of ['reminder', 'order confirmation', 'charge']) await run.step(name, () => 0);
+    await run.waitFor('end');
+  });
+  t.match(await next.check(), [{ step: 'reminder', undeclared: true }]);
+});
+
 t.test('a uuid keeps its value, also if another is added before it', async (t) => {
   const { deploy } = await started(t);
   const seen = new Set<string>();

@@ -8,11 +8,12 @@ import { NAMES } from '../layout.ts';
 const MAX_NAMES = 1000;
 const HASH_LENGTH = 8;
 const FLUSH_MS = 1000;
-/** A string that is an argument or an item of a list. Of a template, the text before its first value, with the `${`. */
-const LITERAL = /[(,[]\s*(?:'([^'\n]+)'|"([^"\n]+)"|`([^`$\n]+(?:\$\{)?))/g;
+/** The name in a call of a step. Of a template, the text before its first value, with the `${`. */
+const LITERAL =
+  /\b(?:step|transaction|child|sleep|sleepUntil|waitFor|waitForAny)\(\s*(?:'([^'\n]+)'|"([^"\n]+)"|`([^`$\n]+(?:\$\{)?))/g;
 
 /**
- * Stores which steps strict code has: the strings in the text of its function, and the names that it has used in any run. A
+ * Stores which steps strict code has: those in the text of its function, and the names that it has used in any run. A
  * journal ends where its run waits, so only this tells a step that was moved before that wait from an added one.
  */
 export class KnownNames {
@@ -58,7 +59,7 @@ export async function knownNamesOf(store: RunStore, stamp: string): Promise<(nam
   return (name) => hashes.has(hashOf(name)) || fitsTemplate(name);
 }
 
-/** A string in the code may be a secret. */
+/** A name may contain a user's data. */
 function hashOf(name: string): string {
   return createHash('sha256').update(name).digest('base64url').slice(0, HASH_LENGTH);
 }

@@ -42,12 +42,13 @@ export class StepNames {
   storedAs(kind: StepKind, name: string, formerly: string | undefined): string {
     if (formerly === undefined && this.#renamed === undefined) return name;
     const names = formerly === undefined ? [name] : [formerly, name];
-    return (
+    const stored =
       names.find((one) => this.#unasked.has(placeOf(this.#round, kind, 0, one))) ??
       this.#renamed?.get(`${kind}/${name}`) ??
       this.#renamed?.get(`${kind}/${names[0]}`) ??
-      names[0]!
-    );
+      names[0]!;
+    // If a step has become several, as in a loop, the first one has its place.
+    return formerly !== undefined && this.#counts.has(`${kind}/${stored}`) ? name : stored;
   }
 
   /** Returns the place of a step that begins, and whether it could be taken for another one. */
@@ -132,7 +133,7 @@ export function ambiguousName(kind: StepKind, name: string): Error {
     kind === 'event'
       ? `two waits have the name ${shown}, at the same time or for different events, so one could get the event of the ` +
         'other. Wait in turn, or give each its own name. Instead of a Promise.race, use timeoutMs or run.race'
-      : `the name ${shown} is used twice, so one step could get the stored result of the other. Put the item or the ` +
+      : `the name ${shown} is used twice, perhaps as a formerly, so one step could get the stored result of the other. Put the item or the ` +
         `number of the turn into it, as in \`${name} \${item.id}\`. Before you retry this run, make sure that its first ` +
         'such step keeps the old name: under a new one, it would run again';
   return badArgument(new TypeError(message));
