@@ -133,12 +133,12 @@ class Replay {
       for (const { bytes } of this.#entries())
         for (const at of recordsIn(bytes)) {
           const index = state.appliedIndex + 1;
-          state.amended = new Map([[index, this.#listOf(index)]]);
+          state.refusals.amended = new Map([[index, this.#listOf(index)]]);
           applyRecord(state, index, bytes, at, []);
           // Only a backup needs the refusals of past entries.
-          state.refusals = {
-            ...state.refusals,
-            commands: state.refusals.commands.filter((each) => each.index > index),
+          state.refusals.recorded = {
+            ...state.refusals.recorded,
+            commands: state.refusals.recorded.commands.filter((each) => each.index > index),
           };
           if (this.#refused.get(index)?.some(isOfTick)) list('timers', new Uint8Array(0));
           if (pager.memoryBytes > this.#maxMemoryBytes) throw new Error('it needs a host with more memory');

@@ -182,9 +182,12 @@ for (const [nodes, restarts] of [
         );
     const takes = upTo(12).flatMap((n) => [take(n, 'q'), take(n, 'other')]);
     const last = cluster.nodes.at(-1)!;
-    await simulation.until('a refusal', () => last.raft!.state.refusals.commands.length > 0, 30_000);
+    await simulation.until('a refusal', () => last.raft!.state.refusals.recorded.commands.length > 0, 30_000);
     if (nodes > 1)
-      t.ok(new Set(last.raft!.state.refused.map(({ index }) => index)).size > 1, 'in several entries');
+      t.ok(
+        new Set(last.raft!.state.refusals.agreed.map(({ index }) => index)).size > 1,
+        'in several entries',
+      );
     if (restarts) last.crash(false);
     const results = await cluster.done(takes, restarts);
     t.equal(results.filter((each) => each === 'job').length, 12);

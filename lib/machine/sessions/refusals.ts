@@ -40,27 +40,6 @@ export function unionOf(some: readonly LoggedCommand[], others: readonly LoggedC
     .filter(({ index, offset }, i, all) => index !== all[i - 1]?.index || offset !== all[i - 1]!.offset);
 }
 
-/** See the fields of `ReplicatedState`. */
-interface RefusalSources {
-  readonly refused: readonly LoggedCommand[];
-  readonly amended: ReadonlyMap<number, readonly LoggedCommand[]>;
-  readonly refusals: Refusals;
-}
-
-/** Returns what is refused of the entry `index`; null if nothing is. */
-export function refusedIn(
-  index: number,
-  { amended, refusals, refused }: RefusalSources,
-): LoggedCommand[] | null {
-  const isAgreed = refused[0]?.index === index;
-  if (!isAgreed && !amended.has(index) && (refusals.commands.at(-1)?.index ?? 0) < index) return null;
-  const known = [...refusals.commands, ...(isAgreed ? refused : [])].filter(
-    (command) => command.index === index,
-  );
-  const all = unionOf(known, amended.get(index) ?? []);
-  return all.length > 0 ? all : null;
-}
-
 /** Returns what is remembered after the entry `index`, of which `refused` did not run. `keeps`: see `REFUSALS_LEVEL`. */
 export function afterRefusal(
   before: Refusals,

@@ -1,6 +1,5 @@
 import { type ByteWriter, readU64 } from '../../../protocol/byte-writer.ts';
 import { FRAME_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
-import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
 import { mix } from '../../bytes/unordered-checksum.ts';
 import { UnreadablePage } from '../../bytes/paging/bad-pages.ts';
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
@@ -35,14 +34,8 @@ import { snapshotOfNamespace } from '../combined/namespace-snapshot.ts';
 import { BatchRunner } from './batch-runner.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import { PlainBytes } from './plain-bytes.ts';
-import {
-  afterRefusal,
-  NO_REFUSALS,
-  type Refusals,
-  refusedIn,
-  SKIPS_IDS,
-  skipsLostValues,
-} from './refusals.ts';
+import { RefusalLists } from './refusal-lists.ts';
+import { NO_REFUSALS, SKIPS_IDS, skipsLostValues } from './refusals.ts';
 import { answerRest, type ReplyRun } from './response-frame.ts';
 import { runQuery } from './run-query.ts';
 import { ReadViews } from '../read-views.ts';
@@ -85,16 +78,8 @@ export class ReplicatedState {
   readonly pager: Pager = new Pager();
   /** @internal What transactions read from. */
   readonly views: ReadViews = new ReadViews();
-  /** @internal Commands that are answered with `DATA_LOST` and not run. All replicas must have the same. */
-  refused: readonly LoggedCommand[] = [];
-  /** @internal The same by entry, for what amendments in the log refuse. */
-  amended: ReadonlyMap<number, readonly LoggedCommand[]> = new Map();
-  /** @internal */
-  refusals: Refusals = NO_REFUSALS;
-  /** @internal Those from before `REFUSALS_LEVEL`, which only this process remembers. */
-  unsavedRefusals: Refusals = NO_REFUSALS;
-  /** What is refused of the entry that is being applied; null if nothing is. */
-  #refusedNow: readonly LoggedCommand[] | null = null;
+  /** @internal Commands that are answered with `DATA_LOST` and not run. */
+  readonly refusals: RefusalLists = new RefusalLists();
   readonly #runner: CommandRunner;
   /** @internal The last entry with which a leader began, as far as this process has applied one. It is in no snapshot. */
   termStart: { readonly index: number; readonly timeMs: number } = { index: 0, timeMs: 0 };
@@ -276,7 +261,7 @@ export class ReplicatedState {
       answerRest(view, start, start, runs);
       throw error;
     }
-    this.#batches.run(bytes, view, start, end, meta, runs, this.#refusedNow);
+    this.#batches.run(bytes, view, start, end, meta, runs, this.refusals.current);
     this.#leave(runs.length > 0);
   }
 
@@ -473,7 +458,7 @@ export class ReplicatedState {
         features: this.features,
         restored: { idFloor, restoredRevision, pending },
         pauses: this.#changes.pauses.list,
-        refusals: this.refusals,
+        refusals: this.refusals.recorded,
         ages,
       },
       sessions,
@@ -512,12 +497,12 @@ export class ReplicatedState {
     this.#appliedIndex = head.appliedIndex;
     pager.files?.ages.restored(head.appliedIndex, [...pager.files.byNumber.values()], head.ages);
     this.#batches.answersHash = head.answersHash;
-    this.refusals = head.refusals ?? NO_REFUSALS;
+    this.refusals.recorded = head.refusals ?? NO_REFUSALS;
     this.#changes.restore(head.revision, head.features, head.restored);
     this.#changes.pauses.set(head.pauses ?? []);
     // Only data in page files can be lost.
     if (isSkipped && pages.length > 0 && this.engineLevel < REFUSALS_LEVEL)
-      this.unsavedRefusals = { commands: [], forgottenIndex: head.appliedIndex };
+      this.refusals.unsaved = { commands: [], forgottenIndex: head.appliedIndex };
     this.#failure.clear();
     pager.isChanging = false;
     this.#followPools();
@@ -550,8 +535,9 @@ export class ReplicatedState {
   #tick(meta: ApplyMeta, newLeader: boolean): void {
     const { timeMs } = this.#runner;
     const { pauses } = this.#changes;
-    if (this.#refusedNow !== null)
-      for (const { offset } of this.#refusedNow) if (isOfTick(offset)) pauses.begin(offset, timeMs);
+    const refused = this.refusals.current;
+    if (refused !== null)
+      for (const { offset } of refused) if (isOfTick(offset)) pauses.begin(offset, timeMs);
     try {
       this.#changes.tick(meta.index, timeMs, newLeader);
       this.pager.maintain();
@@ -570,29 +556,19 @@ export class ReplicatedState {
     if (this.pager.files !== null) this.pager.files.ages.index = meta.index;
     this.pager.isChanging = true;
     this.#changes.refuses = false;
-    this.#refusedNow = refusedIn(meta.index, this);
-    if (this.#refusedNow !== null) this.#changes.skipsLostValues = this.#refusedNow.some(skipsLostValues);
+    const refused = this.refusals.enter(meta.index);
+    if (refused !== null) this.#changes.skipsLostValues = refused.some(skipsLostValues);
     this.#batches.failedOffset = -1;
     this.#changes.previousEntryMs = this.timeMs;
     this.#runner.enter(meta.timeMs, renewsSessions);
-    if (this.#refusedNow?.some(({ offset }) => offset === SKIPS_IDS)) this.#changes.skipIds(this.timeMs);
+    if (refused?.some(({ offset }) => offset === SKIPS_IDS)) this.#changes.skipIds(this.timeMs);
     this.effects?.beginEntry(meta.index);
   }
 
   #leave(isAnswered: boolean): void {
-    if (this.#refusedNow !== null) {
+    if (this.refusals.current !== null) {
       this.#changes.skipsLostValues = false;
-      const keeps = this.engineLevel >= REFUSALS_LEVEL;
-      // With those of later entries, which the snapshot of this one must have.
-      const agreed = this.refused[0]?.index === this.#appliedIndex ? this.refused : [];
-      this.refusals = afterRefusal(
-        this.refusals,
-        this.#appliedIndex,
-        [...this.#refusedNow, ...agreed],
-        keeps,
-      );
-      if (!keeps)
-        this.unsavedRefusals = afterRefusal(this.unsavedRefusals, this.#appliedIndex, this.#refusedNow, true);
+      this.refusals.leave(this.#appliedIndex, this.engineLevel >= REFUSALS_LEVEL);
     }
     this.pager.isChanging = false;
     const { effects, timeMs } = this;

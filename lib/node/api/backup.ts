@@ -103,7 +103,7 @@ export class Backups {
       try {
         await readBarrier(this.#deps, { deadlineMs, signal: stop });
         // In a cluster that is restored from this state, the refusals would hit other commands.
-        if ((state.refusals.commands.at(-1)?.index ?? 0) > state.appliedIndex)
+        if ((state.refusals.recorded.commands.at(-1)?.index ?? 0) > state.appliedIndex)
           throw new CordwoodError('BUSY', 'this node has yet to apply commands that were refused: try again');
         // While a leader's snapshot is replacing the state, there is no state to look at.
         if (!core.installing) return this.#freeze(options);

@@ -99,8 +99,8 @@ async function hasUndone(
     if (ended.aborted) throw new CordwoodError('NOT_LEADER', 'this node no longer leads');
     await pause(node.runtime, POLL_MS, ended);
   }
-  const { refusals, unsavedRefusals } = node.state;
-  const known = unionOf(refusals.commands, unsavedRefusals.commands);
+  const { recorded, unsaved } = node.state.refusals;
+  const known = unionOf(recorded.commands, unsaved.commands);
   const last = known.findLast((command) => command.index <= head.index && !skipsLostValues(command));
   if (last === undefined) return false;
   for await (const piece of Pieces.list(repository, history, last.index)) {

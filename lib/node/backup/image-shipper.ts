@@ -100,7 +100,7 @@ export class ImageShipper {
   #whyEarly(): string | null {
     const { core, state } = this.#leader.node;
     // They would also hit other commands, in a cluster that is restored to a time before them.
-    if (state.refusals.commands.some(({ index }) => index > state.appliedIndex))
+    if (state.refusals.recorded.commands.some(({ index }) => index > state.appliedIndex))
       return 'this node has yet to apply commands that were refused';
     const isCompacted = state.appliedIndex <= core.prevIndex || core.installing;
     return isCompacted ? 'a base needs an entry that is still in the log' : null;

@@ -52,9 +52,9 @@ export class LeaderTerm {
   /** Returns the refusals among entries that have been applied; null if they are no longer known. */
   refusalsIn(first: Index, last: Index): LoggedCommand[] | null {
     // The state forgets the latest ones at a rewind, until a snapshot has them.
-    const { amended, refusals, refused, unsavedRefusals } = this.node.state;
-    if (first <= Math.max(refusals.forgottenIndex, unsavedRefusals.forgottenIndex)) return null;
-    return unionOf(refusals.commands, [unsavedRefusals.commands, refused, ...amended.values()].flat()).filter(
+    const { agreed, amended, recorded, unsaved } = this.node.state.refusals;
+    if (first <= Math.max(recorded.forgottenIndex, unsaved.forgottenIndex)) return null;
+    return unionOf(recorded.commands, [unsaved.commands, agreed, ...amended.values()].flat()).filter(
       ({ index }) => first <= index && index <= last,
     );
   }

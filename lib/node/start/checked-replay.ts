@@ -52,7 +52,7 @@ export async function replayChecked(
     return { bytes: 0, divergence, unchecked: { through, nextStep } };
   };
   // Some may not be committed, but then the node has not applied the entries that they name.
-  state.amended = refusedBy(log.recovery.configs);
+  state.refusals.amended = refusedBy(log.recovery.configs);
   const replay = new Replay(state, effects, log, runtime, nextStep);
   try {
     if (divergence === null) {
@@ -68,7 +68,7 @@ export async function replayChecked(
     if (state.pager.lost === null) throw error;
     return leaveRest();
   } finally {
-    state.amended = new Map();
+    state.refusals.amended = new Map();
   }
 }
 

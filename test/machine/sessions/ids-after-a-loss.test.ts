@@ -39,7 +39,7 @@ async function restarted(old: ReplicatedState): Promise<ReplicatedState> {
 }
 
 function refuse(state: ReplicatedState, body: unknown): number {
-  state.refused = [{ index: state.appliedIndex + 1, offset: 0 }];
+  state.refusals.agreed = [{ index: state.appliedIndex + 1, offset: 0 }];
   return applyOne(state, { body }).status;
 }
 

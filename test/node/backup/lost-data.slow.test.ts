@@ -127,7 +127,7 @@ await t.test('a shipped command that version 0.3.0 has undone ends the history',
   crashAndRot(cluster.leader, lost);
   await cluster.done([client.push('good', 9)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
-  t.equal(cluster.leader.raft!.state.refusals.commands.length, 2);
+  t.equal(cluster.leader.raft!.state.refusals.recorded.commands.length, 2);
   t.equal(point.history.generation, 2);
 });
 
@@ -140,8 +140,8 @@ await t.test('a restore does not run the timers that the cluster could not', asy
   await cluster.done([client.push('good', 1)]);
   const point = await findRestorePoint(store.repository(), { index: await shipped() });
   const [{ refusals, revision }, own] = [await stateAt(point), cluster.leader.raft!.state];
-  t.ok(refusals.commands.length > 0);
-  t.strictSame([refusals, revision], [own.refusals, own.revision]);
+  t.ok(refusals.recorded.commands.length > 0);
+  t.strictSame([refusals.recorded, revision], [own.refusals.recorded, own.revision]);
 });
 
 await t.test('the last whole base outlasts those with gaps, and a restore begins with it', async (t) => {

@@ -312,7 +312,7 @@ export const diskEvents: readonly ClusterEvent[] = [
         });
       });
       for (const { raft, storage } of nodes) {
-        const { commands } = raft!.state.refusals;
+        const { commands } = raft!.state.refusals.recorded;
         assert.ok(commands.length > 0, 'the replay has not met the damage');
         assert.ok(commands.every(skipsLostValues), 'a command was refused');
         assert.ok(!storage.disk.files().some((path) => path.includes('undone-')), 'a command was undone');

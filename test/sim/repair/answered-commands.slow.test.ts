@@ -59,7 +59,7 @@ for (const changes of [true, false])
     for (const node of nodes) await caughtUp(cluster, node);
     t.equal(await cluster.one(client.map('v').get(keyOf(99))), 'acknowledged');
     t.strictSame(
-      nodes.flatMap(({ raft }) => raft!.state.refusals.commands),
+      nodes.flatMap(({ raft }) => raft!.state.refusals.recorded.commands),
       [],
     );
     if (changes) t.equal(await cluster.one(client.map('v').get(keyOf(50))), 'new');

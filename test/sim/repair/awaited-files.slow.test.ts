@@ -52,5 +52,5 @@ for (const [size, end] of [
       else disk.rename(`${path}.away`, path);
     t.equal(await cluster.one(client.map('done').get('k')), 'acknowledged');
     await cluster.one(client.push('s', 1));
-    t.equal(cluster.leader.raft!.state.refusals.commands.length, 0);
+    t.equal(cluster.leader.raft!.state.refusals.recorded.commands.length, 0);
   });

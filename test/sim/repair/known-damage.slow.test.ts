@@ -163,7 +163,7 @@ for (const [size, retention] of [
       );
     const before = await cluster.done([2, 5, 6, 7].map((id) => jobOf(cluster, id)));
     await restart(cluster, LOST);
-    t.ok(cluster.leader.raft!.state.refusals.commands.length > 0, 'the log has met the damage');
+    t.ok(cluster.leader.raft!.state.refusals.recorded.commands.length > 0, 'the log has met the damage');
     t.strictSame(await cluster.done([2, 5, 6, 7].map((id) => jobOf(cluster, id))), before);
     t.match(await cluster.one(bull(cluster, 'take', 'b', 1, CONSUMER)), ['8', 'j', '8']);
     await cluster.one(cluster.client.admin.discardLost());

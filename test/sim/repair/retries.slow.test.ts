@@ -41,7 +41,7 @@ t.test('timers are tried ever more rarely', async (t) => {
   await cluster.saveAll();
   rot(cluster.leader, ({ owner }, { part }) => part.machine.name === 'map' && owner === 0, 20, 0x55, 20);
   await cluster.simulation.run(140_000);
-  t.equal(cluster.leader.raft!.state.refusals.commands.length, 2);
+  t.equal(cluster.leader.raft!.state.refusals.recorded.commands.length, 2);
   await cluster.one(cluster.client.admin.discardLost());
   t.strictSame(cluster.leader.raft!.state.timerPauses.list, []);
 });

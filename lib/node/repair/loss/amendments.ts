@@ -80,6 +80,6 @@ export class Amendments {
     this.#seen = settled.length === all.length ? core.config : null;
     if (last === undefined || last.index === this.#settledIndex) return;
     this.#settledIndex = last.index;
-    state.amended = refusedBy(settled);
+    state.refusals.amended = refusedBy(settled);
   }
 }

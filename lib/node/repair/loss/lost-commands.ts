@@ -83,7 +83,7 @@ export class LostCommands {
     const { state } = deps;
     state.whenFailed((status) => {
       // A restored cluster repeats old refusals, although it may have the data.
-      if (status !== Status.refused || state.refused[0]?.index !== state.appliedIndex) return;
+      if (status !== Status.refused || state.refusals.agreed[0]?.index !== state.appliedIndex) return;
       this.#loaded = undefined;
       const blocker = this.#blocker;
       if (blocker?.command.index !== state.appliedIndex || blocker.unforeseen === null) return;

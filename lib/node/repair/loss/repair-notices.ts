@@ -120,7 +120,7 @@ export class RepairNotices {
 
   /** Whether the members have agreed on a way past this command. */
   isDecided({ index, offset, canSkip }: LoggedCommand & { readonly canSkip?: boolean | undefined }): boolean {
-    return [...this.refused, ...(this.#deps.state.amended.get(index) ?? [])].some(
+    return [...this.refused, ...(this.#deps.state.refusals.amended.get(index) ?? [])].some(
       (listed) =>
         listed.index === index && (listed.offset === offset || (canSkip && skipsLostValues(listed))),
     );
@@ -174,7 +174,7 @@ export class RepairNotices {
   }
 
   #areRecorded(commands: readonly LoggedCommand[]): boolean {
-    const recorded = this.#deps.state.refusals.commands;
+    const recorded = this.#deps.state.refusals.recorded.commands;
     return commands.length === 0 || unionOf(recorded, commands).length === recorded.length;
   }
 
@@ -183,7 +183,7 @@ export class RepairNotices {
    * command, they wait for the others, who could never decide without them.
    */
   #remind(peer: NodeId, index: Index): void {
-    const { commands, forgottenIndex } = this.#deps.state.refusals;
+    const { commands, forgottenIndex } = this.#deps.state.refusals.recorded;
     if (index <= forgottenIndex || index > this.#storedIndex) return;
     const refused = commands.filter((command) => command.index >= index);
     if (refused[0]?.index === index && refused.length <= MAX_REFUSED_COMMANDS) this.#send([peer], refused);
@@ -237,7 +237,7 @@ export class RepairNotices {
     const room = Math.max(0, Math.min(MAX_REPEATS, MAX_REFUSED_COMMANDS / 2 - before.length));
     const refused = unionOf(before, [...commands, ...repeats.slice(0, room)]);
     if (refused.length === before.length) return;
-    state.refused = this.refused = refused;
+    state.refusals.agreed = this.refused = refused;
     options.logger.error(
       { ...commands[0], commands: refused.length },
       `a command or timer needs data that no node can read, so all of them ${refused.every(skipsLostValues) ? 'run it without that' : 'refuse it'}`,
