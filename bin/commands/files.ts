@@ -131,10 +131,7 @@ function registerRestore(program: Command): void {
       'if the cluster has data under that name, add to it; keys that a map has stay as they are',
     )
     .option('--replace', 'if the cluster has data under that name, delete that first; implies --repeat-jobs')
-    .option(
-      '--repeat-jobs',
-      'also bring back jobs that have or may have finished since, which then run again',
-    );
+    .option('--repeat-jobs', 'also bring back jobs that have finished since, which then run again');
   const forPart = command.options.slice(before);
   connectionOptions(command).option(
     '--timeout <ms>',

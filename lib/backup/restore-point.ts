@@ -121,7 +121,7 @@ export async function findRestorePoint(repository: Repository, given: Target): P
   };
 }
 
-/** Resolves to whether the cluster with this tag was restored from the state of `point`, or from a later one. */
+/** Resolves to whether the first history of the cluster with this tag proves that it began with the log up to `point`. */
 export async function isInherited(
   repository: Repository,
   { end, extent }: RestorePoint,
@@ -130,8 +130,8 @@ export async function isInherited(
   if (extent.history.cluster === cluster) return false;
   const first = (await listExtents(repository)).find(({ history }) => history.cluster === cluster);
   if (first === undefined || !follows(first, extent) || first.lastIndex < end.index) return false;
-  if (first.bases[0]!.index > end.index) return true;
-  // Its first base may be from the middle of the log that it has inherited.
+  // No history records at which entry it has forked, so only the CRC of the same entry can tell.
+  if (first.bases[0]!.index > end.index) return false;
   const own = repository.with(first.history.isEncrypted ? {} : { keys: [] });
   const route = await findRoute(own, new PieceReader(own, first.history), first, { index: end.index });
   return route.end.crc === end.crc;

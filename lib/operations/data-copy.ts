@@ -60,10 +60,8 @@ export interface JobReport {
   readonly name: string;
   /** The jobs that have succeeded or been cancelled, with the tokens of their workers. */
   readonly jobs: readonly (readonly [id: JobId, token?: unknown])[];
-  /** The jobs of which an attempt has failed, each with the number of such reports that fail it permanently. */
-  readonly failures?: readonly (readonly [id: JobId, token: unknown, limit: number])[];
-  /** The failed job that is to run again; `all` for all of them. */
-  readonly retried?: JobId | { readonly all: true };
+  /** The jobs of which an attempt has failed. The log does not say whether that was their last. */
+  readonly failures?: readonly (readonly [id: JobId, token?: unknown])[];
   /** Whether they were cancelled, which may be the very mistake that a restore takes back. */
   readonly isCancel?: boolean;
   /** Set if the queue gives its ids again after this command; `unlessBusy` if a taken job makes the cluster refuse it. */
@@ -79,13 +77,14 @@ export interface JobTracking {
     client: Client | null,
   ): AsyncIterable<{ id: JobId; isLive: boolean; isFailed: boolean }>;
   /**
-   * For when no log says it: resolves to a test of whether, by the running queue's own records, a job may have finished since the
-   * backup. Resolves to null if they say nothing, as after a drop.
+   * For when no log says it: resolves to a test of whether the running queue's own records prove that a job which it lacks has
+   * finished since the backup. Resolves to null if they leave that open, as after a drop. Absent if it keeps no record of
+   * single jobs: totals prove nothing, because a queue of the same name in a new namespace can reach the same ones.
    */
-  finishedOn(source: CopySource, name: string, client: Client): Promise<((id: JobId) => boolean) | null>;
+  finishedOn?(source: CopySource, name: string, client: Client): Promise<((id: JobId) => boolean) | null>;
   /** Whether the running cluster has the queue, with or without jobs. */
   isThere(client: Client, name: string): Promise<boolean>;
-  /** The ops of the commands that finish, fail, retry or cancel jobs. */
+  /** The ops of the commands that finish, fail or cancel jobs. */
   readonly finishing: readonly number[];
   finishedBy(command: Elements, source: CopySource): JobReport;
   /** Returns the jobs that workers have, each with its token if that is known. */

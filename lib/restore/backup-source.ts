@@ -120,7 +120,7 @@ export function shortfallOf({ end, extent }: RestorePoint, { wallMs }: Target): 
   );
 }
 
-/** Asks for a choice if another history could be meant. Scripts rely on getting one, so they are only warned. */
+/** Asks for a choice if another history could be meant. With `isUnattended`, it only warns. */
 export function checkOthers(
   { extent, history, outlived, passedOver }: RestorePoint,
   { isUnattended }: Target,

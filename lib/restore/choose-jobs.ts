@@ -40,11 +40,11 @@ interface Missing {
 }
 
 /**
- * Sets `jobs` of each queue among `items`, so that none that has finished runs again. The running queue is asked first and the
- * log afterwards: in the other order, a job that finishes in between would be in neither. If the log does not reach the present,
- * the running queue's own records decide.
+ * Sets `jobs` of each queue among `items`. A job is left out only if a record proves that it has finished: the log, or where that
+ * does not reach the present, the running queue's own. The running queue is asked first and the log afterwards: in the other
+ * order, a job that finishes in between would be in neither.
  *
- * @returns a sentence for each queue with jobs of which neither says anything. They come back, or a dropped queue would stay empty.
+ * @returns warnings about jobs that come back although they may have finished
  */
 export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promise<string[]> {
   const missing = new Map<Item, Missing>();
@@ -62,8 +62,8 @@ export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promi
     const back = [...failed].filter((id) => ids.has(id));
     if (back.length > 0) notes.push(`removed since, and back as failed: ${jobsText(back)}`);
     if (isCurrent || runnable.length === 0) continue;
-    const mayHaveFinished = isInPlace ? await copy.jobs!.finishedOn(source, name, client) : null;
-    if (mayHaveFinished !== null) for (const id of runnable.filter(mayHaveFinished)) item.jobs!.spent.add(id);
+    const hasFinished = isInPlace && (await copy.jobs!.finishedOn?.(source, name, client));
+    if (hasFinished) for (const id of runnable.filter(hasFinished)) item.jobs!.spent.add(id);
     else
       doubts.push(
         `this backup does not reach the present, so ${counted(runnable.length, 'job')} of the ${copy.noun} ${oneLine(as)} may have finished since, and run again`,
@@ -72,7 +72,7 @@ export async function chooseJobs(items: readonly Item[], facts: JobFacts): Promi
   for (const { jobs, notes } of items)
     if (jobs?.spent.size)
       notes.push(
-        `left out, as ${isCurrent ? '' : 'possibly '}finished since or restored before: ${jobsText([...jobs.spent])}. --repeat-jobs brings them back, too`,
+        `left out, as finished since or restored before: ${jobsText([...jobs.spent])}. --repeat-jobs brings them back, too`,
       );
   return doubts;
 }
@@ -124,11 +124,14 @@ async function markEnded(
   };
   // The copies of an earlier restore may have finished before their queue was dropped again.
   for (const item of ended.withOthers) leaveOut(item, await receipts.read(item));
-  for (const [item, ids] of ended.failed)
-    leaveOut(
-      item,
-      [...ids].filter((id) => !queues.get(item)!.failed.has(id)),
-    );
+  const doubts: string[] = [];
+  for (const [item, failed] of ended.failed) {
+    const ids = [...failed].filter((id) => missing.get(item)!.has(id) && !queues.get(item)!.failed.has(id));
+    if (ids.length > 0)
+      doubts.push(
+        `${jobsText(ids)} of the ${item.copy.noun} ${oneLine(item.as)} had a failed attempt since, which may have been the last, and will run again`,
+      );
+  }
   for (const [item, cancelled] of ended.cancelled) {
     const ids = [...cancelled].filter((id) => missing.get(item)!.has(id));
     if (ids.length > 0)
@@ -136,9 +139,11 @@ async function markEnded(
         `this takes back the cancellation of ${jobsText(ids)} in the ${item.copy.noun} ${oneLine(item.as)}`,
       );
   }
-  return ended.namespaceDrops > 1 && ended.withOthers.size > 0
-    ? ['the namespace has been dropped more than once, so jobs that were restored in between run again']
-    : [];
+  if (ended.namespaceDrops > 1 && ended.withOthers.size > 0)
+    doubts.push(
+      'the namespace has been dropped more than once, so jobs that were restored in between run again',
+    );
+  return doubts;
 }
 
 function withAdvice(error: unknown): never {

@@ -13,11 +13,9 @@ export class EndedJobs {
   readonly withOthers: Set<Item> = new Set();
   /** Jobs of `missing` that have been cancelled. They stay there. */
   readonly cancelled: ReadonlyMap<Item, Set<JobId>>;
-  /** Jobs of `missing` that have failed permanently, and were not retried. They stay there, too. */
+  /** Jobs of `missing` of which an attempt has failed. They stay there, too. */
   readonly failed: ReadonlyMap<Item, Set<JobId>>;
   namespaceDrops = 0;
-  /** The failed attempts of each job. */
-  readonly #failures: ReadonlyMap<Item, Map<JobId, number>>;
   readonly #source: CopySource;
   readonly #namespace: string;
   readonly #missing: ReadonlyMap<Item, Set<JobId>>;
@@ -30,7 +28,6 @@ export class EndedJobs {
     const items = [...missing.keys()];
     this.cancelled = new Map(items.map((item) => [item, new Set()]));
     this.failed = new Map(items.map((item) => [item, new Set()]));
-    this.#failures = new Map(items.map((item) => [item, new Map()]));
     this.#source = source;
     this.#namespace = namespace;
     this.#missing = missing;
@@ -50,11 +47,7 @@ export class EndedJobs {
     }
   }
 
-  #mark(
-    item: Item,
-    { failures = [], isCancel, jobs, retried, reusesIds }: JobReport,
-    entriesBefore: number,
-  ): void {
+  #mark(item: Item, { failures = [], isCancel, jobs, reusesIds }: JobReport, entriesBefore: number): void {
     // Whether the queue was busy is known only right after the state. In doubt, no job runs again.
     if (
       reusesIds === 'always' ||
@@ -65,15 +58,8 @@ export class EndedJobs {
     const { spent } = item.jobs!;
     const couldBeOld = (id: JobId, token: unknown): boolean =>
       taken === undefined || (taken.has(id) && taken.get(id) === token);
-    const [failed, counts] = [this.failed.get(item)!, this.#failures.get(item)!];
-    for (const [id, token, limit] of failures) {
-      if (!couldBeOld(id, token) || !this.#missing.get(item)!.has(id)) continue;
-      counts.set(id, (counts.get(id) ?? 0) + 1);
-      if (counts.get(id)! >= limit) failed.add(id);
-    }
-    if (retried !== undefined && taken === undefined)
-      for (const id of typeof retried === 'object' ? failed : [retried])
-        if (failed.delete(id)) counts.delete(id);
+    for (const [id, token] of failures)
+      if (couldBeOld(id, token) && this.#missing.get(item)!.has(id)) this.failed.get(item)!.add(id);
     for (const [id, token] of jobs) {
       const mayBeOld = couldBeOld(id, token);
       if (isCancel === true) {

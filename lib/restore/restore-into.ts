@@ -8,7 +8,6 @@ import { UnreadablePage } from '../bytes/paging/bad-pages.ts';
 import { PART_OPTIONS } from '../built-in/copy-imports.ts';
 import type { Client } from '../client/client.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { confirm } from '../command-line/confirm.ts';
 import { connectOptions } from '../command-line/connect-options.ts';
 import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { toStderr } from '../command-line/numbers.ts';
@@ -60,7 +59,7 @@ export interface RestoreIntoOptions extends ClusterOptions, SourceOptions {
 interface Read extends Origin {
   readonly text: string;
   readonly later: LaterLog | null;
-  /** Whether the running cluster was restored from this state or a later one, and so has inherited its jobs. */
+  /** Whether the running cluster is known to have inherited this state, and so its jobs. */
   readonly isInherited?: boolean;
 }
 
@@ -151,7 +150,6 @@ async function restorePart(
       };
       const doubts = [...(await chooseJobs(items, facts)), ...(await repeatedRuns(items, facts))];
       for (const doubt of doubts) toStderr(doubt);
-      if (doubts.length > 0 && done === null) await askToRun(options);
       if (done === null) await progress.begin().catch(failed);
       if (isOwn && origin.later !== null && items.some(({ copy }) => copy.accumulates === true))
         await receipts.noteRestore(kind === undefined ? undefined : items[0]).catch(failed);
@@ -185,16 +183,6 @@ async function restorePart(
       await past.close();
     }
   });
-}
-
-/** A person decides whether jobs run that may have finished. Scripts rely on getting them, so they are only warned. */
-async function askToRun({ paused }: RestoreIntoOptions): Promise<void> {
-  if (paused === true || !process.stdin.isTTY || !process.stdout.isTTY) return;
-  if (!(await confirm('Let them run?')))
-    throw new CordwoodError(
-      'CONFLICT',
-      'nothing was changed: --paused brings the jobs back without letting them run, and --as restores them beside their queue',
-    );
 }
 
 /** No single state has all that a deletion in pieces has removed, because clients write between the pieces. */

@@ -115,7 +115,8 @@ function beginningWithTail(backup: BackupFile, successor: Successor, stateMs: nu
 }
 
 async function restoreContinuous(url: string, options: RestoreOptions, cache: DownloadCache): Promise<void> {
-  const target = { ...targetOf(options), isUnattended: options.voters === undefined && !process.stdin.isTTY };
+  // A script may have a terminal, too. Only with `--voters` does none rely on getting a history without a choice.
+  const target = { ...targetOf(options), isUnattended: options.voters === undefined };
   const { places } = checkPlan(options);
   const repository = openRepository(url, options, (store) =>
     places.length > 1 ? cache.around(store, options.data!) : store,

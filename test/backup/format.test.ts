@@ -16,7 +16,7 @@ import {
   writeSign,
 } from '../../lib/backup/object-names.ts';
 import { drain, Repository } from '../../lib/backup/repository.ts';
-import { findRestorePoint } from '../../lib/backup/restore-point.ts';
+import { findRestorePoint, isInherited } from '../../lib/backup/restore-point.ts';
 import { deleteExpired } from '../../lib/backup/retention.ts';
 import { Problems, surveyHistory } from '../../lib/backup/survey.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
@@ -277,6 +277,11 @@ await t.test('recorded descent decides, whatever ids and times say', async (t) =
       passedOver: { length: 0 },
       outlived: { length: 0 },
     });
+  const point = await findRestorePoint(repository, { history: real.history.name });
+  t.notOk(
+    await isInherited(repository, point, restored.history.cluster),
+    'a later first base does not prove that the fork came after this state',
+  );
   const early = await begin(-4, null, 2);
   t.match(
     await findRestorePoint(repository, { isUnattended: true }),

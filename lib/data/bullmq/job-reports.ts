@@ -4,7 +4,7 @@ import { headerBytes, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import type { Client } from '../../client/client.ts';
 import type { CopySource, Elements, JobId, JobReport } from '../../operations/data-copy.ts';
 import { answerOf, call, partOf } from './import-steps.ts';
-import { type EventId, type EventRun, List, type QueueEvent } from './state/calls.ts';
+import { type EventId, type EventRun, type QueueEvent } from './state/calls.ts';
 
 type Call = readonly [name: unknown, inputs: Elements];
 
@@ -13,13 +13,10 @@ export function finishedBy([, command, given]: Elements): JobReport {
   const [name, ...inputs] = given as [string, ...unknown[]];
   if (command === 'obliterate') return { name, jobs: [], reusesIds: inputs[0] ? 'always' : 'unlessBusy' };
   if (command === 'remove') return { name, jobs: [[inputs[0] as string]], isCancel: true };
-  if (command === 'rerun') return { name, jobs: [], retried: inputs[0] as string };
-  if (command === 'requeue' && inputs[0] === List.failed) return { name, jobs: [], retried: { all: true } };
   const calls = callsOf(command, inputs);
   const reports = (wanted: string): (readonly [string, unknown])[] =>
     calls.filter(([each]) => each === wanted).map(([, [id, token]]) => [id as string, token]);
-  // A worker sends `fail` only for the last attempt.
-  return { name, jobs: reports('complete'), failures: reports('fail').map((job) => [...job, 1]) };
+  return { name, jobs: reports('complete'), failures: reports('fail') };
 }
 
 /** See `JobTracking.finishedOn`. A queue's events name the jobs that have finished, as far as they are not trimmed. */
@@ -28,22 +25,27 @@ export async function finishedOn(
   name: string,
   client: Client,
 ): Promise<((id: JobId) => boolean) | null> {
-  let after: EventId = partOf(source).look(name, (_, { eventMs, events }) => [eventMs, events] as const);
+  const [ms, known] = partOf(source).look(name, (_, { eventMs, events }) => [eventMs, events] as const);
+  if (known === 0) return null;
+  const runsAfter = async (id: EventId): Promise<EventRun[]> =>
+    (answerOf(await client.query(call('events', name, id, 0))) as [EventRun[]])[0];
+  // Only the backup's own last event proves that this is the same queue: after `obliterate`, numbers and ids begin anew.
+  const [first] = await runsAfter([ms, known - 1]);
+  if (first?.[0] !== ms || first[1] !== known) return null;
   const [, last] = answerOf(await client.query(call('lastEvent', name))) as EventId;
-  // After `obliterate`, the numbers of events begin anew.
-  if (last < after[1] || last === 0) return null;
   const finished = new Set<JobId | null>();
-  while (after[1] < last) {
-    const [runs] = answerOf(await client.query(call('events', name, after, 0))) as [EventRun[]];
-    if (runs.length === 0) return () => true;
-    for (const [ms, number, json] of runs) {
+  const givenAgain = new Set<JobId | null>();
+  for (let after: EventId = [ms, known]; after[1] < last;) {
+    const runs = await runsAfter(after);
+    if (runs.length === 0) return null;
+    for (const [runMs, number, json] of runs) {
       const events = JSON.parse(json) as QueueEvent[];
-      if (number - events.length < after[1]) return null;
-      if (number - events.length > after[1]) return () => true;
+      if (number - events.length !== after[1]) return null;
       for (const [event, id] of events)
-        if (event === 'completed' || event === 'failed') finished.add(id);
+        if (event === 'added' || givenAgain.has(id)) givenAgain.add(id);
+        else if (event === 'completed' || event === 'failed') finished.add(id);
         else if (event === 'waiting') finished.delete(id);
-      after = [ms, number];
+      after = [runMs, number];
     }
   }
   return (id) => finished.has(id);

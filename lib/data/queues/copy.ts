@@ -145,21 +145,8 @@ export const copy: DataCopy = {
           yield { ...job, isFailed: state === 'failed' };
       }
     },
-    // The totals do not say which jobs have ended. They only grow, until a drop resets them.
-    async finishedOn(source, name, client) {
-      type Totals = Readonly<Record<string, number>> | undefined;
-      const old = detailsIn(source, name)['totals'] as Totals;
-      const live = (await detailsOn(client, name))?.['totals'] as Totals;
-      if (!old || !live || Object.entries(old).some(([key, count]) => live[key]! < count)) return null;
-      // A queue that was made again may have outgrown the old totals.
-      if (client.partCalls.level('queue') >= QueueLevel.runs) {
-        const serial = (await tryOn(client, Queues.serial, { name }))?.['serial'];
-        if (serial !== runOn(source, Queues.serial, { name })!['serial']) return null;
-      }
-      return ['done', 'failed'].some((key) => live[key]! > old[key]!) ? () => true : null;
-    },
     isThere: async (client, name) => (await tryOn(client, Queues.info, { name })) !== null,
-    finishing: [QueueOp.ack, QueueOp.ackMany, QueueOp.cancel, QueueOp.fail, QueueOp.retry],
+    finishing: [QueueOp.ack, QueueOp.ackMany, QueueOp.cancel, QueueOp.fail],
     finishedBy,
     taken: (source, name) =>
       new Map(

@@ -72,8 +72,6 @@ export { DETAILED_TAKE, QUEUE_OPS, QueueOp } from './op-numbers.ts';
 const since = QueueLevel.attempts;
 /** Selects the forms `takeFailed` and `ackFailed`. */
 const ofFailed = flag('ofFailed', { since });
-/** Selects the form `serial`. */
-const ofSerial = flag('ofSerial', { since: QueueLevel.runs });
 /** For `cordwood restore`: the job has failed permanently already. */
 const AS_FAILED = [
   integer('failedTries', { max: MAX_TRIES, since }),
@@ -115,7 +113,6 @@ export const Queues: Operations<
   | 'ackFailed'
   | 'expectJob'
   | 'stats'
-  | 'serial'
 > = operations(
   {
     name: 'queue',
@@ -467,7 +464,7 @@ export const Queues: Operations<
       answers: integer('nowMs'),
       inTransactions: true,
     }),
-    info: read([name, details, optional(ofSerial)], {
+    info: read([name, details], {
       takes: [name],
       summary: 'count the jobs, and print the settings',
       includes: ['expect'],
@@ -490,14 +487,6 @@ export const Queues: Operations<
       since,
       takes: [name],
       answers: queuePage,
-    }),
-    serial: read([name, details, optional(ofSerial, true)], {
-      op: QueueOp.info,
-      summary: 'return a number that tells a queue from a dropped one of the same name',
-      since: QueueLevel.runs,
-      takes: [name],
-      answers: integer('serial'),
-      notFound,
     }),
     set: write([name, data('settings', { names: 'none' }), skipsIds], {
       summary: 'change the settings',

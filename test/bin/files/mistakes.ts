@@ -15,8 +15,7 @@ export interface Mistakes {
   kept<T extends { close(): unknown }>(one: T): T;
   clientOf(namespace: string): Client;
   cordwood(...args: string[]): Promise<CommandResult>;
-  /** The same at a terminal, with the answer to a question. */
-  answering(typed: string, ...args: string[]): Promise<CommandResult>;
+  atTerminal(...args: string[]): Promise<CommandResult>;
   /** Waits for the backup, and resolves to what `inspect` offers to undo in a namespace. */
   deletions(namespace: string): Promise<string[]>;
   undo(entry: string, ...flags: string[]): Promise<unknown>;
@@ -55,7 +54,7 @@ export async function mistakes(t: Test): Promise<Mistakes> {
     url,
     kept,
     cordwood,
-    answering: (typed, ...args) => host.run(args, { CORDWOOD_ADDR: address }, true, typed),
+    atTerminal: (...args) => host.run(args, { CORDWOOD_ADDR: address }, true),
     clientOf: (namespace) => kept(Client.local(node, { namespace })),
     async deletions(namespace) {
       const { commitIndex } = node.status();

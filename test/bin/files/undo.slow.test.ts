@@ -3,16 +3,18 @@ import assert from 'node:assert/strict';
 import { cpSync, readdirSync } from 'node:fs';
 import t from 'tap';
 import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
+import { Queues } from '../../../lib/data/queues/operations.ts';
 import { encoded } from '../../../lib/operations/data-copy.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { NOTES_MAP } from '../../../lib/operations/restore-notes.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import type { Fields } from '../../../protocol/operations/operation.ts';
 import { until } from '../../support/until.ts';
 import { mistakes } from './mistakes.ts';
 
-const { answering, clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
+const { atTerminal, clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
 const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
 
 await t.test('a clear comes back with all its pieces, once, and nothing newer is touched', async (t) => {
@@ -281,62 +283,52 @@ await t.test('an undo that has not seen all pieces can be completed', async (t) 
   t.equal(await map.count(), 5000);
 });
 
-await t.test('a job that has failed permanently and was removed does not run again', async (t) => {
-  const queue = clientOf('failed').queue('pay');
-  await queue.set({ maxTries: 2, backoffMs: 0 });
-  const fail = async (final: boolean): Promise<unknown> =>
-    (await queue.take({ waitMs: 5000 }))!.fail('no', { final });
+await t.test('a failure in the log proves no end, so its job comes back with a warning', async (t) => {
+  const client = clientOf('failed');
+  const queue = client.queue('pay');
+  await queue.set({ maxTries: 1, backoffMs: 0 });
   const old = await queue.push('old');
-  await fail(true);
-  const [final, exhausted, retried] = await queue.pushMany(['final', 'exhausted', 'retried', 'pending']);
+  await (await queue.take())!.fail('no');
+  const ids = await queue.pushMany(['batched', 'stale', 'raised']);
   const to = node.status().commitIndex;
-  const jobs = [(await queue.take())!, (await queue.take())!, (await queue.take())!, (await queue.take())!];
-  for (const [i, job] of jobs.slice(0, 3).entries()) await job.fail('no', { final: i !== 1 });
-  await fail(false);
-  await jobs[3]!.fail('no');
-  await queue.retry(retried);
+  const [batched, stale, raised] = [(await queue.take())!, (await queue.take())!, (await queue.take())!];
+  const fail = (fields: Fields): Promise<unknown> =>
+    client.command(encoded(Queues.fail, { name: 'pay', reason: 'no', ...fields }));
+  await fail({ id: batched.id, token: batched.token, together: 2 });
+  await fail({ id: stale.id, token: stale.token + 100, final: true });
+  await queue.set({ maxTries: 5 });
+  await raised.fail('no');
+  t.match(await queue.status(), { failed: 1 }, 'none of them has failed permanently');
   await queue.drop();
-  t.match(JSON.parse((await restore(to, 'failed', '--queue', 'pay', '--json')).stdout), {
-    restored: [{ leftOut: [final, exhausted], notes: [`back as failed: 1 job (${old})`, /left out/] }],
+  t.match(await restore(to, 'failed', '--queue', 'pay'), {
+    stdout: `back as failed: 1 job (${old})`,
+    stderr: `3 jobs (${ids.join(', ')}) of the queue pay had a failed attempt`,
   });
-  t.match(await queue.status(), { waiting: 2, failed: 1 });
+  t.match(await queue.status(), { waiting: 3, failed: 1 });
 });
 
-await t.test('from a file, only the jobs of a dropped queue run without a flag', async (t) => {
+await t.test('from a file, jobs that may have finished come back once, with a warning', async (t) => {
   const queue = clientOf('file').queue('pay');
-  await queue.push('failed');
-  await (await queue.take())!.fail('no', { final: true });
-  const ids = await queue.pushMany(['a', 'b']);
+  for (const key of ['a', 'b']) await queue.push(key, { key, delayMs: 3_600_000 });
   await cordwood('backup', `${url}.backup`);
   const part = ['restore', `${url}.backup`, '--namespace', 'file', '--queue', 'pay'];
-  const work = async (count: number): Promise<void> => {
-    for (let left = count; left > 0; left--) await (await queue.take())!.ack();
-  };
-  await work(2);
-  await queue.discard();
-  t.match(await cordwood(...part), { code: 0, stdout: `: 2 jobs (${ids.join(', ')}). --repeat-jobs` });
-  await cordwood(...part, '--merge');
-  t.match(await queue.status(), { waiting: 0, failed: 1 }, 'also when it is typed twice');
+  const warned = { code: 0, stdout: /pay: 2 jobs/, stderr: /warning: .*2 jobs .* may have finished/ };
+  const cancel = (): Promise<unknown> => Promise.all(['a', 'b'].map((key) => queue.cancel(key)));
+  await cancel();
+  await queue.push('unrelated');
+  await (await queue.take())!.ack();
+  t.match(await cordwood(...part, '--merge'), warned);
+  t.match(await queue.status(), { delayed: 2 });
+  await cancel();
+  t.match(await cordwood(...part, '--merge'), { code: 0, stdout: /pay: 0 jobs\n.*left out.*2 jobs/ });
 
   await queue.drop();
-  t.match(await answering('no', ...part), { code: 1, stderr: /may have finished[^]*nothing was changed/ });
-  t.equal(await queue.status(), undefined);
-  t.match(await cordwood(...part), { code: 0, stderr: /warning: .*2 jobs .* may have finished/ });
-  await work(2);
-  await cordwood(...part, '--merge');
-  t.match(await queue.status(), { waiting: 0, failed: 1 });
+  t.match(await atTerminal(...part), warned, 'a terminal is asked nothing');
 
-  await queue.drop();
+  await cordwood('namespace', 'drop', 'file');
   await queue.pushMany(numbers(9));
-  await (await queue.take())!.fail('no', { final: true });
-  await work(8);
-  await cordwood('map', 'clear', NOTES_MAP, '--namespace', 'file');
-  await cordwood(...part, '--merge');
-  t.match(
-    await queue.status(),
-    { waiting: 2 },
-    'also if the app has gone on, and done more than ever before',
-  );
+  for (let left = 9; left > 0; left--) await (await queue.take())!.ack();
+  t.match(await cordwood(...part), warned, 'a new queue that has outgrown the old one does not pass for it');
 });
 
 await t.test('the drop of a CRDT cannot be undone, and both commands name the way back', async (t) => {
@@ -360,7 +352,7 @@ await t.test('the drop of a CRDT cannot be undone, and both commands name the wa
   t.equal(await client.merged.counter('likes').get(), 7);
 });
 
-await t.test('a restored cluster gets nothing twice that it has inherited', async (t) => {
+await t.test('a restored cluster gets no job twice that it has inherited and still has', async (t) => {
   const old = clientOf('heir').queue('pay');
   await old.pushMany(['done', 'waiting']);
   const to = String(node.status().commitIndex);
@@ -377,12 +369,16 @@ await t.test('a restored cluster gets nothing twice that it has inherited', asyn
   const part = ['--namespace', 'heir', '--queue', 'pay', '--merge', '--addr', address];
   t.match(await cordwood('restore', copy, '--history', history, '--to', to, ...part), {
     code: 0,
-    stdout: /pay: 0 jobs; 1 more exist already.*\n.*left out, as possibly finished/,
+    stdout: /pay: 1 job; 1 more exist already/,
+    stderr: /1 job of the queue pay may have finished/,
   });
   await heir.close();
   const stale = ['restore', copy, '--history', history, '--data', `${dataDir}-again`];
   t.match(await cordwood(...stale, '--voters', '1'), { code: 1, stderr: /lacks the later data.*add --to/ });
-  t.match(await cordwood(...stale, '--cluster', '127.0.0.1:1'), { code: 0, stderr: /lacks the later data/ });
+  t.match(await atTerminal(...stale, '--cluster', '127.0.0.1:1'), {
+    code: 0,
+    stderr: /lacks the later data/,
+  });
 });
 
 await t.test('an entry that two histories of a line have is undone only once', async (t) => {

@@ -23,16 +23,13 @@ interface Request {
   readonly args: string[];
   readonly env: Record<string, string>;
   readonly isTerminal: boolean;
-  readonly typed?: string;
 }
 
-process.on('message', ({ args, env, isTerminal, typed }: Request) => {
+process.on('message', ({ args, env, isTerminal }: Request) => {
   last = last.then(async () => {
     stdout = stderr = '';
     process.exitCode = undefined;
-    process.stdout.isTTY = isTerminal;
-    process.stdin.isTTY = typed !== undefined;
-    if (typed !== undefined) process.stdin.push(`${typed}\n`);
+    process.stdin.isTTY = process.stdout.isTTY = isTerminal;
     // Those of the command before must not count here.
     for (const name of Object.keys(process.env))
       if (name.startsWith('CORDWOOD_')) Reflect.deleteProperty(process.env, name);

@@ -20,15 +20,11 @@ export class CommandHost {
   readonly #child = fork(fileURLToPath(new URL('./command-host.js', import.meta.url)), { stdio: 'pipe' });
   #last: Promise<unknown> = Promise.resolve();
 
-  /**
-   * @param isTerminal whether the command takes its output for a terminal
-   * @param typed a line that a person has typed at that terminal
-   */
+  /** @param isTerminal whether the command takes its input and output for a terminal */
   run(
     args: readonly string[],
     env: Readonly<Record<string, string>> = {},
     isTerminal = false,
-    typed?: string,
   ): Promise<CommandResult> {
     const result = this.#last.then(async () => {
       const ended = new AbortController();
@@ -36,7 +32,7 @@ export class CommandHost {
         throw new Error(`${args.join(' ')}: ended the process that runs it, with ${String(code)}`);
       });
       try {
-        this.#child.send({ args, env, isTerminal, typed });
+        this.#child.send({ args, env, isTerminal });
         const [answer] = (await Promise.race([once(this.#child, 'message'), gone])) as [CommandResult];
         return answer;
       } finally {

@@ -70,26 +70,32 @@ await t.test('a restore leaves out a job with a large result, and names one that
   });
 });
 
-for (const from of ['log', 'file'])
-  await t.test(`a restore from the ${from} leaves out a job that has failed and was removed`, async (t) => {
+// Only the events prove that a failure was not refused.
+const AFTER_A_DRAIN = {
+  log: { back: ['drained', 'failed'], stderr: /1 job \(2\) .* had a failed attempt/ },
+  file: { back: ['drained'], stderr: /^(?![^]*warning)/ },
+  trimmed: { back: ['done', 'drained', 'failed'], stderr: /3 jobs .* may have finished/ },
+};
+for (const [from, { back, stderr }] of Object.entries(AFTER_A_DRAIN))
+  await t.test(`a restore leaves out only jobs that are known to have finished: ${from}`, async (t) => {
     const queue = kept(new Queue('mail', optionsOf(from)));
     for (const name of ['done', 'failed', 'drained'])
       await queue.add(name, 0, { removeOnComplete: true, removeOnFail: true });
     const to = node.status().commitIndex;
-    if (from === 'file') await cordwood('backup', `${url}.backup`);
+    const file = `${url}-${from}.backup`;
+    if (from !== 'log') await cordwood('backup', file);
     const worker = kept(new Worker('mail', null, optionsOf(from)));
     await (await worker.getNextJob('token')).moveToCompleted(1, 'token', false);
     await (await worker.getNextJob('token')).moveToFailed(new Error('no'), 'token', false);
     await queue.drain();
+    if (from === 'trimmed') await queue.trimEvents(1);
     await deletions(from);
-    const source = from === 'file' ? [`${url}.backup`] : [url, '--to', String(to)];
-    const { stdout, stderr } = await cordwood('restore', ...source, '--namespace', from, '--bullmq', 'mail');
-    t.match(stdout, /left out.*2 jobs \(1, 2\)/);
-    t.notMatch(stderr, /warning/);
-    t.strictSame(
-      (await queue.getWaiting()).map(({ name }) => name),
-      ['drained'],
-    );
+    const source = from === 'log' ? [url, '--to', String(to)] : [file];
+    t.match(await cordwood('restore', ...source, '--namespace', from, '--bullmq', 'mail'), {
+      code: 0,
+      stderr,
+    });
+    t.strictSame((await queue.getWaiting()).map(({ name }) => name).sort(), back);
   });
 
 for (const way of ['undo', 'restore'])

@@ -49,7 +49,6 @@ export class QueueCommand extends CommandReader {
   readonly together: Slot = this.slot('together');
   readonly lines: Slot = this.slot('lines');
   readonly ofFailed: Slot = this.slot('ofFailed');
-  readonly ofSerial: Slot = this.slot('ofSerial');
   readonly ofDelayed: Slot = this.slot('ofDelayed');
   readonly onlyRetries: Slot = this.slot('onlyRetries');
   readonly from: Slot = this.slot('from');

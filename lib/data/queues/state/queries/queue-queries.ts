@@ -73,8 +73,7 @@ export class QueueQueries {
           );
           return Status.ok;
         }
-        if (isThere && command.ofSerial.number === 1) writeUint(out, job.key.queue);
-        else if (isThere) this.#writeInfo(job, out);
+        if (isThere) this.#writeInfo(job, out);
         break;
       case QueueOp.failed:
         if (command.group.isGiven && !command.from.isGiven) return command.refuse(out, NEEDS_FROM);
