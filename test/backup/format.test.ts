@@ -277,11 +277,6 @@ await t.test('recorded descent decides, whatever ids and times say', async (t) =
       passedOver: { length: 0 },
       outlived: { length: 0 },
     });
-  const point = await findRestorePoint(repository, { history: real.history.name });
-  t.notOk(
-    await isInherited(repository, point, restored.history.cluster),
-    'a later first base does not prove that the fork came after this state',
-  );
   const early = await begin(-4, null, 2);
   t.match(
     await findRestorePoint(repository, { isUnattended: true }),
@@ -295,6 +290,16 @@ await t.test('recorded descent decides, whatever ids and times say', async (t) =
     { code: 'CONFLICT' },
     'nor does such a clock let a silent history pass over its descendant',
   );
+});
+
+await t.test('a later first base does not prove that a cluster has inherited a state', async (t) => {
+  const repository = new MemoryStore().repository();
+  const old = new Author(repository);
+  await old.base(50);
+  const heir = new Author(repository, { startMs: START_MS + DAY_MS, after: old, cluster: 'heir' });
+  await heir.base(52);
+  const point = await findRestorePoint(repository, { history: old.history.name });
+  t.equal(await isInherited(repository, point, heir.history.cluster), false);
 });
 
 await t.test('what version 0.3.0 has written can be restored', async (t) => {
