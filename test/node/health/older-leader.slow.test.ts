@@ -1,9 +1,27 @@
 import t from 'tap';
+import type { Append } from '../../../lib/core/types.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { refusalOfLeader } from '../../../lib/node/health/older-leader.ts';
 import { until } from '../../support/until.ts';
 import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
 
 t.jobs = 2;
+
+t.test('older copies that have reached the same term again are known by their commit index', async (t) => {
+  const refusal = (term: number, commit: number, limit = Infinity): unknown => {
+    const core = { commitIndex: 0, term: 2, termAt: () => 2, commitLimit: () => limit };
+    const append = { term, commit, prevIndex: 8, prevTerm: 2, last: 8, entries: [] } as unknown as Append;
+    return refusalOfLeader(core, { index: 20, term: 2 }, 1, append)?.code;
+  };
+  t.equal(refusal(2, 8), 'LOG_DAMAGED');
+  t.equal(refusal(2, 20), undefined);
+  t.equal(refusal(3, 8), undefined, 'a new leader may not know yet what is committed');
+  t.strictSame(
+    [refusal(2, 8, 8), refusal(2, 0)],
+    [undefined, undefined],
+    'an amendment holds the index back',
+  );
+});
 
 for (const proof of ['vote file', 'snapshot'])
   t.test(
