@@ -1,7 +1,6 @@
 import t from 'tap';
 import { coreChaos } from '../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../lib/testing/cluster/stack-chaos.ts';
-import { runMishap } from './mishaps/mishap-run.ts';
 import { mapChaos } from './support/map-chaos.ts';
 import { waitingScenario } from './support/waiting-scenario.ts';
 
@@ -55,18 +54,5 @@ t.test(
   'maps seed 4122600291: the last client wrote before a follower had seen that its disk has room',
   async (t) => {
     t.ok((await mapChaos(4122600291)).operations > 0);
-  },
-);
-
-t.test(
-  'mishaps seed 541918822: after a rewind, a node whose calls failed called itself healthy',
-  async (t) => {
-    const what = {
-      file: 'page files',
-      mishap: 'unreadable',
-      victims: 'a single node',
-      state: 'running',
-    } as const;
-    t.ok((await runMishap(what, 541918822)) > 0);
   },
 );

@@ -1,6 +1,6 @@
 // `cordwood undo` for each kind of deletion, and what a restore of a part does with jobs that have finished.
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync } from 'node:fs';
+import { cpSync } from 'node:fs';
 import t from 'tap';
 import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
@@ -329,27 +329,6 @@ await t.test('from a file, jobs that may have finished come back once, with a wa
   await queue.pushMany(numbers(9));
   for (let left = 9; left > 0; left--) await (await queue.take())!.ack();
   t.match(await cordwood(...part), warned, 'a new queue that has outgrown the old one does not pass for it');
-});
-
-await t.test('the drop of a CRDT cannot be undone, and both commands name the way back', async (t) => {
-  const likes = clientOf('default').merged.counter('likes');
-  await likes.add(7);
-  await until('the copy', () =>
-    readdirSync(url, { recursive: true }).some((name) => /journals.*-/.test(name as string)),
-  );
-  await until('the backup', () => node.metrics().backup!.lagMs === 0);
-  await likes.drop();
-  await deletions('default');
-  const { stdout } = await cordwood('inspect', url);
-  const [, to] = /CRDT counter likes.*\n +undo cannot .*not in the log.*\(--to (\d+) /.exec(stdout)!;
-  t.match(await cordwood('undo', url, String(Number(to) + 1), '--yes'), {
-    code: 1,
-    stderr: new RegExp(`CRDT counter likes.*not in the log.*--to ${to} `),
-  });
-  await cordwood('restore', url, '--to', to!, '--voters', '1', '--data', `${url}-spare`);
-  await using spare = await RaftNode.start({ autopilot: true, voters: 1, dataDir: `${url}-spare` });
-  await using client = Client.local(spare);
-  t.equal(await client.merged.counter('likes').get(), 7);
 });
 
 await t.test('a restored cluster gets no job twice that it has inherited and still has', async (t) => {

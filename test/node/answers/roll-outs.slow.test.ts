@@ -337,7 +337,7 @@ t.test(
 
 t.test('a new leader that differs takes the state of a node that had agreed with the old one', async (t) => {
   let hasLed = false;
-  for (let seed = 1; seed < 9 && !hasLed; seed++) {
+  for (let seed = 1; seed < 25 && !hasLed; seed++) {
     const cluster = new Cluster(OLD, seed);
     const { simulation } = cluster;
     const [leader, witness, behind] = await cluster.roles();
@@ -349,6 +349,8 @@ t.test('a new leader that differs takes the state of a node that had agreed with
       () => (leader.core.progressOf(behind.id)?.match ?? 0) >= index,
       1000,
     );
+    // With some seeds a heartbeat was faster. A start with other code is then refused, which is another story.
+    if (behind.core.commitIndex >= index) continue;
     behind.crash(false);
     t.equal(await cluster.done(answer), -50);
     await simulation.run(500);

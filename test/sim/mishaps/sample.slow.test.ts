@@ -33,3 +33,13 @@ t.test('the acknowledged value or an error, and everything once the files are ba
   }
   for (let seed = 1; seed <= 6; seed++) await t.resolves(runMishap(caseOf(seed), seed), nameOf(caseOf(seed)));
 });
+
+t.test('after a rewind, a node whose calls fail does not call itself healthy', async (t) => {
+  const what = {
+    file: 'page files',
+    mishap: 'unreadable',
+    victims: 'a single node',
+    state: 'running',
+  } as const;
+  t.ok((await runMishap(what, 541918822)) > 0);
+});
