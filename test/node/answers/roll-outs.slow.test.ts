@@ -342,7 +342,7 @@ t.test('a new leader that differs takes the state of a node that had agreed with
     const { simulation } = cluster;
     const [leader, witness, behind] = await cluster.roles();
     // It stores the entry, but does not hear of its commit.
-    const index = leader.core.lastIndex + 1;
+    const index = leader.core.lastIndex + 2; // after the one that opens the session
     const answer = simulation.client().send(['add', -50]);
     await simulation.until(
       'it has the entry',
