@@ -1,5 +1,6 @@
 // What no node can read fails alone, and an operator can get rid of it.
 import t from 'tap';
+import { RefusalLists } from '../../lib/machine/sessions/refusal-lists.ts';
 import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { MapOp } from '../../lib/data/maps/operations.ts';
 import { collection, defineMachine, type StateMachine } from '../../lib/index.ts';
@@ -366,7 +367,7 @@ t.test('members that stand before different commands of an entry refuse both', (
       registry: { supports: () => true },
       connected: new Set(ids),
       lostCommands: { repeatsOf: () => [] },
-      state: { amended: new Map(), refusals: { commands: [], forgottenIndex: 0 } },
+      state: { refusals: new RefusalLists() },
     } as unknown as RepairNoticesDeps);
   });
   const turn = (now: number, offsets: (number | null)[]): void =>

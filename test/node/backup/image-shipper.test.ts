@@ -1,10 +1,11 @@
 import t from 'tap';
+import { RefusalLists } from '../../../lib/machine/sessions/refusal-lists.ts';
 import { ImageShipper } from '../../../lib/node/backup/image-shipper.ts';
 import type { LeaderTerm } from '../../../lib/node/backup/leader-term.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 
 t.test('a base that is due while the log is empty waits for an entry, and does not fail', async (t) => {
-  const state = { appliedIndex: 3, refusals: { commands: [] } };
+  const state = { appliedIndex: 3, refusals: new RefusalLists() };
   const watchers = new Set<() => void>();
   const leader = {
     repository: { with: () => null },

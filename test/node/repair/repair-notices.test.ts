@@ -1,4 +1,5 @@
 import t from 'tap';
+import { RefusalLists } from '../../../lib/machine/sessions/refusal-lists.ts';
 import {
   NOT_BLOCKED,
   RepairNotices,
@@ -23,7 +24,7 @@ function follower(): [notices: RepairNotices, at: (nowMs: number) => void] {
     transport: { send: () => undefined, flush: () => undefined },
     registry: { supports: () => true },
     connected: new Set([2, 3]),
-    state: { appliedIndex: APPLIED, amended: new Map(), refusals: { commands: [], forgottenIndex: 0 } },
+    state: { appliedIndex: APPLIED, refusals: new RefusalLists() },
   } as unknown as RepairNoticesDeps);
   return [notices, (nowMs) => notices.turn((clock.nowMs = nowMs), NOT_BLOCKED)];
 }
