@@ -1,5 +1,5 @@
 import t from 'tap';
-import { coreChaos } from '../../lib/testing/cores/core-chaos.ts';
+import { coreChaos, coreRepairChaos } from '../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../lib/testing/cluster/stack-chaos.ts';
 import { mapChaos } from './support/map-chaos.ts';
 import { waitingScenario } from './support/waiting-scenario.ts';
@@ -49,6 +49,13 @@ for (const { seed, wrong } of coreRuns) {
     t.ok(coreChaos(seed).committed > 0);
   });
 }
+
+t.test(
+  'core-repair seed 553496233: the simulated driver compacted what a rewind had yet to apply',
+  async (t) => {
+    t.ok(coreRepairChaos(553496233, { faults: new Set([1, 2, 3]) }).committed > 0);
+  },
+);
 
 t.test(
   'maps seed 4122600291: the last client wrote before a follower had seen that its disk has room',

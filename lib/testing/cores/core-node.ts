@@ -229,8 +229,8 @@ export class CoreNode {
     this.#cluster.checker.snapshotTaken(this, meta);
     this.#afterDiskWork(() => {
       disk.storeSnapshot(meta);
-      const to = index - trailing;
-      // A rewind needs the entries after the older snapshot.
+      // A rewind needs the entries after the older snapshot, until it has applied them again. See `LogCompaction.compact`.
+      const to = Math.min(index - trailing, this.applied);
       if (to <= core.prevIndex || to > (core.state.installing?.index ?? to)) return;
       core.compact(to);
       log.compactTo(to);
