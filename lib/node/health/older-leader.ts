@@ -1,6 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { Append, EntryId, Index, NodeId } from '../../core/types.ts';
+import { type Append, type EntryId, EntryKind, type Index, type NodeId } from '../../core/types.ts';
+
+type OwnLog = Pick<
+  RaftCore,
+  'commitIndex' | 'commitLimit' | 'lastIndex' | 'prevIndex' | 'sizeAt' | 'term' | 'termAt'
+>;
 
 /**
  * Returns why this node must stop instead of following the sender of `append`; null if it may follow.
@@ -10,12 +15,15 @@ import type { Append, EntryId, Index, NodeId } from '../../core/types.ts';
  * before this start.
  */
 export function refusalOfLeader(
-  core: Pick<RaftCore, 'commitIndex' | 'commitLimit' | 'term' | 'termAt'>,
+  core: OwnLog,
   recorded: EntryId | undefined,
   leader: NodeId,
-  { commit, entries, last, prevIndex, prevTerm, term }: Append,
+  append: Append,
 ): CordwoodError | null {
+  const { commit, entries, last, prevIndex, prevTerm, term } = append;
   if (term < core.term) return null;
+  const rewritten = firstRewritten(core, append);
+  if (rewritten !== 0) return twoHistories(leader, rewritten);
   // Older copies may reach the same term once more, and then their entries look like ours. But a leader's commit index only grows,
   // unless it withholds it because of an amendment.
   if (recorded?.term === term && commit > 0 && commit < Math.min(recorded.index, core.commitLimit(prevIndex)))
@@ -33,6 +41,21 @@ export function refusalOfLeader(
   // Of an entry that a snapshot has replaced, it is only known that later ones have no lower term.
   if (own < 0 ? theirs <= core.termAt(committed) : theirs === own) return null;
   return twoHistories(leader, index);
+}
+
+/**
+ * Returns the first entry that has our index and term, but another size; 0 if there is none. A leader writes each index once, so
+ * that term was led twice. This still tells once the older copies have committed more than this node has.
+ */
+function firstRewritten(core: OwnLog, { entries, last, prevIndex }: Append): Index {
+  const end = Math.min(last, core.lastIndex);
+  for (let index = Math.max(prevIndex, core.prevIndex) + 1; index <= end; index++) {
+    const { kind, sizeBytes, term } = entries[index - prevIndex - 1]!;
+    // Of the entries that the core has made itself, it only estimates the size.
+    if (kind === EntryKind.batch && term === core.termAt(index) && sizeBytes !== core.sizeAt(index))
+      return index;
+  }
+  return 0;
 }
 
 /** The older copies commit entries of their own, so either side may meet this, and neither can tell which it is. */

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { Append } from '../../../lib/core/types.ts';
+import { type Append, EntryKind } from '../../../lib/core/types.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { refusalOfLeader } from '../../../lib/node/health/older-leader.ts';
 import { until } from '../../support/until.ts';
@@ -9,7 +9,8 @@ t.jobs = 2;
 
 t.test('older copies that have reached the same term again are known by their commit index', async (t) => {
   const refusal = (term: number, commit: number, limit = Infinity): unknown => {
-    const core = { commitIndex: 0, term: 2, termAt: () => 2, commitLimit: () => limit };
+    const log = { prevIndex: 0, lastIndex: 20, termAt: () => 2, sizeAt: () => 0 };
+    const core = { ...log, commitIndex: 0, term: 2, commitLimit: () => limit };
     const append = { term, commit, prevIndex: 8, prevTerm: 2, last: 8, entries: [] } as unknown as Append;
     return refusalOfLeader(core, { index: 20, term: 2 }, 1, append)?.code;
   };
@@ -21,6 +22,27 @@ t.test('older copies that have reached the same term again are known by their co
     [undefined, undefined],
     'an amendment holds the index back',
   );
+});
+
+t.test('once they have committed more, they are known by entries of another size', async (t) => {
+  const log = { prevIndex: 7, lastIndex: 9, termAt: () => 2, sizeAt: () => 100 };
+  const core = { ...log, commitIndex: 7, term: 2, commitLimit: () => Infinity };
+  const refusal = (sizes: number[], kind: EntryKind = EntryKind.batch): unknown => {
+    const entries = sizes.map((sizeBytes) => ({ term: 2, kind, sizeBytes }));
+    const append = {
+      kind: 'append',
+      term: 2,
+      commit: 40,
+      prevIndex: 6,
+      prevTerm: 2,
+      last: 10,
+      entries,
+    } as const;
+    return refusalOfLeader(core, undefined, 1, append)?.message;
+  };
+  t.match(refusal([100, 100, 108, 100]), /without entry 9.*two histories/);
+  t.equal(refusal([108, 100, 100, 108]), undefined, 'only entries that this log has are compared');
+  t.equal(refusal([100, 100, 108, 100], EntryKind.config), undefined);
 });
 
 for (const proof of ['vote file', 'snapshot'])
