@@ -275,6 +275,8 @@ export interface StepRecord {
   readonly since?: number | undefined;
   /** The `stamp` of the strict code that has written it. */
   readonly stamp?: string | undefined;
+  /** Set if strict code had no step or child under way when this wait began. */
+  readonly isAlone?: true | undefined;
   /** Its name in the code, if `formerly` has kept it at the place of another. */
   readonly renamed?: string | undefined;
   readonly startedMs: number;

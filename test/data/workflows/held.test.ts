@@ -145,6 +145,48 @@ t.test('added steps and waits run, and one that decides the course is declared',
   t.strictSame([await flow.result('r'), effects], [1, ['charge', 'audit']]);
 });
 
+for (const kind of ['waitFor', 'sleep'] as const)
+  t.test(`a lost await before ${kind} holds the runs that are waiting there`, async (t) => {
+    const effects: string[] = [];
+    const wait = (run: WorkflowRun): Promise<unknown> =>
+      kind === 'sleep' ? run.sleep('paid', DAY_MS) : run.waitFor('paid');
+    const note = (name: string) => (): number => effects.push(name);
+    const define = (code: (run: WorkflowRun) => unknown) => client.workflow(t.name, { strict: true }, code);
+    const good = define(async (run) => {
+      await wait(run);
+      await run.step('ship', note('ship'));
+    });
+    const slipped = define(async (run) => {
+      void wait(run);
+      await run.step('ship', note('ship'));
+    });
+    const extended = define(async (run) => {
+      await Promise.all([wait(run), run.step('remind', note('remind'))]);
+      await run.step('ship', note('ship'));
+    });
+    let worker = working(t, good);
+    for (const id of ['asleep', 'woken']) await good.start(null, { id });
+    await parked(good);
+    await worker.stop();
+    t.match(await slipped.check(), { length: 2, 0: { step: 'paid', reason: /is an await missing/ } });
+    t.strictSame(await extended.check(), [], 'a step that no code has had is an added one');
+
+    await good.send('woken', 'another event');
+    worker = working(t, slipped);
+    await until('both are held', async () => (await all(good.held())).length === 2);
+    t.strictSame(effects, []);
+    await good.resume('woken');
+    await good.result('woken');
+    t.strictSame(effects.splice(0), ['ship'], 'an operator can let it go on');
+    await worker.stop();
+
+    working(t, extended);
+    await until('the added step', () => effects.length > 0);
+    await (kind === 'sleep' ? clock.advance(DAY_MS) : good.send('asleep', 'paid'));
+    await good.result('asleep');
+    t.strictSame(effects, ['remind', 'ship']);
+  });
+
 const PAUSES: Record<string, Code> = {
   wait: (run) => run.waitFor('next'),
   sleep: (run) => run.sleep('next', DAY_MS),

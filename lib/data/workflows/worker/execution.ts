@@ -9,6 +9,7 @@ import { type Ending, MAX_STALL_MS, stalled } from './ending.ts';
 import { Inbox } from './inbox.ts';
 import { type Journal, RunLost } from './journal.ts';
 import { Lingering } from './lingering.ts';
+import { besideWaits, holdIfMoved } from './overtaking.ts';
 import type { Hold } from './replay/hold.ts';
 import { type Deferred, Replay } from './replay/replay.ts';
 import { RunningSteps } from './running-steps.ts';
@@ -119,20 +120,33 @@ export class Execution extends Replay<Journal> {
     };
     if (this.fits(deferred)) {
       this.#deferred = undefined;
-      release(deferred);
+      const { journal } = this;
+      const beside = this.definition.isStrict && !journal.isResumed ? besideWaits(deferred) : [];
+      if (beside.length === 0) release(deferred);
+      else
+        this.#lookAhead(
+          journal.insist(() => holdIfMoved(journal.store, beside)),
+          (hold) => (hold === undefined ? release(deferred) : this.end(hold)),
+        );
     } else if (this.isRollback) this.end(this.divergenceAt(deferred));
     else {
       const asked = deferred.splice(0);
       const hold = this.divergenceAt(asked);
-      this.#isLookingAhead = true;
-      this.request(this.#findAdded(), (places) => {
-        this.#isLookingAhead = false;
+      this.#lookAhead(this.#findAdded(), (places) => {
         this.#addedPlaces = places;
         if (this.fits(asked) || asked.every(({ step }) => places.has(step.place) || hasLost(step)))
           release(asked);
         else this.end(hold);
       });
     }
+  }
+
+  #lookAhead<Answer>(answer: Promise<Answer>, then: (answer: Answer) => void): void {
+    this.#isLookingAhead = true;
+    this.request(answer, (found) => {
+      this.#isLookingAhead = false;
+      then(found);
+    });
   }
 
   /** Moves the record, so that its event never serves two waits. */
@@ -338,6 +352,8 @@ export class Execution extends Replay<Journal> {
       });
       return;
     }
+    if (this.definition.isStrict && waits.unsaved.size > 0 && this.openPlace === undefined)
+      for (const step of waits.unsaved) step.record = { ...step.record!, isAlone: true };
     const stayMs = isBusy ? Infinity : this.#isLeaving ? null : this.#lingering.leftMs();
     if (stayMs === null && waits.unsaved.size <= MAX_PARKED_RECORDS) {
       const runAt = this.#isLeaving ? 0 : waits.dueMs;

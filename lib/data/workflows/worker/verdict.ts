@@ -8,6 +8,7 @@ import { checkArrival } from './arrivals.ts';
 import { type Ending, storable } from './ending.ts';
 import { describeHold } from './holding.ts';
 import { knownNamesOf } from './known-names.ts';
+import { besideWaits, holdIfMoved } from './overtaking.ts';
 import { DryRun, type LookAhead } from './replay/dry-run.ts';
 import { describeUndeclared, type Hold, mayBeUndone } from './replay/hold.ts';
 import { opaque, placeholdersFor } from './replay/placeholders.ts';
@@ -53,7 +54,7 @@ export async function verdictOn(
   if (ending.kind !== 'held')
     return {
       stored,
-      hold: definition.isStrict ? undefined : doubt,
+      hold: definition.isStrict ? await holdIfMoved(store, besideWaits(plain.deferred)) : doubt,
       isAtRest: plain.isAtRest,
       added: plain.early,
     };

@@ -86,6 +86,13 @@ export function reordered(place: string, follower: string): Hold {
   return { kind: 'held', reason, step: parsePlace(place).name, missed: [place] };
 }
 
+export function overtaken(wait: string, place: string): Hold {
+  const reason =
+    `the run is at ${describePlace(wait)}, and earlier code had ${describePlace(place)} elsewhere. This code would carry that ` +
+    'out now: is an await missing? If it is meant, declare the step with added: true';
+  return { kind: 'held', reason, step: parsePlace(wait).name };
+}
+
 export function unawaited(place: string): Hold {
   const reason = `the code has ended without awaiting ${describePlace(place)}: await it, and use run.map instead of forEach`;
   return { kind: 'held', reason, step: parsePlace(place).name };
