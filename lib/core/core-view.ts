@@ -91,10 +91,6 @@ export class CoreView {
   termAt(index: Index): Term {
     return this.state.log.termAt(index);
   }
-  /** @internal See `ConfigStack.commitLimit`. */
-  commitLimit(last: Index): Index {
-    return this.state.configs.commitLimit(last);
-  }
   /** Size of a kept entry's record in bytes. */
   sizeAt(index: Index): number {
     return this.state.log.sizeAt(index);

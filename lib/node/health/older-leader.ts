@@ -2,10 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import { type Append, type EntryId, EntryKind, type Index, type NodeId } from '../../core/types.ts';
 
-type OwnLog = Pick<
-  RaftCore,
-  'commitIndex' | 'commitLimit' | 'lastIndex' | 'prevIndex' | 'sizeAt' | 'term' | 'termAt'
->;
+type OwnLog = Pick<RaftCore, 'commitIndex' | 'lastIndex' | 'prevIndex' | 'sizeAt' | 'term' | 'termAt'>;
 
 /**
  * Returns why this node must stop instead of following the sender of `append`; null if it may follow.
@@ -24,15 +21,14 @@ export function refusalOfLeader(
   if (term < core.term) return null;
   const rewritten = firstRewritten(core, append);
   if (rewritten !== 0) return twoHistories(leader, rewritten);
-  // Older copies may reach the same term once more, and then their entries look like ours. But a leader's commit index only grows,
-  // unless it withholds it because of an amendment.
-  if (recorded?.term === term && commit > 0 && commit < Math.min(recorded.index, core.commitLimit(prevIndex)))
-    return twoHistories(leader, recorded.index);
   const isKept =
     recorded !== undefined &&
-    recorded.index > core.commitIndex &&
-    core.termAt(recorded.index) === recorded.term;
-  const committed = isKept ? recorded.index : core.commitIndex;
+    (recorded.index <= core.commitIndex || core.termAt(recorded.index) === recorded.term);
+  // Older copies may reach the same term once more, and then their entries look like ours. But a leader's commit index only grows.
+  // One that differs from `last` proves nothing: it may be held back for an amendment that this node has yet to get.
+  if (isKept && recorded.term === term && commit === last && commit < recorded.index)
+    return twoHistories(leader, recorded.index);
+  const committed = Math.max(isKept ? recorded.index : 0, core.commitIndex);
   // Logs that agree at one index agree before it.
   const index = Math.min(last, committed);
   if (index < prevIndex) return null;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { type Append, EntryKind } from '../../../lib/core/types.ts';
+import { EntryKind } from '../../../lib/core/types.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { refusalOfLeader } from '../../../lib/node/health/older-leader.ts';
 import { until } from '../../support/until.ts';
@@ -8,25 +8,26 @@ import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
 t.jobs = 2;
 
 t.test('older copies that have reached the same term again are known by their commit index', async (t) => {
-  const refusal = (term: number, commit: number, limit = Infinity): unknown => {
-    const log = { prevIndex: 0, lastIndex: 20, termAt: () => 2, sizeAt: () => 0 };
-    const core = { ...log, commitIndex: 0, term: 2, commitLimit: () => limit };
-    const append = { term, commit, prevIndex: 8, prevTerm: 2, last: 8, entries: [] } as unknown as Append;
+  const refusal = (term: number, commit: number, lastIndex = 20): unknown => {
+    const termAt = (index: number): number => (index > lastIndex ? -1 : 2);
+    const core = { prevIndex: 0, lastIndex, termAt, sizeAt: () => 0, commitIndex: 0, term: 2 };
+    const append = { kind: 'append', term, commit, prevIndex: 8, prevTerm: 2, last: 8, entries: [] } as const;
     return refusalOfLeader(core, { index: 20, term: 2 }, 1, append)?.code;
   };
   t.equal(refusal(2, 8), 'LOG_DAMAGED');
   t.equal(refusal(2, 20), undefined);
   t.equal(refusal(3, 8), undefined, 'a new leader may not know yet what is committed');
   t.strictSame(
-    [refusal(2, 8, 8), refusal(2, 0)],
-    [undefined, undefined],
+    [refusal(2, 5), refusal(2, 12), refusal(2, 0)],
+    [undefined, undefined, undefined],
     'an amendment holds the index back',
   );
+  t.equal(refusal(2, 8, 8), undefined, 'a node that has lost the entry has nothing to keep');
 });
 
 t.test('once they have committed more, they are known by entries of another size', async (t) => {
   const log = { prevIndex: 7, lastIndex: 9, termAt: () => 2, sizeAt: () => 100 };
-  const core = { ...log, commitIndex: 7, term: 2, commitLimit: () => Infinity };
+  const core = { ...log, commitIndex: 7, term: 2 };
   const refusal = (sizes: number[], kind: EntryKind = EntryKind.batch): unknown => {
     const entries = sizes.map((sizeBytes) => ({ term: 2, kind, sizeBytes }));
     const append = {
