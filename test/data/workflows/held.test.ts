@@ -7,7 +7,7 @@ import { describeWorkflows } from '../../../lib/data/workflows/health.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';
-import { all, DAY_MS, parked, type Working, working } from './support/rig.ts';
+import { aborted, all, DAY_MS, parked, type Working, working } from './support/rig.ts';
 
 const machine = builtInMachine();
 const { client, clock, node } = await startTestNode({ machine, after: (close) => t.teardown(close) });
@@ -152,13 +152,20 @@ for (const kind of ['waitFor', 'sleep'] as const)
       kind === 'sleep' ? run.sleep('paid', DAY_MS) : run.waitFor('paid');
     const note = (name: string) => (): number => effects.push(name);
     const define = (code: (run: WorkflowRun) => unknown) => client.workflow(t.name, { strict: true }, code);
-    const good = define(async (run) => {
+    const right = async (run: WorkflowRun): Promise<void> => {
       await wait(run);
       await run.step('ship', note('ship'));
-    });
+    };
+    // As Node leaves `run.step<number>(…)`.
+    right.toString = () => "run.step        ('ship')";
+    const good = define(right);
     const slipped = define(async (run) => {
       void wait(run);
       await run.step('ship', note('ship'));
+    });
+    const renamed = define(async (run) => {
+      void wait(run);
+      await run.step('dispatch', note('ship'), { formerly: 'ship' });
     });
     const extended = define(async (run) => {
       await Promise.all([wait(run), run.step('remind', note('remind'))]);
@@ -168,7 +175,8 @@ for (const kind of ['waitFor', 'sleep'] as const)
     for (const id of ['asleep', 'woken']) await good.start(null, { id });
     await parked(good);
     await worker.stop();
-    t.match(await slipped.check(), { length: 2, 0: { step: 'paid', reason: /is an await missing/ } });
+    for (const code of [slipped, renamed])
+      t.match(await code.check(), { length: 2, 0: { step: 'paid', reason: /is an await missing/ } });
     t.strictSame(await extended.check(), [], 'a step that no code has had is an added one');
 
     await good.send('woken', 'another event');
@@ -529,6 +537,38 @@ t.test('several steps may have the same former name', async (t) => {
   };
   for (let replay = 0; replay < 2; replay++) t.has(await deploy((run, step) => code(run, step)), WAITING);
   t.strictSame(effects, ['a', 'b']);
+});
+
+t.test('none of them gets the result of another', async (t) => {
+  const { deploy, effects, flow } = await started(t);
+  const paying =
+    (...items: string[]): Code =>
+    async (run) => {
+      for (const item of items) {
+        await run.step(`pay ${item}`, () => effects.push(item), { formerly: 'pay' });
+        await run.waitFor(`paid ${item}`);
+      }
+    };
+  await deploy(paying('a', 'b'));
+  t.match(await deploy(paying('b')), { held: { step: 'pay' } });
+  t.strictSame(effects, ['a']);
+  t.has(await deploy(paying('b', 'a')), WAITING);
+  await flow.send('r', 'paid b');
+  await flow.send('r', 'paid a');
+  await flow.result('r');
+  t.strictSame(effects, ['a', 'b']);
+});
+
+t.test('they may be in the branches of a race', async (t) => {
+  const { deploy } = await started(t);
+  const code: Code = async (run) => {
+    await run.race('first', {
+      slow: () => run.step('ask a', ({ signal }) => aborted(signal), { formerly: 'ask' }),
+      quick: () => run.step('ask b', () => 1, { formerly: 'ask' }),
+    });
+    return run.waitFor('end');
+  };
+  for (let replay = 0; replay < 2; replay++) t.has(await deploy((run, step) => code(run, step)), WAITING);
 });
 
 t.test('a step is added although the old code had its name as another string', async (t) => {

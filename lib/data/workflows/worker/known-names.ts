@@ -8,9 +8,9 @@ import { NAMES } from '../layout.ts';
 const MAX_NAMES = 1000;
 const HASH_LENGTH = 8;
 const FLUSH_MS = 1000;
-/** The name in a call of a step. Of a template, the text before its first value, with the `${`. */
+/** The name in a call of a step, where stripped types leave blanks. Of a template, the text before its first value, with the `${`. */
 const LITERAL =
-  /\b(?:step|transaction|child|sleep|sleepUntil|waitFor|waitForAny)\(\s*(?:'([^'\n]+)'|"([^"\n]+)"|`([^`$\n]+(?:\$\{)?))/g;
+  /\b(?:step|transaction|child|sleep|sleepUntil|waitFor|waitForAny)\s*\(\s*(?:'([^'\n]+)'|"([^"\n]+)"|`([^`$\n]+(?:\$\{)?))/g;
 
 /**
  * Stores which steps strict code has: those in the text of its function, and the names that it has used in any run. A

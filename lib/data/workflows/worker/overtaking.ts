@@ -1,4 +1,5 @@
 import type { RunStore } from '../client/run-store.ts';
+import { parsePlace } from '../layout.ts';
 import { knownNamesOf } from './known-names.ts';
 import { hasEffect } from './replay/course.ts';
 import { type Hold, overtaken } from './replay/hold.ts';
@@ -33,7 +34,8 @@ export async function holdIfMoved(store: RunStore, found: readonly Overtaking[])
   const known = new Map<Step, (name: string) => boolean>();
   for (const { step, wait } of found) {
     if (!known.has(wait)) known.set(wait, await knownNamesOf(store, wait.record!.stamp!));
-    if (known.get(wait)!(step.name)) return overtaken(wait.place, step.place);
+    if ([step.name, parsePlace(step.place).name].some(known.get(wait)!))
+      return overtaken(wait.place, step.place);
   }
   return undefined;
 }

@@ -93,7 +93,7 @@ export abstract class Replay<Stored extends StoredRun = StoredRun> {
     this.undoing = undoFrom === undefined ? undefined : new Undoing(undoFrom, isUndoResumed);
     this.results = new ResultOrder(records.values(), undoFrom);
     this.#added = new AddedSteps(records.values(), this.results.highest);
-    this.names = new StepNames(round, records);
+    this.names = new StepNames(round, records, definition.isStrict);
     this.changing = new ChangingNames(records, (place) => this.names.isSpent(place));
     this.course = new Course(
       records,

@@ -14,6 +14,7 @@ import type { Step } from './step.ts';
  */
 export class StepNames {
   readonly #round: number;
+  readonly #isStrict: boolean;
   readonly #counts = new Map<string, number>();
   /** By name: the events of the last wait, and that wait unless it is over. */
   readonly #waits = new Map<string, { readonly events: string; open: string | undefined }>();
@@ -24,7 +25,8 @@ export class StepNames {
   /** By the kind and the new name of each renamed step in the journal: the name in its place. */
   #renamed: Map<string, string> | undefined;
 
-  constructor(round: number, unasked: ReadonlyMap<string, StepRecord>) {
+  constructor(round: number, unasked: ReadonlyMap<string, StepRecord>, isStrict: boolean) {
+    this.#isStrict = isStrict;
     this.#empty = new EmptyWaits(unasked);
     this.#round = round;
     this.#unasked = unasked;
@@ -41,14 +43,21 @@ export class StepNames {
    */
   storedAs(kind: StepKind, name: string, formerly: string | undefined): string {
     if (formerly === undefined && this.#renamed === undefined) return name;
-    const names = formerly === undefined ? [name] : [formerly, name];
-    const stored =
-      names.find((one) => this.#unasked.has(placeOf(this.#round, kind, 0, one))) ??
-      this.#renamed?.get(`${kind}/${name}`) ??
-      this.#renamed?.get(`${kind}/${names[0]}`) ??
-      names[0]!;
-    // If a step has become several, as in a loop, the first one has its place.
-    return formerly !== undefined && this.#counts.has(`${kind}/${stored}`) ? name : stored;
+    const recordOf = (one: string): StepRecord | undefined =>
+      this.#unasked.get(placeOf(this.#round, kind, 0, one));
+    const own = this.#renamed?.get(`${kind}/${name}`);
+    if (formerly === undefined) return recordOf(name) === undefined ? (own ?? name) : name;
+    if (own !== undefined) return own;
+    const old =
+      recordOf(formerly) === undefined ? (this.#renamed?.get(`${kind}/${formerly}`) ?? formerly) : formerly;
+    const record = recordOf(old);
+    // If a step has become several, as in a loop, the first one has its place. Another must not get that result when a
+    // deployment skips the first. Strict code is then held; other code may have been renamed twice, and must not repeat it.
+    const isOfAnother = record?.renamed !== undefined && record.renamed !== formerly;
+    if (recordOf(name) !== undefined && (record === undefined || isOfAnother)) return name;
+    const isTaken =
+      this.#counts.has(`${kind}/${old}`) || this.isUsedByLoser(placeOf(this.#round, kind, 0, old));
+    return isTaken || (isOfAnother && this.#isStrict) ? name : old;
   }
 
   /** Returns the place of a step that begins, and whether it could be taken for another one. */
