@@ -60,7 +60,7 @@ function absenceOf(files: PageFiles, address: Address, bytes: number): Absence |
 
 /** Whether the file of a page is missing or may not be opened, so that an operator may yet bring it back. */
 export function mayComeBack({ absence, isCorrupt }: BadPage): boolean {
-  return !isCorrupt && absence !== null && absence !== 'cut';
+  return !isCorrupt && (absence === 'missing' || absence === 'forbidden');
 }
 
 /** Thrown by whatever reads a bad page. */

@@ -66,5 +66,5 @@ export interface PageDevice {
   readLater(ranges: readonly PageRange[]): Promise<Uint8Array[]>;
 }
 
-/** Why bytes are out of reach: their file is missing, may not be opened, or ends before them. */
-export type Absence = 'missing' | 'forbidden' | 'cut';
+/** Why bytes are out of reach: their file is missing, may not be opened, ends before them, or an operator has given it up. */
+export type Absence = 'missing' | 'forbidden' | 'cut' | 'given up';

@@ -7,7 +7,7 @@ import { type Disk, readFully, sizeOfFile, withFile, writeFully } from '../disk/
 import { attempt, diskErrorCode } from '../disk/disk-error.ts';
 import type { ShortPages } from '../log-store.ts';
 import { InnerCopies } from './inner-copies.ts';
-import { isLoss, pageFilePath } from './page-directory.ts';
+import { GIVEN_UP, isGivenUp, isLoss, pageFilePath } from './page-directory.ts';
 
 /*
  * The page files that a snapshot names, as the threads and tools see them that have no pager. They know nothing of
@@ -77,7 +77,7 @@ export function findShortPages(
 const ABSENT = 'is missing or cut short';
 
 /**
- * If an operator has asked for that, puts empty files in the place of missing ones, and fills up those that are cut short with
+ * If an operator has asked for that, puts `GIVEN_UP` in the place of missing and empty files, and fills up those that are cut short with
  * zeros, which count as damage. It holds only once.
  */
 export function giveUpIfAsked(disk: Disk, dataPath: string, files: readonly NamedPageFile[]): void {
@@ -88,12 +88,13 @@ export function giveUpIfAsked(disk: Disk, dataPath: string, files: readonly Name
     const path = pageFilePath(dataPath, number);
     if (!disk.exists(path)) disk.close(disk.open(path, 'create'));
     // A file that cannot be opened is reported afterwards.
-    const size = attempt(() => sizeOfFile(disk, path)) ?? 0;
-    if (size > 0 && size < bytes)
-      withFile(disk, disk.open(path, 'write'), (fd) => {
-        writeFully(disk, fd, [Uint8Array.of(0)], bytes - 1);
-        disk.datasync(fd);
-      });
+    const size = attempt(() => sizeOfFile(disk, path)) ?? bytes;
+    if (size >= bytes || isGivenUp(disk, path, size)) continue;
+    withFile(disk, disk.open(path, 'write'), (fd) => {
+      if (size === 0) writeFully(disk, fd, [GIVEN_UP], 0);
+      else writeFully(disk, fd, [Uint8Array.of(0)], bytes - 1);
+      disk.datasync(fd);
+    });
   }
   disk.syncDirectory(directory);
   disk.unlink(request);

@@ -12,6 +12,7 @@ import {
   type Disk,
   type OpenMode,
   readFully,
+  readSmallFile,
   removeForRoom,
   sizeOfFile,
   withFile,
@@ -89,6 +90,13 @@ export function isLoss(error: unknown): boolean {
   return OF_ONE_FILE.includes(diskErrorCode(error));
 }
 
+/** All that a page file has once an operator has given it up. An empty file says nothing: it may be a copy that has failed. */
+export const GIVEN_UP: Buffer = Buffer.from('given up\n');
+
+export function isGivenUp(disk: Disk, path: string, size: number): boolean {
+  return size === GIVEN_UP.length && GIVEN_UP.equals(readSmallFile(disk, path, size));
+}
+
 /** See `PageDevice.absenceOf`. */
 export function absenceOf(
   disk: Disk,
@@ -96,7 +104,10 @@ export function absenceOf(
   { file, position, length }: PageRange,
 ): Absence | null {
   try {
-    return sizeOfFile(disk, pageFilePath(dataPath, file)) < position + length ? 'cut' : null;
+    const path = pageFilePath(dataPath, file);
+    const size = sizeOfFile(disk, path);
+    if (size >= position + length) return null;
+    return isGivenUp(disk, path, size) ? 'given up' : 'cut';
   } catch (error) {
     if (diskErrorCode(error) === 'ENOENT') return 'missing';
     return isLoss(error) && !mayPass(error) ? 'forbidden' : null;

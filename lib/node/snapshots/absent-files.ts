@@ -13,11 +13,13 @@ const FILES_PER_TURN = 32;
  */
 const VALID = 10;
 
-export const GIVE_UP_ALL: string = `To give up all files that are missing or cut short, create the empty file ${PAGES_GONE_FILE} in the node's directory, and restart it`;
+export const GIVE_UP: string = `create the empty file ${PAGES_GONE_FILE} in the node's directory, and restart it`;
+export const GIVE_UP_ALL: string = `To give up all files that are missing or cut short, ${GIVE_UP}`;
 
 /** Each ends a sentence about a page file. */
 export const ABSENCES: Readonly<Record<Absence, string>> = {
-  missing: 'is missing (move it back; if it is gone for good, put an empty file in its place)',
+  missing: `is missing (move it back; if it is gone for good, ${GIVE_UP})`,
+  'given up': 'has been given up',
   cut: 'is cut short (if you have all of it, stop the node and put it back)',
   forbidden: 'cannot be opened (check that it is a file which the node may read and write)',
 };
@@ -27,21 +29,16 @@ export function isAbsent({ device }: PageFiles, { number }: Pick<PageFile, 'numb
   return device.absenceOf({ file: number, position: 0, length: 0 }) !== null;
 }
 
-/** Whether an operator has put an empty file in the place of a page file, to say that it is gone for good. */
-export function isGivenUp({ device }: PageFiles, { number }: Pick<PageFile, 'number'>): boolean {
-  return device.absenceOf({ file: number, position: 0, length: 1 }) === 'cut';
-}
-
-/** Whether a bad page lies behind the end of a file that has not been given up, so that it may yet come back. */
-export function isCutShort(files: PageFiles, { absence, file, isCorrupt }: BadPage): boolean {
-  return absence === 'cut' && !isCorrupt && !isGivenUp(files, file);
+/** Whether a bad page lies behind the end of its file, which may be empty, so that it may yet come back. */
+export function isCutShort({ absence, isCorrupt }: BadPage): boolean {
+  return absence === 'cut' && !isCorrupt;
 }
 
 /** Ends a sentence about a node, and says what its operator should do. */
 export function cannotOpen({ number }: Pick<PageFile, 'number'>): string {
   return (
     `cannot open ${PAGE_DIRECTORY}/${number}.pages. ` +
-    'Move that file back if it is missing, or correct its permissions. If it is gone for good, put an empty file in its place'
+    `Move that file back if it is missing, or correct its permissions. If it is gone for good, ${GIVE_UP}`
   );
 }
 

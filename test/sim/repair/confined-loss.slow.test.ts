@@ -50,7 +50,7 @@ t.test('a leaf that may come back is not given up, since it leads to the last co
 
 for (const isPutBack of [true, false])
   t.test(
-    `a leaf's missing file is awaited until ${isPutBack ? 'it' : 'an empty one'} is there`,
+    `a leaf's file that is missing, then empty, is awaited until it is ${isPutBack ? 'back' : 'given up'}`,
     async (t) => {
       const cluster = await new DamagedCluster(2).withValues(60);
       const { leader, nodes, simulation } = cluster;
@@ -65,9 +65,14 @@ for (const isPutBack of [true, false])
       await cluster.unread(60);
       await simulation.run(10_000);
       t.match(adviceOf(leader), /cannot open pages/);
-      for (const path of paths)
-        if (isPutBack) disk.rename(`${path}.away`, path);
-        else disk.close(disk.open(path, 'create'));
+      // A copy is begun, and fails.
+      for (const path of paths) disk.close(disk.open(path, 'create'));
+      await simulation.run(15_000);
+      t.match(adviceOf(leader), /cut short.*pages-gone/);
+      leader.crash(false);
+      if (isPutBack) for (const path of paths) disk.rename(`${path}.away`, path);
+      else disk.close(disk.open('data/pages-gone', 'create'));
+      leader.start();
       await simulation.run(10_000);
       t.strictSame(await cluster.unread(60), isPutBack ? [] : [7]);
       await caughtUp(cluster, leader);

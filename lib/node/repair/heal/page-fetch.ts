@@ -5,7 +5,7 @@ import type { Index, NodeId } from '../../../core/types.ts';
 import { LOSS } from '../../../machine/abilities.ts';
 import { LAST_COPY_LEVEL } from '../../../machine/engine-levels.ts';
 import type { CommonDeps } from '../../common-deps.ts';
-import { GIVE_UP_ALL, isCutShort, isGivenUp } from '../../snapshots/absent-files.ts';
+import { GIVE_UP_ALL, isCutShort } from '../../snapshots/absent-files.ts';
 import { LossReports } from '../loss/loss-reports.ts';
 import { MAX_CONTENT_BYTES, PageJob } from './page-job.ts';
 import { PageQuestions, type PageQuestionsDeps } from './page-questions.ts';
@@ -502,15 +502,15 @@ export class PageFetch {
    */
   #skipValue(job: PageJob, now: number): boolean {
     const { options, state } = this.#deps;
-    const { file, isCorrupt } = job.page;
+    const { absence, file, isCorrupt } = job.page;
     // Earlier releases cannot read a snapshot with such a value.
     if (job.stub === null || !file.isRestored || state.engineLevel < LAST_COPY_LEVEL) return false;
     if (this.#questions.peers.some((peer) => job.denials.get(peer) !== 'lacks')) return false;
     // A peer has the value again once its file is back.
     if (job.awaited.length > 0) return false;
-    // A file that is missing or cut short may come back, however long that takes.
-    if (!isCorrupt && !isGivenUp(state.pager.files!, file)) return false;
-    // The peers may be about to repair that value, and an empty file may be a copy that has just begun.
+    // A file that is missing, empty or cut short may come back, however long that takes.
+    if (!isCorrupt && absence !== 'given up') return false;
+    // The peers may be about to repair that value.
     if (this.#ageOf(job.page) < PATIENCE) job.roundMs = now + options.electionTimeoutMs;
     else job.skipValue();
     return true;
@@ -526,7 +526,7 @@ export class PageFetch {
     if (mayPass) job.roundMs = now + (PATIENCE - this.#ageOf(page)) * electionTimeoutMs + 1;
     const awaitsTransfer = isHidden ? this.needsTransfer : job.wasTold('unable');
     // The peers may have all other keys of the page, so calls must go to them rather than fail here.
-    const awaitsFile = job.stub !== null && isCutShort(this.#deps.state.pager.files!, page);
+    const awaitsFile = job.stub !== null && isCutShort(page);
     const isLost =
       !awaitsTransfer && !awaitsFile && (isHidden || silent.length === 0 || job.wasTold('lacks'));
     const cause = awaitsFile ? HAS_LAST_COPY : this.#questions.describe(job, silent, isLost);

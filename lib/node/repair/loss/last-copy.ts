@@ -127,7 +127,7 @@ export class LastCopy {
     if (file === 'unknown') return true;
     const obstacle = file === 'none' ? this.#cutFile() : `it ${cannotOpen(file)}`;
     if (obstacle !== null) {
-      const text = `this node may have the last copy of damaged data, and does not catch up while ${obstacle}. ${GIVE_UP_ALL}`;
+      const text = `this node may have the last copy of damaged data, and does not catch up while ${obstacle}`;
       if (text !== this.#awaited.text) options.logger.error({ code: 'LAST_COPY' }, text);
       // Once it is back, its pages need time to be read again. The node may then do without the snapshot.
       this.#awaited = { text, untilMs: nowMs + 2 * RETRY * options.electionTimeoutMs };
@@ -137,12 +137,10 @@ export class LastCopy {
 
   /** Names a file that is cut short, if this node needs what was behind its end. */
   #cutFile(): string | null {
-    const { bad, files } = this.#deps.state.pager;
-    const cut = [...bad.all()].filter(({ absence }) => absence === 'cut');
-    const page = [...new Map(cut.map((one) => [one.file, one])).values()].find((one) =>
-      isCutShort(files!, one),
-    );
-    return page === undefined ? null : `${PAGE_DIRECTORY}/${page.file.number}.pages ${ABSENCES.cut}`;
+    const page = [...this.#deps.state.pager.bad.all()].find(isCutShort);
+    return page === undefined
+      ? null
+      : `${PAGE_DIRECTORY}/${page.file.number}.pages ${ABSENCES.cut}. ${GIVE_UP_ALL}`;
   }
 
   /** Any empty file will do: the cluster may have moved on since the node has named one. */

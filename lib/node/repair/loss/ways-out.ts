@@ -3,7 +3,12 @@ import type { Index, NodeId } from '../../../core/types.ts';
 import { PAGE_DIRECTORY } from '../../../log/directory-layout.ts';
 import { namedNodes } from '../../../util/text.ts';
 
-const FAULTS = { missing: 'is missing', cut: 'is cut short', forbidden: 'cannot be opened' } as const;
+const FAULTS = {
+  missing: 'is missing',
+  cut: 'is cut short',
+  forbidden: 'cannot be opened',
+  'given up': 'has been given up',
+} as const;
 
 const GIVE_UP =
   'restore a backup, or stop all nodes and run cordwood recover, which lists the commands that it would drop';
