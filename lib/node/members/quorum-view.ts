@@ -36,6 +36,8 @@ export interface QuorumView {
 /** Which voters work now. */
 interface VotersNow {
   readonly isUp: (id: NodeId) => boolean;
+  /** Whether a voter that is not up answers all the same, because it only lacks data. */
+  readonly runs?: (id: NodeId) => boolean;
   /** The leader; 0 if there is none. */
   readonly leader: NodeId;
 }
@@ -58,13 +60,23 @@ export function quorumOf(config: Voters, now?: VotersNow): QuorumView {
   const needs =
     `a write needs ${counted(copies, 'copy', 'copies')}${inZones}, an election ${votes} of ${counted(count, 'vote')}, ` +
     `a read ${counted(answers, 'answer')}`;
-  const missing = now === undefined ? [] : voters.filter((id) => !now.isUp(id));
   const text =
-    now === undefined || missing.length === 0
+    now === undefined || voters.every(now.isUp)
       ? `${needs}; ${whoMayFail(mayFail, mayFailBesidesLeader, count - votes)}`
-      : `${needs}; without ${namedNodes(missing)}, ${spareText(spareVoters(config, now.isUp, now.leader || null), now.leader)}`;
+      : `${needs}; ${whoIsMissing(config, now)}`;
   const isMajority = config.copies === undefined;
   return { copies, zones, isMajority, votes, answers, mayFail, mayFailBesidesLeader, text };
+}
+
+function whoIsMissing(config: Voters, { isUp, leader, runs = () => false }: VotersNow): string {
+  const missing = config.voters.filter((id) => !isUp(id));
+  const spare = spareVoters(config, isUp, leader || null);
+  const without = `without ${namedNodes(missing)}, ${spareText(spare, leader)}`;
+  const running = missing.filter(runs);
+  if (running.length === 0) return without;
+  const repair = `${namedNodes(running)} ${running.length === 1 ? 'runs' : 'run'}, but cannot vote until repaired`;
+  // Nobody can bring back a node that runs.
+  return spare.any < 0 && running.length === missing.length ? repair : `${without}; ${repair}`;
 }
 
 /** @param unread how many voters may be missing until reads and elections stop, too */
@@ -166,22 +178,30 @@ const READS_WAIT: Finding = problem(
 
 /** The parts of a node that know its voters. */
 export interface CountingNode {
-  readonly core: Pick<RaftCore, 'config' | 'leader' | 'role' | 'termCommitted'>;
-  readonly liveness: Pick<Liveness, 'canVote'>;
+  readonly core: Pick<RaftCore, 'config' | 'leader' | 'quarantined' | 'role' | 'termCommitted'>;
+  readonly options: { readonly id: NodeId };
+  readonly liveness: Pick<Liveness, 'canVote' | 'isLive'>;
+}
+
+/** Returns what the voters of a node need, and how many of them work. */
+export function quorumNow({ core, liveness, options }: CountingNode): QuorumView {
+  return quorumOf(core.config, {
+    leader: core.leader,
+    isUp: (id) => (id === options.id ? !core.quarantined : liveness.canVote(id)),
+    runs: (id) => liveness.isLive(id),
+  });
 }
 
 /** Explains what decisions need now. */
-export function aboutQuorum({ core, liveness }: CountingNode): Finding[] {
-  const { config, leader } = core;
-  if (config.voters.length === 0) return [];
-  const now = { leader, isUp: (id: NodeId): boolean => liveness.canVote(id) };
-  const { text, copies, zones, votes, answers, mayFail } = quorumOf(config, now);
+export function aboutQuorum(node: CountingNode): Finding[] {
+  if (node.core.config.voters.length === 0) return [];
+  const { text, copies, zones, votes, answers, mayFail } = quorumNow(node);
   const data = { copies, zones, votes, answers, mayFail };
   return [info('members', 'QUORUM', text, { data })];
 }
 
 /** Explains what the leader cannot do any more, or could not recover from, because voters are missing. */
-export function aboutMissingVoters({ core, liveness }: CountingNode): Finding[] {
+export function aboutMissingVoters({ core, liveness }: Omit<CountingNode, 'options'>): Finding[] {
   const { config } = core;
   if (core.role !== 'leader') return [];
   const isUp = (id: NodeId): boolean => liveness.canVote(id);

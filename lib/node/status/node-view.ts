@@ -5,7 +5,7 @@ import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Finding } from '../../util/finding.ts';
 import { VERSION } from '../../version.ts';
 import { isChanging, shownConfig } from '../members/config-change.ts';
-import { quorumOf } from '../members/quorum-view.ts';
+import { quorumNow } from '../members/quorum-view.ts';
 import type { DescribedNode } from './described-node.ts';
 import { catchUpBytesOf, explain, type Explanation, whyNoLeader } from './explain.ts';
 import type { MembersView, MemberView, NodeMetrics, NodeStatus } from './status.ts';
@@ -149,7 +149,7 @@ export class NodeView {
       })),
       retired: config.retired ?? [],
       features: (config.features ?? []).filter((feature) => !isCommandList(feature)),
-      quorum: quorumOf(config, { leader: core.leader, isUp: (id) => liveness.canVote(id) }),
+      quorum: quorumNow(this.#node),
     };
   }
 

@@ -12,8 +12,9 @@ function nodeOf(
   const members = voters.map((id) => ({ id, peerAddress: `host-${id}:1`, zone: 'abcab'[id - 1]! }));
   const config = { voters, outgoing: [], learners: [], learnersNext: [], members, ...settings };
   return {
-    core: { config, role, leader: 1, termCommitted: true },
-    liveness: { canVote: (id) => !down.includes(id) },
+    core: { config, role, leader: 1, quarantined: false, termCommitted: true },
+    options: { id: 1 },
+    liveness: { canVote: (id) => !down.includes(id), isLive: (id) => !down.includes(id) },
   };
 }
 
