@@ -1,5 +1,6 @@
 import { hasJournal, ownerOf } from '../directory-layout.ts';
-import { type Disk, replaceSmallFile } from '../disk/disk.ts';
+import { attempt } from '../disk/disk-error.ts';
+import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
 import type { LogEvents, LogStore } from '../log-store.ts';
 import { IDENTITY_FILE, readIdentity } from './identity.ts';
 import { type SalvagedJournal, salvageJournal } from './salvage-log.ts';
@@ -8,16 +9,35 @@ import { type SalvagedJournal, salvageJournal } from './salvage-log.ts';
 export const REMOVED_SUFFIX = '.removed';
 /** A file in the removed node's directory: its successor has dealt with the journal. */
 const INHERITED_FILE = 'inherited';
+const GAP_FILE = 'journal-gap';
 
 /** The place of a node's journal (journal-format.ts). */
 export interface JournalFiles {
   exists(): boolean;
   /** See `hasJournalMark`. */
   readonly hadMark?: boolean;
+  readonly gap?: JournalGap;
   /** Opens the journal, or creates an empty one if there is none. */
   open(events: LogEvents): Promise<LogStore>;
   /** See `inheritedJournal`. */
   inherited?(): InheritedJournal | null;
+}
+
+/** A number that names the last time that the node went on without a part of its journal. Neither call throws. */
+export interface JournalGap {
+  read(): number | null;
+  write(gap: number): void;
+}
+
+export function journalGap(disk: Disk, directory: string): JournalGap {
+  const path = `${directory}/${GAP_FILE}`;
+  return {
+    read: () =>
+      attempt(() =>
+        disk.exists(path) ? Number(Buffer.from(readSmallFile(disk, path, 16)).toString()) : null,
+      ),
+    write: (gap) => void attempt(() => replaceSmallFile(disk, directory, GAP_FILE, Buffer.from(`${gap}\n`))),
+  };
 }
 
 /** The journal of a removed node, which may have changes that no member has. */

@@ -4,7 +4,7 @@ import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { SavedStates } from '../../log/directory/saved-states.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
-import { inheritedJournal } from '../../log/directory/journal-files.ts';
+import { inheritedJournal, journalGap } from '../../log/directory/journal-files.ts';
 import { waitingDisk } from '../../log/directory/waiting-disk.ts';
 import { keepDescriptors } from '../../log/disk/descriptor-reserve.ts';
 import { outlastFault } from '../../log/disk/fault-wait.ts';
@@ -151,6 +151,7 @@ export async function openSystemEnvironment(
         exists: () => hasJournal(disk, directory.path),
         open: (events) => openJournalStore({ directory, events, sizes: { lowSpaceBytes } }),
         hadMark: hasJournalMark(disk, directory.path, directory.owner),
+        gap: journalGap(disk, directory.path),
         inherited: () => inheritedJournal(disk, directory.path, identity.clusterId),
       },
       answers: new AnswerFiles(disk, `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),

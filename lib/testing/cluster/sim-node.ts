@@ -24,6 +24,7 @@ import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { checkIdentity, createDirectory } from '../../log/directory/data-directory.ts';
 import { IDENTITY_FILE } from '../../log/directory/identity.ts';
 import { SmallFiles } from '../../log/directory/small-files.ts';
+import { journalGap } from '../../log/directory/journal-files.ts';
 import { hasJournalMark } from '../../log/recovery/age-mark.ts';
 import { LagFile } from '../../log/directory/lag-file.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
@@ -369,6 +370,7 @@ export class SimNode {
         // The disk is checked from outside, so that the check does not count as one of the calls that can fail.
         exists: () => hasJournal(storage.disk, DATA_PATH),
         hadMark: hasJournalMark(disk, DATA_PATH, owner),
+        gap: journalGap(storage.disk, DATA_PATH),
         open: (events) =>
           Promise.resolve(
             new DirectLogStore({

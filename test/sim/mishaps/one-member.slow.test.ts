@@ -46,51 +46,84 @@ t.test('an empty journal of another member does not replace a lost one', async (
   t.ok(await cluster.check(true));
 });
 
-t.test(
-  'a member says that it has lost the changes of a CRDT that only it had, and where they are',
-  async (t) => {
-    const cluster = new ShopCluster(1, 3, undefined);
-    const { simulation } = cluster;
-    const [node, ...others] = simulation.nodes as [SimNode, ...SimNode[]];
-    const said = (): string => JSON.stringify(node.raft!.explain());
-    const add = (by: number): Promise<unknown> =>
-      cluster.use((client) => client.merged.counter('c').add(by), [node]);
-    const read = (at: SimNode): Promise<unknown> =>
-      cluster.use((client) => client.merged.counter('c').get(), [at]);
-    const restart = async (between: () => void): Promise<void> => {
-      await cluster.stop(true);
-      between();
-      await cluster.start();
-      await simulation.run(4000);
-    };
-    await simulation.run(1000);
-    await add(1);
-    await simulation.run(500);
-    for (const other of others) other.crash(false);
-    await add(10);
-    cluster.victims = [node];
-    let mishap!: Mishap;
-    const remove = (): void => {
-      mishap = new Mishap(node.storage.disk, 'merged/', 'deleted', new Map(), new Random(1));
-    };
-    await restart(remove);
-    t.equal(await read(node), 1);
-    t.match(said(), /what only this node had of it is lost/);
+for (const isGivenUp of [false, true])
+  t.test(
+    `changes of a CRDT in a journal that comes back late are ${isGivenUp ? 'reported if it was given up' : 'merged'}`,
+    async (t) => {
+      const cluster = new ShopCluster(1, 3, undefined);
+      const { simulation } = cluster;
+      const [node, ...others] = simulation.nodes as [SimNode, ...SimNode[]];
+      const said = (): string => JSON.stringify(node.raft!.explain());
+      const add = (by: number): Promise<unknown> =>
+        cluster.use((client) => client.merged.counter('c').add(by), [node]);
+      const read = (at: SimNode): Promise<unknown> =>
+        cluster.use((client) => client.merged.counter('c').get(), [at]);
+      const restart = async (between: () => void): Promise<void> => {
+        await cluster.stop(true);
+        between();
+        await cluster.start();
+        await simulation.run(4000);
+      };
+      await simulation.run(1000);
+      await add(1);
+      await simulation.run(500);
+      for (const other of others) other.crash(false);
+      await add(10);
+      cluster.victims = [node];
+      let mishap!: Mishap;
+      const remove = (): void => {
+        mishap = new Mishap(node.storage.disk, 'merged/', 'deleted', new Map(), new Random(1));
+      };
+      await restart(() => {
+        remove();
+        if (isGivenUp) node.storage.disk.unlink('data/journal-mark');
+      });
+      t.equal(await read(node), 1);
+      if (!isGivenUp) t.match(said(), /what only this node had of it is lost, unless/);
+      await add(100);
+      await restart(() => undefined);
+      t.strictSame(
+        node.raft!.core.config.decisions!.at(-1)!.number,
+        isGivenUp ? 2 : 1,
+        'the run since the loss is retired, and the one before it only if it was given up',
+      );
 
-    const first = mishap;
-    await restart(() => {
-      remove();
-      first.undo(false);
-    });
-    t.strictSame([await read(node), await read(others[0]!)], [11, 1]);
-    t.match(node.raft!.explain(), {
-      healthy: false,
-      summary: /the other nodes ignore.*move its folder merged/,
-    });
-    await restart(remove);
-    t.strictSame([await read(node), node.raft!.explain().healthy], [1, true]);
-  },
-);
+      const first = mishap;
+      await restart(() => {
+        remove();
+        first.undo(false);
+      });
+      if (!isGivenUp) {
+        for (const each of simulation.nodes) t.equal(await read(each), 111);
+        t.strictSame(cluster.complaints(), []);
+        return;
+      }
+      t.strictSame([await read(node), await read(others[0]!)], [111, 101]);
+      t.match(node.raft!.explain(), {
+        healthy: false,
+        summary: /the other nodes ignore.*move its folder merged/,
+      });
+      await restart(remove);
+      t.strictSame([await read(node), node.raft!.explain().healthy], [101, true]);
+    },
+  );
+
+t.test('nodes that run without their logs are not told to come back', async (t) => {
+  const cluster = new ShopCluster(1, 3, undefined);
+  const { nodes } = cluster.simulation;
+  await cluster.day(new Random(1));
+  await cluster.stop(true);
+  cluster.victims = nodes;
+  cluster.expectDamage();
+  for (const { storage } of nodes)
+    for (const path of storage.disk.files()) if (/^data\/log\/.*\.log$/.test(path)) storage.disk.unlink(path);
+  await cluster.start();
+  for (const { raft } of nodes)
+    t.match(
+      raft!.explain().findings.find(({ code }) => code === 'QUORUM')?.message,
+      /2 answers; nodes 1, 2 and 3 run, but cannot vote until repaired$/,
+    );
+});
 
 t.test('recover takes no directory for a replacement because all have lost their identities', async (t) => {
   const cluster = new ShopCluster(1, 3, undefined);

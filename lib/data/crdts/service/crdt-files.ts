@@ -23,8 +23,11 @@ export interface CrdtState {
 }
 
 /** Returns a state without data. Without a `replica`, it must make no changes of its own. */
-export function emptyCrdts(replica: Uint8Array = replicaId(0, new Uint8Array(12))): CrdtState {
-  return { data: new CrdtData({ replica }), keys: new RememberedKeys() };
+export function emptyCrdts(
+  replica: Uint8Array = replicaId(0, new Uint8Array(12)),
+  hasGap = false,
+): CrdtState {
+  return { data: new CrdtData({ replica, hasGap }), keys: new RememberedKeys() };
 }
 
 /** Returns a view of the current CRDT data, which can keep changing. */

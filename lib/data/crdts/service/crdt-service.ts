@@ -387,8 +387,15 @@ class CrdtService implements NodeService {
     });
     // Every start writes as a new replica, so no change number is ever used twice.
     const words = Uint32Array.of(runtime.random(), runtime.random(), runtime.random());
-    const state = emptyCrdts(replicaId(id, new Uint8Array(words.buffer)));
-    const recover = (): ReturnType<typeof recoverCrdts> => recoverCrdts(store, state, deps);
+    // What is missing may come back. See `Question.vouchesFor`.
+    const isIncomplete = (store.recovery.damage ?? store.recovery.doubt) !== null;
+    const gap = isIncomplete ? words[0]! : (files.gap?.read() ?? null);
+    if (gap !== null) words[0] = gap;
+    const state = emptyCrdts(replicaId(id, new Uint8Array(words.buffer)), gap !== null);
+    const recover = (): ReturnType<typeof recoverCrdts> => {
+      if (isIncomplete) files.gap?.write(gap!);
+      return recoverCrdts(store, state, deps);
+    };
     const found =
       files.hadMark === true && deps.core.config.members.length > 1 ? store.recovery.damage : null;
     const recovering =
@@ -429,7 +436,7 @@ class CrdtService implements NodeService {
 }
 
 function describeLoss(damage: string): string {
-  return `a part of the CRDT data was damaged or missing, and what only this node had of it is lost: ${damage}`;
+  return `a part of the CRDT data was damaged or missing, and what only this node had of it is lost, unless you stop it and put its folder merged back: ${damage}`;
 }
 
 function droppedName(request: DecodedMap): Uint8Array {

@@ -76,9 +76,7 @@ function hasEnded(replica: KnownReplica, heard: readonly Question[]): boolean {
   return (
     retiredBy === 0 &&
     seen > 0 &&
-    heard.every(
-      (question) => question.vector.seenOf(replica) === seen && Buffer.compare(question.replica, id) !== 0,
-    )
+    heard.every((question) => question.vector.seenOf(replica) === seen && question.vouchesFor(id))
   );
 }
 

@@ -23,6 +23,8 @@ const MAX_IDLE_QUESTIONS = 16;
 export interface CrdtOptions {
   /** The replica that this process writes as: `replicaId`, generated again at every start. */
   readonly replica: Uint8Array;
+  /** Whether this node has ever gone on without a part of its journal. See `Question.vouchesFor`. */
+  readonly hasGap?: boolean | undefined;
   /** From this size on, clients can only remove. Default: 256 MiB. */
   readonly maxBytes?: number | undefined;
   /** Bytes of recent changes that are kept for nodes that missed some. Default: 16 MiB. */
@@ -63,9 +65,16 @@ export class CrdtData {
   readonly #local: LocalChanges;
   readonly #queries: CrdtQueries;
   readonly #reader = new ChangeReader();
+  readonly #hasGap: boolean;
   #idleQuestions = 0;
 
-  constructor({ replica, maxBytes = DEFAULT_MAX_BYTES, recentBytes = DEFAULT_RECENT_BYTES }: CrdtOptions) {
+  constructor({
+    replica,
+    hasGap = false,
+    maxBytes = DEFAULT_MAX_BYTES,
+    recentBytes = DEFAULT_RECENT_BYTES,
+  }: CrdtOptions) {
+    this.#hasGap = hasGap;
     this.state = new MergeState(replica, recentBytes);
     this.#comparison = new Comparison(this.state);
     this.#local = new LocalChanges(this.state, this.#comparison, maxBytes);
@@ -227,7 +236,7 @@ export class CrdtData {
 
   /**
    * Whether the asking node lacks changes that it will never accept, because their replica was retired without them. That
-   * happens if a journal comes back after the cluster has gone on without it.
+   * happens if a journal comes back that an operator has given up, or that its node has not missed.
    */
   isIgnoredBy(question: Uint8Array): boolean {
     const { replicas } = this.state;
@@ -279,7 +288,7 @@ export class CrdtData {
 
   #ask(continues: boolean): Uint8Array {
     this.#local.seal();
-    return writeQuestion(this.state, this.#comparison.progress, continues);
+    return writeQuestion(this.state, this.#comparison.progress, continues, this.#hasGap);
   }
 
   /** Returns how many changes a node lacks, and whether all of them are still kept as recent changes. */

@@ -2,7 +2,7 @@ import { ByteWriter, copyOf, getU64, readU32, viewOf } from '../../../../protoco
 import { malformed } from './change-record.ts';
 import type { MergeState } from './merge-state.ts';
 import { readPosition, writePosition } from './position.ts';
-import { copyReplica, isReplicaAt, REPLICA_BYTES, type Replicas } from './replicas.ts';
+import { copyReplica, isReplicaAt, nodeOfReplica, REPLICA_BYTES, type Replicas } from './replicas.ts';
 import type { ComparisonProgress } from './slice.ts';
 import { isEmptyVector, VersionVector, writeVector } from './version-vector.ts';
 
@@ -24,6 +24,8 @@ const Flag = {
   comparing: 1,
   /** The hash belongs to a state that contains exactly the changes in the vector. */
   hashed: 2,
+  /** See `vouchesFor`. */
+  gap: 4,
 } as const;
 
 /** @param continues whether the question asks for the next slice of `comparison`, which is null if none is in progress */
@@ -31,11 +33,13 @@ export function writeQuestion(
   { replica, replicas, decisions, store }: MergeState,
   comparison: ComparisonProgress | null,
   continues: boolean,
+  hasGap: boolean,
 ): Uint8Array {
   const hash = replicas.list.every(({ seen, told }) => seen >= told) ? store.hash : null;
   const progress = continues ? comparison : null;
   const out = new ByteWriter(256);
-  const flags = (comparison === null ? 0 : Flag.comparing) | (hash === null ? 0 : Flag.hashed);
+  const flags =
+    (comparison === null ? 0 : Flag.comparing) | (hash === null ? 0 : Flag.hashed) | (hasGap ? Flag.gap : 0);
   out.u8(FORMAT).u8(flags).u16(0);
   out
     .u32(hash?.[0] ?? 0)
@@ -64,6 +68,7 @@ export class Question {
   /** The state's hash as a text; null if the state contains more changes than the vector lists. */
   readonly hash: string | null;
   readonly isComparing: boolean;
+  readonly #hasGap: boolean;
 
   /** `asked` is the replica that receives the question. It only continues comparisons that it began itself. */
   constructor(bytes: Uint8Array, replicas: Replicas, asked: Uint8Array | null = null) {
@@ -71,6 +76,7 @@ export class Question {
       throw malformed(`format ${bytes[0] ?? 0} of a question`);
     const flags = bytes[1]!;
     this.isComparing = (flags & Flag.comparing) !== 0;
+    this.#hasGap = (flags & Flag.gap) !== 0;
     const hash = `${readU32(bytes, HASH_AT).toString(16)}-${readU32(bytes, HASH_AT + 4).toString(16)}`;
     this.hash = (flags & Flag.hashed) === 0 ? null : hash;
     this.settled = getU64(viewOf(bytes), SETTLED_AT);
@@ -79,5 +85,15 @@ export class Question {
     const [from, at] = readPosition(bytes, this.vector.end);
     const isOwn = from !== null && asked !== null && isReplicaAt(asked, bytes, at);
     this.progress = isOwn ? { from, start: copyOf(bytes, at) } : null;
+  }
+
+  /**
+   * Whether the node can have no changes of a replica beyond those in its vector. It may, if it writes as that replica, or did so
+   * before it lost a part of its journal: that part may come back. Its replicas since then share their first four random bytes.
+   */
+  vouchesFor(id: Uint8Array): boolean {
+    if (nodeOfReplica(id) !== nodeOfReplica(this.replica)) return true;
+    if (this.#hasGap && readU32(id, 4) !== readU32(this.replica, 4)) return false;
+    return !isReplicaAt(id, this.replica, 0);
   }
 }

@@ -6,8 +6,8 @@ const RANDOM_BYTES = 12;
 
 /**
  * Creates the id of the replica that one run of a node writes as: the node's id and 12 random bytes. Generate new
- * ones at every start, and never read them from the disk: otherwise a copied or restored directory would reuse change
- * numbers of the original.
+ * ones at every start, at least the last eight: otherwise a copied or restored directory would reuse change numbers of
+ * the original.
  */
 export function replicaId(node: number, random: Uint8Array): Uint8Array {
   if (random.length !== RANDOM_BYTES) throw new TypeError(`A replica needs ${RANDOM_BYTES} random bytes.`);
