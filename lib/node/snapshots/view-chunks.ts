@@ -72,7 +72,7 @@ export async function* viewChunks(
         const isAbandoned =
           isCorrupt && pool.isRetired && !pager.bad.isSearching && !successorOf(pager, obstacle.page);
         if (runtime.now() - waiting.sinceMs > (isAbandoned ? REWIND : PATIENCE) * electionTimeoutMs) {
-          if (reader!.givesUp !== 'corrupt') throw obstacle;
+          if (reader!.givesUp !== 'corrupt') throw new UnreadablePage(reader!.current(obstacle.page));
           reader!.givesUp = 'unreadable';
         }
         await pause(runtime, heartbeatMs);
