@@ -482,8 +482,11 @@ export class AnswerCheck {
       isLeader: isLeader && !this.#takeOver.isPending,
     });
     const hasPaused = dispute.awaited !== undefined;
+    const isNewPause = verdict === 'pause' && !isPaused(dispute);
     if (hasPaused || verdict === 'pause') dispute.awaited = new Set(verdict === 'pause' ? awaited : []);
-    if (verdict === 'pause' && this.#cancelInquiry === null) this.#inquire();
+    // The next heartbeat of an earlier pause would report this one before anybody has been asked.
+    if (isNewPause) this.#cancelInquiry?.();
+    if (isNewPause || (verdict === 'pause' && this.#cancelInquiry === null)) this.#inquire();
     if (verdict === 'stay' || verdict === 'pause') return;
 
     const isProven = isFound && answeredBy === 'other';
