@@ -6,7 +6,7 @@ import { startServer } from '../../../lib/server/index.ts';
 import { all, DamagedCluster, keyOf, withoutRounds } from '../../sim/support/damaged-cluster.ts';
 import { adviceOf, caughtUp, holdUp, leaveBehind, VALUE } from '../../sim/support/left-behind.ts';
 import { pageFilesOf } from '../../sim/support/paged-cluster.ts';
-import { unpackLosses } from '../../node/support/old-losses.ts';
+import { unpack } from '../../node/support/packed-files.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
@@ -73,7 +73,7 @@ for (const base of ['no snapshot', 'a snapshot with a gap'])
 
 await t.test('a command that an amendment has refused does not run', async (t) => {
   const dir = testDir(t);
-  unpackLosses(dir);
+  unpack('losses-0.3.0', dir);
   const [file, index] = [`${dir}/replaced.backup`, Number(readFileSync(`${dir}/amended-index`, 'utf8'))];
   const peer = `127.0.0.1:${(await freePorts(1))[0]!}`;
   await host.run(['restore', file, '--cluster', peer, '--data', `${dir}/new`, '--id', '1']);

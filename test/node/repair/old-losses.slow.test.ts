@@ -5,10 +5,10 @@ import { CommandHost } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import { itemOf } from '../support/damaged-directory.ts';
-import { unpackLosses } from '../support/old-losses.ts';
+import { unpack } from '../support/packed-files.ts';
 
 const dir = testDir(t);
-unpackLosses(dir);
+unpack('losses-0.3.0', dir);
 
 function opens(
   name: string,

@@ -4,12 +4,12 @@ import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { gzipSync } from 'node:zlib';
 import type * as Library from '../../../lib/index.ts';
 import type * as Damaged from '../../sim/support/damaged-cluster.ts';
 import type * as Behind from '../../sim/support/left-behind.ts';
 import type * as Rot from '../../sim/support/rot.ts';
 import { copyAsKilled, fillStock, itemOf, saveInPages, wipe } from './damaged-directory.ts';
+import { pack } from './packed-files.ts';
 
 const checkout = path.resolve(process.argv[2]!);
 const old = <T>(file: string): Promise<T> => import(`${checkout}/build/${file}.js`) as Promise<T>;
@@ -94,11 +94,5 @@ away.start();
 await caughtUp(cluster, away);
 fs.writeFileSync('out/replaced.backup', away.storage.disk.content(adviceOf(away)!.split(' ')[0]!));
 
-const files = fs
-  .readdirSync('out', { recursive: true, encoding: 'utf8' })
-  .map((name) => [
-    name,
-    fs.statSync(`out/${name}`).isFile() ? fs.readFileSync(`out/${name}`, 'base64') : null,
-  ]);
-process.stdout.write(gzipSync(JSON.stringify(Object.fromEntries(files))));
+process.stdout.write(pack('out'));
 fs.rmSync(work, { recursive: true });
