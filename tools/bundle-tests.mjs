@@ -12,6 +12,7 @@ import { build } from 'esbuild';
 import { writeRequireEntries } from './bundle-library.mjs';
 import { asAscii, REPEATABLE_IMPORT } from './bundle.mjs';
 import { openBundle } from './open-bundle.mjs';
+import { rehearse } from './rehearse.mjs';
 import { COMPUTING_FLAGS } from './v8-flags.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -97,11 +98,11 @@ async function writeScript(script, modules, options = {}) {
 }
 
 /** Writes a module that exports `names` of a module in the script. */
-function writeStandIn(script, module, names, { preload = [], last = '' } = {}) {
+function writeStandIn(script, module, names, { preload = [], use = '', last = '' } = {}) {
   const file = at('bundled', module);
   const tool = (name) => fromFile(file, path.join(root, 'tools', name));
   const code = `${preload.map((name) => `import ${tool(name)};\n`).join('')}import { openBundle } from ${tool('open-bundle.mjs')};
-const all = openBundle(${JSON.stringify(relative(root, script))}).modules[${JSON.stringify(module)}]();
+const all = openBundle(${JSON.stringify(relative(root, script))}, ${use}).modules[${JSON.stringify(module)}]();
 ${names.map((name, i) => `let _${i} = all.${name}; export { _${i} as ${name} };`).join('\n')}\n${last}`;
   mkdirSync(path.dirname(file), { recursive: true });
   writeFileSync(file, code);
@@ -118,9 +119,9 @@ async function writeCommand() {
     [['bin/cordwood.js', './bin/cordwood.js'], ...parts.map((name) => [name, `./bin/parts/${name}`])],
     { ...OWN_CODE, external: packages.filter((name) => !IN_COMMAND.includes(name)), ignoreAnnotations: true },
   );
-  for (const name of parts) openBundle(command).modules[name]();
-  openBundle(command).saveCode();
-  writeStandIn(command, 'bin/cordwood.js', []);
+  writeStandIn(command, 'bin/cordwood.js', [], {
+    use: "/^(start$|--id)/.test(process.argv[2]) ? 'node' : 'client'",
+  });
 }
 
 const entryPoints = Object.values(manifest.exports).flatMap(
@@ -153,3 +154,4 @@ for (const load of Object.values(project.modules)) load();
 project.saveCode();`;
 for (const flags of [[], COMPUTING_FLAGS])
   execFileSync(process.execPath, [...flags, '--input-type=module', '--eval', warmUp]);
+await rehearse(root, { project, command });

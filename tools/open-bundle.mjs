@@ -10,12 +10,15 @@ import { Script } from 'node:vm';
 const root = fileURLToPath(new URL('..', import.meta.url));
 const opened = new Map();
 
-/** Returns the modules of a script, and `saveCode`, which keeps all that has been compiled so far for other processes. */
-export function openBundle(name) {
+/**
+ * Returns the modules of a script, and `saveCode`, which keeps all that has been compiled so far for other processes with
+ * the same `use`.
+ */
+export function openBundle(name, use = 'any') {
   const file = path.resolve(root, name);
   if (!opened.has(file)) {
     // V8 ignores what another version or other flags have made.
-    const cache = `${file}.${cachedDataVersionTag()}.v8`;
+    const cache = `${file}.${use}.${cachedDataVersionTag()}.v8`;
     // The script is ASCII, and decoding it as UTF-8 would take a tenth of a test's start.
     const script = new Script(readFileSync(file).toString('latin1'), {
       filename: file,
