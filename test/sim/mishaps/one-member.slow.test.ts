@@ -46,10 +46,11 @@ t.test('an empty journal of another member does not replace a lost one', async (
   t.ok(await cluster.check(true));
 });
 
-for (const isGivenUp of [false, true])
+for (const after of ['a restart', 'a drop', 'it was given up'])
   t.test(
-    `changes of a CRDT in a journal that comes back late are ${isGivenUp ? 'reported if it was given up' : 'merged'}`,
+    `changes of a CRDT in a journal that comes back after ${after} are ${after === 'a restart' ? 'merged' : 'reported'}`,
     async (t) => {
+      const isGivenUp = after === 'it was given up';
       const cluster = new ShopCluster(1, 3, undefined);
       const { simulation } = cluster;
       const [node, ...others] = simulation.nodes as [SimNode, ...SimNode[]];
@@ -88,11 +89,21 @@ for (const isGivenUp of [false, true])
         'the run since the loss is retired, and the one before it only if it was given up',
       );
 
+      if (after === 'a drop') {
+        await cluster.use((client) => client.merged.counter('c').drop(), [node]);
+        await simulation.run(4000);
+      }
+
       const first = mishap;
       await restart(() => {
         remove();
         first.undo(false);
       });
+      if (after === 'a drop') {
+        for (const other of others) t.equal(await read(other), 0, 'the counter is not revived');
+        t.match(said(), /the other nodes ignore/);
+        return;
+      }
       if (!isGivenUp) {
         for (const each of simulation.nodes) t.equal(await read(each), 111);
         t.strictSame(cluster.complaints(), []);

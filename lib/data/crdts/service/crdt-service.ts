@@ -387,7 +387,7 @@ class CrdtService implements NodeService {
     });
     // Every start writes as a new replica, so no change number is ever used twice.
     const words = Uint32Array.of(runtime.random(), runtime.random(), runtime.random());
-    // What is missing may come back. See `Question.vouchesFor`.
+    // What is missing may come back. See `Question.mayRegain`.
     const isIncomplete = (store.recovery.damage ?? store.recovery.doubt) !== null;
     const gap = isIncomplete ? words[0]! : (files.gap?.read() ?? null);
     if (gap !== null) words[0] = gap;

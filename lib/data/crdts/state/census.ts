@@ -42,10 +42,13 @@ export class Census {
     const questions = members.map((member) => this.#questions.get(member));
     const heard = questions.filter((question) => question !== undefined);
     if (heard.length < questions.length || heard.length === 0) return [];
-    const due = this.#state.replicas.list
-      .filter((replica) => hasEnded(replica, heard))
-      .map((replica) => encodeRetire(replica.id, replica.seen));
     const settled = this.#settled(heard);
+    // A run whose journal may come back stays open, but not once a drop is forgotten: its whole sum would revive the counter.
+    const staysOpen = ({ id }: KnownReplica): boolean =>
+      settled === 0 && heard.some((question) => question.mayRegain(id));
+    const due = this.#state.replicas.list
+      .filter((replica) => hasEnded(replica, heard) && !staysOpen(replica))
+      .map((replica) => encodeRetire(replica.id, replica.seen));
     return settled > 0 ? [...due, encodeSettle(settled)] : due;
   }
 
@@ -76,7 +79,9 @@ function hasEnded(replica: KnownReplica, heard: readonly Question[]): boolean {
   return (
     retiredBy === 0 &&
     seen > 0 &&
-    heard.every((question) => question.vector.seenOf(replica) === seen && question.vouchesFor(id))
+    heard.every(
+      (question) => question.vector.seenOf(replica) === seen && Buffer.compare(question.replica, id) !== 0,
+    )
   );
 }
 

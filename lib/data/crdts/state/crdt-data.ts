@@ -23,7 +23,7 @@ const MAX_IDLE_QUESTIONS = 16;
 export interface CrdtOptions {
   /** The replica that this process writes as: `replicaId`, generated again at every start. */
   readonly replica: Uint8Array;
-  /** Whether this node has ever gone on without a part of its journal. See `Question.vouchesFor`. */
+  /** Whether this node has ever gone on without a part of its journal. See `Question.mayRegain`. */
   readonly hasGap?: boolean | undefined;
   /** From this size on, clients can only remove. Default: 256 MiB. */
   readonly maxBytes?: number | undefined;
@@ -199,10 +199,10 @@ export class CrdtData {
     if (vector.decision < decisions.latest) decisions.writeAfter(out, vector.decision);
     const lacking = this.#lacking(vector);
     // After many overwrites, the state is shorter than the changes that led to it.
-    const isLong = lacking.count * CHANGE_BYTES > store.bytes + maxBytes && !isComparing;
+    const isLong = lacking.wanted * CHANGE_BYTES > store.bytes + maxBytes && !isComparing;
     if (progress !== null || settled < decisions.settled || !lacking.isRecent || isLong) {
       if (progress !== null || !isComparing) writeSlice(out, this.state, vector, progress, maxBytes);
-    } else if (lacking.count > 0) {
+    } else if (lacking.wanted > 0) {
       const seenOf = (slot: number): number => vector.seenOf(replicas.list[slot]!);
       if (!recent.copyTo(out, maxBytes, lacking.count, seenOf)) out.u32(RECORD_BYTES).u32(RecordType.more);
     }
@@ -291,16 +291,21 @@ export class CrdtData {
     return writeQuestion(this.state, this.#comparison.progress, continues, this.#hasGap);
   }
 
-  /** Returns how many changes a node lacks, and whether all of them are still kept as recent changes. */
-  #lacking(vector: Question['vector']): { count: number; isRecent: boolean } {
-    let count = 0;
+  /**
+   * Returns how many changes a node lacks, how many of them it would accept, and whether those are still kept as recent changes.
+   * The others (see `isIgnoredBy`) must not cause a comparison, in which their whole sum would revive a dropped counter.
+   */
+  #lacking(vector: Question['vector']): { count: number; wanted: number; isRecent: boolean } {
+    let [count, wanted] = [0, 0];
     let isRecent = true;
     for (const replica of this.state.replicas.list) {
       const seen = vector.seenOf(replica);
       if (seen >= replica.seen) continue;
       count += replica.seen - seen;
+      if (replica.retiredBy > 0 && seen >= replica.last) continue;
+      wanted += replica.seen - seen;
       isRecent &&= this.state.recent.has(replica.slot, seen);
     }
-    return { count, isRecent };
+    return { count, wanted, isRecent };
   }
 }

@@ -24,7 +24,7 @@ const Flag = {
   comparing: 1,
   /** The hash belongs to a state that contains exactly the changes in the vector. */
   hashed: 2,
-  /** See `vouchesFor`. */
+  /** See `mayRegain`. */
   gap: 4,
 } as const;
 
@@ -88,12 +88,11 @@ export class Question {
   }
 
   /**
-   * Whether the node can have no changes of a replica beyond those in its vector. It may, if it writes as that replica, or did so
-   * before it lost a part of its journal: that part may come back. Its replicas since then share their first four random bytes.
+   * Whether the node wrote as this replica before it lost a part of its journal, which may come back with more changes. Its
+   * replicas since then share their first four random bytes.
    */
-  vouchesFor(id: Uint8Array): boolean {
-    if (nodeOfReplica(id) !== nodeOfReplica(this.replica)) return true;
-    if (this.#hasGap && readU32(id, 4) !== readU32(this.replica, 4)) return false;
-    return !isReplicaAt(id, this.replica, 0);
+  mayRegain(id: Uint8Array): boolean {
+    const isOwn = nodeOfReplica(id) === nodeOfReplica(this.replica);
+    return this.#hasGap && isOwn && readU32(id, 4) !== readU32(this.replica, 4);
   }
 }
