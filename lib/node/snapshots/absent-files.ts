@@ -13,12 +13,12 @@ const FILES_PER_TURN = 32;
  */
 const VALID = 10;
 
-export const GIVE_UP: string = `create the empty file ${PAGES_GONE_FILE} in the node's directory, and restart it`;
+const GIVE_UP = `create the empty file ${PAGES_GONE_FILE} in the node's directory, and restart it`;
 export const GIVE_UP_ALL: string = `To give up all files that are missing or cut short, ${GIVE_UP}`;
 
 /** Each ends a sentence about a page file. */
 export const ABSENCES: Readonly<Record<Absence, string>> = {
-  missing: `is missing (move it back; if it is gone for good, ${GIVE_UP})`,
+  missing: `is missing (move it back, or give up all files that are missing or cut short: ${GIVE_UP})`,
   'given up': 'has been given up',
   cut: 'is cut short (if you have all of it, stop the node and put it back)',
   forbidden: 'cannot be opened (check that it is a file which the node may read and write)',
@@ -38,7 +38,7 @@ export function isCutShort({ absence, isCorrupt }: BadPage): boolean {
 export function cannotOpen({ number }: Pick<PageFile, 'number'>): string {
   return (
     `cannot open ${PAGE_DIRECTORY}/${number}.pages. ` +
-    `Move that file back if it is missing, or correct its permissions. If it is gone for good, ${GIVE_UP}`
+    `Move that file back if it is missing, or correct its permissions. If it is of no more use, remove it. ${GIVE_UP_ALL}`
   );
 }
 

@@ -12,7 +12,7 @@ import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../common-deps.ts';
 import type { Sink } from '../../loop/replies.ts';
 import { type WaitLimits, waitUntil } from '../../loop/turn-loop.ts';
-import { cannotOpen, GIVE_UP, isAbsent } from '../../snapshots/absent-files.ts';
+import { cannotOpen, GIVE_UP_ALL, isAbsent } from '../../snapshots/absent-files.ts';
 import { mustLead } from '../../members/config-change.ts';
 import type { LostPage } from '../heal/page-fetch.ts';
 import type { PageRepair } from '../page-repair.ts';
@@ -45,7 +45,7 @@ const UNCHECKED = 'jobs that have moved meanwhile may still be there: try again'
 const LOST_VALUE = 'overwrite or remove it. If it belongs to a map, first try cordwood restore BACKUP --lost';
 const NOT_ENDED = 'the repair of the damaged pages has not ended';
 const UNDECIDED = 'not all members have said that they lack it: see cordwood explain, and try again';
-const PARTLY_READABLE = `other members may be able to read some of them: transfer the leadership to each in turn and try again, or restore a backup. If a page file is gone for good, ${GIVE_UP}`;
+const PARTLY_READABLE = `other members may be able to read some of them: transfer the leadership to each in turn and try again, or restore a backup. ${GIVE_UP_ALL}`;
 
 /** On the leader: gives up the pages of keys that no member can read, so that these keys can be used again. */
 export async function discardLost(
