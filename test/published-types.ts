@@ -6,7 +6,7 @@ import { root } from './support/root.ts';
 /** The package's manifest and its declarations as they are published, without what is internal, in an empty `directory`. */
 export function emitPublishedTypes(directory: string): void {
   const compiler = path.join(root, 'node_modules/@typescript/native/bin/tsc');
-  // They are checked where they are built; here they are only written.
+  // `npm run typecheck` checks them; here they are only written.
   const flags = ['--emitDeclarationOnly', '--noCheck'];
   const project = ['-p', path.join(root, 'tsconfig.build.json'), '--outDir', path.join(directory, 'dist')];
   const { status, stdout } = spawnSync(process.execPath, [compiler, ...project, ...flags], {

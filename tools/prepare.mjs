@@ -25,6 +25,10 @@ const compiler = ['@typescript/native/bin/tsc', 'typescript/lib/tsc.js']
 /** A production install (`npm ci --omit=dev`) lacks the types, but another package may have brought a compiler. */
 const canCheck = existsSync(at('node_modules/@types/node/package.json'));
 const { npm_command: command, npm_config_loglevel: logLevel } = process.env;
+/** An install builds what CI has checked. Each declaration follows from its own file, so it is the same without the check. */
+const declarations = ['ci', 'install', 'install-ci-test'].includes(command)
+  ? '--emitDeclarationOnly --noCheck'
+  : '--emitDeclarationOnly';
 
 /** Reports progress. `npm install` hides the output of its scripts, so there it goes to the terminal itself. */
 function say(text) {
@@ -77,7 +81,7 @@ async function build(directory) {
   const code = '--noCheck --removeComments --declaration false --isolatedDeclarations false';
   if (!(await compile(directory, canCheck ? code : `${code} --types null`))) return false;
   say('building (2/2): bundling');
-  const checking = canCheck ? compile(directory, '--emitDeclarationOnly') : true;
+  const checking = canCheck ? compile(directory, declarations) : true;
   const [checked, bundled] = await Promise.allSettled([checking, bundleAll(directory)]);
   // Where both fail, the compiler has said why.
   if (checked.value === false) return false;
