@@ -4,10 +4,11 @@
 // of the two becomes one script with V8's compiled code beside it, and the tests import them from build/bundled/. As
 // before, a module runs only when something imports it. A third script is the command, for the tests that start it
 // by the dozen: see test/support/run-program.ts.
-import { execFileSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { writeRequireEntries } from './bundle-library.mjs';
 import { asAscii, REPEATABLE_IMPORT } from './bundle.mjs';
@@ -73,6 +74,19 @@ const places = (script) => ({
     }),
 });
 
+/** `const f = __name(…, "f")` or `f: __name(…, "f")`, in one line or up to the next with the same indent. */
+const NAMED_VALUE =
+  /^( +)((?:const ([\w$]+?)\d* =|([\w$#]+)(?: =|:)) )\/\* @__PURE__ \*\/ __name\((.*|.*\n(?:\1 .*\n)*\1\}.*), "\3\4"\)(?=[,;]?$)/gm;
+
+/**
+ * esbuild sets the name of each closure whenever one is made, which costs nodes 3 % of their time. Most have that name anyway,
+ * apart from a number that the bundler has added to a local variable.
+ */
+function withoutNeedlessNames(code) {
+  const less = code.replace(NAMED_VALUE, '$1$2$5');
+  return less === code ? code.replace(/^ +__name\(([\w$]+), "\1"\);$/gm, '') : withoutNeedlessNames(less);
+}
+
 /** Writes a script that exports a function for each of `modules`, which runs that module and returns its exports. */
 async function writeScript(script, modules, options = {}) {
   const loaders = modules.map(
@@ -90,7 +104,7 @@ async function writeScript(script, modules, options = {}) {
     ...options,
   });
   if (warnings.length > 0) throw new Error(`${script} would not do what its modules do`);
-  const code = readFileSync(script, 'utf8');
+  const code = withoutNeedlessNames(readFileSync(script, 'utf8'));
   writeFileSync(
     script,
     asAscii(`(function (module, exports, require, __pathOf, __urlOf, __import) {${code}\n})`),
@@ -152,6 +166,9 @@ openBundle(${JSON.stringify(tap)}).saveCode();
 const project = openBundle(${JSON.stringify(project)});
 for (const load of Object.values(project.modules)) load();
 project.saveCode();`;
-for (const flags of [[], COMPUTING_FLAGS])
-  execFileSync(process.execPath, [...flags, '--input-type=module', '--eval', warmUp]);
+await Promise.all(
+  [[], COMPUTING_FLAGS].map((flags) =>
+    promisify(execFile)(process.execPath, [...flags, '--input-type=module', '--eval', warmUp]),
+  ),
+);
 await rehearse(root, { project, command });
