@@ -5,12 +5,32 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 /** Whole clusters, programs and browsers take longest, so they start first: at the end, no core waits for one of them. */
-const FIRST = ['docs', 'cluster', 'server/ui/browser', 'sim', 'data/bullmq', 'bench', 'node/replicas', 'bin'];
+const FIRST = [
+  'docs',
+  'cluster',
+  'server/ui/browser',
+  'sim',
+  'package-types',
+  'data/bullmq',
+  'bench',
+  'node/replicas',
+  'log/recovery',
+  'bin',
+];
+/** These slow tests take so long that a process with several of them would come near its time limit. */
+const LONG = [
+  'docs',
+  'cluster',
+  'server/ui/browser',
+  'sim/pairs',
+  'node/replicas',
+  'log/recovery/crash-steps',
+];
 /** With more, one core would be left with the last of them at the end. */
 const MAX_TOGETHER = 16;
 /** A test that measures the process or changes it, such as its memory or its handlers, needs one of its own. */
 const USES_PROCESS =
-  /\bprocess\.(?!execPath|pid|platform|nextTick)|globalThis|node:(v8|test|module|diagnostics_channel)/;
+  /\bprocess\.(?!execPath|pid|platform|nextTick|env\['\w+'\](?! \S*(?<![=!])= ))|delete process|globalThis|node:(v8|test|module|diagnostics_channel)/;
 
 /** What cannot run here. Dapr needs Unix sockets, and under Wine the installed linter is the one for Linux. */
 const UNSUPPORTED = [
@@ -45,15 +65,12 @@ const isQuick = (file) => !KIND.test(file);
 export function chooseTests(root, [mode, ...names]) {
   const files = allTests(root);
   if (files.length === 0) throw new Error('the tests are not compiled yet: use npm test, which does that');
-  const chosen = chosenOf(files, mode, names);
+  const chosen = chosenOf(root, files, mode, names);
   const place = (file) => FIRST.findIndex((first) => isIn(file, first)) >>> 0;
   const isNamed = ![undefined, '--quick', '--all', '--rest', '--soaks'].includes(mode);
-  const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen);
+  const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen, mode);
   return groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
 }
-
-/** The simulator's stories wait for nothing, and much of their time passes until V8 has optimised the simulator. */
-const mayShare = (file) => isQuick(file) || ['sim', 'sim/repair'].includes(path.posix.dirname(file));
 
 const codeOf = (root, file) => readFileSync(path.join(root, `build/test/${file}.test.js`), 'utf8');
 
@@ -68,12 +85,40 @@ export function simulates(root, file) {
   );
 }
 
+/** Whether a mode runs every seed, and not only the first few: see test/support/seed-count.ts. */
+export const runsAllSeeds = (mode) => mode === '--all' || mode === '--soaks';
+const hasMoreSeeds = (root, file) => codeOf(root, file).includes('seedCount(');
+
+/** Whether a compiled file, or one that it imports from the tests, starts other programs. */
+function startsPrograms(file, seen = new Set()) {
+  if (seen.has(file) || !existsSync(file)) return false;
+  seen.add(file);
+  const code = readFileSync(file, 'utf8');
+  const imports = [...code.matchAll(/^(?:import|export) .*["'](\.[^"']+\.js)["'];$/gm)].map(
+    ([, name]) => name,
+  );
+  return (
+    code.includes('node:child_process') ||
+    imports.some(
+      (name) => !name.includes('/bundled/') && startsPrograms(path.resolve(file, '..', name), seen),
+    )
+  );
+}
+
+/** A third of a slow test's time passes until V8 has optimised the nodes. That is saved only if they run in its process. */
+function mayShare(root, file, mode) {
+  if (!isBundled(root, file) || USES_PROCESS.test(codeOf(root, file))) return false;
+  if (isQuick(file)) return true;
+  const isLong = LONG.some((name) => isIn(file, name)) || (runsAllSeeds(mode) && hasMoreSeeds(root, file));
+  return file.endsWith('.slow') && !isLong && !startsPrograms(path.join(root, `build/test/${file}.test.js`));
+}
+
 /** Puts tests of the same top folder together. */
-function grouped(root, files) {
+function grouped(root, files, mode) {
   const groups = [];
   const open = new Map();
   for (const file of files) {
-    if (!mayShare(file) || !isBundled(root, file) || USES_PROCESS.test(codeOf(root, file))) {
+    if (!mayShare(root, file, mode)) {
       groups.push([file]);
       continue;
     }
@@ -88,12 +133,12 @@ function grouped(root, files) {
   return groups;
 }
 
-function chosenOf(files, mode, names) {
+function chosenOf(root, files, mode, names) {
   if (mode === undefined) return files.filter(isQuick);
   if (mode === '--quick') return (names.length === 0 ? files : named(files, names)).filter(isQuick);
   if (mode === '--all') return files;
   if (mode === '--rest') return files.filter((file) => file.endsWith('.slow'));
-  if (mode === '--soaks') return files.filter((file) => file.endsWith('.soak'));
+  if (mode === '--soaks') return files.filter((file) => file.endsWith('.soak') || hasMoreSeeds(root, file));
   return named(files, mode === '--one' ? names : [mode, ...names]);
 }
 
