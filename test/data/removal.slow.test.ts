@@ -15,14 +15,17 @@ const DELETED = [
   // They check what damage, drops, the vacuum and a token's rate do to these two.
   ...['test/sim/repair/known-damage.slow.test.ts', 'test/sim/repair/forecasts.slow.test.ts'],
   ...['test/sim/repair/retries.slow.test.ts', 'test/sim/support/lost-leaf.ts'],
-  ...['test/bin/files/destructive-commands.test.ts', 'test/data/namespaces/state/namespace-part.test.ts'],
+  ...[
+    'test/bin/files/destructive-commands.test.ts',
+    'test/data/namespaces/state/namespace-part.slow.test.ts',
+  ],
   ...['test/sim/vacuum.slow.test.ts', 'test/server/access/paced-clients.slow.test.ts'],
   // They check what lost files, a recovery and a shutdown do to them.
   ...['test/bin/files/dropped-commands.slow.test.ts', 'test/bin/files/missing-small-files.slow.test.ts'],
   ...[
     'test/node/health/file-watch.slow.test.ts',
     'test/sim/mishaps',
-    'test/data/queues/client/shutdown.test.ts',
+    'test/data/queues/client/shutdown.slow.test.ts',
   ],
   // They cover all calls, metrics or pages, or a whole app.
   ...['test/sim/round-trips', 'test/surface/metrics.ts', 'test/surface/surface.slow.test.ts'],

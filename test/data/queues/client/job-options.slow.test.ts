@@ -69,7 +69,7 @@ t.test('a wait for a result ends with a failure, a cancellation, its signal or i
   });
   await (await queue.take())!.fail(new Error('no', { cause: new Error('why') }));
   await failing;
-  t.match(await all(queue.failed()), [{ reason: /^no: why$/, stack: /^ {4}at .*job-options\.test/ }]);
+  t.match(await all(queue.failed()), [{ reason: /^no: why$/, stack: /^ {4}at .*job-options\.slow\.test/ }]);
   const other = await queue.push('b', { key: 'k' });
   const cancelled = t.rejects(queue.result(other), { code: 'NOT_FOUND', message: /cancelled/ });
   t.strictSame(
