@@ -55,6 +55,7 @@ findBugs(t, { module: 'test/data/transactions/support/transaction-scenario', nam
       ],
     ],
     within: 60,
+    foundBy: 9,
   },
   {
     name: 'a phantom: a range that was empty is not checked',
