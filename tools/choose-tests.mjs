@@ -23,6 +23,8 @@ const LONG = [
   'cluster',
   'server/ui/browser',
   'sim/pairs',
+  'sim/seeds',
+  'data/transactions/simulated',
   'node/replicas',
   'log/recovery/crash-steps',
 ];
@@ -30,7 +32,7 @@ const LONG = [
 const MAX_TOGETHER = 16;
 /** A test that measures the process or changes it, such as its memory or its handlers, needs one of its own. */
 const USES_PROCESS =
-  /\bprocess\.(?!execPath|pid|platform|nextTick|env\['\w+'\](?! \S*(?<![=!])= ))|delete process|globalThis|node:(v8|test|module|diagnostics_channel)/;
+  /\bprocess\.(?!execPath|pid|platform|nextTick|env\['\w+'\](?! \S*(?<![=!])= ))|delete process|\(process, 'worker'|globalThis|node:(v8|test|module|diagnostics_channel)/;
 
 /** What cannot run here. Dapr needs Unix sockets, and under Wine the installed linter is the one for Linux. */
 const UNSUPPORTED = [
@@ -68,7 +70,7 @@ export function chooseTests(root, [mode, ...names]) {
   const chosen = chosenOf(root, files, mode, names);
   const place = (file) => FIRST.findIndex((first) => isIn(file, first)) >>> 0;
   const isNamed = ![undefined, '--quick', '--all', '--rest', '--soaks'].includes(mode);
-  const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen, mode);
+  const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen);
   return groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
 }
 
@@ -106,19 +108,19 @@ function startsPrograms(file, seen = new Set()) {
 }
 
 /** A third of a slow test's time passes until V8 has optimised the nodes. That is saved only if they run in its process. */
-function mayShare(root, file, mode) {
+function mayShare(root, file) {
   if (!isBundled(root, file) || USES_PROCESS.test(codeOf(root, file))) return false;
   if (isQuick(file)) return true;
-  const isLong = LONG.some((name) => isIn(file, name)) || (runsAllSeeds(mode) && hasMoreSeeds(root, file));
+  const isLong = LONG.some((name) => isIn(file, name));
   return file.endsWith('.slow') && !isLong && !startsPrograms(path.join(root, `build/test/${file}.test.js`));
 }
 
 /** Puts tests of the same top folder together. */
-function grouped(root, files, mode) {
+function grouped(root, files) {
   const groups = [];
   const open = new Map();
   for (const file of files) {
-    if (!mayShare(root, file, mode)) {
+    if (!mayShare(root, file)) {
       groups.push([file]);
       continue;
     }
