@@ -16,6 +16,7 @@ export interface RecordHeader {
 
 /** These read fields of the record at `at` without any check. */
 export const recordBodyBytes = (b: Uint8Array, at: number): number => readU32(b, at);
+export const recordChecksum = (b: Uint8Array, at: number): number => readU32(b, at + 4);
 export const recordKind = (b: Uint8Array, at: number): number => b[at + 8]!;
 export const recordTerm = (b: Uint8Array, at: number): number => readU64(b, at + 16);
 export const recordIndex = (b: Uint8Array, at: number): number => readU64(b, at + 24);

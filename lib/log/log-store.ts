@@ -282,6 +282,8 @@ export interface Recovery {
   readonly termRuns: readonly { readonly first: Index; readonly term: Term }[];
   /** Record sizes in bytes of the entries `prevIndex + 1 … lastIndex`. */
   readonly sizes: readonly number[] | Uint32Array;
+  /** @internal The checksums of their headers; 0 for one that is not known. */
+  readonly checksums?: Uint32Array;
   /** Config entries in the kept log, ascending. */
   readonly configs: readonly { readonly index: Index; readonly config: Config }[];
   /** Highest `timeMs` of any kept entry. */

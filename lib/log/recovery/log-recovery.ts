@@ -1,5 +1,6 @@
 import {
   recordBodyBytes,
+  recordChecksum,
   recordIndex,
   recordKind,
   recordTerm,
@@ -225,7 +226,8 @@ class LogReplay {
     const term = recordTerm(bytes, at);
     const refusal = this.#image.refusal(index, term);
     if (refusal !== null) return refusal;
-    this.#image.add(index, term, block.offset + BLOCK_HEADER_BYTES + (at - block.start), size);
+    const offset = block.offset + BLOCK_HEADER_BYTES + (at - block.start);
+    this.#image.add(index, term, offset, size, recordChecksum(bytes, at));
     this.#lastTimeMs = Math.max(this.#lastTimeMs, recordTimeMs(bytes, at));
     while (this.#configs.length > 0 && this.#configs[this.#configs.length - 1]!.index >= index)
       this.#configs.pop();

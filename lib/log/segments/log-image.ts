@@ -54,12 +54,15 @@ export class LogImage {
     return null;
   }
 
-  /** Adds an entry to the current segment. If its index is already taken, it replaces the tail from there on. */
-  add(index: Index, term: Term, offset: number, size: number): void {
+  /**
+   * Adds an entry to the current segment. If its index is already taken, it replaces the tail from there on. Only recovery
+   * passes the `checksum` of its header.
+   */
+  add(index: Index, term: Term, offset: number, size: number, checksum = 0): void {
     if (index <= this.lastIndex) this.truncateFrom(index);
     this.lastIndex = index;
     if (index > this.prevIndex) {
-      this.current.push(index, offset, size);
+      this.current.push(index, offset, size, checksum);
       if (this.runs.at(-1)?.term !== term) this.runs.push({ first: index, term });
     } else if (index === this.prevIndex) {
       this.prevTerm = term;
@@ -99,16 +102,16 @@ export class LogImage {
     return this.segments.findLast((segment) => segment.has(index));
   }
 
-  /** Returns the sizes of all entries, in ascending order of index. */
-  sizes(): Uint32Array {
-    const sizes = new Uint32Array(Math.max(0, this.lastIndex - this.prevIndex));
+  /** Returns the size or the checksum of all entries, in ascending order of index. */
+  listOf(field: 'sizeOf' | 'checksumOf'): Uint32Array {
+    const list = new Uint32Array(Math.max(0, this.lastIndex - this.prevIndex));
     for (const segment of this.segments) {
       for (let i = 0; i < segment.count; i++) {
         const index = segment.first + i;
-        if (index > this.prevIndex) sizes[index - this.prevIndex - 1] = segment.sizeOf(index);
+        if (index > this.prevIndex) list[index - this.prevIndex - 1] = segment[field](index);
       }
     }
-    return sizes;
+    return list;
   }
 }
 
@@ -129,6 +132,7 @@ export class Segment {
   first: Index = 0;
   #offsets: Uint32Array = new Uint32Array(16);
   #sizes: Uint32Array = new Uint32Array(16);
+  #checksums: Uint32Array = new Uint32Array(16);
   #count = 0;
 
   constructor(directory: string, header: SegmentHeader) {
@@ -140,14 +144,16 @@ export class Segment {
     return this.#count;
   }
 
-  push(index: Index, offset: number, size: number): void {
+  push(index: Index, offset: number, size: number, checksum: number): void {
     if (this.#count === 0) this.first = index;
     if (this.#count === this.#offsets.length) {
       this.#offsets = grow(this.#offsets);
       this.#sizes = grow(this.#sizes);
+      this.#checksums = grow(this.#checksums);
     }
     this.#offsets[this.#count] = offset;
     this.#sizes[this.#count] = size;
+    this.#checksums[this.#count] = checksum;
     this.#count++;
   }
 
@@ -166,6 +172,10 @@ export class Segment {
 
   sizeOf(index: Index): number {
     return this.#sizes[index - this.first]!;
+  }
+
+  checksumOf(index: Index): number {
+    return this.#checksums[index - this.first]!;
   }
 }
 

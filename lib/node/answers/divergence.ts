@@ -93,7 +93,8 @@ export const advice = {
   outvoted: (against: number, index: number): string =>
     `the answers of this node differ from those of ${against} others at entry ${index}: its memory is faulty, or ` +
     'its machine does not do the same on every node; start it again, and if it stops again, fix the machine, or replace ' +
-    'the member with a new one. If it has new code, start it with that of the others, then raise version and roll it out again',
+    'the member with a new one. If it has new code, start it with that of the others, then raise version and roll it out again. ' +
+    'But if the directories of the others were replaced by older copies, keep this one: it has the newer history',
 
   contradicted: (peer: NodeId): string =>
     `node ${peer} has told a client something else than this node has done: the two run different code under one version, ` +

@@ -25,7 +25,7 @@ import type { AppendAck, Message, NodeId } from '../../core/types.ts';
 import { isReceipt } from '../../machine/sessions/receipt.ts';
 import type { TransportEvents } from '../../transport/transport.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
-import { refusalOfLeader } from '../health/older-leader.ts';
+import { refusalOfLeader, refusalOfRecords } from '../health/older-leader.ts';
 import { RemoteSink } from '../requests/forwarder.ts';
 import type { Driver } from './driver.ts';
 import { isDiscard } from '../../machine/sessions/discard-frame.ts';
@@ -237,7 +237,9 @@ export class PeerEvents implements TransportEvents {
     // lost.
     if (message.kind === 'refetch') log.poll();
     if (message.kind === 'append') {
-      const refusal = refusalOfLeader(core, log.recovery.committed, from, message);
+      const refusal =
+        refusalOfLeader(core, log.recovery.committed, from, message) ??
+        refusalOfRecords(this.#driver, from, message, bytes, recordsAt);
       if (refusal !== null) {
         this.#driver.failed(refusal);
         return;

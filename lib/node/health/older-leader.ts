@@ -1,8 +1,16 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { recordChecksum, recordTerm } from '../../../protocol/record.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import { type Append, type EntryId, EntryKind, type Index, type NodeId } from '../../core/types.ts';
-
-type OwnLog = Pick<RaftCore, 'commitIndex' | 'lastIndex' | 'prevIndex' | 'sizeAt' | 'term' | 'termAt'>;
+import {
+  type Append,
+  type EntryId,
+  EntryKind,
+  type Index,
+  type NodeId,
+  type Term,
+} from '../../core/types.ts';
+import type { Recovery } from '../../log/log-store.ts';
+import type { EntryCache } from '../loop/entry-cache.ts';
 
 /**
  * Returns why this node must stop instead of following the sender of `append`; null if it may follow.
@@ -12,15 +20,12 @@ type OwnLog = Pick<RaftCore, 'commitIndex' | 'lastIndex' | 'prevIndex' | 'sizeAt
  * before this start.
  */
 export function refusalOfLeader(
-  core: OwnLog,
+  core: Pick<RaftCore, 'commitIndex' | 'term' | 'termAt'>,
   recorded: EntryId | undefined,
   leader: NodeId,
-  append: Append,
+  { commit, entries, last, prevIndex, prevTerm, term }: Append,
 ): CordwoodError | null {
-  const { commit, entries, last, prevIndex, prevTerm, term } = append;
   if (term < core.term) return null;
-  const rewritten = firstRewritten(core, append);
-  if (rewritten !== 0) return twoHistories(leader, rewritten);
   const isKept =
     recorded !== undefined &&
     (recorded.index <= core.commitIndex || core.termAt(recorded.index) === recorded.term);
@@ -39,19 +44,43 @@ export function refusalOfLeader(
   return twoHistories(leader, index);
 }
 
+export interface OwnRecords {
+  readonly core: Pick<RaftCore, 'lastIndex' | 'termAt'>;
+  readonly cache: Pick<EntryCache, 'get'>;
+  readonly log: { readonly recovery: Pick<Recovery, 'checksums' | 'prevIndex' | 'termRuns'> };
+}
+
 /**
- * Returns the first entry that has our index and term, but another size; 0 if there is none. A leader writes each index once, so
- * that term was led twice. This still tells once the older copies have committed more than this node has.
+ * Like `refusalOfLeader`, for the records of an append, which begin at `bytes[at]`. A leader writes each index once, so if one
+ * has our index and term but another checksum, that term was led twice. This still tells when the older copies have committed more.
  */
-function firstRewritten(core: OwnLog, { entries, last, prevIndex }: Append): Index {
-  const end = Math.min(last, core.lastIndex);
-  for (let index = Math.max(prevIndex, core.prevIndex) + 1; index <= end; index++) {
+export function refusalOfRecords(
+  own: OwnRecords,
+  leader: NodeId,
+  { entries, last, prevIndex }: Append,
+  bytes: Uint8Array,
+  at: number,
+): CordwoodError | null {
+  const end = Math.min(last, own.core.lastIndex);
+  for (let index = prevIndex + 1; index <= end; index++) {
     const { kind, sizeBytes, term } = entries[index - prevIndex - 1]!;
-    // Of the entries that the core has made itself, it only estimates the size.
-    if (kind === EntryKind.batch && term === core.termAt(index) && sizeBytes !== core.sizeAt(index))
-      return index;
+    // Each founder writes the first configuration itself.
+    const checksum =
+      kind === EntryKind.batch && term === own.core.termAt(index) ? checksumOf(own, index, term) : 0;
+    if (checksum !== 0 && checksum !== recordChecksum(bytes, at)) return twoHistories(leader, index);
+    at += sizeBytes;
   }
-  return 0;
+  return null;
+}
+
+/** Returns 0 if the record was written since the start, and has left the cache. */
+function checksumOf({ cache, log }: OwnRecords, index: Index, term: Term): number {
+  const cached = cache.get(index);
+  if (cached !== undefined && recordTerm(cached.slab.bytes, cached.offset) === term)
+    return recordChecksum(cached.slab.bytes, cached.offset);
+  const { checksums, prevIndex, termRuns } = log.recovery;
+  const isRecovered = termRuns.findLast(({ first }) => first <= index)?.term === term;
+  return isRecovered ? (checksums?.[index - prevIndex - 1] ?? 0) : 0;
 }
 
 /** The older copies commit entries of their own, so either side may meet this, and neither can tell which it is. */

@@ -1,7 +1,10 @@
 import t from 'tap';
 import { EntryKind } from '../../../lib/core/types.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
-import { refusalOfLeader } from '../../../lib/node/health/older-leader.ts';
+import { refusalOfLeader, refusalOfRecords } from '../../../lib/node/health/older-leader.ts';
+import { EntryCache } from '../../../lib/node/loop/entry-cache.ts';
+import { ArenaSlab, SlabArena } from '../../../lib/node/loop/slab-arena.ts';
+import { readRecordHeader, recordsIn, writeRecordHeader } from '../../../protocol/record.ts';
 import { until } from '../../support/until.ts';
 import { ask, MemoryCluster, putBack } from '../support/memory-cluster.ts';
 
@@ -10,7 +13,7 @@ t.jobs = 2;
 t.test('older copies that have reached the same term again are known by their commit index', async (t) => {
   const refusal = (term: number, commit: number, lastIndex = 20): unknown => {
     const termAt = (index: number): number => (index > lastIndex ? -1 : 2);
-    const core = { prevIndex: 0, lastIndex, termAt, sizeAt: () => 0, commitIndex: 0, term: 2 };
+    const core = { termAt, commitIndex: 0, term: 2 };
     const append = { kind: 'append', term, commit, prevIndex: 8, prevTerm: 2, last: 8, entries: [] } as const;
     return refusalOfLeader(core, { index: 20, term: 2 }, 1, append)?.code;
   };
@@ -25,25 +28,39 @@ t.test('older copies that have reached the same term again are known by their co
   t.equal(refusal(2, 8, 8), undefined, 'a node that has lost the entry has nothing to keep');
 });
 
-t.test('once they have committed more, they are known by entries of another size', async (t) => {
-  const log = { prevIndex: 7, lastIndex: 9, termAt: () => 2, sizeAt: () => 100 };
-  const core = { ...log, commitIndex: 7, term: 2 };
-  const refusal = (sizes: number[], kind: EntryKind = EntryKind.batch): unknown => {
-    const entries = sizes.map((sizeBytes) => ({ term: 2, kind, sizeBytes }));
-    const append = {
-      kind: 'append',
-      term: 2,
-      commit: 40,
-      prevIndex: 6,
-      prevTerm: 2,
-      last: 10,
-      entries,
-    } as const;
-    return refusalOfLeader(core, undefined, 1, append)?.message;
+t.test('once they have committed more, they are known by their records', async (t) => {
+  const cluster = await MemoryCluster.start(t, 1);
+  await cluster.push(0, 3);
+  const { lastIndex: last, term } = (await cluster.leader()).status();
+  const refusals = async (): Promise<unknown[]> => {
+    const log = cluster.logs.get(1)!;
+    const { bytes } = await log.read(last - 1, last, 1 << 20);
+    const [first, second] = [...recordsIn(bytes)] as [number, number];
+    const entry = { term, kind: EntryKind.batch, sizeBytes: second - first };
+    const append = { kind: 'append', term, commit: 40, prevIndex: last - 2, prevTerm: term, last } as const;
+    const own = { core: { lastIndex: last, termAt: () => term }, cache, log };
+    const refusal = (): unknown =>
+      refusalOfRecords(own, 2, { ...append, entries: [entry, entry] }, bytes, 0)?.message.split(',')[0];
+    const same = refusal();
+    const header = readRecordHeader(bytes, second)!;
+    writeRecordHeader(bytes, second, { ...header, timeMs: header.timeMs + 1 });
+    return [same, refusal()];
   };
-  t.match(refusal([100, 100, 108, 100]), /without entry 9.*two histories/);
-  t.equal(refusal([108, 100, 100, 108]), undefined, 'only entries that this log has are compared');
-  t.equal(refusal([100, 100, 108, 100], EntryKind.config), undefined);
+  const found = [undefined, `node 2 leads without entry ${last}`];
+  const cache = new EntryCache(last);
+  t.strictSame(await refusals(), [undefined, undefined], 'a record that is not in memory proves nothing');
+
+  const arena = new SlabArena(4096);
+  const { bytes } = await cluster.logs.get(1)!.read(last, last, 1 << 20);
+  const slab = new ArenaSlab(bytes.length);
+  slab.bytes.set(bytes);
+  cache.add(last, { slab, arena, offset: 0, length: bytes.length });
+  t.strictSame(await refusals(), found, 'in a running node');
+
+  cache.reset(last + 1);
+  await cluster.stop(1);
+  await cluster.boot(1);
+  t.strictSame(await refusals(), found, 'after a start');
 });
 
 for (const proof of ['vote file', 'snapshot'])

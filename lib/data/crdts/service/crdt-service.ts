@@ -436,7 +436,7 @@ class CrdtService implements NodeService {
 }
 
 function describeLoss(damage: string): string {
-  return `a part of the CRDT data was damaged or missing, and what only this node had of it is lost, unless you stop it and put its folder merged back: ${damage}`;
+  return `a part of the CRDT data was damaged or missing, and what only this node had of it is lost, unless you stop it and put its folder merged back, or have just done so: ${damage}`;
 }
 
 function droppedName(request: DecodedMap): Uint8Array {
