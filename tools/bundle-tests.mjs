@@ -64,6 +64,8 @@ const places = (script) => ({
         .replaceAll(REPEATABLE_IMPORT, 'import(')
         // A user's module, which `require` could not load.
         .replaceAll('import(__rewriteRelativeImportExtension(', '__import(__rewriteRelativeImportExtension(')
+        // A node of a test ends before optimized code pays, and tune-v8.ts would have it spend a third of its time on that.
+        .replace(/--(interrupt-budget|invocation-count-for-turbofan)=\d+/g, (flag) => `${flag}00`)
         // The nodes of `local up`.
         .replace('`../cordwood.${extension}`', (own) =>
           script === command ? "'../../bundled/bin/cordwood.js'" : own,
