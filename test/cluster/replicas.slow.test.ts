@@ -10,7 +10,14 @@ import { run, type Running, start } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
 
 const PROGRAM = readDocument('examples/replicas/replica.js');
-const ASK = 'fetch(process.argv[1]).then(async (answer) => console.log(answer.status, await answer.text()))';
+/** Prints the first answer with status 200, or nothing after a hundred tries. A process for each try would starve the pods. */
+const ASK = `(function ask(left) {
+  const again = () => left > 0 && setTimeout(ask, 100, left - 1);
+  require('node:http').get(process.argv[1], { agent: false }, (answer) => {
+    if (answer.statusCode === 200) answer.pipe(process.stdout);
+    else answer.resume().on('close', again);
+  }).on('error', again);
+})(100)`;
 
 type Settings = Record<string, string>;
 
@@ -90,7 +97,7 @@ class Pods {
     const url = `http://${this.#hosts.addressOf(host)}:8080${target}`;
     return until(`${url} to answer`, async () => {
       const { stdout } = await run(...this.#hosts.on(host, process.execPath, ['--eval', ASK, url]));
-      return stdout.startsWith('200 ') && stdout.slice(4).trim();
+      return stdout !== '' && stdout.trim();
     });
   }
 

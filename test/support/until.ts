@@ -4,6 +4,8 @@ import { awakeMs } from './awake-clock.ts';
 export const PATIENCE_MS = 90_000;
 const MIN_PAUSE_MS = 5;
 const MAX_PAUSE_MS = 50;
+/** Both grow with the time that has been waited, to five times as much after this time. */
+const LONG_WAIT_MS = 2_000;
 
 /**
  * Asks again and again until the answer is neither undefined, null nor false, and returns it.
@@ -16,6 +18,7 @@ export async function until<T>(
   patienceMs: number = PATIENCE_MS,
 ): Promise<T> {
   const deadline = awakeMs() + patienceMs;
+  const sinceMs = performance.now();
   for (;;) {
     const askedMs = performance.now();
     const answer = await ask();
@@ -25,7 +28,9 @@ export async function until<T>(
       throw new Error(`waited ${patienceMs} ms in vain for: ${text}`);
     }
     // A question to other processes takes the processor from them, and so delays what it waits for.
-    await pause(Math.min(MIN_PAUSE_MS + 4 * (performance.now() - askedMs), MAX_PAUSE_MS));
+    const pauseMs = 4 * (performance.now() - askedMs);
+    const growth = 1 + 4 * Math.min((askedMs - sinceMs) / LONG_WAIT_MS, 1);
+    await pause(Math.min(growth * MIN_PAUSE_MS + pauseMs, growth * MAX_PAUSE_MS));
   }
 }
 

@@ -8,7 +8,7 @@ import type { NodeStatus } from '../../../lib/node/status/status.ts';
 import { Link, type LinkState, PeerGate } from './link-proxy.ts';
 import { freePorts } from '../free-ports.ts';
 import { TestNode } from './test-node.ts';
-import { until } from '../until.ts';
+import { pause, until } from '../until.ts';
 
 export interface ClusterOptions {
   readonly nodes?: number;
@@ -163,6 +163,7 @@ export class TestCluster {
    */
   settled(other?: TestNode): Promise<TestNode> {
     return until(`a leader of ${this.live.length} nodes`, async () => {
+      await this.#letStart();
       const live = this.live;
       const all = await Promise.all(live.map((node) => node.status()));
       const leader = all.find((status) => status?.role === 'leader');
@@ -193,6 +194,7 @@ export class TestCluster {
     let last: (NodeStatus | null)[] = [];
     try {
       return await until('all nodes at the same place', async () => {
+        await this.#letStart();
         last = await Promise.all(this.nodes.map((node) => node.status()));
         const known = last.filter((status) => status !== null);
         if (known.length < last.length) return null;
@@ -221,6 +223,11 @@ export class TestCluster {
     for (const link of this.#links.values()) link.state = 'cut';
     await Promise.all(this.#gates.map((gate) => gate.close()));
     rmSync(this.dir, { recursive: true, force: true });
+  }
+
+  /** Waits a little if a node is still starting: each question to the others would take the processor from it. */
+  async #letStart(): Promise<void> {
+    for (let i = 0; i < 20 && this.live.some(({ ready }) => !ready); i++) await pause(25);
   }
 
   #link(from: number, to: number): Link {
