@@ -1,4 +1,5 @@
 // The declarations that are published: what users of TypeScript see.
+import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
@@ -92,6 +93,33 @@ const RESOLUTIONS = {
   bundler: { module: ts.ModuleKind.ESNext, moduleResolution: ts.ModuleResolutionKind.Bundler },
 };
 
+const declarations = new Map<string, ts.SourceFile | undefined>();
+
+/** Returns the errors in `files` and in what they import from the package. Those of Node and JavaScript are not checked. */
+function faultsOf(files: readonly string[], options: ts.CompilerOptions): string[] {
+  const host = ts.createCompilerHost(options);
+  const read = host.getSourceFile.bind(host);
+  host.getSourceFile = (name, how) => {
+    if (!name.endsWith('.d.ts')) return read(name, how);
+    const key = `${name} ${JSON.stringify(how)}`;
+    if (!declarations.has(key)) declarations.set(key, read(name, how));
+    return declarations.get(key);
+  };
+  host.jsDocParsingMode = ts.JSDocParsingMode.ParseForTypeErrors;
+  const program = ts.createProgram(files, options, host);
+  const own = program.getSourceFiles().filter(({ fileName }) => fileName.startsWith(published));
+  assert.ok(own.length > files.length, 'the package is among them');
+  return [
+    ...program.getOptionsDiagnostics(),
+    ...program.getGlobalDiagnostics(),
+    ...program.getSyntacticDiagnostics(),
+    ...own.flatMap((file) => program.getSemanticDiagnostics(file)),
+  ].map(({ file, messageText }) => {
+    const where = file === undefined ? '' : path.relative(published, file.fileName);
+    return `${where}: ${ts.flattenDiagnosticMessageText(messageText, ' ')}`;
+  });
+}
+
 t.test('the types can be read by TypeScript 5.0', async (t) => {
   // Since 5.7, typed arrays may say what memory they have; earlier versions report an error in the declaration.
   const newer = program
@@ -125,10 +153,7 @@ t.test('projects that find types in the way of Node 10 have those of all entries
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- many projects still have it
     moduleResolution: ts.ModuleResolutionKind.Node10,
   };
-  const faults = ts
-    .getPreEmitDiagnostics(ts.createProgram([file], { ...options, ignoreDeprecations: '6.0' }))
-    .map(({ messageText }) => ts.flattenDiagnosticMessageText(messageText, ' '));
-  t.strictSame(faults, []);
+  t.strictSame(faultsOf([file], { ...options, ignoreDeprecations: '6.0' }), []);
 });
 
 t.test('examples in TypeScript compile where the package is installed', async (t) => {
@@ -143,17 +168,9 @@ t.test('examples in TypeScript compile where the package is installed', async (t
   symlinkSync(published, path.join(project, 'node_modules/cordwood'));
   const files = readdirSync(project).filter((name) => name.endsWith('.ts'));
   t.ok(files.length > 1);
-  for (const [name, resolution] of Object.entries(RESOLUTIONS)) {
-    const program = ts.createProgram(
-      files.map((file) => path.join(project, file)),
-      { ...STRICT, ...resolution },
-    );
-    const faults = ts.getPreEmitDiagnostics(program).map(({ file, messageText }) => {
-      const where = file === undefined ? '' : path.relative(published, file.fileName);
-      return `${where}: ${ts.flattenDiagnosticMessageText(messageText, ' ')}`;
-    });
-    t.strictSame(faults, [], name);
-  }
+  const paths = files.map((file) => path.join(project, file));
+  for (const [name, resolution] of Object.entries(RESOLUTIONS))
+    t.strictSame(faultsOf(paths, { ...STRICT, ...resolution }), [], name);
 });
 
 t.test('what programs of each release implement, pass in and derive still compiles', async (t) => {
@@ -167,11 +184,7 @@ t.test('what programs of each release implement, pass in and derive still compil
     return file;
   });
   t.ok(files.length >= 5);
-  const earlier = ts.createProgram(files, { ...STRICT, ...RESOLUTIONS.node16, skipLibCheck: true });
-  const faults = ts.getPreEmitDiagnostics(earlier).map(({ file, messageText }) => {
-    return `${path.basename(file?.fileName ?? '')}: ${ts.flattenDiagnosticMessageText(messageText, ' ')}`;
-  });
-  t.strictSame(faults, []);
+  t.strictSame(faultsOf(files, { ...STRICT, ...RESOLUTIONS.node16, skipLibCheck: true }), []);
 });
 
 /** Whether it is declared in this package. */
