@@ -1,5 +1,4 @@
 // What the benchmarks' figures rest on, and one of them from end to end, for a moment.
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { throughputChart } from '../../bench/support/report/chart.ts';
@@ -83,38 +82,6 @@ t.test('lost, duplicated and invented values are found', async (t) => {
 });
 
 t.test('npm run bench works', async (t) => {
-  const directory = testDir(t);
-  const chart = path.join(directory, 'chart.svg');
-  const load = [
-    '--ops=push,top',
-    '--conc=1,64',
-    '--secs=0.2',
-    '--warm=0.1',
-    '--heat=0',
-    '--client-tls',
-    '--log-ahead=0',
-  ];
-  const args = [THROUGHPUT, ...load, `--data=${directory}`, `--chart=${chart}`, '--json'];
-  const { code, stdout, stderr } = await run(process.execPath, args);
-  t.equal(code, 0, stderr);
-  const points = stdout
-    .trim()
-    .split('\n')
-    .map((line) => JSON.parse(line) as Point);
-  t.strictSame(
-    points.map(({ op, concurrency, peer }) => [op, concurrency, peer]),
-    ['push', 'top'].flatMap((op) =>
-      [1, 64].flatMap((concurrency) => ['cordwood', 'TLS'].map((peer) => [op, concurrency, peer])),
-    ),
-  );
-  for (const { verified, faults, failed, p50_ms, p99_ms, ops_per_s, servers_cpu_us_per_op } of points) {
-    t.strictSame([failed, faults], [0, []]);
-    t.ok(verified > 0 && ops_per_s > 0 && p50_ms > 0 && p99_ms >= p50_ms && servers_cpu_us_per_op >= 0);
-  }
-  t.match(readFileSync(chart, 'utf8'), /^<svg /);
-});
-
-t.test('npm run bench works with other operations', async (t) => {
   const load = [
     '--ops=many,put,get,watch,lock,job,merged',
     '--conc=8',

@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { BENCHMARKS } from '../../bench/benchmarks.ts';
+import type { Point } from '../../bench/support/load/measure.ts';
 import { lackForZones } from '../../bench/zones/network.ts';
 import { root } from '../support/root.ts';
 import { run } from '../support/run-program.ts';
@@ -42,6 +43,38 @@ for (const name of Object.keys(BENCHMARKS))
     t.match(stdout, SHOWS[name] ?? /\S.*[ |] *[1-9][\d,.]*\b.*\n/);
     t.notMatch(stdout, /undefined/);
   });
+
+t.test('throughput with and without TLS, and its chart', async (t) => {
+  const directory = testDir(t);
+  const chart = path.join(directory, 'chart.svg');
+  const load = [
+    '--ops=push,top',
+    '--conc=1,64',
+    '--secs=0.2',
+    '--warm=0.1',
+    '--heat=0',
+    '--client-tls',
+    '--log-ahead=0',
+  ];
+  const args = ['throughput', ...load, `--data=${directory}`, `--chart=${chart}`, '--json'];
+  const { code, stdout, stderr } = await bench(...args);
+  t.equal(code, 0, stderr);
+  const points = stdout
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line) as Point);
+  t.strictSame(
+    points.map(({ op, concurrency, peer }) => [op, concurrency, peer]),
+    ['push', 'top'].flatMap((op) =>
+      [1, 64].flatMap((concurrency) => ['cordwood', 'TLS'].map((peer) => [op, concurrency, peer])),
+    ),
+  );
+  for (const { verified, faults, failed, p50_ms, p99_ms, ops_per_s, servers_cpu_us_per_op } of points) {
+    t.strictSame([failed, faults], [0, []]);
+    t.ok(verified > 0 && ops_per_s > 0 && p50_ms > 0 && p99_ms >= p50_ms && servers_cpu_us_per_op >= 0);
+  }
+  t.match(readFileSync(chart, 'utf8'), /^<svg /);
+});
 
 t.test('the list, and a name that is not in it', async (t) => {
   t.match((await bench('--help')).stdout, /^ {2}pauses requests +how long/m);
