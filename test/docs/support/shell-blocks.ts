@@ -62,16 +62,25 @@ export async function runDocument(t: Test, file: string): Promise<void> {
     .map(({ line, code }) => ({ line, commands: shellCommands(code).filter((one) => !ofCheckout(one)) }))
     .filter(({ commands }) => commands.length > 0);
   if (runnable.length === 0) return;
-  const standing = await LocalCluster.start(t);
+  const standing = await LocalCluster.start(t, nodesFor(runnable.flatMap(({ commands }) => commands)));
   for (const { line, commands } of runnable) {
     await t.test(`${file}, line ${line}`, async (t) => {
       if (!commands.some(runsNode)) await runBlock(t, commands, standing);
       else if (commands.every(runsNode)) await startNodes(t, commands);
       // What joins or leaves in this block must not be missed, or met, by the others.
-      else await runBlock(t, commands, await LocalCluster.start(t));
+      else await runBlock(t, commands, await LocalCluster.start(t, ALL_NODES));
     });
   }
   t.equal(await standing.interrupt(), 0, 'Ctrl-C stops the cluster in an orderly way');
+}
+
+const ALL_NODES = 5;
+
+/** Commands about the cluster itself get all its nodes. Commands about data get those up to the last that they name. */
+function nodesFor(commands: readonly ShellCommand[]): number {
+  const all = commands.map(({ text }) => text).join('\n');
+  if (/cordwood (local|members?|status|explain)\b|\/v1\/admin\//.test(all)) return ALL_NODES;
+  return Math.max(1, ...Array.from(all.matchAll(/\b([1-5])2380\b/g), ([, id]) => Number(id)));
 }
 
 /** Benchmarks, soak and the like: minutes of work for developers, with tests of their own. They are looked up only. */
@@ -87,17 +96,18 @@ class LocalCluster {
   readonly place: Workplace;
   readonly #process: Running;
 
-  private constructor(ports: DocumentedPorts, place: Workplace) {
+  private constructor(ports: DocumentedPorts, place: Workplace, nodes: number) {
     this.ports = ports;
     this.place = place;
-    this.#process = place.start(`cordwood local up --base-port ${ports.base}`);
+    const fewer = nodes < ALL_NODES ? ` --nodes ${nodes}` : '';
+    this.#process = place.start(`cordwood local up --base-port ${ports.base}${fewer}`);
   }
 
-  static async start(t: Test): Promise<LocalCluster> {
+  static async start(t: Test, nodes: number): Promise<LocalCluster> {
     const ports = await DocumentedPorts.ofLocalCluster();
     // On the standard ports the command needs no addresses.
-    const place = await Workplace.open(t, { CORDWOOD_ADDR: ports.addresses.join(',') });
-    const cluster = new LocalCluster(ports, place);
+    const place = await Workplace.open(t, { CORDWOOD_ADDR: ports.addresses.slice(0, nodes).join(',') });
+    const cluster = new LocalCluster(ports, place, nodes);
     t.teardown(() => cluster.interrupt());
     await heard(cluster.#process, /Ctrl-C stops all nodes/);
     return cluster;
