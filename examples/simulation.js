@@ -19,7 +19,7 @@ const bank = () =>
 
 const { seeds, simulatedMs, faults } = await simulate({
   machine: bank,
-  seeds: 20,
+  seeds: 5,
   expectedErrors: [...faultErrors, 'BAD_COMMAND'],
   step: ({ client, rng }) => {
     const any = () => Math.floor(rng.next() * 3);
@@ -31,5 +31,5 @@ const { seeds, simulatedMs, faults } = await simulate({
       300,
     ),
 });
-console.log(`${seeds} runs without a fault in the bank`); // 20 runs without a fault in the bank
-console.log(simulatedMs > 20_000, faults.get('power loss') > 0); // true true
+console.log(`${seeds} runs without a fault in the bank`); // 5 runs without a fault in the bank
+console.log(simulatedMs > 10_000, faults.get('power loss') > 0); // true true
