@@ -17,66 +17,6 @@ import { mistakes } from './mistakes.ts';
 const { atTerminal, clientOf, cordwood, deletions, kept, node, restore, undo, url } = await mistakes(t);
 const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
 
-await t.test('a clear comes back with all its pieces, once, and nothing newer is touched', async (t) => {
-  const orders = clientOf('clear').map('orders');
-  await Promise.all(numbers(5000).map((n) => orders.put(`a${n}`, n)));
-  await orders.delete('a0');
-  const writing = (async () => {
-    for (const n of numbers(30)) await orders.put(`z${n}`, n);
-  })();
-  await orders.clear();
-  await writing;
-  await Promise.all([orders.put('a1', 'newer'), orders.delete('a2')]);
-  const [entry] = await deletions('clear');
-  const before = await orders.count();
-  t.match(await undo(entry!, '--dry-run'), { outcome: 'dryRun', left: [/"a1"/, /"a2"/] });
-  t.match(await cordwood('undo', url, entry!), {
-    code: 2,
-    stdout: /brings back map orders/,
-    stderr: /--yes/,
-  });
-  t.equal(await orders.count(), before);
-  t.match(await undo(entry!), { outcome: /^undone$/, leftCount: 2 });
-  t.equal(await orders.count(), 5030 - 2);
-  t.strictSame(await Promise.all(numbers(4).map((n) => orders.get(`a${n}`))), [
-    undefined,
-    'newer',
-    undefined,
-    3,
-  ]);
-  await orders.delete('a3');
-  t.match(await undo(entry!), { outcome: 'undoneBefore' });
-  t.equal(await orders.get('a3'), undefined);
-  t.match(await restore(parseInt(entry!) - 1, 'clear', '--map', 'orders', '--as', 'old'), {
-    stderr: /warning: .*cordwood undo/,
-  });
-});
-
-await t.test('each discard brings back its own jobs, as failed ones', async (t) => {
-  const queue = clientOf('discard').queue('pay');
-  await queue.push('old', { key: 'k' });
-  await queue.pushMany(numbers(2100));
-  await Promise.all(
-    numbers(2101).map(async (n) => (await queue.take())!.fail(n % 2 ? 'odd' : 'even', { final: true })),
-  );
-  const id = await queue.push('single');
-  await queue.push('paid');
-  await queue.discard(id);
-  await queue.discard({ reason: 'odd' });
-  await queue.discard();
-  await (await queue.take())!.ack();
-  await queue.push('newer', { key: 'k' });
-  const [single, odd, rest] = await deletions('discard');
-  t.match(await undo(odd!), { items: [{ written: 1050 }] });
-  t.match(await undo(rest!), { items: [{ removed: 1051, written: 1050 }], left: [/key "k"/] });
-  await undo(single!);
-  t.match(await queue.status(), { failed: 2100, waiting: 2 });
-  const newer = (await queue.take())!;
-  t.strictSame([newer.value, (await queue.take())!.value], ['newer', 'single']);
-  await newer.ack();
-  t.match(await undo(rest!), { outcome: /^undone$/, items: [{ written: 1 }] }, 'the key is free now');
-});
-
 await t.test('deletions in one entry are told apart, and see the commands before them', async (t) => {
   const client = clientOf('drops');
   const queue = client.queue('mail');
@@ -262,27 +202,6 @@ for (const mistake of ['clear', 'drop'])
     t.strictSame([await users.count(), await users.get('eve')], [1, 1]);
   });
 
-await t.test('an undo that has not seen all pieces can be completed', async (t) => {
-  const client = clientOf('pieces');
-  const map = client.map('m');
-  await Promise.all(numbers(5000).map((n) => map.put(`a${n}`, n)));
-  const piece = async (after: unknown): Promise<unknown> => {
-    const { body, status } = await client.command(encoded(Maps.clear, { name: 'm', after }));
-    assert.equal(status, Status.ok);
-    return (decodeValue(body) as unknown[])[1];
-  };
-  let after = await piece(undefined);
-  const [entry] = await deletions('pieces');
-  cpSync(url, `${url}-stale`, { recursive: true });
-  t.match(await undo(entry!), { outcome: 'partly' });
-  while (after !== null) after = await piece(after);
-  t.match(await cordwood('undo', `${url}-stale`, entry!, '--yes', '--timeout', '2000'), {
-    stderr: /Nothing was changed.*--accept-stale/,
-  });
-  t.match(await undo(entry!), { outcome: /^undone$/ });
-  t.equal(await map.count(), 5000);
-});
-
 await t.test('a failure in the log proves no end, so its job comes back with a warning', async (t) => {
   const client = clientOf('failed');
   const queue = client.queue('pay');
@@ -374,4 +293,87 @@ await t.test('an entry that two histories of a line have is undone only once', a
   }
   t.match(await undo(entry!), { outcome: 'undoneBefore' });
   t.equal(await counter.get(), 5);
+});
+
+// Each command runs the whole history of the backup, so the tests with thousands of entries come last.
+
+await t.test('an undo that has not seen all pieces can be completed', async (t) => {
+  const client = clientOf('pieces');
+  const map = client.map('m');
+  await Promise.all(numbers(5000).map((n) => map.put(`a${n}`, n)));
+  const piece = async (after: unknown): Promise<unknown> => {
+    const { body, status } = await client.command(encoded(Maps.clear, { name: 'm', after }));
+    assert.equal(status, Status.ok);
+    return (decodeValue(body) as unknown[])[1];
+  };
+  let after = await piece(undefined);
+  const [entry] = await deletions('pieces');
+  cpSync(url, `${url}-stale`, { recursive: true });
+  t.match(await undo(entry!), { outcome: 'partly' });
+  while (after !== null) after = await piece(after);
+  t.match(await cordwood('undo', `${url}-stale`, entry!, '--yes', '--timeout', '2000'), {
+    stderr: /Nothing was changed.*--accept-stale/,
+  });
+  t.match(await undo(entry!), { outcome: /^undone$/ });
+  t.equal(await map.count(), 5000);
+});
+
+await t.test('a clear comes back with all its pieces, once, and nothing newer is touched', async (t) => {
+  const orders = clientOf('clear').map('orders');
+  await Promise.all(numbers(5000).map((n) => orders.put(`a${n}`, n)));
+  await orders.delete('a0');
+  const writing = (async () => {
+    for (const n of numbers(30)) await orders.put(`z${n}`, n);
+  })();
+  await orders.clear();
+  await writing;
+  await Promise.all([orders.put('a1', 'newer'), orders.delete('a2')]);
+  const [entry] = await deletions('clear');
+  const before = await orders.count();
+  t.match(await undo(entry!, '--dry-run'), { outcome: 'dryRun', left: [/"a1"/, /"a2"/] });
+  t.match(await cordwood('undo', url, entry!), {
+    code: 2,
+    stdout: /brings back map orders/,
+    stderr: /--yes/,
+  });
+  t.equal(await orders.count(), before);
+  t.match(await undo(entry!), { outcome: /^undone$/, leftCount: 2 });
+  t.equal(await orders.count(), 5030 - 2);
+  t.strictSame(await Promise.all(numbers(4).map((n) => orders.get(`a${n}`))), [
+    undefined,
+    'newer',
+    undefined,
+    3,
+  ]);
+  await orders.delete('a3');
+  t.match(await undo(entry!), { outcome: 'undoneBefore' });
+  t.equal(await orders.get('a3'), undefined);
+  t.match(await restore(parseInt(entry!) - 1, 'clear', '--map', 'orders', '--as', 'old'), {
+    stderr: /warning: .*cordwood undo/,
+  });
+});
+
+await t.test('each discard brings back its own jobs, as failed ones', async (t) => {
+  const queue = clientOf('discard').queue('pay');
+  await queue.push('old', { key: 'k' });
+  await queue.pushMany(numbers(2100));
+  await Promise.all(
+    numbers(2101).map(async (n) => (await queue.take())!.fail(n % 2 ? 'odd' : 'even', { final: true })),
+  );
+  const id = await queue.push('single');
+  await queue.push('paid');
+  await queue.discard(id);
+  await queue.discard({ reason: 'odd' });
+  await queue.discard();
+  await (await queue.take())!.ack();
+  await queue.push('newer', { key: 'k' });
+  const [single, odd, rest] = await deletions('discard');
+  t.match(await undo(odd!), { items: [{ written: 1050 }] });
+  t.match(await undo(rest!), { items: [{ removed: 1051, written: 1050 }], left: [/key "k"/] });
+  await undo(single!);
+  t.match(await queue.status(), { failed: 2100, waiting: 2 });
+  const newer = (await queue.take())!;
+  t.strictSame([newer.value, (await queue.take())!.value], ['newer', 'single']);
+  await newer.ack();
+  t.match(await undo(rest!), { outcome: /^undone$/, items: [{ written: 1 }] }, 'the key is free now');
 });

@@ -11,31 +11,6 @@ const optionsOf = (namespace: string, at = address) => ({
   connection: { addresses: [at], namespace } as never,
 });
 
-const REMOVALS: Record<string, (queue: Queue) => Promise<unknown>> = {
-  drain: (queue) => queue.drain(true),
-  clean: (queue) => queue.clean(0, 0, 'wait'),
-  obliterate: (queue) => queue.obliterate({ count: 300 }),
-};
-for (const [name, remove] of Object.entries(REMOVALS))
-  await t.test(`${name} is undone with all its pieces, in the old order`, async (t) => {
-    const queue = kept(new Queue('mail', optionsOf(name)));
-    const [first] = await queue.addBulk(Array.from({ length: 1100 }, (_, data) => ({ name: 'job', data })));
-    await first!.log('a line');
-    await queue.add('later', 0, { delay: 3_600_000 });
-    await queue.add('urgent', 0, { priority: 1 });
-    const look = (): Promise<unknown> =>
-      Promise.all([
-        queue.getRanges(['waiting', 'delayed', 'prioritized'], 0, -1),
-        queue.getJobLogs(first!.id!),
-        queue.isPaused(),
-      ]);
-    const before = await look();
-    await remove(queue);
-    t.equal(await queue.getWaitingCount(), 0);
-    await undo((await deletions(name))[0]!);
-    t.strictSame(await look(), before);
-  });
-
 await t.test('a restore leaves out the jobs that have completed and were removed', async (t) => {
   const queue = kept(new Queue('mail', optionsOf('part')));
   for (const name of ['done', 'drained']) await queue.add(name, 0, { removeOnComplete: true });
@@ -117,6 +92,32 @@ for (const way of ['undo', 'restore'])
       (await queue.getWaiting()).map(({ name }) => name),
       ['wanted'],
     );
+  });
+
+// Each command runs the whole history of the backup, so the tests with thousands of jobs come late.
+const REMOVALS: Record<string, (queue: Queue) => Promise<unknown>> = {
+  drain: (queue) => queue.drain(true),
+  clean: (queue) => queue.clean(0, 0, 'wait'),
+  obliterate: (queue) => queue.obliterate({ count: 300 }),
+};
+for (const [name, remove] of Object.entries(REMOVALS))
+  await t.test(`${name} is undone with all its pieces, in the old order`, async (t) => {
+    const queue = kept(new Queue('mail', optionsOf(name)));
+    const [first] = await queue.addBulk(Array.from({ length: 1100 }, (_, data) => ({ name: 'job', data })));
+    await first!.log('a line');
+    await queue.add('later', 0, { delay: 3_600_000 });
+    await queue.add('urgent', 0, { priority: 1 });
+    const look = (): Promise<unknown> =>
+      Promise.all([
+        queue.getRanges(['waiting', 'delayed', 'prioritized'], 0, -1),
+        queue.getJobLogs(first!.id!),
+        queue.isPaused(),
+      ]);
+    const before = await look();
+    await remove(queue);
+    t.equal(await queue.getWaitingCount(), 0);
+    await undo((await deletions(name))[0]!);
+    t.strictSame(await look(), before);
   });
 
 await t.test('resume ends the pauses of a restore, and no others', async (t) => {
