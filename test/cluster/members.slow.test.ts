@@ -2,22 +2,18 @@ import { rmSync } from 'node:fs';
 import t from 'tap';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { freePorts } from '../support/free-ports.ts';
+import { Load } from '../support/cluster/load.ts';
 import { TestNode } from '../support/cluster/test-node.ts';
-import { cordwood } from '../support/run-program.ts';
+import { cordwood, type Finished } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
 
 t.test('a fourth node joins under load, one is removed, and the joined one restarts', async (t) => {
   const cluster = await TestCluster.start(t);
   const addr = cluster.addresses.join(',');
   const client = await cluster.client();
-  let stop = false;
-  let pushed = 0;
-  const load = (async () => {
-    while (!stop) {
-      await client.push('load', pushed);
-      pushed++;
-    }
-  })();
+  const load = new Load((number) => client.push('load', number));
+  const underLoad = (...args: string[]): Promise<Finished> =>
+    load.rush(() => cordwood([...args, '--addr', addr]));
 
   const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
   const peers = cluster.nodes.map((node) => `http://127.0.0.1:${node.peerPort}`);
@@ -39,27 +35,26 @@ t.test('a fourth node joins under load, one is removed, and the joined one resta
 
   const dry = await cordwood(['member', 'add', '4', `127.0.0.1:${peerPort}`, '--dry-run', '--addr', addr]);
   t.match(dry, { code: 0, stdout: /1\. ask node 4.*nothing was changed/s });
-  const added = await cordwood(['member', 'add', '4', `127.0.0.1:${peerPort}`, '--addr', addr]);
+  const added = await underLoad('member', 'add', '4', `127.0.0.1:${peerPort}`);
   // Not "done": should the leader be lost before it answers, the next one is asked and has nothing left to do.
   t.match(added, { code: 0, stdout: /Voters: 1, 2, 3, 4$/m }, added.stderr);
   const again = await cordwood(['member', 'add', '4', `127.0.0.1:${peerPort}`, '--addr', addr]);
   t.match(again, { code: 0, stdout: /nothing to do/ });
 
-  const removed = await cordwood(['member', 'remove', '1', '--addr', addr]);
+  const removed = await underLoad('member', 'remove', '1');
   t.match(removed, { code: 0, stdout: /Voters: 2, 3, 4$/m }, removed.stderr);
   await until('node 1 to know', async () => typeof (await cluster.node(1).status())?.quarantine === 'string');
   await cluster.node(1).kill();
-  t.match(await cordwood(['transfer', '4', '--addr', addr]), { code: 0, stdout: 'node 4 leads\n' });
+  t.match(await underLoad('transfer', '4'), { code: 0, stdout: 'node 4 leads\n' });
 
   // With the command line it was started with, and without the node that line begins with.
-  await four.signal('SIGTERM');
+  await load.rush(() => four.signal('SIGTERM'));
   four.start();
   await until('node 4 to be back', async () => typeof (await four.status())?.leader === 'number');
-  await cluster.node(2).signal('SIGTERM');
+  await load.rush(() => cluster.node(2).signal('SIGTERM'));
   cluster.node(2).start();
   await until('node 2 to be back', async () => typeof (await cluster.node(2).status())?.leader === 'number');
-  stop = true;
-  await load;
+  const pushed = await load.stop();
   t.ok(pushed > 0);
   t.equal(await client.size('load'), pushed, 'every push once');
   const members = JSON.parse((await cordwood(['members', '--json', '--addr', four.address])).stdout) as {

@@ -6,6 +6,7 @@ import t, { type Test } from 'tap';
 import { Client } from '../../lib/built-in/client.ts';
 import type { MembersView } from '../../lib/node/status/status.ts';
 import { freePorts } from '../support/free-ports.ts';
+import { Load } from '../support/cluster/load.ts';
 import { TestNode } from '../support/cluster/test-node.ts';
 import { cordwood } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
@@ -37,28 +38,6 @@ async function autoNodes(t: Test, count: number, listed: number): Promise<TestNo
 
 const leaderOf = async (node: TestNode): Promise<number | null> => (await node.status())?.leader ?? null;
 
-/** Pushes numbers, one after the other, until `stop` is called; that resolves to how many were acknowledged. */
-function load(client: Client): { readonly acknowledged: number; stop(): Promise<number> } {
-  let isOn = true;
-  let acknowledged = 0;
-  const end = (async () => {
-    while (isOn) {
-      await client.push('load', acknowledged);
-      acknowledged++;
-    }
-  })();
-  return {
-    get acknowledged() {
-      return acknowledged;
-    },
-    stop: async () => {
-      isOn = false;
-      await end;
-      return acknowledged;
-    },
-  };
-}
-
 t.test('a node that lost its directory is replaced by one command, under load', async (t) => {
   const nodes = await autoNodes(t, 3, 3);
   const [one, two, three] = nodes as [TestNode, TestNode, TestNode];
@@ -71,10 +50,8 @@ t.test('a node that lost its directory is replaced by one command, under load', 
   const addr = addresses.join(',');
   const client = await Client.connect({ addresses, timeoutMs: 30_000 });
   t.teardown(() => client.close());
-  const pushes = load(client);
-  await until('writes', () => pushes.acknowledged > 100);
-
-  await three.kill();
+  const pushes = new Load((number) => client.push('load', number));
+  await pushes.rush(() => pushes.more(100).then(() => three.kill()));
   rmSync(three.dataDir, { recursive: true });
   three.start();
   await until('it has a new number', async () => (await three.status())?.id === 4);
@@ -89,16 +66,17 @@ t.test('a node that lost its directory is replaced by one command, under load', 
   t.match(stdout, /node 4 waits to be added: .*member replace 3 4/);
   const plan = await cordwood(['member', 'replace', '3', '--dry-run', '--addr', addr]);
   t.match(plan, { code: 0, stdout: /from 1, 2, 3 to 1, 2, 4.*remove node 3 for good.*nothing was changed/s });
-  const done = await cordwood(['member', 'replace', '3', '--addr', addr]);
+  const done = await pushes.rush(() => cordwood(['member', 'replace', '3', '--addr', addr]));
   t.match(done, { code: 0, stdout: /Voters: 1, 2, 4$/m }, done.stderr);
   const again = await cordwood(['member', 'replace', '3', '--addr', addr]);
   t.match(again, { code: 0, stdout: /nothing to do.*Voters: 1, 2, 4$/m }, again.stderr);
 
-  const before = pushes.acknowledged;
-  await until('more writes', () => pushes.acknowledged > before + 100);
-  // Now the new node is needed for a majority.
-  await two.kill();
-  await until('writes without node 2', () => pushes.acknowledged > before + 200);
+  await pushes.rush(async () => {
+    await pushes.more(30);
+    // Now the new node is needed for a majority.
+    await two.kill();
+    await pushes.more(100);
+  });
   const count = await pushes.stop();
   t.strictSame(
     await client.popMany('load', count + 1),

@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { nodeCertificates } from '../../bench/support/node-certificates.ts';
 import { newToken } from '../../lib/server/access/identities.ts';
-import { PROGRAM, type Finished, type Running, run, start } from '../support/run-program.ts';
-import { until } from '../support/until.ts';
+import { QUICK_PROGRAM, type Finished, type Running, run, start } from '../support/run-program.ts';
+import { pause, until } from '../support/until.ts';
 import { NetworkHosts } from '../support/network-hosts.ts';
 import type { Told } from './support/stranger-process.ts';
 import { testDir } from '../support/test-dir.ts';
@@ -45,7 +45,7 @@ const clients = IDS.map((id) => `${hosts.addressOf(id)}:12380`);
 const peers = IDS.map((id) => `${hosts.addressOf(id)}:12379`);
 
 const cordwoodOn = (id: number, ...args: string[]): Running =>
-  start(...hosts.on(id, process.execPath, [PROGRAM, ...args]));
+  start(...hosts.on(id, process.execPath, [QUICK_PROGRAM, ...args]));
 /** Runs a command of somebody who may use the cluster, on the machine of node 1. */
 const command = async (...args: string[]): Promise<Finished> => {
   const known = [
@@ -92,6 +92,7 @@ async function agreedTerm(): Promise<number | null> {
 }
 
 t.test('a machine that only has the addresses learns nothing and disturbs nothing', async (t) => {
+  await until('the nodes', () => nodes.every((node) => node.stderr().includes('node is up')));
   const term = await until('a leader', agreedTerm);
   t.match(await command('push', 'private-stack', 'private-value'), { code: 0 });
 
@@ -100,8 +101,10 @@ t.test('a machine that only has the addresses learns nothing and disturbs nothin
   );
   let [pushes, isOver] = [0, false];
   const work = (async () => {
-    for (; !isOver; pushes++)
+    for (; !isOver; pushes++) {
       t.match(await command('push', 'private-jobs', 'x'), { code: 0, stdout: `${pushes + 1}\n` });
+      await Promise.race([pause(1000), stranger.finished]);
+    }
   })();
   const { code, stdout, stderr } = await stranger.finished;
   isOver = true;

@@ -2,10 +2,11 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { Client } from '../../lib/index.ts';
-import { PROGRAM } from '../support/run-program.ts';
+import { QUICK_BUILD, QUICK_PROGRAM } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
 import { pause, until } from '../support/until.ts';
 import { fences, savedAs } from './support/fences.ts';
@@ -13,7 +14,7 @@ import { fences, savedAs } from './support/fences.ts';
 const cwd = testDir(t);
 const env = { ...process.env, BACKUP: `${cwd}/backup`, PORT: '0', CORDWOOD_ADDR: '' };
 const blocks = fences('docs/backup.md');
-const urlOf = (file: string): string => JSON.stringify(new URL(`../../lib/${file}`, import.meta.url).href);
+const urlOf = (file: string): string => JSON.stringify(pathToFileURL(`${QUICK_BUILD}/lib/${file}`).href);
 const app = `${blocks.find((block) => savedAs(block) === 'shop.mjs')!.code}
   const { Client } = await import('cordwood');
   console.log('at', server.address);
@@ -57,7 +58,7 @@ async function kill(): Promise<void> {
 t.teardown(kill);
 
 async function shell(code: string): Promise<string> {
-  const script = `cordwood() { "${process.execPath}" "${PROGRAM}" "$@"; }\n${code}`;
+  const script = `cordwood() { "${process.execPath}" "${QUICK_PROGRAM}" "$@"; }\n${code}`;
   return (await promisify(execFile)('sh', ['-ec', script], { cwd, env })).stdout;
 }
 const block = (words: string): string =>
@@ -120,7 +121,7 @@ await t.test('a clear and a discard are undone', async (t) => {
   await shipped();
   const closed = new AbortController();
   const buying = (async () => {
-    while (!closed.signal.aborted) await buy().then(() => pause(20));
+    while (!closed.signal.aborted) await buy().then(() => pause(300));
   })();
   await shell(block('map clear'));
   await shipped();

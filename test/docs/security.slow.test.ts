@@ -1,6 +1,7 @@
 // A running cluster is secured by docs/security.md alone: every command of the page, in its order, while clients push.
 import t from 'tap';
 import { Client } from '../../lib/client/index.ts';
+import { Load } from '../support/cluster/load.ts';
 import { until } from '../support/until.ts';
 import { fences, readDocument } from './support/fences.ts';
 import { SecuredCluster } from './support/secured-cluster.ts';
@@ -15,44 +16,18 @@ const TAKEN_UP = { auth: /--auth file has changed/, certs: /clients get the new 
 /** A machine with much else to do may need longer than the default for what is no failure. */
 const timeoutMs = 60_000;
 
-/** Pushes without a pause until it is stopped; any error ends the test. */
-class Load {
-  pushed = 0;
-  readonly #client: Client;
-  readonly #done: Promise<void>;
-  #isOver = false;
-
-  constructor(client: Client) {
-    this.#client = client;
-    this.#done = this.#run();
-    this.#done.catch(() => undefined);
-  }
-
-  async stop(): Promise<number> {
-    this.#isOver = true;
-    await this.#done;
-    await this.#client.close();
-    return this.pushed;
-  }
-
-  async #run(): Promise<void> {
-    while (!this.#isOver) {
-      await this.#client.push('load', this.pushed);
-      this.pushed++;
-      await new Promise((resolve) => setTimeout(resolve, 2));
-    }
-  }
-}
+const pushing = (client: Client): Load => new Load((number) => client.push('load', number));
 
 t.test('every command, in the order of the page, and no call fails', async (t) => {
   const cluster = await SecuredCluster.start(t);
   const firstTerm = Math.max(...cluster.termsOf(1));
   const { addresses, place } = cluster;
-  let load = new Load(await Client.connect({ addresses, timeoutMs }));
+  let client = await Client.connect({ addresses, timeoutMs });
+  let load = pushing(client);
   let [pushed, rounds] = [0, 0];
   for (const { code, language, line } of fences(PAGE, steps)) {
     if (language === '' && code.startsWith('--')) {
-      await cluster.restart(`${cluster.options} ${code}`);
+      await cluster.restart(`${cluster.options} ${code}`, load);
       rounds++;
     } else if (language === 'js') {
       // The application moves: its client with TLS and a token takes over from the plain one.
@@ -62,9 +37,11 @@ t.test('every command, in the order of the page, and no call fails', async (t) =
         tls: { ca: `${place.dir}/certs/ca/ca.crt` },
         tokenFile: `${place.dir}/app.token`,
       };
-      const next = new Load(await Client.connect(options));
-      pushed += await load.stop();
-      load = next;
+      const [plain, earlier] = [client, load];
+      client = await Client.connect(options);
+      load = pushing(client);
+      pushed += await earlier.stop();
+      await plain.close();
     } else if (language === 'sh') {
       const commands = shellCommands(code);
       for (const { text, status, prints } of commands) {
@@ -88,6 +65,7 @@ t.test('every command, in the order of the page, and no call fails', async (t) =
     } else t.fail(`line ${line}: this test does not know what a reader does with this block`);
   }
   pushed += await load.stop();
+  await client.close();
 
   t.match(
     await cluster.run('cordwood size load'),

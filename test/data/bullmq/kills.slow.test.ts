@@ -5,7 +5,7 @@ import t from 'tap';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { start } from '../../support/run-program.ts';
-import { until } from '../../support/until.ts';
+import { pause, until } from '../../support/until.ts';
 
 const DOOMED = fileURLToPath(new URL('support/doomed-worker.js', import.meta.url));
 setDefaultBackendFactory(createCordwoodBackend);
@@ -34,9 +34,12 @@ t.test('each job completes once, and none runs twice unless its worker has died'
   const options = { connection, concurrency: 20, stalledInterval: 300, lockDuration: 120_000 };
   const worker = new Worker('kills', async ({ id }) => runs.push(id!), options);
   let isAdding = true;
+  let isRestarting = false;
   const produce = async (_: unknown, producer: number): Promise<void> => {
     const child = { name: 'child', queueName: 'kills' };
     while (isAdding) {
+      // The full load is for the kills. It would only delay a start.
+      for (let i = 0; i < 20 && isRestarting; i++) await pause(50);
       if (added.length - runs.length > 500)
         await until('the worker', () => added.length - runs.length <= 500);
       if (producer > 0) added.push((await queue.add('job', {}, { delay: producer % 2 })).id!);
@@ -60,8 +63,10 @@ t.test('each job completes once, and none runs twice unless its worker has died'
     const leader = await cluster.leader();
     await leader.kill();
     await progress();
+    isRestarting = true;
     leader.start();
     await cluster.settled();
+    isRestarting = false;
   }
   isAdding = false;
   await producing;

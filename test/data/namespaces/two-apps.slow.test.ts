@@ -3,13 +3,16 @@ import t from 'tap';
 import type { Client } from '../../../lib/client/index.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
-import { until } from '../../support/until.ts';
+import { pause, until } from '../../support/until.ts';
 
 interface Shop {
   readonly ordered: readonly string[];
   /** Stops ordering, and resolves when all orders are shipped. */
   finish(): Promise<void>;
 }
+
+/** Shops sell as fast as they can only before a kill: that would merely delay the start of a node. */
+let isRush = false;
 
 /** It knows nothing of namespaces. Its orders have the same numbers and idempotency keys in each copy. */
 function openShop(client: Client, brand: string): Shop {
@@ -22,6 +25,7 @@ function openShop(client: Client, brand: string): Shop {
       const order = `${brand} ${next}`;
       await client.queue('orders').push(order, { idempotencyKey: `order ${next++}` });
       ordered.push(order);
+      for (let i = 0; i < 20 && !isRush; i++) await pause(50);
     }
   };
   const selling = Promise.all([sell(), sell()]);
@@ -61,15 +65,22 @@ t.test('each ships its own orders once, and none of the other', async (t) => {
   const operator = await cluster.client();
   const shops = clients.map((client, i) => openShop(client, brands[i]!));
 
-  for (let kills = 0; kills < 2; kills++) {
+  const sellMore = async (count: number): Promise<void> => {
     const before = shops.map(({ ordered }) => ordered.length);
-    await until('more orders', () => shops.every(({ ordered }, i) => ordered.length > before[i]! + 30));
+    await until('more orders', () => shops.every(({ ordered }, i) => ordered.length > before[i]! + count));
+  };
+  for (let kills = 0; kills < 2; kills++) {
+    await sellMore(2);
     const leader = await cluster.settled();
     // It starts again from a snapshot with both namespaces.
-    await operator.map('ballast').put('key', Buffer.alloc(600 << 10));
-    await operator.map('ballast').put('key', Buffer.alloc(600 << 10));
-    await until('a snapshot', async () => ((await leader.status())?.snapshotIndex ?? 0) > 0);
+    await until('a snapshot', async () => {
+      await operator.map('ballast').put('key', Buffer.alloc(600 << 10));
+      return ((await leader.status())?.snapshotIndex ?? 0) > 0;
+    });
+    isRush = true;
+    await sellMore(30);
     await leader.kill();
+    isRush = false;
     leader.start();
   }
   await Promise.all(shops.map((shop) => shop.finish()));

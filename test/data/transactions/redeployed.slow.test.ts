@@ -21,12 +21,23 @@ t.test('no apple is sold twice, and each order has exactly one mail', { timeout:
   const soldBy = (replica: Running): string[] =>
     [...replica.stdout().matchAll(/^sold (.+)\n/gm)].map(([, id]) => id!);
   const tell = (replica: Running, word: string): void => void replica.child.stdin!.write(`${word}\n`);
-  const allSell = async (): Promise<void> => {
+  const eachSells = async (): Promise<void> => {
     const before = replicas.map((replica) => soldBy(replica).length);
     await until(
       () => `every replica to sell: ${replicas.map((replica) => replica.stderr()).join('\n')}`,
-      () => replicas.every((replica, i) => soldBy(replica).length >= before[i]! + 3),
+      () => replicas.every((replica, i) => soldBy(replica).length > before[i]!),
     );
+  };
+  const sellMore = async (): Promise<void> => {
+    const goal = all.flatMap(soldBy).length + 15;
+    await until('more orders', () => all.flatMap(soldBy).length >= goal);
+  };
+  /** The full load is for the moments in which a replica ends. It would only delay the start of the next. */
+  const allSell = async (): Promise<void> => {
+    for (const replica of replicas) tell(replica, 'calm');
+    await eachSells();
+    for (const replica of replicas) tell(replica, 'rush');
+    await sellMore();
   };
   const leads = (replica: Running): boolean =>
     replica
@@ -42,6 +53,9 @@ t.test('no apple is sold twice, and each order has exactly one mail', { timeout:
     replicas[leader] = launch(releases[leader]!);
     await allSell();
     tell(replicas[updated]!, 'close');
+    await until('it to stop selling', () => replicas[updated]!.stdout().includes('stopped'));
+    await sellMore();
+    for (const replica of replicas) tell(replica, 'calm');
     t.match(await replicas[updated]!.finished, { code: 0 });
     replicas[updated] = launch((releases[updated] = 2));
   }

@@ -2,6 +2,7 @@ import { appendFileSync, chmodSync, existsSync, mkdirSync, readFileSync, writeFi
 import path from 'node:path';
 import type { Test } from 'tap';
 import type { Finished, Running } from '../../support/run-program.ts';
+import type { Load } from '../../support/cluster/load.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 import { Workplace } from './workplace.ts';
@@ -48,11 +49,11 @@ export class SecuredCluster {
   }
 
   /** Restarts one node after another with these options besides those that it has, the leader last. */
-  async restart(options: string): Promise<void> {
+  async restart(options: string, load: Load): Promise<void> {
     this.#options = options;
     const leader = await this.leader();
     for (const id of [...IDS.filter((id) => id !== leader), leader]) {
-      await this.#stop(id);
+      await load.rush(() => this.#stop(id));
       this.#boot(id);
       await this.isReady(id);
     }
@@ -67,6 +68,7 @@ export class SecuredCluster {
     await until(`node ${id} to be ready`, async () => {
       const node = this.#nodes.get(id)!;
       if (node.child.exitCode !== null) throw new Error(`node ${id} ended: ${node.stderr()}`);
+      if (!node.stderr().includes('node is up')) return null;
       const { stdout } = await this.place.shell(`curl -sS http://${this.addresses[id - 1]!}/readyz`);
       return stdout.startsWith('ready') || null;
     });

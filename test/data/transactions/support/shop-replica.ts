@@ -1,6 +1,8 @@
 // One replica of a shop, which sells until it is stopped, and prints the id of each order. The argument is
 // the release: the second one sells two apples at a time, and stores a price.
 import { randomUUID } from 'node:crypto';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, RaftNode } from '../../../../lib/index.ts';
 
 export interface Order {
@@ -14,6 +16,7 @@ const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir });
 const client = Client.local(node, { timeoutMs: 60_000 });
 node.onLeader(() => console.log(node.status().role === 'leader' ? 'leads' : 'follows'));
 let isOpen = true;
+let isRush = false;
 
 async function sell(): Promise<void> {
   while (isOpen) {
@@ -27,6 +30,7 @@ async function sell(): Promise<void> {
       return id;
     });
     console.log(`sold ${sold}`);
+    for (let i = 0; i < 20 && !isRush; i++) await sleep(50);
   }
 }
 
@@ -41,14 +45,16 @@ void client.queue<string>('mail').work(
 );
 
 async function report(): Promise<void> {
-  while ((await client.transaction((tx) => tx.queue('mail').size())) > 0);
+  while ((await client.transaction((tx) => tx.queue('mail').size())) > 0) await sleep(200);
   const orders: Record<string, unknown> = {};
   for await (const { key, value } of client.map('orders').list()) orders[key] = value;
   const sent = await client.stack('sent').popMany(100_000);
   console.log(JSON.stringify({ orders, sent, stock: await client.map('stock').get('apple') }));
 }
 
-const COMMANDS: Readonly<Record<string, () => Promise<void>>> = {
+const COMMANDS: Readonly<Record<string, () => unknown>> = {
+  rush: () => (isRush = true),
+  calm: () => (isRush = false),
   async stop() {
     isOpen = false;
     await selling;
@@ -61,4 +67,4 @@ const COMMANDS: Readonly<Record<string, () => Promise<void>>> = {
     process.exit(0);
   },
 };
-process.stdin.setEncoding('utf8').on('data', (line: string) => void COMMANDS[line.trim()]!());
+createInterface(process.stdin).on('line', (line) => void COMMANDS[line]!());
