@@ -12,6 +12,7 @@ const DELETED = [
   ...['lib/data/crdts', 'test/data/crdts'],
   // They check that a backup has every data type.
   ...['test/bin/files/point-in-time.slow.test.ts', 'test/node/backup/restored.slow.test.ts'],
+  ...['test/node/start/data-0.4.0.slow.test.ts', 'test/node/support/story-0.4.0.ts'],
   // They check what damage, drops, the vacuum and a token's rate do to these two.
   ...['test/sim/repair/known-damage.slow.test.ts', 'test/sim/repair/forecasts.slow.test.ts'],
   ...['test/sim/repair/retries.slow.test.ts', 'test/sim/support/lost-leaf.ts'],
