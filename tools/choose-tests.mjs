@@ -67,7 +67,7 @@ const isQuick = (file) => !KIND.test(file);
 export function chooseTests(root, [mode, ...names]) {
   const files = allTests(root);
   if (files.length === 0) throw new Error('the tests are not compiled yet: use npm test, which does that');
-  const chosen = chosenOf(root, files, mode, names);
+  const chosen = chosenOf(files, mode, names);
   const place = (file) => FIRST.findIndex((first) => isIn(file, first)) >>> 0;
   const isNamed = ![undefined, '--quick', '--all', '--rest', '--soaks'].includes(mode);
   const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen);
@@ -86,10 +86,6 @@ export function simulates(root, file) {
     file.startsWith('sim/') || (/\bSimCluster\b|\bsimulate\(|\/sim\//.test(code) && !USES_PROCESS.test(code))
   );
 }
-
-/** Whether a mode runs every seed, and not only the first few: see test/support/seed-count.ts. */
-export const runsAllSeeds = (mode) => mode === '--all' || mode === '--soaks';
-const hasMoreSeeds = (root, file) => codeOf(root, file).includes('seedCount(');
 
 /** Whether a compiled file, or one that it imports from the tests, starts other programs. */
 function startsPrograms(file, seen = new Set()) {
@@ -135,12 +131,12 @@ function grouped(root, files) {
   return groups;
 }
 
-function chosenOf(root, files, mode, names) {
+function chosenOf(files, mode, names) {
   if (mode === undefined) return files.filter(isQuick);
   if (mode === '--quick') return (names.length === 0 ? files : named(files, names)).filter(isQuick);
   if (mode === '--all') return files;
   if (mode === '--rest') return files.filter((file) => file.endsWith('.slow'));
-  if (mode === '--soaks') return files.filter((file) => file.endsWith('.soak') || hasMoreSeeds(root, file));
+  if (mode === '--soaks') return files.filter((file) => file.endsWith('.soak'));
   return named(files, mode === '--one' ? names : [mode, ...names]);
 }
 

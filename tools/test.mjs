@@ -9,7 +9,7 @@ import { spawn } from 'node:child_process';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
-import { chooseTests, isBundled, runsAllSeeds, simulates } from './choose-tests.mjs';
+import { chooseTests, isBundled, simulates } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
 import { COMPUTING_FLAGS } from './v8-flags.mjs';
 
@@ -43,7 +43,6 @@ env.AWS_EC2_METADATA_DISABLED = 'true';
 env.AWS_CONFIG_FILE = env.AWS_SHARED_CREDENTIALS_FILE = 'no-such-file';
 // No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
 delete env.NODE_EXTRA_CA_CERTS;
-if (runsAllSeeds(process.argv[2])) env.TEST_ALL_SEEDS = '1';
 
 /** See `QUICK_BUILD` in test/support/run-program.ts. Soaks measure nodes, so theirs are those of users. */
 const envFor = ([file]) => ({

@@ -1,13 +1,13 @@
+// These are in one file because a process needs five seconds until V8 has optimised the simulator.
 import t from 'tap';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';
-import { seedCount } from '../../support/seed-count.ts';
 import { runSeeds } from '../support/seeds.ts';
 
 const COUNT = 60;
 
-for (let first = 1; first <= seedCount(COUNT, 4 * COUNT); first += COUNT)
+for (const first of [1, 61, 121, 181])
   t.test(`random runs of clusters, from seed ${first}`, async (t) => {
     const happened = await runSeeds(t, 'cluster', first, COUNT);
     t.ok(happened.get('operations')! > COUNT * 40, `${happened.get('operations')} operations`);
@@ -19,19 +19,17 @@ for (let first = 1; first <= seedCount(COUNT, 4 * COUNT); first += COUNT)
   });
 
 t.test('logs acknowledge writes themselves, as in production', async (t) => {
-  const count = seedCount(20, COUNT);
-  const happened = await runSeeds(t, 'cluster', 1_000_000_000, count);
-  t.ok(happened.get('acks of logs')! > count * 20, `${happened.get('acks of logs')} acks of logs`);
+  const happened = await runSeeds(t, 'cluster', 1_000_000_000, COUNT);
+  t.ok(happened.get('acks of logs')! > COUNT * 20, `${happened.get('acks of logs')} acks of logs`);
 });
 
 t.test('leaders quiesce while faults continue', async (t) => {
-  const count = seedCount(20, COUNT);
-  const happened = await runSeeds(t, 'cluster', 2_000_000_000, count);
-  t.ok(happened.get('rests')! > count / 2, `${happened.get('rests')} rests`);
+  const happened = await runSeeds(t, 'cluster', 2_000_000_000, COUNT);
+  t.ok(happened.get('rests')! > 30, `${happened.get('rests')} rests`);
 });
 
 for (const [name, first, count] of [
-  ['operators change what a write needs', QUORUMS_FROM, seedCount(8, 16)],
+  ['operators change what a write needs', QUORUMS_FROM, 16],
   ['impatient operators repeat their changes', IMPATIENCE_FROM, 8],
 ] as const)
   t.test(name, async (t) => {

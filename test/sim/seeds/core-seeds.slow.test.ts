@@ -2,28 +2,24 @@ import t from 'tap';
 import { RaftCore } from '../../../lib/core/raft-core.ts';
 import { coreRepairChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';
-import { seedCount } from '../../support/seed-count.ts';
 import { runSeeds } from '../support/seeds.ts';
 
 t.test('random runs of cores', async (t) => {
-  const count = seedCount(250, 800);
-  const happened = await runSeeds(t, 'core', 1, count);
-  t.ok(happened.get('committed')! > count * 20, `${happened.get('committed')} entries committed`);
-  t.ok(happened.get('terms')! > count * 3, `in ${happened.get('terms')} terms`);
-  t.ok(happened.get('damages')! > count / 50, `${happened.get('damages')} damaged logs`);
-  t.ok(happened.get('leasesHeld')! > count, `${happened.get('leasesHeld')} looks at a lease that was held`);
+  const happened = await runSeeds(t, 'core', 1, 800);
+  t.ok(happened.get('committed')! > 800 * 20, `${happened.get('committed')} entries committed`);
+  t.ok(happened.get('terms')! > 800 * 3, `in ${happened.get('terms')} terms`);
+  t.ok(happened.get('damages')! > 800 / 50, `${happened.get('damages')} damaged logs`);
+  t.ok(happened.get('leasesHeld')! > 800, `${happened.get('leasesHeld')} looks at a lease that was held`);
 });
 
 t.test('logs acknowledge writes themselves, as in production', async (t) => {
-  const count = seedCount(150, 600);
-  const happened = await runSeeds(t, 'core', 1_000_000_000, count);
-  t.ok(happened.get('logAcks')! > count * 20, `${happened.get('logAcks')} acks of logs`);
+  const happened = await runSeeds(t, 'core', 1_000_000_000, 600);
+  t.ok(happened.get('logAcks')! > 600 * 20, `${happened.get('logAcks')} acks of logs`);
 });
 
 t.test('leaders quiesce while faults continue', async (t) => {
-  const count = seedCount(150, 600);
-  const happened = await runSeeds(t, 'core', 2_000_000_000, count);
-  t.ok(happened.get('rests')! > count, `${happened.get('rests')} heartbeats before a rest`);
+  const happened = await runSeeds(t, 'core', 2_000_000_000, 600);
+  t.ok(happened.get('rests')! > 600, `${happened.get('rests')} heartbeats before a rest`);
 });
 
 for (const [name, first, count] of [
