@@ -66,9 +66,10 @@ t.test('a learner whose memory is full stops nobody but itself', async (t) => {
   const cluster = await MemoryCluster.start(t, 3, options);
   const leader = await cluster.leader();
   await using client = Client.local(leader);
-  for (let i = 0; i < 10; i++) await client.push('big', Buffer.alloc(MIB));
+  await until('the leader to hear all voters', () => leader.explain().healthy);
   const learner = cluster.nodes.get((leader.id % 3) + 1)!;
   await client.admin.set({ voters: [1, 2, 3].filter((id) => id !== learner.id), learners: [learner.id] });
+  for (let i = 0; i < 10; i++) await client.push('big', Buffer.alloc(MIB));
   let hasReported = false;
   cluster.hearReports(leader.id, (_, { memoryFull }) => (hasReported ||= memoryFull === true));
   rams[learner.id - 1]!.live.buffers = 150 * MIB;
