@@ -126,6 +126,7 @@ t.test('rot costs nothing while a copy is left, and one value when none is', asy
   rmSync(node.dataDir, { recursive: true, force: true });
   await run('restore', file, '--id', '1', '--cluster', restored.peerAddress(node), '--data', node.dataDir);
   node.start();
+  await restored.leader();
   const other = await restored.client({ timeoutMs: 120_000 });
   t.strictSame(await unread(other), { [lost]: 'DATA_LOST' });
   await node.signal('SIGTERM');

@@ -26,7 +26,7 @@ export const bugs: readonly PairBug[] = [
     change: [
       ['data/bullmq/state/space-use', 'SUPPORTS.has(name)', 'false'],
       ['data/bullmq/state/space-use', 'REPLACES.has(name)', "REPLACES.has(name) && name !== 'setProgress'"],
-      [WORKER_CALLS, "name === 'take'", 'true'],
+      [WORKER_CALLS, "!isRetryable(error) || name === 'take'", 'true'],
     ],
     file: BULLMQ,
     workload: 'BullMQ: jobs that report progress',

@@ -7,7 +7,10 @@ export const queueBugs: readonly Bug[] = [
     seenIn: 'go-redis #697, Redis #949',
     file: 'data/queues/state/job-moves',
     change: [
-      ['if (lease === null || isToBlame(lease))', 'if (true) this.#remove(job, nowMs); else if (false)'],
+      [
+        'if (lease === null || isToBlame(lease) || this.#mustCount(job))',
+        'if (true) this.#remove(job, nowMs); else if (false)',
+      ],
     ],
     within: 30,
     foundBy: 2,
