@@ -43,9 +43,13 @@ t.test(
       codes.filter((code) => code.startsWith('MEMORY')),
       [],
     );
-    // By number: a page file may have a file of copies beside it.
+    // By number: a page file may have a file of copies beside it, and `owner` is none.
     const pages = (): number[] => [
-      ...new Set(readdirSync(`${node.dataDir}/pages`).map((name) => parseInt(name))),
+      ...new Set(
+        readdirSync(`${node.dataDir}/pages`)
+          .map((name) => parseInt(name))
+          .filter(Number.isInteger),
+      ),
     ];
     t.ok(pages().length > 10);
     if (existsSync('/proc/self/status')) {

@@ -14,6 +14,7 @@ export const bugs: readonly PairBug[] = [
         "role === 'worker' ? 5000 : FOREVER_MS",
       ],
       [WORKER_CALLS, '!isRetryable(error)', 'true'],
+      [WORKER_CALLS, 'isOfJob(first)', 'true'],
     ],
     file: BULLMQ,
     workload: 'BullMQ: jobs that report progress',
@@ -26,7 +27,8 @@ export const bugs: readonly PairBug[] = [
     change: [
       ['data/bullmq/state/space-use', 'SUPPORTS.has(name)', 'false'],
       ['data/bullmq/state/space-use', 'REPLACES.has(name)', "REPLACES.has(name) && name !== 'setProgress'"],
-      [WORKER_CALLS, "!isRetryable(error) || name === 'take'", 'true'],
+      [WORKER_CALLS, "name === 'take' || this.closing !== undefined", 'true'],
+      [WORKER_CALLS, 'isOfJob(first)', 'true'],
     ],
     file: BULLMQ,
     workload: 'BullMQ: jobs that report progress',
