@@ -3,7 +3,7 @@ import t from 'tap';
 import { Client, UnrecoverableError } from '../../../lib/client/index.ts';
 import { Definition } from '../../../lib/data/workflows/client/definition.ts';
 import { RunStore } from '../../../lib/data/workflows/client/run-store.ts';
-import { RollCall } from '../../../lib/data/workflows/worker/deployments.ts';
+import { RollCall } from '../../../lib/data/workflows/worker/deployment/deployments.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import type { StandardSchema } from '../../../lib/util/standard-schema.ts';
 import { until } from '../../support/until.ts';

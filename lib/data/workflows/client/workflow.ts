@@ -41,7 +41,7 @@ import type {
   WorkflowWorkOptions,
 } from '../types.ts';
 import type { Transact } from '../worker/context.ts';
-import { mismatchOf } from '../worker/verdict.ts';
+import { mismatchOf } from '../worker/deployment/verdict.ts';
 import { workOnRuns } from '../worker/work.ts';
 import { awaitReceipt } from './await-receipt.ts';
 import { checkStart, Definition, START_RULES } from './definition.ts';

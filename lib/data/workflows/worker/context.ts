@@ -4,7 +4,7 @@ import type { Definition } from '../client/definition.ts';
 import type { RunStore } from '../client/run-store.ts';
 import type { WorkflowWorkOptions } from '../types.ts';
 import type { FailureCount } from './failure-count.ts';
-import type { KnownNames } from './known-names.ts';
+import type { KnownNames } from './inference/known-names.ts';
 
 /** `client.transaction`, whose handle has data types that this folder does not know. */
 export type Transact = <Result>(

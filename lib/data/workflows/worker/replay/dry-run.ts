@@ -1,7 +1,7 @@
 import { MovableTimer } from '../../../../util/movable-timer.ts';
 import type { Definition } from '../../client/definition.ts';
 import type { StepRecord } from '../../layout.ts';
-import { type Ending, MAX_STALL_MS, stalled } from '../ending.ts';
+import { type Ending, MAX_STALL_MS, stalled } from './ending.ts';
 import { hasLost, type Step, type Turn } from '../steps/step.ts';
 import { type Course, hasEffect } from './course.ts';
 import { divergence } from './hold.ts';

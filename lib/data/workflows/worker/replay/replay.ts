@@ -3,7 +3,7 @@ import type { Definition } from '../../client/definition.ts';
 import { StepError } from '../../errors.ts';
 import { hasFailed, parsePlace, type StepKind, type StepRecord } from '../../layout.ts';
 import { MAX_JOURNAL_BYTES, MAX_RUN_STEPS } from '../../limits.ts';
-import { type Ending, tooLong } from '../ending.ts';
+import { type Ending, tooLong } from './ending.ts';
 import { AddedSteps } from '../steps/added-steps.ts';
 import { type Branch, Branches } from '../steps/branch.ts';
 import { type AwaitedEvents, ChangingNames } from '../steps/changing-names.ts';

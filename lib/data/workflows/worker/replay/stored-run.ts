@@ -2,7 +2,7 @@ import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { QueryOptions } from '../../../../client/options.ts';
 import type { Entry, Page, RunStore } from '../../client/run-store.ts';
 import { type Head, isKnownFormat, type Message, RunKeys, type StepRecord } from '../../layout.ts';
-import { missingPart } from '../missing-part.ts';
+import { missingPart } from './missing-part.ts';
 
 /** About what a mark takes in a list, besides its key. */
 const MARK_BYTES = 22;

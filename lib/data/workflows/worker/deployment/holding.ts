@@ -1,0 +1,73 @@
+import { CordwoodError } from '../../../../../protocol/errors.ts';
+import { cut, describeRun, failureOf } from '../../errors.ts';
+import type { Head } from '../../layout.ts';
+import type { RunHold } from '../../types.ts';
+import type { WorkerContext } from '../context.ts';
+import type { Hold } from '../replay/hold.ts';
+
+const MAX_REASON_LENGTH = 2000;
+/** The pause before a held step is tried for the second time. It doubles. */
+const FIRST_PAUSE_MS = 5000;
+const MAX_PAUSE_MS = 3_600_000;
+
+export function describeHold({ reason, step, error }: Hold): Omit<RunHold, 'sinceMs'> {
+  return {
+    reason: cut(reason, MAX_REASON_LENGTH),
+    step,
+    stack: error === undefined ? undefined : failureOf(error).stack,
+  };
+}
+
+/** Returns the head of a run that is held. What an earlier hold has forbidden stays forbidden when the reason changes. */
+export function withHold(
+  { store, definition }: WorkerContext,
+  head: Head,
+  hold: Hold,
+  isAsleep?: true,
+): Head {
+  const { held, tried } = head;
+  const { step, awaits } = hold;
+  const atMs = store.wallNow();
+  const count = tried !== undefined && tried.step === step ? tried.count + 1 : 1;
+  return {
+    ...head,
+    tried: awaits === undefined ? tried : { step, code: definition.hash, atMs, count },
+    held: {
+      ...describeHold(hold),
+      sinceMs: held?.sinceMs ?? atMs,
+      retryFrom: hold.retryFrom,
+      awaits: held?.awaits === 'a higher version' ? held.awaits : awaits,
+      beforeError: held?.beforeError ?? hold.beforeError,
+      isDivergence: hold.missed && true,
+      isAsleep,
+    },
+  };
+}
+
+/** Whether this worker must not repeat the attempt that has led to a hold, or not yet. */
+export function mustWait(
+  { definition, startedMs, store }: WorkerContext,
+  { held, tried, version = 0 }: Head,
+): boolean {
+  if (held?.awaits === undefined) return false;
+  if (held.awaits === 'a higher version') return definition.version <= version;
+  const { code, atMs, count } = tried!;
+  if (count > 1 && store.wallNow() < atMs + Math.min(FIRST_PAUSE_MS * 2 ** (count - 2), MAX_PAUSE_MS))
+    return true;
+  return code === definition.hash && (held.awaits === 'other code' || startedMs <= atMs);
+}
+
+/** Tells `onError` of a hold, unless `head` had it already. */
+export function reportHold(
+  { store, onError }: WorkerContext,
+  id: string,
+  { held }: Head,
+  { reason, step, error }: Hold,
+): void {
+  if (held?.reason === cut(reason, MAX_REASON_LENGTH)) return;
+  const message = `${describeRun(store.workflow, id)} is held: ${reason}`;
+  onError(
+    new CordwoodError('RUN_HELD', message, { cause: error }),
+    step === undefined ? { id } : { id, step },
+  );
+}

@@ -1,0 +1,174 @@
+import { badArgument } from '../../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
+import { failureOf, StepError } from '../../errors.ts';
+import { parsePlace, type StepRecord } from '../../layout.ts';
+import { checkName, checkSize, MAX_VALUE_BYTES } from '../../limits.ts';
+import type { WorkerContext } from '../context.ts';
+import { divergence } from '../replay/hold.ts';
+import type { Replay } from '../replay/replay.ts';
+import { Branch, Past } from '../steps/branch.ts';
+import type { Step } from '../steps/step.ts';
+
+const MAX_BRANCHES = 100;
+
+type Outcome = { readonly value: unknown } | { readonly error: unknown };
+
+/**
+ * One call of `run.race`. The first branch to end is stored as the winner before the code hears of it, so no deployment
+ * can make another one win. A replay takes the losers as far as they had come: they may have noted what is to be undone.
+ */
+export class Race {
+  readonly #replay: Replay;
+  readonly #name: string;
+  readonly #branches: ReadonlyMap<string, () => unknown>;
+  readonly #onError: WorkerContext['onError'];
+  /** Set in a replay. */
+  #onHandOver: (() => void) | undefined;
+  /** Undefined if the code no longer has the winning branch. */
+  #outcome: Outcome | undefined;
+
+  constructor(replay: Replay, name: string, branches: unknown, onError: WorkerContext['onError']) {
+    this.#replay = replay;
+    this.#name = name;
+    this.#branches = checkBranches(branches);
+    this.#onError = onError;
+  }
+
+  resume(step: Step): void {
+    if (step.record !== undefined) this.#repeat(step, step.record);
+    else if (step.branch?.past === undefined) this.#begin(step);
+    // It was undecided when the branch around it lost.
+    else for (const code of this.#branches.values()) void settled(code);
+  }
+
+  outcomeOf({ winner: name, value, error }: StepRecord): unknown {
+    this.#onHandOver?.();
+    const outcome = this.#outcome ?? (error ? { error: new StepError(this.#name, error) } : { value });
+    if ('error' in outcome) throw outcome.error;
+    return { name, value: outcome.value };
+  }
+
+  #begin(step: Step): void {
+    const replay = this.#replay;
+    const { branches, journal } = replay;
+    const startedMs = journal.nowMs;
+    const all = [...this.#branches].map(
+      ([name, code]) => [name, code, new Branch(branches, branches.current)] as const,
+    );
+    const decide = (winner: string, branch: Branch, outcome: Outcome): void => {
+      if (branch.defeat !== undefined || !replay.isUndisturbed) return;
+      this.#outcome = outcome;
+      const losers = all.map((one) => one[2]).filter((other) => other !== branch);
+      const lost = losers.flatMap(({ places }) => places);
+      try {
+        checkSize('the list of the steps that have lost a race', encodeValue(lost), MAX_VALUE_BYTES);
+      } catch (error) {
+        replay.fail(error);
+        return;
+      }
+      step.record = {
+        state: 'waiting',
+        startedMs,
+        after: step.after,
+        stamp: step.stamp,
+        renamed: step.renamed,
+      };
+      const fields = { state: 'done', winner, lost, ...storable(outcome) } as const;
+      replay.finish(step, fields, undefined, replay.reserveFirst(step));
+      for (const loser of losers) replay.stopBranch(loser, step.saving!);
+    };
+    // A cancelled run stays where it was.
+    const isStopped = replay.undoing?.hasBegun === false;
+    for (const [winner, code, branch] of all)
+      void branches
+        .enter(branch, () => settled(code))
+        .then((outcome) => {
+          if (branch.defeat !== undefined || isStopped) return;
+          // A bug must not win, since no fix would change the winner.
+          const hold =
+            'error' in outcome && !(outcome.error instanceof StepError)
+              ? replay.holdFor(outcome.error)
+              : undefined;
+          if (hold !== undefined) replay.end(hold);
+          else replay.admit(step, { kind: 'race', resume: () => decide(winner, branch, outcome) });
+        });
+  }
+
+  #repeat(step: Step, record: StepRecord): void {
+    const replay = this.#replay;
+    const { branches } = replay;
+    const outer = branches.current;
+    const past = new Past(record, outer?.past);
+    const losers = new Branch(branches, outer, past);
+    this.#onHandOver = () => this.#stopLosers(step, losers);
+    replay.reserveForLosers(step, record.lost ?? []);
+    for (const [name, code] of this.#branches)
+      if (name !== record.winner) void branches.enter(losers, () => settled(code));
+      else
+        void settled(code).then((outcome) => {
+          this.#outcome = outcome;
+          replay.handOverStored(step);
+        });
+    if (!this.#branches.has(record.winner!)) replay.handOverStored(step);
+  }
+
+  /** After a deployment, a loser may throw, return earlier, or stop at a new step, since nothing of it may run any more. */
+  #stopLosers(step: Step, losers: Branch): void {
+    const replay = this.#replay;
+    const past = losers.past!;
+    const { id, records } = replay.journal;
+    losers.lose(Promise.resolve());
+    if (step.record!.isReported === true) return;
+    const all = past.unasked.filter(
+      (place) => past.hasGot(records.get(place)) && records.get(place)!.isWaived !== true,
+    );
+    const [missed] = all;
+    if (missed === undefined) return;
+    if (replay.definition.isStrict) {
+      replay.end(divergence(`leaves the race ${JSON.stringify(this.#name)}`, all));
+      return;
+    }
+    const shown = JSON.stringify;
+    const stops =
+      past.unknownStep === undefined ? '' : `stops at the new step ${shown(past.unknownStep)}, and `;
+    const message =
+      `a branch that has lost the race ${shown(this.#name)} ${stops}no longer gets the result of ` +
+      `${shown(parsePlace(missed).name)}. If code after the race depends on how far it has come, as to undo its work, check this run`;
+    this.#onError(badArgument(new TypeError(message)), { id, step: this.#name });
+    replay.save(step, { ...step.record!, isReported: true });
+  }
+}
+
+async function settled(code: () => unknown): Promise<Outcome> {
+  try {
+    return { value: await code() };
+  } catch (error) {
+    return { error };
+  }
+}
+
+/** Only the timeline needs this, and code from which the branch has been removed. So any value may win. */
+function storable(outcome: Outcome): Pick<StepRecord, 'value' | 'error'> {
+  if ('error' in outcome) return { error: failureOf(outcome.error) };
+  try {
+    checkSize('the value of the branch that has won', encodeValue(outcome), MAX_VALUE_BYTES);
+    return outcome;
+  } catch (error) {
+    return { error: failureOf(error) };
+  }
+}
+
+/** A promise has begun its steps already, and would do so again in each replay. */
+function checkBranches(given: unknown): Map<string, () => unknown> {
+  const entries = typeof given === 'object' && !Array.isArray(given) ? Object.entries(given ?? {}) : [];
+  const areFunctions = entries.every(([, code]) => typeof code === 'function');
+  if (entries.length === 0 || entries.length > MAX_BRANCHES || !areFunctions)
+    throw badArgument(
+      new TypeError(
+        `race takes a name, and an object with 1 to ${MAX_BRANCHES} functions, such as ` +
+          "{ paid: () => run.waitFor('paid'), late: () => run.sleep('deadline', 60_000) }",
+      ),
+    );
+  for (const [name] of entries) checkName('the name of a branch', name);
+  return new Map(entries as [string, () => unknown][]);
+}

@@ -1,0 +1,132 @@
+import { encodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
+import { activeTraceparent } from '../../../../util/open-telemetry.ts';
+import { cancelChildren, clearInPieces } from '../../client/run-changes.ts';
+import {
+  CANCEL_PLACE,
+  hasFailed,
+  type Head,
+  lowestVersionOf,
+  lowestVersionWith,
+  namesOf,
+  parsePlace,
+  type StepRecord,
+} from '../../layout.ts';
+import { collectDoneChildren, retryChild, unheardFailures } from '../execution/children.ts';
+import type { WorkerContext } from '../context.ts';
+import { Journal } from '../execution/journal.ts';
+import type { Hold } from '../replay/hold.ts';
+import { nextPlace } from '../steps/empty-waits.ts';
+import { verdictOn } from '../deployment/verdict.ts';
+
+const RESET_AT_ONCE = 500;
+
+/** Makes the next of the changes that must come before the code runs. After one, the journal must be loaded again. */
+export async function prepare(
+  context: WorkerContext,
+  journal: Journal,
+  head: Head,
+): Promise<'ready' | 'changed' | Hold> {
+  const { definition, store } = context;
+  const change = async (fields: Partial<Head>): Promise<'changed'> => {
+    await journal.changeHead((edit) => edit.replaceHead(head, { ...head, ...fields }));
+    return 'changed';
+  };
+  const { id, job, keys, records } = journal;
+  const { round = 0 } = head;
+  const earlier =
+    round === 0 ? undefined : [...records.keys()].find((place) => !place.startsWith(`${round}/`));
+  if (earlier !== undefined) {
+    const prefix = `${keys.steps}${parsePlace(earlier).round}/`;
+    for (const each of [keys.markOf(prefix), prefix])
+      await journal.insist(() => clearInPieces(store, id, each, (edit) => edit.requireJob(job)));
+    return 'changed';
+  }
+  const isGuarded = definition.isStrict || (head.version ?? 0) > definition.version;
+  if (head.retryFrom !== undefined || head.retrySteps !== undefined) {
+    if (isGuarded) await waive(journal, followersOf(journal, head.retrySteps));
+    await resetFailed(journal, head);
+    return change({ retryFrom: undefined, retrySteps: undefined, checksCourse: undefined });
+  }
+  if (head.isCancelling === true && head.undoFrom === undefined) {
+    await journal.insist(() => cancelChildren(store, id, head));
+    await journal.commit((edit) => edit.deletePart(keys.inbox + CANCEL_PLACE));
+    return change({ undoFrom: 1 + (await collectDoneChildren(journal)) });
+  }
+  const findHold = async (): Promise<Hold | undefined> =>
+    (await journal.insist(() => verdictOn(context, id)))?.hold;
+  if (head.isResumed === true) {
+    // During a rollout, this worker may lack other steps than the operator has seen.
+    const found = head.resumedAt === undefined ? undefined : await findHold();
+    if (found?.step === head.resumedAt) await waive(journal, found?.missed ?? []);
+    return change({ isResumed: undefined, resumedAt: undefined });
+  }
+  const highest = Math.max(head.version ?? 0, definition.version);
+  // Not the first version: after a rollback, the older code takes its own course with the run.
+  const lowest = lowestVersionWith(head, journal.steps, definition.version);
+  const hasVersions = highest === (head.version ?? 0) && lowest === lowestVersionOf(head);
+  // Code that does not fit must leave the versions alone: the right code would branch on them when it comes back.
+  const hold =
+    head.held !== undefined || (isGuarded && !hasVersions && journal.steps > 0)
+      ? await findHold()
+      : undefined;
+  if (hold !== undefined && (!journal.isResumed || hold.missed !== undefined || 'error' in hold)) return hold;
+  // A run that was started without a span would otherwise join the trace of whoever wakes it.
+  const traceparent = head.traceparent ?? activeTraceparent();
+  const canUndo = definition.undoesOnCancel || head.canUndo;
+  if (hasVersions && traceparent === head.traceparent && canUndo === head.canUndo && head.held === undefined)
+    return 'ready';
+  const lowestVersion = lowest === highest ? undefined : lowest;
+  return change({ traceparent, canUndo, held: undefined, version: highest || undefined, lowestVersion });
+}
+
+function isNamed(names: readonly string[], place: string, record: StepRecord): boolean {
+  return namesOf(place, record).some((name) => names.includes(name));
+}
+
+/** Returns the places of the steps that began after one of these had failed. Once it succeeds, the code may not come to them. */
+function followersOf({ records }: Journal, names: readonly string[] = []): string[] {
+  const first = [...records]
+    .filter(([place, record]) => hasFailed(record) && isNamed(names, place, record))
+    .reduce((lowest, [, { order }]) => Math.min(lowest, order!), Infinity);
+  return [...records].filter(([, { after = 0 }]) => after >= first).map(([place]) => place);
+}
+
+/** Their results stay, for code that comes to these steps after all. */
+async function waive(journal: Journal, places: readonly string[]): Promise<void> {
+  const put = (place: string): Promise<void> =>
+    journal.put(
+      journal.keys.steps + place,
+      encodeValue({ ...journal.records.get(place)!, isWaived: true } satisfies StepRecord),
+    );
+  for (let at = 0; at < places.length; at += RESET_AT_ONCE)
+    await Promise.all(places.slice(at, at + RESET_AT_ONCE).map(put));
+}
+
+async function resetFailed(journal: Journal, { retryFrom = Infinity, retrySteps = [] }: Head): Promise<void> {
+  // The losers of a race begin nothing again, and a replay must give them the failures that they had got.
+  const lost = new Set([...journal.records.values()].flatMap((record) => record.lost ?? []));
+  // A wait that began again at an earlier place would miss the event that the later one has got.
+  const isFollowed = (place: string): boolean => journal.records.has(nextPlace(place));
+  const isReset = ([place, record]: [string, StepRecord]): boolean =>
+    hasFailed(record) &&
+    !lost.has(place) &&
+    ((record.order! >= retryFrom && !isFollowed(place)) || isNamed(retrySteps, place, record));
+  // The code may have answered a failure that stays by undoing the work of the children that it had begun before.
+  const lastKept = [...journal.records]
+    .filter((entry) => hasFailed(entry[1]) && !isReset(entry))
+    .reduce((last, [, { order }]) => Math.max(last, order!), 0);
+  const all = [
+    ...[...journal.records].filter(isReset),
+    ...unheardFailures(journal).filter(([place, { after = 0 }]) => !lost.has(place) && after >= lastKept),
+  ];
+  for (let at = 0; at < all.length; at += RESET_AT_ONCE)
+    await Promise.all(
+      all
+        .slice(at, at + RESET_AT_ONCE)
+        .map(([place, record]) =>
+          record.child === undefined
+            ? journal.commit((edit) => edit.deletePart(journal.keys.steps + place))
+            : retryChild(journal, place, record),
+        ),
+    );
+}

@@ -1,0 +1,51 @@
+import { CordwoodError } from '../../../../../protocol/errors.ts';
+import { openChildren } from '../../client/run-changes.ts';
+import { isChildOf, RunEdit } from '../../client/run-edit.ts';
+import type { RunStore } from '../../client/run-store.ts';
+import { describeRun } from '../../errors.ts';
+import { awaitsChild, LOST_NONCE, RunKeys, type StepRecord } from '../../layout.ts';
+
+/* A child tells its parent of its end only once. A parent that is restored to an earlier time would wait for that forever. */
+
+/** Gives a run the ends of the children that it waits for. Resolves to an error if one of them is gone, or has lost data. */
+export async function rejoinChildren(store: RunStore, id: string): Promise<CordwoodError | undefined> {
+  const { head } = await store.head(id, new RunKeys(id));
+  if (head === undefined) return undefined;
+  let missing: StepRecord['child'];
+  for await (const children of openChildren(store, id, head)) {
+    const gone = await Promise.all(children.map(({ parent }) => rejoin(store, id, parent.place)));
+    missing ??= gone.find((child) => child !== undefined);
+  }
+  // Starting it again would repeat finished steps, and its own restore may be under way.
+  return (
+    missing &&
+    new CordwoodError(
+      'DATA_LOST',
+      `it waits for its child, ${describeRun(missing.workflow, missing.id)}, which has lost data or was not restored with it. ` +
+        'If that is listed, do what its error says. Otherwise restore its workflow, or cancel this run',
+    )
+  );
+}
+
+/** Resolves to the child at this place if that will never answer. */
+function rejoin(store: RunStore, id: string, place: string): Promise<StepRecord['child']> {
+  return store.commit(async (attempt) => {
+    const edit = new RunEdit(attempt, store.workflow, id);
+    const [head, record, message] = await Promise.all([
+      edit.readHead(),
+      edit.map.get(edit.keys.steps + place) as Promise<StepRecord | undefined>,
+      edit.map.get(`${edit.keys.inbox}child/${place}`),
+    ]);
+    if (head?.state !== 'running' && head?.state !== 'failed') return undefined;
+    if (record === undefined || !awaitsChild(record) || message !== undefined) return undefined;
+    const child = new RunEdit(attempt, record.child!.workflow, record.child!.id);
+    const parent = { workflow: store.workflow, id, nonce: head.nonce, place };
+    let own = await child.readAnyHead();
+    // The head that stands in for a lost one learns here whom to tell of a cancellation.
+    if (own?.nonce === LOST_NONCE && own.parent === undefined && own.isRemoved !== true)
+      child.map.put(child.keys.head, (own = { ...own, parent }));
+    if (!isChildOf(own, parent) || (own!.isLost === true && own!.state !== 'cancelled')) return record.child;
+    if (own!.state !== 'running') await child.tellParent(own!);
+    return undefined;
+  });
+}
