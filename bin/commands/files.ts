@@ -1,7 +1,7 @@
 import type { Command, Option } from 'commander';
 import { PART_OPTIONS } from '../../lib/built-in/copy-imports.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
-import type { RestoreIntoOptions } from '../../lib/restore/restore-into.ts';
+import type { RestoreIntoOptions } from '../../lib/restore/selective/restore-into.ts';
 import {
   type ClusterOptions,
   clusterOptions,
@@ -10,10 +10,10 @@ import {
 import { integer, time } from '../../lib/command-line/numbers.ts';
 import type { BackupCommandOptions } from '../files/backup.ts';
 import type { InspectOptions } from '../files/inspect.ts';
-import type { RecoverOptions } from '../../lib/restore/recover.ts';
+import type { RecoverOptions } from '../../lib/restore/recover/recover.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
-import type { RestoreOptions } from '../../lib/restore/restore.ts';
-import type { UndoOptions } from '../../lib/restore/undo.ts';
+import type { RestoreOptions } from '../../lib/restore/cluster/restore.ts';
+import type { UndoOptions } from '../../lib/restore/undo/undo.ts';
 
 /** Adds the commands for backups, and for the data of stopped nodes. They need much of a node, so they load it late. */
 export function register(program: Command): void {
@@ -68,7 +68,7 @@ function registerUndo(program: Command): void {
     .option('--machine <file>', MACHINE_HELP);
   clusterOptions(sourceOptions(command), 30_000).action(
     async (url: string, entry: string, options: UndoOptions) => {
-      const { undo } = await import('../../lib/restore/undo.ts');
+      const { undo } = await import('../../lib/restore/undo/undo.ts');
       process.exitCode = await undo(url, entry, options);
     },
   );
@@ -83,7 +83,7 @@ function registerResume(program: Command): void {
     )
     .option('--namespace <name>', 'resume only those of this namespace');
   clusterOptions(command, 30_000).action(async (options: ClusterOptions) => {
-    const { resume } = await import('../../lib/restore/resume.ts');
+    const { resume } = await import('../../lib/restore/copy/resume.ts');
     await resume(options);
   });
 }
@@ -163,11 +163,13 @@ function registerRestore(program: Command): void {
         : 'a part of the data: add --namespace, --map or --queue';
       throw new UsageError(`${stray.long} is for ${use}`);
     }
-    const { refuseDirectory } = await import('../../lib/restore/backup-source.ts');
+    const { refuseDirectory } = await import('../../lib/restore/source/backup-source.ts');
     refuseDirectory(source);
     process.exitCode = await (isPart
-      ? import('../../lib/restore/restore-into.ts').then(({ restoreInto }) => restoreInto(source, options))
-      : import('../../lib/restore/restore.ts').then(({ restore }) => restore(source, options)));
+      ? import('../../lib/restore/selective/restore-into.ts').then(({ restoreInto }) =>
+          restoreInto(source, options),
+        )
+      : import('../../lib/restore/cluster/restore.ts').then(({ restore }) => restore(source, options)));
   });
 }
 
@@ -234,7 +236,7 @@ function registerRecover(program: Command): void {
     )
     .option('--force', 'proceed even if the directories are a majority, which could keep running as it is')
     .action(async (directories: string[], options: RecoverOptions) => {
-      const { recover } = await import('../../lib/restore/recover.ts');
+      const { recover } = await import('../../lib/restore/recover/recover.ts');
       process.exitCode = await recover(directories, options);
     });
 }

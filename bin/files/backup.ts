@@ -13,9 +13,9 @@ import { toStderr } from '../../lib/command-line/numbers.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { renameWhenUnshared } from '../../lib/log/disk/sharing.ts';
 import { removeOnSignal } from '../../lib/command-line/stop-signals.ts';
-import { describeGaps } from '../../lib/restore/backup-gaps.ts';
-import { ProgressDisk, StepProgress } from '../../lib/restore/progress-disk.ts';
-import { type CheckedBackup, openBackup } from '../../lib/restore/open-backup.ts';
+import { describeGaps } from '../../lib/restore/source/backup-gaps.ts';
+import { ProgressDisk, StepProgress } from '../../lib/restore/source/progress-disk.ts';
+import { type CheckedBackup, openBackup } from '../../lib/restore/source/open-backup.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
   readonly force?: boolean;

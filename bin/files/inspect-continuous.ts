@@ -18,12 +18,15 @@ import { SERVER_MACHINE } from '../../lib/machine/holdings.ts';
 import { counted, oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
-import { openRepository, type SourceOptions } from '../../lib/restore/backup-source.ts';
-import { type DestructiveCommand, DestructiveCommands } from '../../lib/restore/destructive-commands.ts';
-import { StepProgress } from '../../lib/restore/progress-disk.ts';
+import { openRepository, type SourceOptions } from '../../lib/restore/source/backup-source.ts';
+import {
+  type DestructiveCommand,
+  DestructiveCommands,
+} from '../../lib/restore/replay/destructive-commands.ts';
+import { StepProgress } from '../../lib/restore/source/progress-disk.ts';
 import { DAY_MS } from '../../lib/backup/backup-settings.ts';
 import { wallTimeOf } from '../../lib/backup/wall-times.ts';
-import { parseTime } from '../../lib/restore/parse-time.ts';
+import { parseTime } from '../../lib/restore/source/parse-time.ts';
 
 export interface InspectContinuousOptions extends SourceOptions {
   readonly verify?: boolean;

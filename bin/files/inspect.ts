@@ -15,11 +15,11 @@ import { pageBytesOf } from '../../lib/log/pages/named-pages.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
-import { isContinuous, refuseContinuousOptions } from '../../lib/restore/backup-source.ts';
+import { isContinuous, refuseContinuousOptions } from '../../lib/restore/source/backup-source.ts';
 import type { InspectContinuousOptions } from './inspect-continuous.ts';
-import { nameEntries } from '../../lib/restore/lost-entries.ts';
-import { lostPagesOf } from '../../lib/restore/lost-pages.ts';
-import { inspectedBytes, ProgressDisk } from '../../lib/restore/progress-disk.ts';
+import { nameEntries } from '../../lib/restore/recover/lost-entries.ts';
+import { lostPagesOf } from '../../lib/restore/recover/lost-pages.ts';
+import { inspectedBytes, ProgressDisk } from '../../lib/restore/source/progress-disk.ts';
 
 export interface InspectOptions extends InspectContinuousOptions {
   readonly records?: boolean;

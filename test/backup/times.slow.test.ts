@@ -1,7 +1,7 @@
 import t from 'tap';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { wallTimeOf } from '../../lib/backup/wall-times.ts';
-import { parseTime } from '../../lib/restore/parse-time.ts';
+import { parseTime } from '../../lib/restore/source/parse-time.ts';
 import { ShippingCluster } from './support/shipping-cluster.ts';
 
 await t.test('times as people and logs write them', async (t) => {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { StepProgress } from '../../lib/restore/progress-disk.ts';
+import { StepProgress } from '../../lib/restore/source/progress-disk.ts';
 
 function linesOf(isTTY: boolean, totalBytes: number | null, afterMs: readonly number[]): string[] {
   const lines: string[] = [];

@@ -20,7 +20,7 @@
  *    loss/verdict.ts). If it lacks only the body of a job, it runs without that.
  *
  * 4. Wait. Otherwise the node applies nothing more, keeps its files, and says what ends the wait (loss/ways-out.ts): a member or
- *    a file that comes back, a restore, or `cordwood recover`, which lists the commands that it drops (lib/restore/recover.ts).
+ *    a file that comes back, a restore, or `cordwood recover`, which lists the commands that it drops (lib/restore/recover/recover.ts).
  *    Lost keys stay lost until an operator overwrites or discards them (loss/discard-lost.ts).
  *
  * In each turn, page-repair.ts collects the facts, and takes the step that `nextStep` returns. docs/internals/paging.md has the

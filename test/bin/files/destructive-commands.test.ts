@@ -1,5 +1,5 @@
 import t from 'tap';
-import { DestructiveCommands } from '../../../lib/restore/destructive-commands.ts';
+import { DestructiveCommands } from '../../../lib/restore/replay/destructive-commands.ts';
 import { EntryKind } from '../../../lib/core/types.ts';
 import { MergedKind } from '../../../lib/data/crdts/operations.ts';
 import { encodeDrop, encodeRetire, encodeSettle } from '../../../lib/data/crdts/state/decisions.ts';

@@ -1,6 +1,6 @@
 import { existsSync, readdirSync } from 'node:fs';
 import t from 'tap';
-import { isWorthPaging, writePagedBase } from '../../../lib/restore/paged-base.ts';
+import { isWorthPaging, writePagedBase } from '../../../lib/restore/cluster/paged-base.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { SERVICES } from '../../../lib/built-in/services.ts';
 import { builtInMachine, Client, collection, defineMachine, RaftNode } from '../../../lib/index.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
-import { beginningOf } from '../../../lib/restore/restore.ts';
+import { beginningOf } from '../../../lib/restore/cluster/restore.ts';
 import { Restoration } from '../../../lib/machine/sessions/restoration.ts';
 import { describeState } from '../../../lib/machine/sessions/state-snapshot.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';

@@ -1,0 +1,216 @@
+import { createHash, randomUUID } from 'node:crypto';
+import { existsSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
+import type { Identity } from '../../log/directory/identity.ts';
+import { makeDirectory } from '../../log/disk/node-disk.ts';
+import { checkEmpty, type NewIdentity } from '../../log/directory/new-directory.ts';
+import type { Config } from '../../core/types.ts';
+import { covers, engineLevelIn } from '../../machine/features.ts';
+import { Restoration } from '../../machine/sessions/restoration.ts';
+import type { Successor } from '../../node/backup/restored-log.ts';
+import { counted, oneLine, shellCommand } from '../../util/text.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { clientPorts, peerList } from '../../command-line/addresses.ts';
+import { UsageError } from '../../command-line/exit-codes.ts';
+import { ownCommand } from '../../command-line/own-command.ts';
+import { printLine } from '../../command-line/print.ts';
+import { ownPartsIn } from '../replay/past-machine.ts';
+import type { ProgressDisk } from '../source/progress-disk.ts';
+import { PAUSE_NOTES_LEVEL } from '../../machine/engine-levels.ts';
+import { nameOfSlot } from '../../node/replicas/volume.ts';
+import { addSlots, replaceSlots, volumeAround } from './replica-volume.ts';
+
+/** Options of the commands that write the data directories of a new cluster. */
+export interface NewClusterOptions {
+  readonly data?: string;
+  readonly cluster?: string;
+  readonly voters?: number;
+  readonly id?: number;
+  readonly newId?: string;
+  readonly paused?: boolean;
+  readonly reuseIds?: boolean;
+  readonly json?: boolean;
+}
+
+/** A cluster that is not running yet. */
+export interface NewCluster extends Successor {
+  readonly clusterId: string;
+  /** The directories to write, all of which are empty. */
+  readonly places: readonly { readonly id: number; readonly directory: string }[];
+}
+
+/**
+ * Plans the directories. `source` identifies the data from which the cluster is created: with the same source,
+ * addresses and `--new-id`, the cluster id is the same on every host.
+ */
+export function planCluster(options: NewClusterOptions, source: readonly string[]): NewCluster {
+  const { cluster, voters } = options;
+  if ((cluster ?? voters) === undefined || options.data === undefined)
+    throw new UsageError(
+      '--cluster (the new nodes) and --data (where to write) are required; for an app with autopilot, --voters and --data',
+    );
+  if (voters !== undefined && (cluster ?? options.id) !== undefined)
+    throw new UsageError(
+      '--voters is for replicas that share a dataDir and have no list: give neither --cluster nor --id',
+    );
+  // Replicas without a list know each other by names, which no other cluster may have.
+  const random = [randomUUID()];
+  const addresses =
+    voters === undefined
+      ? peerList(cluster!)
+      : Array.from({ length: voters }, (_, i) => nameOfSlot(i + 1, random));
+  if (new Set(addresses).size !== addresses.length)
+    throw new UsageError('--cluster contains the same address twice');
+  if (options.id !== undefined && options.id > addresses.length)
+    throw new UsageError(`--id ${options.id}: --cluster names ${counted(addresses.length, 'node')}`);
+  const members = addresses.map((peerAddress, i) => ({ id: i + 1, peerAddress }));
+  const restoration =
+    (options.reuseIds === true ? 0 : Restoration.skipsIds) |
+    (options.paused === true ? Restoration.pauses : 0);
+  // Nodes whose first entries differ must not take each other for members.
+  const text = JSON.stringify([
+    options.newId ?? '',
+    source,
+    addresses,
+    ...(restoration === 0 ? [] : [restoration]),
+  ]);
+  const clusterId = createHash('sha256').update(text).digest('hex').slice(0, 32);
+  const base = path.resolve(options.data);
+  const { id: only } = options;
+  const places =
+    only === undefined
+      ? members.map(({ id }) => ({ id, directory: path.join(base, String(id)) }))
+      : [{ id: only, directory: base }];
+  if (voters === undefined) checkPlaces(places);
+  return { clusterId, members, restoration, places };
+}
+
+/** Refuses wrong options and directories that are not empty, before the source is read. */
+export function checkPlan(options: NewClusterOptions): NewCluster {
+  return planCluster(options, []);
+}
+
+/** Refuses `--paused` for data whose queues are from before there were pauses. */
+export function checkPausable({ restoration }: Successor, { features = [] }: Config): void {
+  if (
+    (restoration & Restoration.pauses) === 0 ||
+    !features.includes('queue') ||
+    covers(features, 'queue.level:3')
+  )
+    return;
+  throw new UsageError(
+    '--paused needs data of version 0.2.0 or later: leave it out, and start no worker until you have looked',
+  );
+}
+
+function checkPlaces(places: NewCluster['places']): void {
+  try {
+    for (const { directory } of places) checkEmpty(directory);
+  } catch (error) {
+    if (places.length === 1 || !CordwoodError.is(error)) throw error;
+    const advice =
+      'if an earlier attempt was interrupted, write the missing ones one by one: --id N --data DIR/N';
+    throw new CordwoodError(error.code, `${error.message}; ${advice}`, { cause: error });
+  }
+}
+
+/** The data from which a new cluster is created. */
+export interface ClusterSource {
+  /** A description for people. */
+  readonly origin: string;
+  /** The id of the cluster that had the data. */
+  readonly parent: string;
+  /** See `Identity.parentHistory`. */
+  readonly parentHistory?: string;
+  /** Further fields for `--json`. */
+  readonly facts?: object;
+  /** Name of the state machine; undefined if it was not recorded. */
+  readonly machine: string | undefined;
+  /** Whether it is known to have a user's code, whatever its name. */
+  readonly isOwn?: boolean | undefined;
+  /** Features that the data depends on. */
+  readonly features: readonly string[] | undefined;
+  /** The disk that `write` uses, and about how much it counts for one directory. */
+  readonly disk: ProgressDisk;
+  readonly bytes: number;
+  readonly write: (directory: string, whose: NewIdentity) => Identity | Promise<Identity>;
+}
+
+/** Writes a directory while holding its lock, because a node that started there would consider it empty. */
+async function writeLocked(
+  directory: string,
+  whose: NewIdentity,
+  write: ClusterSource['write'],
+): Promise<Identity> {
+  const isNew = !existsSync(directory);
+  makeDirectory(directory);
+  const lock = await lockDirectory(directory, true);
+  let identity: Identity | null = null;
+  try {
+    return (identity = await write(directory, whose));
+  } finally {
+    await lock.release();
+    if (isNew && identity === null) rmSync(directory, { recursive: true, force: true });
+  }
+}
+
+/** Writes all directories, and prints the next steps. */
+export async function writeCluster(
+  cluster: NewCluster,
+  options: NewClusterOptions,
+  { origin, parent, parentHistory, facts, machine, isOwn, features, disk, bytes, write }: ClusterSource,
+): Promise<void> {
+  const { clusterId, members, places } = cluster;
+  const written: { id: number; directory: string; incarnation: string }[] = [];
+  const writeAll = async (draftOf = (directory: string) => directory): Promise<void> => {
+    for (const { id, directory } of places) {
+      const whose = {
+        clusterId,
+        nodeId: id,
+        members,
+        origin,
+        parent,
+        ...(parentHistory === undefined ? {} : { parentHistory }),
+        ...(machine === undefined ? {} : { machine }),
+        ...(features === undefined ? {} : { features }),
+      };
+      const { incarnation } = await disk.during(`writing ${directory}`, bytes, () =>
+        writeLocked(draftOf(directory), whose, write),
+      );
+      written.push({ id, directory, incarnation });
+    }
+  };
+  const volume = volumeAround(places[0]!);
+  if (options.voters !== undefined) await replaceSlots(options.data!, clusterId, places, writeAll);
+  else await (volume === null ? writeAll() : addSlots(volume, clusterId, writeAll));
+  if (options.json === true) {
+    printLine(JSON.stringify({ clusterId, origin, ...facts, directories: written }));
+    return;
+  }
+  printLine(`made cluster ${clusterId} of ${oneLine(origin)}`);
+  const list = members.map(({ peerAddress }) => peerAddress).join(',');
+  const ports = clientPorts(members.map(({ peerAddress }) => peerAddress));
+  if (options.voters !== undefined)
+    printLine(
+      `Start the replicas of your app as usual, with the dataDir ${oneLine(path.resolve(options.data!))}.`,
+    );
+  for (const { id, directory } of options.voters === undefined ? written : []) {
+    printLine(`node ${id}: ${oneLine(directory)}`);
+    // The `start` command runs stacks, and refuses the data of any other state machine.
+    const start =
+      (machine ?? 'stack') === 'stack' && isOwn !== true && ownPartsIn(features ?? []).length === 0
+        ? `${ownCommand()} ${oneLine(shellCommand('start', '--id', id, '--cluster', list, '--port', ports[id - 1]!, '--data', directory))}`
+        : `start your program with id ${id}, cluster ${list} and this dataDir`;
+    printLine(`  ${start}`);
+  }
+  if (written.length < members.length)
+    printLine('The other nodes: the same command there, each with its own --id.');
+  if (options.paused === true)
+    printLine(
+      engineLevelIn(features ?? []) >= PAUSE_NOTES_LEVEL
+        ? 'Its queues start paused, in every namespace: cordwood resume lets them run.'
+        : 'Its queues start paused, in every namespace, also the two of each workflow: cordwood queue list --details shows them, and cordwood queue resume NAME lets one run.',
+    );
+  printLine('Clients of the old cluster must be restarted: their sessions mean nothing to this one.');
+}

@@ -1,0 +1,111 @@
+import fs from 'node:fs';
+import path from 'node:path';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { toStderr } from '../../command-line/numbers.ts';
+import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
+import { makeDirectory, NodeDisk } from '../../log/disk/node-disk.ts';
+import { RESTORING } from '../../log/directory-layout.ts';
+import { type SlotLock, SystemVolumeFiles } from '../../node/replicas/volume-files.ts';
+
+interface Place {
+  readonly directory: string;
+}
+
+/** Returns the `dataDir` of replicas in which this directory is a slot; null if it is none. */
+export function volumeAround({ directory }: Place): string | null {
+  const parent = path.dirname(directory);
+  return /^\d+$/.test(path.basename(directory)) && fs.existsSync(path.join(parent, 'places')) ? parent : null;
+}
+
+/**
+ * Makes `places` slots of the volume, and moves those of any other cluster aside: a replica runs whichever slot it finds.
+ * `write` is told where to write each. Until all are whole, the slots stay as they are.
+ *
+ * @throws CordwoodError `DIRECTORY_LOCKED` while a replica runs on one of the old slots
+ */
+export async function replaceSlots(
+  dataDir: string,
+  clusterId: string,
+  places: readonly Place[],
+  write: (draftOf: (directory: string) => string) => Promise<void>,
+): Promise<void> {
+  const files = new SystemVolumeFiles(dataDir);
+  const drafts = path.join(files.path, RESTORING);
+  const draftOf = (directory: string): string => path.join(drafts, path.basename(directory));
+  // An hour of downloading must not end with this refusal.
+  await withOldSlots(files, clusterId, () => undefined);
+  makeDirectory(drafts);
+  const lock = await lockDirectory(drafts);
+  try {
+    for (const { directory } of places) fs.rmSync(draftOf(directory), { recursive: true, force: true });
+    await write(draftOf);
+    await withOldSlots(files, clusterId, (slots) => {
+      moveAside(files, slots);
+      for (const { directory } of places) fs.renameSync(draftOf(directory), directory);
+      new NodeDisk().syncDirectory(files.path);
+    });
+  } finally {
+    await lock.release();
+    fs.rmSync(drafts, { recursive: true, force: true });
+  }
+}
+
+/** Like `replaceSlots`, for directories that are written in their final places, which may be mounted. */
+export async function addSlots(
+  dataDir: string,
+  clusterId: string,
+  write: () => Promise<void>,
+): Promise<void> {
+  const files = new SystemVolumeFiles(dataDir);
+  // A replica that waits in an empty slot will find the new ones.
+  const hasData = (slot: number): boolean => files.contentOf(slot) !== null;
+  await withOldSlots(files, clusterId, () => undefined, hasData);
+  await write();
+  await withOldSlots(files, clusterId, (slots) => moveAside(files, slots), hasData);
+}
+
+/** Calls `use` while no replica can start in a slot that is not of this cluster. */
+async function withOldSlots(
+  files: SystemVolumeFiles,
+  clusterId: string,
+  use: (slots: readonly number[]) => void,
+  counts: (slot: number) => boolean = () => true,
+): Promise<void> {
+  const slots = (await files.slots()).filter(counts).filter((slot) => {
+    const content = files.contentOf(slot);
+    return CordwoodError.is(content) || content?.clusterId !== clusterId;
+  });
+  const locks: SlotLock[] = [];
+  try {
+    for (const slot of slots) {
+      locks.push(await files.lock(slot));
+      // A node with a fixed id locks only its directory.
+      if (fs.existsSync(files.directoryOf(slot)))
+        await (await lockDirectory(files.directoryOf(slot))).release();
+    }
+    use(slots);
+  } catch (cause) {
+    if (!CordwoodError.is(cause) || cause.code !== 'DIRECTORY_LOCKED') throw cause;
+    throw new CordwoodError(
+      cause.code,
+      `a replica of the old cluster runs in ${files.path}: stop them all, and repeat the command (${cause.message})`,
+      { cause },
+    );
+  } finally {
+    for (const lock of locks) await lock.release();
+  }
+}
+
+function moveAside(files: SystemVolumeFiles, slots: readonly number[]): void {
+  const aside = path.join(files.path, `before-restore-${new Date().toISOString().replaceAll(/[:.]/g, '-')}`);
+  const names = slots.flatMap((slot) => [String(slot), path.join('places', String(slot), 'note')]);
+  for (const name of names.filter((each) => fs.existsSync(path.join(files.path, each)))) {
+    makeDirectory(path.dirname(path.join(aside, name)));
+    fs.renameSync(path.join(files.path, name), path.join(aside, name));
+  }
+  if (!fs.existsSync(aside)) return;
+  for (const folder of [aside, files.path]) new NodeDisk().syncDirectory(folder);
+  toStderr(
+    `the slots of the old cluster are now in ${aside}. They may have newer data than the backup, so check the new cluster before you delete them`,
+  );
+}

@@ -1,0 +1,162 @@
+import path from 'node:path';
+import { PART_BYTES } from '../../backup/images.ts';
+import { findRestorePoint } from '../../backup/restore-point.ts';
+import { SERVICES } from '../../built-in/services.ts';
+import { ExitCode } from '../../command-line/exit-codes.ts';
+import { toStderr } from '../../command-line/numbers.ts';
+import { printLine } from '../../command-line/print.ts';
+import type { Config } from '../../core/types.ts';
+import { type Beginning, streamNewDirectory, writeNewDirectory } from '../../log/directory/new-directory.ts';
+import type { BackupFile } from '../../log/snapshots/backup-file.ts';
+import { beginningAt, firstConfig, firstEntries, type Successor } from '../../node/backup/restored-log.ts';
+import { recordTimeMs, recordsIn } from '../../../protocol/record.ts';
+import { openBackup } from '../source/open-backup.ts';
+import { describeLostEntries, WITHOUT_ENTRIES } from '../source/backup-gaps.ts';
+import {
+  describePoint,
+  isContinuous,
+  openRepository,
+  refuseContinuousOptions,
+  shortfallOf,
+  type SourceOptions,
+  targetOf,
+  checkHeirs,
+  checkOthers,
+} from '../source/backup-source.ts';
+import {
+  checkPausable,
+  checkPlan,
+  type NewClusterOptions,
+  planCluster,
+  writeCluster,
+} from './new-cluster.ts';
+import { isWorthPaging, writePagedBase } from './paged-base.ts';
+import { ProgressDisk } from '../source/progress-disk.ts';
+import { wallTimeOf } from '../../backup/wall-times.ts';
+import { DownloadCache } from '../source/download-cache.ts';
+
+export type RestoreOptions = NewClusterOptions & SourceOptions;
+
+const LACKS_DATA =
+  'this state lacks data that the old cluster had lost: the new one will name it in cordwood explain';
+
+/** `cordwood restore SOURCE`, which makes a new cluster. Resolves to the exit status. */
+export async function restore(given: string, options: RestoreOptions): Promise<number> {
+  const cache = new DownloadCache();
+  try {
+    await (isContinuous(given) ? restoreContinuous(given, options, cache) : restoreFile(given, options));
+  } finally {
+    cache.remove();
+  }
+  return ExitCode.ok;
+}
+
+async function restoreFile(given: string, options: RestoreOptions): Promise<void> {
+  refuseContinuousOptions(given, options, ['to', 'history', 'acceptGaps', 'backupKeyFile']);
+  const disk = new ProgressDisk();
+  const { backup: source, state } = await openBackup(disk, path.resolve(given));
+  try {
+    const { index, config } = source.end;
+    const { clusterId, machine, namespace } = source.origin;
+    const only = namespace === undefined ? '' : `only the namespace ${namespace} in `;
+    if (namespace !== undefined)
+      toStderr(`this backup is partial: the new cluster gets the namespace ${namespace}, and no other data`);
+    const { gaps, lostEntries } = source;
+    if (gaps > 0) toStderr(LACKS_DATA);
+    const entries = describeLostEntries(source);
+    if (entries !== null) toStderr(`this backup lacks ${entries}: ${WITHOUT_ENTRIES}`);
+    const cluster = planCluster(options, ['restore', clusterId, String(index), source.digest]);
+    checkPausable(cluster, config);
+    const beginning = beginningOf(source, cluster, state.timeMs);
+    await writeCluster(cluster, options, {
+      origin: `${only}a backup of cluster ${clusterId} at entry ${index}`,
+      facts: { namespace, ...(gaps > 0 && { gaps }), lostEntries },
+      parent: clusterId,
+      machine,
+      features: firstConfig(cluster, config).features,
+      disk,
+      bytes: 2 * source.fileBytes,
+      write: (directory, whose) => writeNewDirectory(disk, directory, whose, beginning),
+    });
+  } finally {
+    source.close();
+  }
+}
+
+/** Returns what the directories of `successor` hold when it is restored from `backup`, whose clock shows `timeMs`. */
+export function beginningOf(backup: BackupFile, successor: Successor, timeMs: number): Beginning {
+  if (backup.end.index > backup.meta.index) return beginningWithTail(backup, successor, timeMs);
+  const { index, term, config: old } = backup.meta;
+  const config = firstConfig({ ...successor, restoration: 0 }, old);
+  const hasEntries = successor.restoration !== 0;
+  return {
+    hardState: { term: hasEntries ? term + 1 : term, vote: 0 },
+    snapshot: { meta: { index, term, config, configIndex: index }, content: () => backup.content() },
+    entries: () => (hasEntries ? [firstEntries(successor, old, term + 1, { index, timeMs })] : []),
+    journal: backup.journalBytes === 0 ? null : () => backup.journalContent(),
+  };
+}
+
+function beginningWithTail(backup: BackupFile, successor: Successor, stateMs: number): Beginning {
+  const { end, meta } = backup;
+  const term = end.term + 1;
+  return {
+    hardState: { term, vote: 0 },
+    snapshot: meta.index === 0 ? null : { meta, content: () => backup.content() },
+    *entries() {
+      let timeMs = stateMs;
+      for (const slice of backup.entries()) {
+        for (const at of recordsIn(slice.bytes)) timeMs = recordTimeMs(slice.bytes, at);
+        yield slice;
+      }
+      yield firstEntries(successor, end.config, term, { index: end.index, timeMs });
+    },
+  };
+}
+
+async function restoreContinuous(url: string, options: RestoreOptions, cache: DownloadCache): Promise<void> {
+  // A script may have a terminal, too. Only with `--voters` does none rely on getting a history without a choice.
+  const target = { ...targetOf(options), isUnattended: options.voters === undefined };
+  const { places } = checkPlan(options);
+  const repository = openRepository(url, options, (store) =>
+    places.length > 1 ? cache.around(store, options.data!) : store,
+  );
+  const point = await findRestorePoint(repository, target);
+  checkOthers(point, target, repository.shown);
+  await checkHeirs(repository, point, target);
+  const shortfall = shortfallOf(point, target);
+  if (shortfall !== null) toStderr(shortfall);
+  if (point.gaps > 0) toStderr(LACKS_DATA);
+  const { base, end, history } = point;
+  const { clusterId, machine, meta } = base.about;
+  const cluster = planCluster(options, ['restore', history.name, String(end.index), String(end.crc)]);
+  const disk = new ProgressDisk();
+  const steps = {
+    owner: SERVICES.find(({ journal }) => journal !== undefined)?.journal ?? null,
+    check: (config: Config) => checkPausable(cluster, config),
+    onBytes: (bytes: number) => disk.add(bytes),
+    warn: toStderr,
+    writeBase: isWorthPaging(point) ? writePagedBase : undefined,
+  };
+  await writeCluster(cluster, options, {
+    origin: describePoint(point),
+    parent: clusterId,
+    machine,
+    parentHistory: history.name,
+    isOwn: base.about.hasAnswers,
+    features: firstConfig(cluster, meta.config).features,
+    facts: { history: history.name, index: end.index, timeMs: wallTimeOf(point.extent, end.timeMs) },
+    disk,
+    bytes: point.bytes + base.parts * PART_BYTES,
+    write: (directory, whose) =>
+      streamNewDirectory(disk, directory, whose, beginningAt(point, cluster, steps)),
+  });
+  // Replicas run the same program as before, with its `backupTo`.
+  if (options.json !== true && options.voters === undefined)
+    printLine(
+      "The new cluster has no backup until you give its nodes the old one's --backup-to, and its key.",
+    );
+  // The old cluster may still be shipping, and each host would then find another latest state.
+  if (options.json !== true && cluster.places.length < cluster.members.length && options.to === undefined)
+    printLine(`On the other hosts, add: --history ${history.name} --to ${end.index}`);
+}

@@ -1,0 +1,102 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
+import { unlessLost, UnreadablePage } from '../../bytes/paging/bad-pages.ts';
+import { workflowCopy } from '../../data/workflows/copy.ts';
+import { storeName, upkeepName } from '../../data/workflows/layout.ts';
+import type { CopyOptions, CopySource, DataCopy } from '../../operations/data-copy.ts';
+import { type CopyRecords, CopySender, type Item } from './copy-sender.ts';
+import { StepProgress } from '../source/progress-disk.ts';
+
+export const NEVER_COPIED = 'locks, CRDTs, idempotency keys and the results of finished jobs';
+
+/** Finds what is to be copied. `onGap` is told if the backup lacks the names of some. */
+export async function itemsOf(
+  source: CopySource,
+  only: string | undefined,
+  options: { readonly as?: string },
+  onGap: (what: string) => void,
+): Promise<Item[]> {
+  const wanted = only && (Reflect.get(options, only) as string);
+  const as = options.as ?? wanted!;
+  const chosen =
+    only === 'workflow'
+      ? [
+          { kind: 'map', name: storeName(wanted!), as: storeName(as) },
+          { kind: 'queue', name: storeName(wanted!), as: storeName(as) },
+          { kind: 'queue', name: upkeepName(wanted!), as: upkeepName(as) },
+        ]
+      : only && [{ kind: only, name: wanted!, as }];
+  const items: Item[] = [];
+  let noun = only;
+  for (const [kind, load] of Object.entries(COPY_IMPORTS)) {
+    const ofKind = chosen ? chosen.filter((each) => each.kind === kind) : null;
+    if (ofKind?.length === 0) continue;
+    const { copy } = await load();
+    if (kind === only) ({ noun } = copy);
+    const names = new Set<string>();
+    const isCut = unlessLost(() => {
+      for (const name of copy.names(source)) names.add(name);
+    });
+    if (isCut && ofKind === null)
+      onGap(`the list of each ${copy.noun}: name those that are missing with --${kind}`);
+    const found =
+      ofKind?.map((each) => withFullNames(copy, each)).filter(({ name }) => isCut || names.has(name)) ??
+      Array.from(names, (name) => ({ name, as: name }));
+    for (const each of found)
+      items.push({
+        ...each,
+        kind,
+        copy: workflowCopy(kind, each.name) ?? copy,
+        written: 0,
+        kept: 0,
+        lost: [],
+        notes: [],
+      });
+  }
+  if (chosen && items.length === 0)
+    throw new CordwoodError(
+      'NOT_FOUND',
+      `the backup has no ${noun!} ${wanted!} at that time: check the name and --namespace, or choose an earlier time (--to)`,
+    );
+  return items;
+}
+
+function withFullNames(copy: DataCopy, given: Pick<Item, 'name' | 'as'>): Pick<Item, 'name' | 'as'> {
+  const name = copy.fullName?.(given.name) ?? given.name;
+  return { name, as: copy.fullName?.(given.as, name) ?? given.as };
+}
+
+export async function copyAll(
+  source: CopySource,
+  items: readonly Item[],
+  options: Omit<CopyOptions, 'as' | 'onGap' | 'onLeft' | 'onNote'>,
+  records: CopyRecords,
+  done: number,
+  onLeft?: (item: Item, what: string) => void,
+): Promise<void> {
+  const shown = new StepProgress('writing to the cluster', null);
+  const sender = new CopySender(options.client, records, done, (bytes) => shown.add(bytes));
+  try {
+    for (const item of items) {
+      const onGap = (what: string): void => void item.lost.push(what);
+      const onNote = (text: string): void => void item.notes.push(text);
+      try {
+        for await (const step of item.copy.steps(source, item.name, {
+          ...options,
+          as: item.as,
+          onGap,
+          onNote,
+          onLeft: (what) => onLeft?.(item, what),
+          jobs: item.jobs,
+        }))
+          await sender.add(item, step);
+      } catch (error) {
+        if (!(error instanceof UnreadablePage)) throw error;
+        onGap('all that follows a gap');
+      }
+    }
+    await sender.end();
+  } finally {
+    shown.end();
+  }
+}

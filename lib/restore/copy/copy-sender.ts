@@ -1,0 +1,181 @@
+import type { Answer } from '../../client/client-core.ts';
+import type { Client } from '../../client/client.ts';
+import type { CopyStep, DataCopy, JobChoice, JobId } from '../../operations/data-copy.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
+import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import type { CopyProgress } from './copy-progress.ts';
+import type { Receipts } from './receipts.ts';
+
+/** Commands in flight. Few enough to leave the cluster to its other clients. */
+export const WINDOW = 512;
+export const WINDOW_BYTES: number = 2 << 20;
+const TRANSACTION_STEPS = 128;
+const TRANSACTION_BYTES = 256 << 10;
+const IDS_IN_RECEIPT = 1000;
+
+/** One map, queue, … that is to be copied. */
+export interface Item {
+  readonly kind: string;
+  readonly copy: DataCopy;
+  readonly name: string;
+  readonly as: string;
+  written: number;
+  kept: number;
+  /** What the backup lacks of it, in words for people. */
+  readonly lost: string[];
+  /** See `CopyOptions.onNote`. */
+  readonly notes: string[];
+  jobs?: JobChoice;
+}
+
+/** Where a copy records what it has done. */
+export interface CopyRecords {
+  readonly progress: CopyProgress;
+  readonly receipts: Receipts;
+}
+
+type ItemStep = readonly [Item, CopyStep];
+
+/** Sends the steps of a restore to the running cluster, in order. Those that add data go in transactions with its progress and receipts. */
+export class CopySender {
+  readonly #client: Client;
+  readonly #progress: CopyProgress;
+  readonly #receipts: Receipts;
+  /** The steps in flight outside transactions. Their receipts follow them, while their queue is still paused. */
+  readonly #unnoted: ItemStep[] = [];
+  readonly #onBytes: (bytes: number) => void;
+  /** Of the steps that add data: how many an earlier attempt has done, how many have been sent, and how many have come. */
+  readonly #doneBefore: number;
+  #done: number;
+  #seen = 0;
+  #batch: ItemStep[] = [];
+  #batchBytes = 0;
+  readonly #last: ItemStep[] = [];
+  #sent: Promise<void>[] = [];
+  #windowSteps = 0;
+  #windowBytes = 0;
+
+  constructor(
+    client: Client,
+    { progress, receipts }: CopyRecords,
+    doneBefore: number,
+    onBytes: (bytes: number) => void,
+  ) {
+    this.#client = client;
+    this.#progress = progress;
+    this.#receipts = receipts;
+    this.#done = this.#doneBefore = doneBefore;
+    this.#onBytes = onBytes;
+  }
+
+  async add(item: Item, step: CopyStep): Promise<void> {
+    const { length } = step.body;
+    if (step.waits === true) {
+      this.#sendBatch();
+      await this.#settle();
+    }
+    if (step.isLast === true) this.#last.push([item, step]);
+    else if (step.adds !== true) {
+      this.#sendBatch();
+      this.#unnoted.push([item, step]);
+      if (length > 0) this.#send(step.body, (answer) => count([item, step], answer));
+      else item.kept += step.items;
+    } else if (this.#seen < this.#doneBefore) {
+      this.#seen++;
+      item[length > 0 ? 'written' : 'kept'] += step.items;
+      return;
+    } else {
+      if (this.#batch.length === TRANSACTION_STEPS || this.#batchBytes + length > TRANSACTION_BYTES)
+        this.#sendBatch();
+      this.#seen++;
+      if (length > 0) this.#batch.push([item, step]);
+      else {
+        item.kept += step.items;
+        this.#unnoted.push([item, step]);
+      }
+      this.#batchBytes += length;
+    }
+    if ((this.#windowBytes += length) >= WINDOW_BYTES || ++this.#windowSteps >= WINDOW) await this.#settle();
+  }
+
+  async end(): Promise<void> {
+    this.#sendBatch();
+    await this.#settle();
+    for (const last of this.#last) this.#send(last[1].body, (answer) => count(last, answer));
+    await this.#settle();
+  }
+
+  #sendBatch(): void {
+    const batch = this.#batch;
+    if (batch.length === 0) return;
+    const commands = [...batch, ...this.#receiptsOf(batch)].map(([, { body }]) => body);
+    this.#send(this.#progress.transactionOf(this.#done, this.#seen, commands), (answer) => {
+      if (answer.status === Status.ok) {
+        for (const [item, step] of batch) item.written += step.items;
+        return;
+      }
+      // The one condition comes first.
+      const refusal = decodeValue(answer.body);
+      const [step, reason] =
+        Array.isArray(refusal) && typeof refusal[0] === 'number' ? (refusal as unknown[]) : [1, refusal];
+      if (step === 0) throw new CordwoodError('CONFLICT', 'another command is restoring the same data');
+      throw refused((batch[(step as number) - 1] ?? batch[0]!)[0], answer.status, reason);
+    });
+    [this.#done, this.#batch, this.#batchBytes] = [this.#seen, [], 0];
+  }
+
+  #receiptsOf(steps: readonly ItemStep[]): ItemStep[] {
+    const ids = new Map<Item, JobId[]>();
+    for (const [item, { jobIds }] of steps) {
+      if (jobIds === undefined || item.jobs === undefined) continue;
+      if (!ids.has(item)) ids.set(item, []);
+      ids.get(item)!.push(...jobIds);
+    }
+    const receipts: ItemStep[] = [];
+    for (const [item, rest] of ids)
+      while (rest.length > 0)
+        receipts.push([
+          item,
+          { body: this.#receipts.commandFor(item, rest.splice(0, IDS_IN_RECEIPT)), items: 0 },
+        ]);
+    return receipts;
+  }
+
+  #send(body: Uint8Array, onAnswer: (answer: Answer) => void): void {
+    const sent = this.#client.command(body).then(onAnswer);
+    // It is awaited with its window.
+    sent.catch(() => undefined);
+    this.#sent.push(sent);
+  }
+
+  /** Throws the failure of the first command, because later ones may only have followed from it. */
+  async #settle(): Promise<void> {
+    for (const result of await Promise.allSettled(this.#sent))
+      if (result.status === 'rejected') throw result.reason;
+    await Promise.all(
+      this.#receiptsOf(this.#unnoted.splice(0)).map(async (receipt) =>
+        count(receipt, await this.#client.command(receipt[1].body)),
+      ),
+    );
+    this.#onBytes(this.#windowBytes);
+    [this.#sent, this.#windowSteps, this.#windowBytes] = [[], 0, 0];
+  }
+}
+
+function count([item, step]: ItemStep, answer: Answer): void {
+  const kept = step.kept?.(answer) ?? 0;
+  // Other statuses are results, as that a stack exists already.
+  if (errorCodeOfStatus(answer.status) !== undefined && kept === 0)
+    throw refused(item, answer.status, decodeValue(answer.body));
+  step.onAnswer?.(answer);
+  item.kept += kept;
+  item.written += step.items - kept;
+}
+
+function refused({ copy, as }: Item, status: number, reason: unknown): CordwoodError {
+  return new CordwoodError(
+    errorCodeOfStatus(status) ?? 'BAD_COMMAND',
+    `the ${copy.noun} ${as}: ${JSON.stringify(reason)}`,
+  );
+}

@@ -1,0 +1,82 @@
+import { randomUUID } from 'node:crypto';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import type { Result } from '../../../protocol/operations/operation.ts';
+import type { Client } from '../../client/client.ts';
+import { Maps } from '../../data/maps/operations.ts';
+import { encoded, type JobId, tryOn } from '../../operations/data-copy.ts';
+import { NOTES_MAP } from '../../operations/restore-notes.ts';
+import { hashOf } from './copy-progress.ts';
+
+type Item = Readonly<Record<'kind' | 'name' | 'as', string>>;
+
+const KEEP_MS = 30 * 86_400_000;
+const RESTORED = 'restored/';
+
+/** Yields the entries of the notes in the client's namespace whose keys begin with `prefix`. */
+export async function* notesOn(client: Client, prefix: string): AsyncGenerator<Result> {
+  for (let after: unknown; ;) {
+    const page = await tryOn(client, Maps.list, {
+      name: NOTES_MAP,
+      prefix,
+      after,
+      limit: 100,
+      withValues: true,
+    });
+    const entries = (page?.['entries'] ?? []) as Result[];
+    if (entries.length === 0) return;
+    yield* entries;
+    after = entries.at(-1)!['key'];
+  }
+}
+
+/** What restores have brought back. Nothing else shows that of a counter, or of a job whose copy has finished. */
+export class Receipts {
+  readonly #client: Client;
+  readonly #origin: readonly string[];
+  readonly #afterRevision: number;
+
+  /** The other parameters name the state that is restored. */
+  constructor(client: Client, clusterId: string, namespace: string, revision: number) {
+    this.#client = client;
+    this.#origin = [clusterId, namespace];
+    // BullMQ's jobs keep their ids. One that an earlier receipt names was back in that state, and has been removed anew.
+    this.#afterRevision = clusterId === client.clusterId ? revision : 0;
+  }
+
+  /** Resolves to the old ids of the jobs. */
+  async read(item: Item): Promise<Set<JobId>> {
+    const ids = new Set<JobId>();
+    for await (const { revision, value } of notesOn(this.#client, this.#prefixOf(item)))
+      if ((revision as number) > this.#afterRevision)
+        for (const id of decodeValue(value as Uint8Array) as JobId[]) ids.add(id);
+    return ids;
+  }
+
+  /** Returns the command that notes these jobs. */
+  commandFor(item: Item, ids: readonly JobId[]): Uint8Array {
+    const key = this.#prefixOf(item) + randomUUID();
+    return encoded(Maps.put, { name: NOTES_MAP, key, value: encodeValue(ids), ttlMs: KEEP_MS });
+  }
+
+  /** Notes the restore of an item under its own name; without one, that of the namespace. */
+  async noteRestore(item?: Item): Promise<void> {
+    const note = { name: NOTES_MAP, key: this.#keyOf(item), value: encodeValue(true), ttlMs: KEEP_MS };
+    await tryOn(this.#client, Maps.put, note);
+  }
+
+  /** Resolves to a test of whether `noteRestore` has covered an item. */
+  async restores(): Promise<(item: Item) => boolean> {
+    const keys = new Set<unknown>();
+    for await (const { key, revision } of notesOn(this.#client, RESTORED))
+      if ((revision as number) > this.#afterRevision) keys.add(key);
+    return (item) => keys.has(this.#keyOf()) || keys.has(this.#keyOf(item));
+  }
+
+  #keyOf(item?: Item): string {
+    return RESTORED + hashOf([...this.#origin, item?.kind, item?.name]);
+  }
+
+  #prefixOf({ kind, name, as }: Item): string {
+    return `jobs/${hashOf([...this.#origin, kind, name, as])}/`;
+  }
+}

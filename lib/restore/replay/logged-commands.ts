@@ -1,0 +1,99 @@
+import { readU32 } from '../../../protocol/byte-writer.ts';
+import { Kind, Limits, RECORD_HEADER_BYTES, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
+import { recordBodyBytes, recordKind, recordsIn } from '../../../protocol/record.ts';
+import { arrayLength, headerBytes, msgpackEnd, opOf } from '../../bytes/msgpack-in-place.ts';
+import { NamespaceReader } from '../../bytes/namespace-reader.ts';
+import { EntryKind } from '../../core/types.ts';
+import { TransactionOp } from '../../data/transactions/operations.ts';
+import type { LogSlice } from '../../log/log-store.ts';
+import { keyEnd } from '../../machine/sessions/command-runner.ts';
+import type { Elements } from '../../operations/data-copy.ts';
+
+/** A command, taken apart as far as that is cheap. A client may have sent anything, so nothing here throws. */
+export interface LoggedCommand {
+  readonly namespace: string;
+  /** Null unless it is a transaction. */
+  readonly conditions: readonly Uint8Array[] | null;
+  /** Those of a transaction, or else the command itself. */
+  readonly changes: readonly Uint8Array[];
+}
+
+const wrapper = new NamespaceReader();
+
+/** Yields the write frames of the record at `at`. */
+export function* framesOf(records: Uint8Array, at: number): Generator<Uint8Array> {
+  if (recordKind(records, at) !== EntryKind.batch) return;
+  const end = at + RECORD_HEADER_BYTES + recordBodyBytes(records, at);
+  for (let start = at + RECORD_HEADER_BYTES; start < end;)
+    yield records.subarray(start, (start += 4 + readU32(records, start)));
+}
+
+/** Returns what the machine gets of a frame; null if it has no command. */
+export function bodyOf(frame: Uint8Array): Uint8Array | null {
+  if (frame[4] === Kind.command) return frame.subarray(WRITE_HEADER_BYTES);
+  const start = frame[4] === Kind.keyedCommand ? keyEnd(frame, WRITE_HEADER_BYTES, frame.length) : -1;
+  return start < 0 ? null : frame.subarray(start);
+}
+
+export function commandOf(body: Uint8Array): LoggedCommand {
+  const inner = wrapper.read(body, 0, body.length);
+  const namespace = inner < 0 ? DEFAULT_NAMESPACE : wrapper.name(body, inner);
+  const command = body.subarray(Math.max(0, inner));
+  if (opIn(command) !== TransactionOp.commit) return { namespace, conditions: null, changes: [command] };
+  const [, conditions = [], changes = []] = piecesOf(command).map(piecesOf);
+  return { namespace, conditions, changes };
+}
+
+/** Calls `visit` with each command, and the number of entries before its own. */
+export async function visitCommands(
+  slices: AsyncIterable<LogSlice>,
+  visit: (command: LoggedCommand, entriesBefore: number) => void,
+): Promise<void> {
+  let entries = 0;
+  for await (const { bytes } of slices)
+    for (const at of recordsIn(bytes)) {
+      for (const frame of framesOf(bytes, at)) {
+        const body = bodyOf(frame);
+        if (body !== null) visit(commandOf(body), entries);
+      }
+      entries++;
+    }
+}
+
+export function opIn(change: Uint8Array): number {
+  return opOf(change, 0, change.length);
+}
+
+/** Returns what `read` makes of the elements of a change; null if they are not what it expects. */
+export function readChange<T>(change: Uint8Array, read: (elements: Elements) => T): T | null {
+  try {
+    return read(elementsOf(change));
+  } catch {
+    return null;
+  }
+}
+
+/** A value that JavaScript cannot represent must not hide the name and the key beside it. */
+export function elementsOf(change: Uint8Array): Elements {
+  return piecesOf(change).map((piece) => {
+    try {
+      return decodeValue(piece);
+    } catch {
+      return elementsOf(piece);
+    }
+  });
+}
+
+/** Splits a msgpack array into its elements, as far as it is well-formed. */
+function piecesOf(array: Uint8Array): Uint8Array[] {
+  const pieces: Uint8Array[] = [];
+  for (let at = headerBytes(array[0]!), left = arrayLength(array, 0, array.length); left > 0; left--) {
+    // A value in a change is nested in three arrays.
+    const end = msgpackEnd(array, at, array.length, Limits.maxValueDepth + 3);
+    if (end < 0) break;
+    pieces.push(array.subarray(at, (at = end)));
+  }
+  return pieces;
+}

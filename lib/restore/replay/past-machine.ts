@@ -1,0 +1,130 @@
+import path from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { drain } from '../../backup/repository.ts';
+import { builtInMachine } from '../../built-in/machine.ts';
+import { writeText } from '../../bytes/msgpack-in-place.ts';
+import { SlabPool } from '../../bytes/slab-pool.ts';
+import { UsageError } from '../../command-line/exit-codes.ts';
+import type { AnswerRecord } from '../../log/directory/answer-files.ts';
+import type { MachinePart } from '../../machine/combined/combine.ts';
+import { CLUSTER_FEATURES, covers, supportedFeatures } from '../../machine/features.ts';
+import type { ChangeObserver } from '../../machine/sessions/machine-changes.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
+import { VERSION } from '../../version.ts';
+import { readU32 } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { messageOf } from '../../../protocol/errors.ts';
+import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
+
+/** The ops of `definePart`. */
+const [FIRST_OWN_OP, LAST_OP] = [500, 1023];
+
+export const GIVE_MACHINE =
+  'Give --machine FILE, a module whose default export is a function that returns the machine of your nodes';
+
+export function knownFeatures(machine: StateMachine): string[] {
+  return [...supportedFeatures(machine), ...CLUSTER_FEATURES];
+}
+
+/** A machine may have `pools` with another meaning: see `adapt`. */
+function isPoolOfOtherVersion(pool: unknown): boolean {
+  return typeof pool === 'object' && pool !== null && 'pageTo' in pool && !(pool instanceof SlabPool);
+}
+
+/** Resolves to the machine that the module of `--machine` makes. `restore` has always taken one of any version. */
+export async function importMachine(
+  file: string,
+  { anyVersion = false }: { anyVersion?: boolean } = {},
+): Promise<StateMachine> {
+  try {
+    const module = (await import(pathToFileURL(path.resolve(file)).href)) as { default?: unknown };
+    if (typeof module.default !== 'function') throw new Error('its default export is not a function');
+    const machine = (await (module.default as () => unknown)()) as Partial<StateMachine> | undefined;
+    if (typeof machine?.snapshot !== 'function') throw new Error('its function returns no machine');
+    if (!anyVersion && Array.isArray(machine.pools) && machine.pools.some(isPoolOfOtherVersion))
+      throw new Error(
+        `it imports another version of cordwood than this command's. Install ${VERSION} for it`,
+      );
+    return machine as StateMachine;
+  } catch (error) {
+    throw new UsageError(`--machine ${file} cannot be used: ${messageOf(error)}`);
+  }
+}
+
+/** Returns the names of the parts that `features` has, and the built-in machine has not. */
+export function ownPartsIn(features: readonly string[]): string[] {
+  const known = knownFeatures(builtInMachine());
+  return features.filter((feature) => !/[.:]/.test(feature) && !covers(known, feature));
+}
+
+/** Returns the built-in machine, with a part for each name that passes over its data and refuses its commands. */
+export function withStandIns(names: readonly string[]): StateMachine {
+  const refuse: MachinePart['apply'] = (_bytes, _start, _end, out) => {
+    writeText(out, 'Unknown operation.');
+    return Status.badCommand;
+  };
+  const parts = names.map((name, i): MachinePart => ({
+    name,
+    ops: [LAST_OP - i, LAST_OP - i],
+    version: 2 ** 32 - 1,
+    oldestVersion: 0,
+    apply: refuse,
+    query: refuse,
+    snapshot: () => ({ chunks: () => [], release: () => undefined }),
+    restore: drain,
+  }));
+  return builtInMachine({ parts });
+}
+
+/**
+ * Compares what the commands of an entry answer here with what they did in the cluster. A user's part changes no built-in data,
+ * so that can mostly be computed without it. But its timers take revisions, which may decide a later compare-and-set.
+ */
+export class AnswerComparison implements ChangeObserver {
+  /** Entries with commands whose answers the backup lacks. */
+  unchecked = 0;
+  readonly #hasStandIns: boolean;
+  /** For each command of this entry: whether it is the user's. Such data is not restored, so it may differ, as with a clock. */
+  #skipped: boolean[] = [];
+
+  constructor(hasStandIns: boolean) {
+    this.#hasStandIns = hasStandIns;
+  }
+
+  onCommand(command: Uint8Array, status: number): void {
+    this.#skipped.push((!this.#hasStandIns || status === Status.badCommand) && isOwn(command));
+  }
+
+  onTick(): void {}
+
+  onRestore(): void {}
+
+  /** Called after each entry, with the digests of its changes. Without a record, only the real machine is trusted. */
+  agrees(digests: Uint8Array, record: AnswerRecord | undefined): boolean {
+    const skipped = this.#skipped;
+    this.#skipped = [];
+    if (record === undefined) {
+      if (skipped.length > 0) this.unchecked++;
+      return skipped.length === 0 || !this.#hasStandIns;
+    }
+    // A timer that has written comes first.
+    const [own, old] = [digests, record.digests].map(({ length }) => length - 4 * skipped.length) as [
+      number,
+      number,
+    ];
+    return (
+      (old === 0 || old === 4) &&
+      own >= 0 &&
+      skipped.every((is, i) => is || readU32(digests, own + 4 * i) === readU32(record.digests, old + 4 * i))
+    );
+  }
+}
+
+function isOwn(command: Uint8Array): boolean {
+  try {
+    const [op] = decodeValue(command) as unknown[];
+    return typeof op === 'string' || (typeof op === 'number' && op >= FIRST_OWN_OP);
+  } catch {
+    return false;
+  }
+}

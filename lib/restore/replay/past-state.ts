@@ -1,0 +1,249 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { recordsIn } from '../../../protocol/record.ts';
+import { builtInMachine } from '../../built-in/machine.ts';
+import type { PageDevice } from '../../bytes/paging/page-device.ts';
+import { toStderr } from '../../command-line/numbers.ts';
+import { removeOnSignal } from '../../command-line/stop-signals.ts';
+import type { AnsweredSlice } from '../../log/directory/new-directory.ts';
+import { PageThread } from '../../log/thread/page-thread.ts';
+import { WORK } from '../../machine/abilities.ts';
+import { covers, isOfEngine } from '../../machine/features.ts';
+import { endsOf } from '../../machine/router.ts';
+import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
+import { type ApplyMeta, askMachine, type StateMachine } from '../../machine/state-machine.ts';
+import { applyRecord } from '../../node/loop/applier.ts';
+import type { CopySource } from '../../operations/data-copy.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { DEFAULT_NAMESPACE, namespacePrefix } from '../../../protocol/namespaces.ts';
+import { AnswerComparison, GIVE_MACHINE, knownFeatures, ownPartsIn, withStandIns } from './past-machine.ts';
+import { StepProgress } from '../source/progress-disk.ts';
+import type { Answer } from '../../client/client-core.ts';
+import { Status } from '../../../protocol/constants.ts';
+import type { RestorePoint } from '../../backup/restore-point.ts';
+
+/** Data beyond this goes to page files in a temporary directory. */
+const CACHE_BYTES = 192 << 20;
+export const PAGE_WAIT_MS = 60_000;
+
+export interface PastContent {
+  readonly machine: string;
+  /** Those of `content`. */
+  readonly features: readonly string[];
+  /** See `AboutBase.hasAnswers`. */
+  readonly hasAnswers: boolean;
+  readonly bytes: number;
+  content(): AsyncIterable<Uint8Array>;
+  entries(): AsyncIterable<AnsweredSlice> | Iterable<AnsweredSlice>;
+}
+
+export function contentOf(point: RestorePoint): PastContent {
+  const { about } = point.base;
+  return {
+    machine: about.machine,
+    features: about.meta.config.features ?? [],
+    hasAnswers: about.hasAnswers === true,
+    bytes: point.bytes,
+    content: () => point.base.content(),
+    entries: () => point.entries(),
+  };
+}
+
+/** Steps into a replay. */
+export interface ReplayWatcher {
+  /** The first entry that it wants to see. */
+  readonly index: number;
+  /** Is given each command that the cluster ran, with the state right before it. The command runs afterwards, unless `run` was called. */
+  onCommand(body: Uint8Array, at: ApplyMeta, run: () => Answer): void;
+  onEntry(timeMs: number): Promise<void> | undefined;
+  /** Once this is set, no further command runs, also within an entry. */
+  readonly isDone: boolean;
+}
+
+function watch(machine: StateMachine, watcher: ReplayWatcher): () => void {
+  const apply = machine.apply.bind(machine);
+  machine.apply = (bytes, start, end, out, meta) => {
+    if (meta.index < watcher.index) return apply(bytes, start, end, out, meta);
+    const at = out.position;
+    let status: number | undefined;
+    const run = (): Answer => ({
+      status: (status ??= apply(bytes, start, end, out, meta)),
+      body: out.buffer.subarray(at, out.position),
+    });
+    if (!watcher.isDone) watcher.onCommand(bytes.subarray(start, end), meta, run);
+    return watcher.isDone ? (status ?? Status.ok) : run().status;
+  };
+  return () => void (machine.apply = apply);
+}
+
+function temporaryDirectory(): string {
+  try {
+    return mkdtempSync(path.join(tmpdir(), 'cordwood-restore-'));
+  } catch (cause) {
+    throw new CordwoodError(
+      'BAD_OPTION',
+      `${tmpdir()} cannot be written to: set TMPDIR to a directory with room for the data`,
+      { cause },
+    );
+  }
+}
+
+/** Where a state keeps what does not fit in memory. */
+export interface Scratch {
+  readonly pages: PageDevice;
+  close(): Promise<void>;
+}
+
+function temporaryScratch(): Scratch {
+  const directory = temporaryDirectory();
+  const pages = new PageThread(directory, PAGE_WAIT_MS);
+  const remove = (): void => rmSync(directory, { recursive: true, force: true });
+  // The copy of the data must not outlast a command that is interrupted.
+  const forget = removeOnSignal(remove);
+  return { pages, close: () => pages.close().finally(remove).finally(forget) };
+}
+
+function applyNext(state: ReplicatedState, bytes: Uint8Array, at: number): void {
+  const index = state.appliedIndex + 1;
+  try {
+    applyRecord(state, index, bytes, at, []);
+  } catch (cause) {
+    // Only gaps have no file.
+    if (state.pager.lost?.file.number !== 0) throw cause;
+    const text =
+      `entry ${index} needs data that the backup lacks. Nothing was changed: --to ${index - 1} restores the state before it. ` +
+      'For what was written later, restore the backup into a new cluster (--cluster, --data), and start that. If it waits at such ' +
+      'a command, cordwood recover lists and drops them. Then run cordwood backup FILE there, and repeat this command with FILE';
+    throw new CordwoodError('DATA_LOST', text, { cause });
+  }
+}
+
+/** The state in a backup, computed in this process. It has no node, so its time stands still and no timer fires. */
+export class PastState {
+  #state!: ReplicatedState;
+  readonly #scratch: Scratch;
+
+  constructor(scratch: Scratch = temporaryScratch()) {
+    this.#scratch = scratch;
+  }
+
+  /** `given`: the user's machine. Without it, the parts of a user are left out. */
+  async load(backup: PastContent, given?: StateMachine, watcher?: ReplayWatcher): Promise<void> {
+    const own = ownPartsIn(backup.features);
+    const hasStandIns = given === undefined && (own.length > 0 || backup.hasAnswers);
+    // Even a stand-in that is never active makes the state compute digests.
+    const machine = given ?? (hasStandIns ? withStandIns([...own, 'stand-in']) : builtInMachine());
+    const state = (this.#state = new ReplicatedState(machine));
+    const advice = given === undefined ? GIVE_MACHINE : 'Give --machine the code of the restored time';
+    const unfit = (fault: string): CordwoodError =>
+      new CordwoodError('INCOMPATIBLE_VERSION', `${fault}. Nothing was changed. ${advice}`);
+    if (backup.machine !== state.machine.name)
+      throw unfit(`the backup is of the machine "${backup.machine}"`);
+    const { effects } = state;
+    const comparison = new AnswerComparison(hasStandIns);
+    if (effects !== null) state.observe(comparison);
+    state.startPaging(this.#scratch.pages, CACHE_BYTES);
+    const progress = new StepProgress('reading the backup', backup.bytes);
+    async function* counted(): AsyncGenerator<Uint8Array> {
+      for await (const chunk of backup.content()) {
+        progress.add(chunk.length);
+        yield chunk;
+      }
+    }
+    try {
+      await state.restore(counted()).catch((error: unknown) => {
+        if (!CordwoodError.is(error) || error.code !== 'INCOMPATIBLE_VERSION') throw error;
+        throw unfit(error.message.replace(/\.$/, ''));
+      });
+      const unwatch = watcher && watch(state.machine, watcher);
+      replay: for await (const { bytes, answers = [] } of backup.entries()) {
+        const records = new Map(answers.map((record) => [record.index, record]));
+        progress.add(bytes.length);
+        for (const at of recordsIn(bytes)) {
+          if (state.pager.isBehind) await state.pager.caughtUp();
+          applyNext(state, bytes, at);
+          if (watcher !== undefined && state.appliedIndex >= watcher.index) {
+            await watcher.onEntry(state.timeMs);
+            if (watcher.isDone) break replay;
+          }
+          const digests = effects?.digests.buffer.subarray(0, effects.digests.position);
+          if (digests === undefined || comparison.agrees(digests, records.get(state.appliedIndex))) continue;
+          const how = hasStandIns ? "without the cluster's own parts" : 'with this machine';
+          throw unfit(`${how}, entry ${state.appliedIndex} may not do what it did in the cluster`);
+        }
+      }
+      unwatch?.();
+    } finally {
+      progress.end();
+    }
+    if (comparison.unchecked > 0)
+      toStderr(
+        `the backup lacks the answers to ${comparison.unchecked} of its entries, so their replay was not checked`,
+      );
+    const known = knownFeatures(state.machine);
+    const leftOut = hasStandIns ? ownPartsIn(state.features) : [];
+    const unknown = state.features.find(
+      (feature) => !covers(known, feature) && !leftOut.includes(feature.split('.')[0]!),
+    );
+    if (unknown !== undefined)
+      throw unfit(`the backup needs "${unknown}", which is a user's or of a later version`);
+    // Older data is read with today's operations.
+    for (const feature of known) if (!isOfEngine(feature)) state.machine.activate?.(feature);
+  }
+
+  /** Instead of `load`: begins without data. */
+  beginEmpty(timeMs: number): void {
+    const state = (this.#state = new ReplicatedState(builtInMachine()));
+    state.startPaging(this.#scratch.pages, CACHE_BYTES / 4);
+    state.applyConfig({ index: 1, timeMs, revision: 0 }, knownFeatures(state.machine));
+  }
+
+  /** Waits until the page files have taken what was written, if they are behind. */
+  caughtUp(): Promise<void> | undefined {
+    return this.#state.pager.isBehind ? this.#state.pager.caughtUp() : undefined;
+  }
+
+  get revision(): number {
+    return this.#state.revision;
+  }
+
+  hasNamespace(namespace: string): boolean {
+    return [...endsOf(this.#state.machine, WORK)].some(
+      (part) => (part.namespace ?? DEFAULT_NAMESPACE) === namespace,
+    );
+  }
+
+  /** @throws CordwoodError `NOT_FOUND` */
+  source(namespace: string, nowMs: number): CopySource {
+    const { appliedIndex: index, machine, pager, revision, timeMs } = this.#state;
+    const parts = [...endsOf(machine, WORK)]
+      .filter((part) => (part.namespace ?? DEFAULT_NAMESPACE) === namespace)
+      .map((part) => part.machine);
+    if (parts.length === 0)
+      throw new CordwoodError(
+        'NOT_FOUND',
+        `the backup has no namespace ${namespace} at that time: check the name, or choose an earlier time (--to)`,
+      );
+    const prefix = namespacePrefix(namespace);
+    const meta = { index, revision, timeMs };
+    const run: CopySource['run'] = (body, right) => {
+      const bytes = Buffer.concat([prefix, body]);
+      const out = new ByteWriter(256);
+      const status = pager.bad.strictly(() =>
+        right === 'read'
+          ? askMachine(machine, bytes, 0, bytes.length, out, meta)
+          : machine.apply(bytes, 0, bytes.length, out, { ...meta, revision: ++meta.revision }),
+      );
+      pager.maintain();
+      if (pager.failure !== null) throw pager.failure;
+      return { status, body: out.take() };
+    };
+    return { parts, hasGaps: pager.files!.void.liveBytes > 0, run, timeMs, nowMs };
+  }
+
+  async close(): Promise<void> {
+    await this.#scratch.close();
+  }
+}

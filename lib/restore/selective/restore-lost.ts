@@ -1,0 +1,107 @@
+import type { Client } from '../../client/client.ts';
+import { ExitCode, UsageError } from '../../command-line/exit-codes.ts';
+import { toStderr } from '../../command-line/numbers.ts';
+import { printLine } from '../../command-line/print.ts';
+import { copy as mapCopy } from '../../data/maps/copy.ts';
+import type { CopySource } from '../../operations/data-copy.ts';
+import { counted, oneLine } from '../../util/text.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import type { Origin } from '../copy/copy-progress.ts';
+import type { Item } from '../copy/copy-sender.ts';
+import { type Refilled, refillMap } from './refill-map.ts';
+
+interface LostRestore {
+  readonly client: Client;
+  readonly source: CopySource;
+  readonly origin: Origin & { readonly text: string };
+  readonly items: readonly Item[];
+}
+
+interface Wording {
+  readonly namespace: string;
+  /** Whether a repeat must name the entry: the latest state of a continuous backup would include the discard. */
+  readonly needsPin: boolean;
+  readonly json: boolean;
+}
+
+/** `cordwood restore --lost`. Resolves to the exit status. */
+export async function restoreLost(
+  { client, source, origin, items }: LostRestore,
+  { namespace, needsPin, json }: Wording,
+): Promise<number> {
+  const repeat = `repeat this command${needsPin ? ` with --to ${origin.index}` : ''}`;
+  const ofWorkflows = items.filter((item) => item.kind === 'map' && !isPlainMap(item));
+  if (ofWorkflows.length > 0) {
+    const names = oneLine(ofWorkflows.map(({ name }) => name).join(', '));
+    const text = `--lost does not look at the maps of workflows (${names}): restore lost runs with --workflow`;
+    if (ofWorkflows.length === items.length) throw new UsageError(text);
+    toStderr(text);
+  }
+  if (origin.clusterId !== client.clusterId)
+    toStderr(
+      'this is a backup of another cluster: equal revisions mean equal values only if this one was made from that',
+    );
+  const maps: Refilled[] = [];
+  for (const { name } of items.filter(isPlainMap)) {
+    const map = await refillMap({ client, source, index: origin.index }, name).catch((error: unknown) =>
+      interrupted(error, repeat),
+    );
+    if (linesOf(map).next().done !== true) maps.push(map);
+  }
+  const isNoted = maps.some(({ noted }) => noted > 0);
+  const isLeft = maps.some(({ left }) => left.length > 0);
+  if (json) printLine(JSON.stringify({ origin: origin.text, index: origin.index, namespace, maps }));
+  else {
+    printLine(`lost keys from ${oneLine(origin.text)}, in the namespace ${namespace}:`);
+    for (const map of maps) for (const line of linesOf(map)) printLine(oneLine(`map ${map.name}: ${line}`));
+    if (maps.length === 0) printLine('none of these maps has lost keys, and nothing was changed');
+  }
+  if (isLeft)
+    toStderr(
+      'for what is still lost, try another backup, or restore this one with --as and copy what you need. cordwood explain lists all of it',
+    );
+  if (isNoted)
+    toStderr(
+      `next: use --lost for any other maps and namespaces that have lost keys, run cordwood discard, and ${repeat}`,
+    );
+  return isNoted || isLeft ? ExitCode.negative : ExitCode.ok;
+}
+
+/** After a `--merge`, which has taken keys whose values are lost for keys that exist. */
+export async function mergeLostValues({ client, source, origin, items }: LostRestore): Promise<void> {
+  for (const item of items) {
+    if (!isPlainMap(item) || item.kept === 0 || item.as !== item.name) continue;
+    const { exact, left, noted } = await refillMap({ client, source, index: origin.index }, item.name);
+    item.kept -= exact.length;
+    item.written += exact.length;
+    if (noted > 0) left.push(`${counted(noted, 'key')} behind lost pages: restore with --lost`);
+    for (const what of left) item.notes.push(oneLine(`STILL LOST: ${what}`));
+  }
+}
+
+/** The keys of a workflow's run depend on each other, so it is restored only as a whole. */
+function isPlainMap({ copy }: Item): boolean {
+  return copy === mapCopy;
+}
+
+function* linesOf({ exact, asInBackup, noted, absent, left }: Refilled): Generator<string> {
+  for (const key of exact) yield `restored ${JSON.stringify(key)}, exactly`;
+  for (const key of asInBackup) yield `restored ${JSON.stringify(key)}, as it was at the time of the backup`;
+  for (const { first, last, count } of absent)
+    yield (
+      `CHECK: ${counted(count, 'key')} next to these, ${JSON.stringify(first)} to ${JSON.stringify(last)}, left absent as deleted since the backup. ` +
+      'If the discard has named that range, restore with --as, and copy it'
+    );
+  if (noted > 0) yield `NOT YET RESTORED: ${counted(noted, 'key')} on lost pages`;
+  for (const what of left) yield `STILL LOST: ${what}`;
+}
+
+function interrupted(cause: unknown, repeat: string): never {
+  const code = CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN';
+  const advice =
+    code === 'DATA_LOST'
+      ? `run cordwood discard, and ${repeat}. For the ranges of keys that the discard prints, restore with --as, and copy them`
+      : `${repeat} before any discard`;
+  const message = `${messageOf(cause).replace(/\.$/, '')}. Some keys may have been restored: ${advice}`;
+  throw new CordwoodError(code, message, { outcome: 'unknown', cause });
+}

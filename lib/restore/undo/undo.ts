@@ -1,0 +1,412 @@
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { severalHistories, wallText } from '../../backup/choose-history.ts';
+import type { Repository } from '../../backup/repository.ts';
+import { findRestorePoint, type RestorePoint } from '../../backup/restore-point.ts';
+import { COPY_IMPORTS } from '../../built-in/copy-imports.ts';
+import type { Client } from '../../client/client.ts';
+import type { ClusterOptions } from '../../command-line/cluster-options.ts';
+import { confirm } from '../../command-line/confirm.ts';
+import { ExitCode, UsageError } from '../../command-line/exit-codes.ts';
+import { toStderr } from '../../command-line/numbers.ts';
+import { printLine } from '../../command-line/print.ts';
+import { whileConnected } from '../../command-line/with-client.ts';
+import { Maps } from '../../data/maps/operations.ts';
+import { workflowCopy } from '../../data/workflows/copy.ts';
+import { type CopySource, type DataCopy, itemsIn, tryOn } from '../../operations/data-copy.ts';
+import { NOTES_MAP } from '../../operations/restore-notes.ts';
+import { counted, oneLine } from '../../util/text.ts';
+import { EntryKind } from '../../core/types.ts';
+import { recordKind, recordTimeMs } from '../../../protocol/record.ts';
+import { followDrop } from './after-drop.ts';
+import { awaitShipped } from '../source/await-shipped.ts';
+import { isContinuous, openRepository, type SourceOptions } from '../source/backup-source.ts';
+import { copyAll, itemsOf, NEVER_COPIED } from '../copy/copy-items.ts';
+import { CopyProgress } from '../copy/copy-progress.ts';
+import type { Item } from '../copy/copy-sender.ts';
+import { DeletionReplay } from './deletion-replay.ts';
+import { DestructiveCommands, type LoggedDeletion } from '../replay/destructive-commands.ts';
+import { notesOn, Receipts } from '../copy/receipts.ts';
+import { importMachine } from '../replay/past-machine.ts';
+import { contentOf, PastState } from '../replay/past-state.ts';
+
+export interface UndoOptions extends ClusterOptions, SourceOptions {
+  readonly machine?: string;
+  readonly dryRun?: boolean;
+  readonly otherCluster?: boolean;
+  readonly acceptStale?: boolean;
+  readonly acceptCancelled?: boolean;
+  readonly yes?: boolean;
+}
+
+/** What an undo needs of its process. The simulator has its own. */
+export interface UndoHost {
+  connected(namespace: string, work: (client: Client) => Promise<number>): Promise<number>;
+  newState(): PastState;
+  print(line: string): void;
+}
+
+/** The deletion that is to be taken back. */
+interface Mistake {
+  readonly repository: Repository;
+  /** The state before its entry. */
+  readonly before: RestorePoint;
+  readonly deletion: LoggedDeletion;
+  readonly index: number;
+  readonly timeMs: number;
+  /** Where the data goes. */
+  readonly namespace: string;
+  /** The key of the note that it has been undone. */
+  readonly key: string;
+}
+
+/** JSON names so many of the keys and jobs that were left, and counts all. Text lists all, as they come. */
+const MOST_LEFT = 10_000;
+const UNDONE = 'undone/';
+
+/** `cordwood undo BACKUP ENTRY`. Resolves to the exit status. */
+export async function undo(url: string, entry: string, options: UndoOptions): Promise<number> {
+  if (!/^[1-9]\d{0,14}(\.[1-9]\d*)?$/.test(entry))
+    throw new UsageError(
+      `"${entry}" is not the index of an entry: cordwood inspect prints the command for each deletion`,
+    );
+  if (!isContinuous(url))
+    throw new UsageError(`undo needs a continuous backup (--backup-to), and ${url} is not one`);
+  return undoFrom(openRepository(url, options), entry, options, {
+    connected: (namespace, work) => whileConnected({ ...options, namespace }, work),
+    newState: () => new PastState(),
+    print: printLine,
+  });
+}
+
+/** The same with a backup that is open. */
+export async function undoFrom(
+  repository: Repository,
+  entry: string,
+  options: UndoOptions,
+  host: UndoHost,
+): Promise<number> {
+  const mistake = await findMistake(repository, entry, options);
+  return host.connected(mistake.namespace, (client) => new Undo(client, mistake, options, host).run());
+}
+
+async function findMistake(repository: Repository, entry: string, options: UndoOptions): Promise<Mistake> {
+  const [index, number] = entry.split('.').map(Number) as [number, number?];
+  const before = await findRestorePoint(repository, {
+    index: index - 1,
+    history: options.history,
+    skipsJournal: true,
+  });
+  if (before.passedOver.length > 0)
+    throw severalHistories(repository.shown, [before.extent, ...before.passedOver]);
+  const { value: slice } = await before.laterEntries(index).next();
+  const commands = await DestructiveCommands.load();
+  const deletions = slice === undefined ? [] : commands.deletionsAt(slice.bytes, 0);
+  if (slice !== undefined && deletions.length === 0) {
+    // Configurations repeat their decisions, so the earlier entries say which are new.
+    commands.beginAfter(before.base.about.meta.config.decisions?.at(-1)?.number ?? 0);
+    if (recordKind(slice.bytes, 0) === EntryKind.config)
+      for await (const { bytes } of before.entries()) commands.read(bytes);
+    commands.read(slice.bytes);
+    const other = commands.found.find((each) => each.index === index);
+    if (other?.remedy !== undefined)
+      throw new CordwoodError(
+        'NOT_FOUND',
+        `entry ${index} is the ${oneLine(other.command)}, and ${other.remedy}`,
+      );
+  }
+  if (number === undefined && deletions.length > 1) {
+    const choices = deletions.map(({ text }, i) => `${index}.${i + 1} (${text})`);
+    throw new CordwoodError(
+      'CONFLICT',
+      `entry ${index} has several deletions. Name one: ${choices.join(', ')}`,
+    );
+  }
+  const deletion = deletions[(number ?? 1) - 1];
+  if (deletion === undefined)
+    throw new CordwoodError(
+      'NOT_FOUND',
+      `no deletion that can be undone begins at entry ${entry}: cordwood inspect lists them`,
+    );
+  const namespace = deletion.kind === undefined ? deletion.name : deletion.namespace;
+  // Equal commands in one entry share a note, because a replay finds the first of them.
+  const first = deletions.findIndex(
+    (each) => each.text === deletion.text && Buffer.compare(each.body, deletion.body) === 0,
+  );
+  const key = `${UNDONE}${before.history.name}/${index}.${first + 1}`;
+  return { repository, before, deletion, index, timeMs: recordTimeMs(slice!.bytes, 0), namespace, key };
+}
+
+class Undo {
+  readonly #client: Client;
+  readonly #mistake: Mistake;
+  readonly #options: UndoOptions;
+  readonly #host: UndoHost;
+  readonly #left: string[] = [];
+  #leftCount = 0;
+  #caution: string | undefined;
+  #items: (Item & { readonly removed: number })[] = [];
+
+  constructor(client: Client, mistake: Mistake, options: UndoOptions, host: UndoHost) {
+    this.#host = host;
+    this.#client = client;
+    this.#mistake = mistake;
+    this.#options = options;
+  }
+
+  async run(): Promise<number> {
+    const { before, deletion, index, namespace, timeMs } = this.#mistake;
+    this.#checkCluster();
+    this.#say(
+      'undo',
+      `${deletion.text}, of ${wallText(before.extent, timeMs)}, in the namespace ${namespace}`,
+    );
+    if (await this.#isUndone()) return this.#end('undoneBefore', 'it has been undone before');
+    const isCurrent = await this.#awaitBackup();
+    const [past, scratch] = [this.#host.newState(), this.#host.newState()];
+    try {
+      scratch.beginEmpty(timeMs);
+      const replay = new DeletionReplay(deletion, index, {
+        past,
+        scratch,
+        onLeft: (what) => this.#leave(what),
+      });
+      const source = await this.#plan(past, replay);
+      if (replay.isOpen)
+        this.#say(
+          'but not',
+          `what further pieces remove: repeat this command when ${isCurrent ? 'the deletion has ended' : 'the backup has caught up'}`,
+        );
+      if (this.#items.length === 0) return this.#end('nothing', 'it has removed nothing that can come back');
+      for (const { copy, name, removed } of this.#items)
+        this.#say('brings back', `${copy.noun} ${name}: ${counted(removed, copy.item)}`);
+      if (deletion.kind === undefined) this.#say('but not', NEVER_COPIED);
+      this.#caution = replay.capture?.caution;
+      if (this.#caution !== undefined) this.#say('beware', this.#caution);
+      if (this.#options.dryRun === true) return this.#end('dryRun', 'this was a dry run');
+      if (this.#caution !== undefined && this.#options.acceptCancelled !== true)
+        throw new CordwoodError(
+          'CONFLICT',
+          `${this.#caution}. Nothing was changed. To let it go on, first delete its children and restore their workflow ` +
+            `(cordwood restore --to ${index - 1} --workflow NAME --merge). Then, or to accept the failure, add --accept-cancelled`,
+        );
+      if (this.#options.yes !== true && !(await confirm('Bring it back?')))
+        return this.#end('declined', 'the answer was not yes');
+      return await this.#copy(source, replay).catch((error: unknown) => partly(error, this.#items));
+    } finally {
+      await Promise.all([past.close(), scratch.close()]);
+    }
+  }
+
+  #checkCluster(): void {
+    const { base } = this.#mistake.before;
+    if (base.about.clusterId === this.#client.clusterId) return;
+    const text = `this is the backup of another cluster, ${base.about.clusterId}, and not of ${this.#client.clusterId}`;
+    if (this.#options.otherCluster !== true)
+      throw new CordwoodError(
+        'CONFLICT',
+        `${text}. Check --addr. If this cluster was restored to a state after the deletion, add --other-cluster; from an earlier one, it would get the data twice`,
+      );
+    toStderr(text);
+  }
+
+  /** Resolves to whether the backup reaches the present. Only then is it known what has finished or been deleted since. */
+  async #awaitBackup(): Promise<boolean> {
+    const { before, repository } = this.#mistake;
+    if (await awaitShipped(this.#client, repository, before.history, this.#options.timeout)) return true;
+    const text =
+      'this history does not reach the present, so it may lack pieces of the deletion, and what happened since';
+    if (this.#options.acceptStale !== true && before.base.about.clusterId === this.#client.clusterId)
+      throw new CordwoodError(
+        'BACKUP_UNAVAILABLE',
+        `${text}. Nothing was changed: cordwood explain says whether the backup is behind. If a later history has begun, add --accept-stale`,
+      );
+    toStderr(text);
+    return false;
+  }
+
+  #receipts({ revision }: DeletionReplay): Receipts {
+    const { before, namespace } = this.#mistake;
+    return new Receipts(this.#client, before.base.about.clusterId, namespace, revision!);
+  }
+
+  /** Finds the items, and resolves to the state that has them. */
+  async #plan(past: PastState, replay: DeletionReplay): Promise<CopySource> {
+    const { before, deletion, index, namespace, repository } = this.#mistake;
+    const { history = before.history.name, machine } = this.#options;
+    const { capture, stash } = replay;
+    const point = await findRestorePoint(repository, {
+      index: index - 1,
+      history,
+      skipsJournal: true,
+      continues: true,
+    });
+    await past.load(
+      contentOf(point),
+      machine === undefined ? undefined : await importMachine(machine),
+      replay,
+    );
+    const { kind, name } = deletion;
+    if (
+      replay.revision === null ||
+      (capture === undefined ? !past.hasNamespace(namespace) : capture.count === 0)
+    )
+      return stash;
+    if (capture !== undefined) {
+      const plain = workflowCopy(kind!, name) ?? (await COPY_IMPORTS[kind!]!()).copy;
+      const steps: DataCopy['steps'] = (source, _, options) =>
+        capture.steps?.(options) ?? plain.steps(source, name, options);
+      const copy = { ...plain, steps, item: capture.item ?? plain.item };
+      this.#items = [
+        {
+          kind: kind!,
+          copy,
+          name,
+          as: name,
+          removed: capture.count,
+          written: 0,
+          kept: 0,
+          lost: [],
+          notes: [],
+        },
+      ];
+      return stash;
+    }
+    const source = past.source(namespace, Date.now());
+    const onGap = (what: string): void => this.#leave(`what the backup lacks: ${what}`);
+    const items = await itemsOf(source, kind, kind === undefined ? {} : { [kind]: name }, onGap).catch(
+      noneIfAbsent,
+    );
+    await followDrop(before.laterEntries(), source, namespace, items, (what) => this.#leave(what));
+    const isRestored = await this.#receipts(replay).restores();
+    for (const item of items) {
+      const obstacle =
+        item.copy.accumulates === true && isRestored(item)
+          ? 'has been restored since'
+          : await item.copy.obstacle?.(source, item.name, this.#client, item.as);
+      if (typeof obstacle !== 'string')
+        this.#items.push({
+          ...item,
+          removed: item.copy.count(source, item.name) - (item.jobs?.spent.size ?? 0),
+        });
+      else
+        this.#leave(
+          `the ${item.copy.noun} ${item.name}, which ${obstacle}: cordwood restore --as brings it back beside that`,
+        );
+    }
+    return source;
+  }
+
+  async #copy(source: CopySource, replay: DeletionReplay): Promise<number> {
+    const [client, items] = [this.#client, this.#items];
+    const { before, deletion, index, key } = this.#mistake;
+    const { clusterId } = before.base.about;
+    const progress = new CopyProgress(client, [key], { clusterId, index });
+    const done = await progress.find();
+    if (done === null) await progress.begin();
+    // Somebody else may have undone it while this command was reading, or waiting for its answer.
+    if (await this.#isUndone()) {
+      await progress.forget();
+      return this.#end('undoneBefore', 'it has been undone before');
+    }
+    const receipts = this.#receipts(replay);
+    for (const item of items)
+      if (item.copy.jobs !== undefined)
+        item.jobs = {
+          live: new Set(),
+          spent: new Set([...(item.jobs?.spent ?? []), ...(await receipts.read(item))]),
+        };
+    const isNamespace = deletion.kind === undefined;
+    await copyAll(
+      source,
+      items,
+      { client, isInPlace: false, isPaused: false, skipsIds: isNamespace },
+      { progress, receipts },
+      done ?? 0,
+      ({ copy, name }, what) => this.#leave(items.length > 1 ? `${copy.noun} ${name}: ${what}` : what),
+    );
+    // Without the notes of a dropped namespace, its earlier mistakes could be undone a second time.
+    for (const { key: earlier, value } of isNamespace
+      ? itemsIn(source, Maps.list, { name: NOTES_MAP, prefix: UNDONE, withValues: true })
+      : [])
+      await tryOn(client, Maps.put, { name: NOTES_MAP, key: earlier, value });
+    // A repeat may bring back the rest. For a namespace, it would also double the counters and stacks.
+    const hasRest = replay.isOpen || (!isNamespace && items.some(({ jobs }) => jobs?.hasDeferred === true));
+    if (!hasRest) await tryOn(client, Maps.put, { name: NOTES_MAP, key, value: encodeValue(deletion.text) });
+    await progress.forget();
+    for (const { copy, lost, name, notes, written } of items) {
+      for (const what of lost) this.#leave(`${copy.noun} ${name}: ${what}, which the backup lacks`);
+      this.#say('restored', `${copy.noun} ${name}: ${counted(written, copy.item)}`);
+      for (const note of notes) this.#say('', note);
+    }
+    if (hasRest) this.#say('', 'repeat this command later for the rest');
+    return this.#end(hasRest ? 'partly' : 'undone');
+  }
+
+  /** A restored cluster ships the log that it has inherited, so the entry may have been undone under an earlier history's name. */
+  async #isUndone(): Promise<boolean> {
+    const { before, deletion, key } = this.#mistake;
+    const entry = key.slice(key.lastIndexOf('/'));
+    for await (const note of notesOn(this.#client, `${UNDONE}${before.history.line}-`))
+      if (
+        (note['key'] as string).endsWith(entry) &&
+        decodeValue(note['value'] as Uint8Array) === deletion.text
+      )
+        return true;
+    return false;
+  }
+
+  #leave(what: string): void {
+    if (this.#leftCount++ < MOST_LEFT) this.#left.push(what);
+    this.#say('leaves', what);
+  }
+
+  #say(label: string, text: string): void {
+    if (this.#options.json !== true) this.#host.print(label.padEnd(12) + oneLine(text));
+  }
+
+  #end(
+    outcome: 'undone' | 'partly' | 'undoneBefore' | 'nothing' | 'dryRun' | 'declined',
+    whyUnchanged?: string,
+  ): number {
+    if (whyUnchanged !== undefined) this.#say('no change', whyUnchanged);
+    const { deletion, index, namespace } = this.#mistake;
+    const items = this.#items.map(({ kind, name, removed, written, notes }) => ({
+      kind,
+      name,
+      removed,
+      written,
+      notes,
+    }));
+    if (this.#options.json === true)
+      this.#host.print(
+        JSON.stringify({
+          outcome,
+          command: deletion.text,
+          index,
+          namespace,
+          items,
+          left: this.#left,
+          leftCount: this.#leftCount,
+          caution: this.#caution,
+        }),
+      );
+    return outcome === 'declined' ? ExitCode.negative : ExitCode.ok;
+  }
+}
+
+function noneIfAbsent(error: unknown): Item[] {
+  if (CordwoodError.is(error) && error.code === 'NOT_FOUND') return [];
+  throw error;
+}
+
+function partly(cause: unknown, items: readonly Item[]): never {
+  const paused = items.some(({ kind }) => kind === 'bullmq')
+    ? '. Until then, its BullMQ queues stay paused'
+    : '';
+  const message = `${messageOf(cause).replace(/\.$/, '')}. A part may be back: repeat the command, which continues, and adds nothing twice${paused}`;
+  throw new CordwoodError(CordwoodError.is(cause) ? cause.code : 'OUTCOME_UNKNOWN', message, {
+    outcome: 'unknown',
+    cause,
+  });
+}
