@@ -5,7 +5,7 @@ import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { compileFunction } from 'node:vm';
 import { build } from 'esbuild';
-import t from 'tap';
+import t from './support/tap.ts';
 import { root } from './support/root.ts';
 import { start } from './support/run-program.ts';
 

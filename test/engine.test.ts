@@ -1,6 +1,7 @@
+// @shares-process
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from './support/tap.ts';
 import { Client, collection, defineMachine, RaftNode } from '../lib/engine.ts';
 import { root } from './support/root.ts';
 import { testDir } from './support/test-dir.ts';

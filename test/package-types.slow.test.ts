@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from './support/tap.ts';
 import ts from 'typescript';
 import { root } from './support/root.ts';
 import { emitPublishedTypes } from './published-types.ts';

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from './support/tap.ts';
 import { nodeProblem } from '../protocol/supported-node.ts';
 import { root } from './support/root.ts';
 

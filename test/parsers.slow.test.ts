@@ -2,7 +2,7 @@
  * Every parser that reads text from outside, with seeded input that repeats a few of its own tokens. That is the shape
  * which makes a regular expression backtrack, or a loop start over.
  */
-import t from 'tap';
+import t from './support/tap.ts';
 import { Cron } from '../lib/data/queues/recurrence/cron.ts';
 import { VOCABULARY } from '../lib/built-in/vocabulary.ts';
 import { sessionSecret } from '../lib/server/access/browser-sessions.ts';

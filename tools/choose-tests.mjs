@@ -77,7 +77,7 @@ export function chooseTests(root, [mode, ...names]) {
 const codeOf = (root, file) => readFileSync(path.join(root, `build/test/${file}.test.js`), 'utf8');
 
 /** Whether bundle-tests.mjs has run since a test was compiled. Otherwise its scripts are missing or out of date. */
-export const isBundled = (root, file) => codeOf(root, file).includes('/bundled/tap.js');
+export const isBundled = (root, file) => codeOf(root, file).includes('/bundled/');
 
 /** Whether a test runs the simulator, and does not measure its process. */
 export function simulates(root, file) {

@@ -1,9 +1,10 @@
+// @shares-process
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Server, type Socket } from 'socket.io';
 import { io } from 'socket.io-client';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { createAdapter } from '../../lib/adapters/socket-io.ts';
 import { Client } from '../../lib/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';

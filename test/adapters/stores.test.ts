@@ -7,7 +7,7 @@ import { rateLimit } from 'express-rate-limit';
 import session, { type SessionData } from 'express-session';
 import { Keyv } from 'keyv';
 import flexible from 'rate-limiter-flexible';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { RateLimitStore } from '../../lib/adapters/express-rate-limit.ts';
 import { SessionStore } from '../../lib/adapters/express-session.ts';
 import { KeyvCordwood } from '../../lib/adapters/keyv.ts';

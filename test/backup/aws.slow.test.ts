@@ -5,7 +5,7 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { parseKeys } from '../../lib/backup/backup-keys.ts';
 import { Repository } from '../../lib/backup/repository.ts';
 import { openStore } from '../../lib/backup/stores/open-store.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { listExtents } from '../../lib/backup/choose-history.ts';
 import { newHistory, Pieces } from '../../lib/backup/object-names.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';

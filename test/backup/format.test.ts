@@ -1,5 +1,6 @@
+// @shares-process
 import { randomBytes } from 'node:crypto';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { parseKeys } from '../../lib/backup/backup-keys.ts';
 import { listExtents } from '../../lib/backup/choose-history.ts';
 import { Envelope } from '../../lib/backup/envelope.ts';

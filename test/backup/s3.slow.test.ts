@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { Claims } from '../../lib/backup/claims.ts';
 import { Repository } from '../../lib/backup/repository.ts';
 import { openStore } from '../../lib/backup/stores/open-store.ts';

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, w
 import { stat } from 'node:fs/promises';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { Repository } from '../../lib/backup/repository.ts';
 import type { BackupStore } from '../../lib/backup/stores/backup-store.ts';
 import { deviceOf, DirectoryStore } from '../../lib/backup/stores/directory-store.ts';

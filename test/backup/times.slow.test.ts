@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { wallTimeOf } from '../../lib/backup/wall-times.ts';
 import { parseTime } from '../../lib/restore/source/parse-time.ts';

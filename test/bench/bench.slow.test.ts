@@ -1,6 +1,6 @@
 // What the benchmarks' figures rest on, and one of them from end to end, for a moment.
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { throughputChart } from '../../bench/support/report/chart.ts';
 import { Histogram } from '../../bench/support/report/histogram.ts';
 import type { Ledger } from '../../bench/support/load/load-job.ts';

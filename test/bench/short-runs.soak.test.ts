@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { BENCHMARKS } from '../../bench/benchmarks.ts';
 import type { Point } from '../../bench/support/load/measure.ts';
 import { lackForZones } from '../../bench/zones/network.ts';

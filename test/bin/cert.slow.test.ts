@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { CertificateStore } from '../../lib/transport/certificates/certificate-store.ts';
 import { createAuthority } from '../../lib/transport/certificates/issue-certificate.ts';
 import { savedText } from '../support/saved-text.ts';

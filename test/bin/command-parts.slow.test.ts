@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { addressList, clientPorts, clusterAddresses } from '../../lib/command-line/addresses.ts';
 import { type FoundNode, withoutGuesses } from '../../bin/cluster/find-nodes.ts';
 import {

@@ -3,7 +3,7 @@ import { closeSync, existsSync, openSync, readdirSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Test } from 'tap';
 import { Client } from '../../lib/client/index.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';

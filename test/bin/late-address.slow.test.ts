@@ -1,5 +1,5 @@
 // The addresses are reserved for documentation. Nothing is sent there: a node only tries to listen on them.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { start } from '../support/run-program.ts';
 import { until } from '../support/until.ts';

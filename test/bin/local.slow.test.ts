@@ -4,7 +4,7 @@ import { connect, createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Test } from 'tap';
 import { controlSocketPath, sendControl, serveControl, type ControlReply } from '../../bin/local/control.ts';
 import { localLayout } from '../../lib/command-line/addresses.ts';

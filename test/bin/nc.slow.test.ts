@@ -2,7 +2,7 @@ import { PassThrough, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { once } from 'node:events';
 import { spawn } from 'node:child_process';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Test } from 'tap';
 import { converse } from '../../bin/nc/converse.ts';
 import { Client } from '../../lib/client/index.ts';

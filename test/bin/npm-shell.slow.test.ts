@@ -1,7 +1,7 @@
 // npm passes SIGTERM on only to the shell in which it runs a command, and some shells keep it for themselves.
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { isShellOfNpm } from '../../lib/command-line/stop-signals.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';

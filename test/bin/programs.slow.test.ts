@@ -1,7 +1,7 @@
 // A quick test, so that it also runs on Windows and macOS: the commands that run other programs.
 import path from 'node:path';
 import { chmodSync } from 'node:fs';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
 import { cordwood } from '../support/run-program.ts';

@@ -1,6 +1,6 @@
 import path from 'node:path';
 import { readFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';
 import { FakeNode } from '../server/support/fake-node.ts';

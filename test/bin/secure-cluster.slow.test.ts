@@ -4,7 +4,7 @@ import { connect, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { createServer } from 'node:tls';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { createAuthority, issueCertificate } from '../../lib/transport/certificates/issue-certificate.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';

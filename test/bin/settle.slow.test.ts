@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client, collection, defineMachine, RaftNode } from '../../lib/index.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -1,6 +1,6 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { main } from '../../bin/main.ts';
 import { digestOf, type Identities, readIdentities } from '../../lib/server/access/identities.ts';
 import { cordwood, PROGRAM, start } from '../support/run-program.ts';

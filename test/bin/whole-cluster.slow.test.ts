@@ -1,5 +1,5 @@
 // Commands that are about the whole cluster find all of it by one of its nodes.
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Explanation } from '../../lib/node/status/explain.ts';
 import type { MembersView } from '../../lib/node/status/status.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { CommandReader } from '../../lib/bytes/command-reader.ts';
 import { MapOp, Maps } from '../../lib/data/maps/operations.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import assert from 'node:assert/strict';
 import { decode, encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../support/tap.ts';
 import {
   INVALID,
   msgpackEnd,

@@ -1,5 +1,6 @@
+// @shares-process
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { copyWords } from '../../lib/bytes/short-copy.ts';
 import { viewOf } from '../../protocol/byte-writer.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import type { Slab, SlabViews } from '../../lib/bytes/slab-pool.ts';
 import { MAX_SLAB_BYTES, MIN_SLAB_BYTES, SlabPool } from '../../lib/bytes/slab-pool.ts';
 import { randomFrom } from '../support/random.ts';

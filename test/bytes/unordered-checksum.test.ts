@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { unorderedChecksum } from '../../lib/bytes/unordered-checksum.ts';
 import { crc32 } from '../../protocol/crc.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { decode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { writePage, writeStrBytes } from '../../lib/bytes/msgpack-in-place.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 

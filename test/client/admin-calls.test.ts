@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../support/tap.ts';
 import { Client, Status } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { AddressBook } from '../../lib/client/link/address-book.ts';
 import { Call, Retry, type CallRoute } from '../../lib/client/calls/call.ts';
 import { Deadlines } from '../../lib/client/calls/deadlines.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { beginFrame, encodeError, encodeWelcome, endFrame } from '../../protocol/client/client-codec.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { ENGINE_LEVEL, levelsIn, supportedFeatures } from '../../lib/machine/features.ts';

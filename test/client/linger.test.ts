@@ -1,5 +1,6 @@
+// @shares-process
 // The commands of a steady stream share entries, and callers that wait for answers are not slowed down by that.
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { ClientOptions, CordwoodError } from '../../lib/client/index.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';

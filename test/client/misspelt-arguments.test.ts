@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../support/tap.ts';
 import { until } from '../support/until.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startOneNode } from '../node/support/one-node.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { Status } from '../../protocol/constants.ts';
 import { settle } from '../node/support/snapshot-rig.ts';
 import { ClockedClient } from './support/fake-requests.ts';

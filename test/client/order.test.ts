@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import type { Test } from 'tap';
 import { Client } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { Client, CordwoodError } from '../../lib/client/index.ts';
 import { combine } from '../../lib/machine/combined/combine.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';

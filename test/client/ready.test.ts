@@ -1,5 +1,6 @@
+// @shares-process
 import { getEventListeners } from 'node:events';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { FakeCluster } from './support/fake-cluster.ts';

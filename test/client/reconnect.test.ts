@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { AddressBook } from '../../lib/client/link/address-book.ts';
 import type { Call } from '../../lib/client/calls/call.ts';
 import type { ChannelEvents } from '../../lib/client/link/channel.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // After which errors workers, waiting clients and watchers continue: all after the same ones.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { takeWhenReady } from '../../lib/client/calls/keyed-steps.ts';
 import { retry } from '../../lib/client/retry.ts';
 import type { Job } from '../../lib/data/queues/client/job.ts';

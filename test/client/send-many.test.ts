@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { ManyResults } from '../../lib/client/calls/call-batch.ts';
 import { Client, CordwoodError, Status } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { Client, Status } from '../../lib/client/index.ts';
 import { MAX_TTL_MS } from '../../lib/client/dispatch/session-keeper.ts';
 import { SESSION_TTLS_MS } from '../../lib/machine/sessions/session.ts';

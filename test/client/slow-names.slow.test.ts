@@ -1,6 +1,7 @@
+// @shares-process
 // What takes seconds here is a name server.
 import dns from 'node:dns';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 

@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../support/tap.ts';
 import { Client, CordwoodError } from '../../lib/client/index.ts';
 import { FakeCluster } from './support/fake-cluster.ts';
 

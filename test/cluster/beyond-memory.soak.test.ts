@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/index.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { TestNode } from '../support/cluster/test-node.ts';

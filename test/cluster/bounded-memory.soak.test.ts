@@ -1,6 +1,6 @@
 // What cannot be delivered must not pile up: a node's memory stays bounded with a hundred thousand requests that nobody
 // commits, with clients that do not read, and with a follower that is frozen or gone while the others work.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { encodeQuery } from '../../protocol/client/client-codec.ts';
 import { ReadLevel } from '../../protocol/constants.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';

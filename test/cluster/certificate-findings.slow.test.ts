@@ -1,7 +1,7 @@
 // What a node with certificates and its server say about them, in `explain`, the log and the metrics.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { Finding } from '../../lib/util/finding.ts';
 import { RaftNode } from '../../lib/built-in/node.ts';

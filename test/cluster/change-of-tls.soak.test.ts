@@ -1,6 +1,6 @@
 // Nodes change from plain connections to required TLS and back while they are killed. `npm run chaos -- --change-tls`
 // does the same for longer, and test/cluster/peer-tls shows that the change itself causes no election.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { runRound } from './chaos/round.ts';
 
 t.test('nothing is lost or runs twice, and no call of a client with a session fails', async (t) => {

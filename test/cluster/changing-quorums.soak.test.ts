@@ -1,7 +1,7 @@
 // Clients push and pop while it changes what a write needs, and who the members are, and while nodes and links fail, those
 // of the newest members too. What the clients were told must be explicable. `npm run chaos -- --change-quorums` does the
 // same for longer.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { runRound } from './chaos/round.ts';
 
 t.test('three nodes, and others that come and go', async (t) => {

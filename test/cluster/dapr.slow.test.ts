@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { loadGrpc } from '../../lib/dapr/grpc.ts';
 import { serveDapr } from '../../lib/dapr/serve-dapr.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';

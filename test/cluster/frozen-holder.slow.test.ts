@@ -1,7 +1,7 @@
 // A holder that stands still does not know that its lock has ended: what it writes afterwards must be refused.
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { until } from '../support/until.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';

@@ -1,6 +1,6 @@
 // Whatever arrives on the ports of a node, it continues serving those who behave, and its memory stays bounded.
 import { connect, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { CLIENT_MAGIC, Kind, PEER_MAGIC } from '../../protocol/constants.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { http } from '../support/cluster/http-stacks.ts';

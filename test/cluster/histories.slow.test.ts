@@ -1,6 +1,6 @@
 // Clients of all kinds push and pop while nodes are killed, frozen, stopped and restarted; what they were told must be
 // explicable. `npm run chaos` does the same for longer.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { ALL_DEEDS, type Deed } from '../support/cluster/nemesis.ts';
 import { runRound } from './chaos/round.ts';
 

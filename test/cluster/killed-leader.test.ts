@@ -1,5 +1,6 @@
+// @shares-process
 // Three real processes, of which one dies. leader-loss.slow.test.ts has the other ways to lose a leader.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 
 t.test('kill -9 of the leader in the middle of a thousand pipelined pushes', async (t) => {

@@ -1,5 +1,5 @@
 // Requests are small and answers need not be: what a node holds for its clients is bounded anyway.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 

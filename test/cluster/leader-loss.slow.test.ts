@@ -1,5 +1,5 @@
 // The leader dies, freezes, or leaves: who had a call under way, and what becomes of it.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { http } from '../support/cluster/http-stacks.ts';
 

@@ -2,7 +2,7 @@
 // lost disk loses nothing.
 import { readdirSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Client } from '../../lib/built-in/client.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import type { TestNode } from '../support/cluster/test-node.ts';

@@ -1,5 +1,5 @@
 import { rmSync } from 'node:fs';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { Load } from '../support/cluster/load.ts';

@@ -1,5 +1,5 @@
 // Links between nodes that break without a sign, in one direction or both, or are slow.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Lane } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';

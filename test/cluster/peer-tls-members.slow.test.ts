@@ -1,7 +1,7 @@
 // Members come, move and are restored while all connections between nodes must be encrypted.
 import { networkInterfaces } from 'node:os';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { nodeCertificates } from '../../bench/support/node-certificates.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { freePorts } from '../support/free-ports.ts';

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import { EmbeddedCluster } from '../support/cluster/embedded-cluster.ts';
 import { freePorts } from '../support/free-ports.ts';

@@ -1,5 +1,5 @@
 // Many or difficult clients at the ports of real nodes. `npm run chaos:ports` does the same with thousands of them.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { frozenNode } from './chaos/ports/frozen-node.ts';
 import { limitedClient } from './chaos/ports/limited-client.ts';
 import { returningClients } from './chaos/ports/returning-clients.ts';

@@ -1,5 +1,5 @@
 // What five nodes promise: any two may be dead; with three dead nothing is acknowledged; nothing acknowledged is lost.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { http } from '../support/cluster/http-stacks.ts';

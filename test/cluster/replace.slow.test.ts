@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import type { MembersView } from '../../lib/node/status/status.ts';
 import { freePorts } from '../support/free-ports.ts';

@@ -1,7 +1,7 @@
 // examples/replicas as real processes: in terminals, and with the settings of its manifests in networks of their own.
 import fs from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { parse, parseAllDocuments } from 'yaml';
 import { readDocument } from '../docs/support/fences.ts';
 import { Workplace } from '../docs/support/workplace.ts';

@@ -5,7 +5,7 @@ import { execFile } from 'node:child_process';
 import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Client } from '../../lib/built-in/client.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import type { TestNode } from '../support/cluster/test-node.ts';

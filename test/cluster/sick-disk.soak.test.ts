@@ -1,7 +1,7 @@
 // A leader whose page files are read slowly, or not at all, in real processes.
 import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Overview } from '../../lib/server/overview/overview.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -2,7 +2,7 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { nodeCertificates } from '../../bench/support/node-certificates.ts';
 import { newToken } from '../../lib/server/access/identities.ts';
 import { QUICK_PROGRAM, type Finished, type Running, run, start } from '../support/run-program.ts';

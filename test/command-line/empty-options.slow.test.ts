@@ -1,5 +1,5 @@
 import { Command } from 'commander';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { clusterAddresses } from '../../lib/command-line/addresses.ts';
 import { main } from '../../bin/main.ts';
 

@@ -1,5 +1,5 @@
 import { Command, type Option } from 'commander';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { register } from '../../bin/commands/start.ts';
 import { readEnvironment, variableOf } from '../../bin/node/environment.ts';
 import { refuseEmpty } from '../../lib/command-line/arguments.ts';

@@ -1,5 +1,5 @@
 import { PassThrough, Readable } from 'node:stream';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { foreignLine, inUtf8, looksLikeText, readValues, unmarked } from '../../lib/command-line/input.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../support/tap.ts';
 import { clientList } from '../../lib/command-line/addresses.ts';
 
 t.test('a command says once that it has added the default port', async (t) => {

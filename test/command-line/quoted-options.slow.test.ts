@@ -1,8 +1,9 @@
+// @shares-process
 import { Command } from 'commander';
 import { existsSync, mkdirSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { register } from '../../bin/commands/start.ts';
 import { readEnvironment, unusedVariables } from '../../bin/node/environment.ts';
 import { acceptQuotes, pathOf, readPaths } from '../../lib/command-line/arguments.ts';

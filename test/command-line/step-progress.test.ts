@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { StepProgress } from '../../lib/restore/source/progress-disk.ts';
 
 function linesOf(isTTY: boolean, totalBytes: number | null, afterMs: readonly number[]): string[] {

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { hasTerminal, StopSignals } from '../../lib/command-line/stop-signals.ts';
 
 function listen(hangsUp: boolean, copiesMs: number): { signals: StopSignals; heard: (string | number)[] } {

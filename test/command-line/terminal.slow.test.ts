@@ -1,7 +1,7 @@
 // What others have stored or called something, on the terminal of whoever looks at it.
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { converse } from '../../bin/nc/converse.ts';
 import { visibleText } from '../../lib/command-line/print.ts';
 import { Client } from '../../lib/client/index.ts';

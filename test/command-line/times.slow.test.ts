@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { time } from '../../lib/command-line/numbers.ts';
 
 t.test('a time may name its unit, and means what it did without one', async (t) => {

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import type { Effects, Persist } from '../../lib/core/effects.ts';
 import type { RaftCore } from '../../lib/core/raft-core.ts';
 import { EntryKind } from '../../lib/core/types.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import type { RaftCore } from '../../lib/core/raft-core.ts';
 import type { NodeId } from '../../lib/core/types.ts';
 import { Trio } from './support/trio.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { ConfigStack } from '../../lib/core/config-stack.ts';
 import type { Config } from '../../lib/core/types.ts';
 import fc from '../support/fast-check.ts';

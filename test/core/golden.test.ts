@@ -1,6 +1,7 @@
+// @shares-process
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { replayScript } from './support/script.ts';
 
 /**

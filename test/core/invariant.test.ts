@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { invariant } from '../../lib/core/invariant.ts';
 
 t.test('an InvariantError names the broken invariant and contains the numbers', async (t) => {

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { LogView } from '../../lib/core/log-view.ts';
 import { ModelLog, type ModelEntry } from '../../lib/testing/checks/model-log.ts';
 import fc from '../support/fast-check.ts';

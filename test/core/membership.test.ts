@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { Trio } from './support/trio.ts';
 
 t.test('a voter that is named twice counts once', async (t) => {

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { Progress } from '../../lib/core/progress.ts';
 import fc from '../support/fast-check.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { RaftCore } from '../../lib/core/raft-core.ts';
 import { EntryKind } from '../../lib/core/types.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { EntryKind, type SnapshotMeta } from '../../lib/core/types.ts';
 import { Trio } from './support/trio.ts';
 

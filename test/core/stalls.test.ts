@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { T, Trio } from './support/trio.ts';
 
 /** Longer than a heartbeat's time: on a machine with more work than processors every timer may be as late. */

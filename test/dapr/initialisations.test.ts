@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { Initialisations } from '../../lib/dapr/stores.ts';
 
 t.test('a new connection continues the one that has ended, and never guesses between apps', async (t) => {

@@ -1,5 +1,6 @@
+// @shares-process
 // A message that was taken for an app reaches it, although the gateway has lost its right in the meantime.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { until } from '../support/until.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What Dapr's conformance tests ask of pub/sub, and that a subscription keeps its place.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { until } from '../support/until.ts';
 import { TestComponent } from './support/component.ts';
 import type { Answer, CallFailure, Sidecar } from './support/sidecar.ts';

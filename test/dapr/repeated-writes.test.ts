@@ -1,5 +1,6 @@
+// @shares-process
 import { EventEmitter } from 'node:events';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { RepeatedWrites } from '../../lib/dapr/repeated-writes.ts';
 
 /** Writes that end when the test says so. */

@@ -1,5 +1,6 @@
+// @shares-process
 // What Dapr's conformance tests ask of a state store with transactions, ETags, first write wins and a time to live.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { until } from '../support/until.ts';
 import { TestComponent } from './support/component.ts';
 import type { Answer, CallFailure } from './support/sidecar.ts';

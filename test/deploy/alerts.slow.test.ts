@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { parse } from 'yaml';
 import { root } from '../support/root.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // The files in deploy/ name options, ports, paths and metrics: all of them exist.
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { Command } from 'commander';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { parse, parseAllDocuments } from 'yaml';
 import { register as registerBackup } from '../../bin/commands/files.ts';
 import { register as registerStart } from '../../bin/commands/start.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // The board and the alarms in deploy/ use metrics, labels and values that nodes report.
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 import { describeServer, describeMachine, describeNode } from '../../lib/server/metrics/describe-metrics.ts';

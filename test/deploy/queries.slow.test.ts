@@ -1,7 +1,7 @@
 // The queries of the Grafana dashboard and of the manual: what they show of a troubled cluster, and of an idle one.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { readDocument } from '../docs/support/fences.ts';
 import { root } from '../support/root.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // The manifests are what Kubernetes and Compose understand. Packages know the fields of both, so no network is needed.
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { parse, parseAllDocuments } from 'yaml';
 import { root } from '../support/root.ts';
 import { composeFaults, misfits, type Resource, typed } from './support/schemas.ts';

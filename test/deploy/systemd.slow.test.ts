@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { root } from '../support/root.ts';
 import { PROGRAM, start } from '../support/run-program.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // The workflows in .github run what exists here. actionlint checks everything else, if it is installed.
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { parse } from 'yaml';
 import { root } from '../support/root.ts';
 

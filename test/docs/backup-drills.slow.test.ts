@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { Client } from '../../lib/index.ts';
 import { QUICK_BUILD, QUICK_PROGRAM } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';

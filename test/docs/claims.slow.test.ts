@@ -1,7 +1,7 @@
 // What documents point at is there: files, sections, scripts.
 import { existsSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { VERSION } from '../../lib/version.ts';
 import { documents, fences, readDocument } from './support/fences.ts';
 import { ANY_NUMBER, shellCommands } from './support/shell-commands.ts';

@@ -2,7 +2,7 @@
 // UPDATE_DOCS=1 writes the page again.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { CommandHost } from '../bin/support/run-command.ts';
 import { CONNECTION_MARK } from './support/command-page.ts';
 import { documents, fences, readDocument } from './support/fences.ts';

@@ -1,7 +1,7 @@
 // The resources in docs/dapr.md are what Dapr, Compose and Kubernetes understand.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { parse, parseAllDocuments } from 'yaml';
 import { deliverySettings } from '../../lib/dapr/delivery.ts';
 import { composeFaults, misfits, type Resource, typed } from '../deploy/support/schemas.ts';

@@ -1,9 +1,10 @@
+// @shares-process
 // docs/openapi.json and the tables of docs/http.md say what the tables of operations say, and the manual's lists of
 // methods what their docstrings say. UPDATE_DOCS=1 writes them again.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { format } from 'oxfmt';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { TABLES } from '../../lib/built-in/tables.ts';
 import { root } from '../support/root.ts';
 import { type Description, manualOf, withDerived, pathWordOf } from './support/derived-http.ts';

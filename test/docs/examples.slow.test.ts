@@ -1,7 +1,7 @@
 // The programs in examples/, each in an empty directory with the package installed.
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import ts from 'typescript';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { http } from '../support/cluster/http-stacks.ts';

@@ -1,5 +1,5 @@
 // docs/http.md names every request that a node answers.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { adminRoutes, backupRoute } from '../../lib/server/http/gateway/admin-routes.ts';
 import { nodeRoutes } from '../../lib/server/http/gateway/node-routes.ts';

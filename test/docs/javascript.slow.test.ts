@@ -1,5 +1,5 @@
 // Every program that a document shows is run, prints what the comments say, and ends by itself.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { documentedOutput } from './support/documented-output.ts';
 import { DocumentedPorts } from './support/documented-ports.ts';

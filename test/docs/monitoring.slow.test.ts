@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../support/tap.ts';
 import { FindingCodes } from '../../lib/util/finding.ts';
 import { readDocument } from './support/fences.ts';
 

@@ -1,7 +1,7 @@
 // The client in Python that PROTOCOL.md shows for copying. `msgpack` is a module of that name beside the tests.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { createAuthority, issueCertificate } from '../../lib/transport/certificates/issue-certificate.ts';
 import { FakeCluster } from '../client/support/fake-cluster.ts';
 import { run, start } from '../support/run-program.ts';

@@ -1,5 +1,5 @@
 // A running cluster is secured by docs/security.md alone: every command of the page, in its order, while clients push.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { Load } from '../support/cluster/load.ts';
 import { until } from '../support/until.ts';

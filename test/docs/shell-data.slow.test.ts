@@ -1,5 +1,5 @@
 // As shell.slow.test.ts, for the documents of the data types.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { DATA_DOCUMENTS, runDocument } from './support/shell-blocks.ts';
 
 for (const file of DATA_DOCUMENTS) t.test(file, (t) => runDocument(t, file));

@@ -3,7 +3,7 @@
 // three hosts, so they are not run here.
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { DATA_DOCUMENTS, NOT_RUN, runDocument, shellBlocks } from './support/shell-blocks.ts';
 import { root } from '../support/root.ts';
 

@@ -1,7 +1,7 @@
 // The tutorial and the README's first program, followed step by step as a reader does.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Running } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
 import { DocumentedPorts } from './support/documented-ports.ts';

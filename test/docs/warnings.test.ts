@@ -1,5 +1,6 @@
+// @shares-process
 import { readdirSync, readFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { root } from '../support/root.ts';
 
 const WARNS = /\b(?:warnOnce|warnBeforeExit|warnProcess|emitWarning)\b/;

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { systemError } from '../../lib/log/disk/disk-error.ts';
 import { MemoryDisk } from '../../lib/log/disk/memory-disk.ts';
 import { PageDirectory } from '../../lib/log/pages/page-directory.ts';

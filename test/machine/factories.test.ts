@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { LockPart } from '../../lib/data/locks/state/lock-part.ts';
 import { MapPart } from '../../lib/data/maps/state/map-part.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import type { Client } from '../../lib/built-in/client.ts';
 import { commandsIn, covers, featureOfLevel, withFeatures } from '../../lib/machine/features.ts';
 import { Level, LeveledMachine } from '../../lib/machine/level.ts';

@@ -3,7 +3,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import type { DiagnosticEvents } from '../../lib/node/index.ts';
 import { startServer } from '../../lib/server/index.ts';

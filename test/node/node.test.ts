@@ -1,5 +1,6 @@
+// @shares-process
 import { setImmediate } from 'node:timers/promises';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { MemoryDisk } from '../../lib/log/disk/memory-disk.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { NodeView } from '../../lib/node/status/node-view.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { encode, ExtData } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { arrayItems, jsonOf, scalarOf } from '../../lib/operations/encoded-value.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import fc from '../support/fast-check.ts';

@@ -32,7 +32,7 @@ import {
   wordsOf,
 } from './support/samples.ts';
 import { CALL } from './support/type-samples.ts';
-import t from 'tap';
+import t from '../support/tap.ts';
 
 const { commands: COMMANDS, shortLines: SHORT_LINES } = VOCABULARY;
 

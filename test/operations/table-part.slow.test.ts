@@ -1,7 +1,7 @@
 // examples/leaderboard.js, as a program outside the package uses it. The example runs its own simulation.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { readDocument } from '../docs/support/fences.ts';
 import { Workplace } from '../docs/support/workplace.ts';
 import { AuthFile } from '../server/access/support/auth-file.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 

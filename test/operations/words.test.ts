@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { jsonOf } from '../../lib/operations/encoded-value.ts';
 import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
 

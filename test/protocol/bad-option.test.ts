@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { Client, defineMachine, RaftNode, StackMachine } from '../../lib/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { simulate } from '../../lib/testing/index.ts';

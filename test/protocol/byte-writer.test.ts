@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 
 import { ByteWriter, copyBytes, readU16, readU32, readU64, writeU64 } from '../../protocol/byte-writer.ts';
 import fc from '../support/fast-check.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../support/tap.ts';
 
 import { writeU32 } from '../../protocol/byte-writer.ts';
 import { FrameSplitter, nextFrameEnd } from '../../protocol/frame-splitter.ts';

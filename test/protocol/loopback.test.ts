@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { isLoopback } from '../../protocol/address.ts';
 
 t.test('hosts that always mean this machine are recognised', async (t) => {

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { networkOf } from '../../protocol/address.ts';
 
 t.test('an IPv4 address is its own network, in every notation', async (t) => {

@@ -1,6 +1,7 @@
+// @shares-process
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 
 import * as constants from '../../protocol/index.ts';
 import { ErrorCodes, errorCodeOfStatus } from '../../protocol/errors.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { crc32 } from 'node:zlib';
-import t from 'tap';
+import t from '../support/tap.ts';
 
 import { RECORD_HEADER_BYTES } from '../../protocol/constants.ts';
 import { crcOf } from '../../protocol/crc.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // What a client and nodes of an earlier version said to each other is read as they read it: nodes of both versions are in
 // one cluster while it is upgraded.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { encodePreamble } from '../../protocol/client/client-codec.ts';
 import { looksLikePeer } from '../../lib/transport/handshake.ts';
 import { root } from '../support/root.ts';

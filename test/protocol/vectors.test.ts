@@ -1,6 +1,7 @@
+// @shares-process
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 
 import { ReplicatedState } from '../../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { RaftNode } from '../../lib/index.ts';
 import { combine, LockPart, QueuePart } from '../../lib/primitives/index.ts';
 import { startServer } from '../../lib/server/index.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { root } from '../support/root.ts';
 
 /** An import or export that remains after compiling. `import { type X }` does, and `import type { X }` does not. */

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { startServer } from '../../lib/server/index.ts';
 
 t.test('an empty host is refused, because it would mean all addresses of the machine', async (t) => {

@@ -1,6 +1,6 @@
 // Modules that are loaded after the start may meet a passing error of the disk.
 import Module from 'node:module';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { loadWebSockets } from '../../lib/server/http/gateway/live-stream.ts';
 import { loadPrometheus } from '../../lib/server/http/gateway/node-routes.ts';
 

@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { discardInput, RoundQueue, RoundSize } from '../../lib/server/rounds.ts';
 import { socketPair } from '../support/socket-pair.ts';
 

@@ -1,6 +1,7 @@
+// @shares-process
 import { connect, createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { FULL } from '../../lib/server/connections/reserved-places.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // A cluster whose nodes get a new part one by one, under faults: it is activated once, and replicas stay equal.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { combine, StackMachine } from '../../lib/index.ts';
 import { faultErrors } from '../../lib/testing/expected-errors.ts';
 import { simulate } from '../../lib/testing/index.ts';

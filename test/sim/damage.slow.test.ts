@@ -1,5 +1,6 @@
+// @shares-process
 // Damage to page files costs what is damaged, and nothing more.
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { systemError } from '../../lib/log/disk/disk-error.ts';
 import { asIfLarge, all, DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // README.md beside this file names every scenario and every known bug, and nothing that is not there.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { faultNames } from '../../lib/testing/cluster/nemesis.ts';
 import { clusterBugs, voterBugs } from './known-bugs/cluster-bugs.ts';
 import { lockBugs } from './known-bugs/lock-bugs.ts';

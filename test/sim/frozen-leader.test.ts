@@ -1,5 +1,6 @@
+// @shares-process
 // A frozen leader keeps its connections, so nothing tells a follower that the requests which it has passed on are stuck.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { encodeAdminRequest } from '../../protocol/client/client-codec.ts';

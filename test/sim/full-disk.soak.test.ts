@@ -1,5 +1,5 @@
 // A removal takes space before it frees any. A disk that the data has filled must still be emptied.
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { CordwoodError } from '../../protocol/errors.ts';
 import { PagedCluster } from './support/paged-cluster.ts';
 

@@ -1,5 +1,6 @@
+// @shares-process
 // A member that needs a snapshot may have the last copy of what is damaged in that snapshot.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Snapshots } from '../../lib/node/snapshots/snapshots.ts';
 import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
 import { readSmallFile, replaceSmallFile } from '../../lib/log/disk/disk.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What no node can read fails alone, and an operator can get rid of it.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { RefusalLists } from '../../lib/machine/sessions/refusal-lists.ts';
 import type { Place } from '../../lib/bytes/paging/pool-content.ts';
 import { MapOp } from '../../lib/data/maps/operations.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // A job that no node can read holds up no other, and a little damage loses nothing.
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { describePlace } from '../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo } from './support/damaged-cluster.ts';

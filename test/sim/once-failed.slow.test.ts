@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { coreChaos, coreRepairChaos } from '../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../lib/testing/cluster/stack-chaos.ts';
 import { mapChaos } from './support/map-chaos.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { Worker } from 'node:worker_threads';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { traceOf } from './support/trace-of.ts';
 
 const runs = [

@@ -1,5 +1,6 @@
+// @shares-process
 // Whole nodes that keep nothing in memory from one command to the next.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { engineFeature, ENGINE_LEVEL, supportedFeatures } from '../../lib/machine/features.ts';
 import { damageAll, pageBytesOf, PagedCluster, pageFilesOf, valueOf } from './support/paged-cluster.ts';

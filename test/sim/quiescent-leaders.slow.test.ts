@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import type { Client } from '../../lib/built-in/client.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';

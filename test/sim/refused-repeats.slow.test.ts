@@ -1,5 +1,6 @@
+// @shares-process
 // The repeats of a lost command are refused along with it, and that must hit no other command.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { skipsLostValues } from '../../lib/machine/sessions/refusals.ts';
 import { describePlace } from '../../lib/node/repair/stores.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';

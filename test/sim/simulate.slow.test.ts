@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { CommandError } from '../../lib/machine/defined/command-error.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import type { StateMachine } from '../../lib/machine/state-machine.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import type { MembershipTarget } from '../../lib/node/members/membership-plan.ts';
 import { SnapshotTransfers } from '../../lib/node/snapshots/snapshot-transfers.ts';

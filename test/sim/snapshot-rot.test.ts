@@ -1,5 +1,6 @@
+// @shares-process
 // Rot in the files that have no pages: the snapshot of a small state, and that of a machine of one's own.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { defineMachine, type StateMachine } from '../../lib/index.ts';
 import { systemError } from '../../lib/log/disk/disk-error.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // In a stream of writes, followers that commits do not need get their entries in batches, and nobody waits for that.
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { SimLog } from '../../lib/testing/cluster/sim-log.ts';
 import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // After a vacuum, no file of any member has what was deleted.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { systemError } from '../../lib/log/disk/disk-error.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { PagedCluster } from './support/paged-cluster.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 
 import type { VersionRange } from '../../protocol/constants.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Clients that wait for values, under faults of every kind: no value is lost, and none is given to two of them.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { faultErrors } from '../../lib/testing/expected-errors.ts';
 import { type StackInput, stackModel, type StackOutput } from '../../lib/testing/checks/stack-model.ts';

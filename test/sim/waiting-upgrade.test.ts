@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { BEFORE_LEVELS } from './pairs/releases.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // A leader that reaches too few nodes for a write, when a write needs more copies than a majority.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
 import { PeerRegistry } from '../../lib/node/peers/peer-registry.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';

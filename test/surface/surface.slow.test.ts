@@ -2,7 +2,7 @@
 // UPDATE_SURFACE=1 adds what is new. To remove something, edit the file by hand, so that the removal is seen in review.
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { root } from '../support/root.ts';
 import { documentedMetrics, readMetrics } from './metrics.ts';
 import { missingApi } from './missing-api.ts';

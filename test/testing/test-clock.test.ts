@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 
 const HOUR_MS = 3_600_000;

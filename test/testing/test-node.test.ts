@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs';
 import { mock } from 'node:test';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { type ByteWriter, StackMachine, type StateMachine } from '../../lib/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';

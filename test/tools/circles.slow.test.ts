@@ -1,6 +1,6 @@
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { root } from '../support/root.ts';
 import { lint, writeFiles } from './support/lint.ts';
 import { testDir } from '../support/test-dir.ts';

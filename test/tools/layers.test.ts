@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { lint } from './support/lint.ts';
 import { testDir } from '../support/test-dir.ts';
 

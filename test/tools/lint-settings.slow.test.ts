@@ -1,7 +1,7 @@
 // Files that break the rules of .oxlintrc.json, in the folders where these hold and where they do not.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { root } from '../support/root.ts';
 import { lint } from './support/lint.ts';
 import { testDir } from '../support/test-dir.ts';

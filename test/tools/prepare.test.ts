@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import type { Test } from 'tap';
 import { root } from '../support/root.ts';
 import { testDir } from '../support/test-dir.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { start } from './support/transport-pair.ts';
 
 // Each attempt makes work for the peer. If all were given up after the same time, a busy peer might finish none.

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { dialFault, faultText, noAnswer } from '../../lib/transport/dial-fault.ts';
 
 const error = (code: string, address?: string): Error => Object.assign(new Error(code), { code, address });

@@ -1,6 +1,7 @@
+// @shares-process
 import { createServer, type AddressInfo } from 'node:net';
 import { once } from 'node:events';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { refusal } from '../../lib/server/arrivals/sniff.ts';
 import { askIntroduction } from '../../lib/transport/ask-introduction.ts';
 import { foreignAnswer } from '../../lib/transport/dial-fault.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Lane } from '../../protocol/constants.ts';
 import { encodePeerWelcome } from '../../protocol/peer/peer-handshake.ts';
 import { until } from '../support/until.ts';

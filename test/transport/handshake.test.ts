@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { CLIENT_MAGIC, Lane } from '../../protocol/constants.ts';
 import { type Unidentified, UnidentifiedConnections } from '../../lib/transport/inbound.ts';
 import { until } from '../support/until.ts';

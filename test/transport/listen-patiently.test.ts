@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { listenPatiently, type ListenWait } from '../../lib/transport/listen-patiently.ts';
 import { systemRuntime } from '../../lib/util/runtime.ts';
 import { until } from '../support/until.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 import dns from 'node:dns';
 import { once } from 'node:events';
 import { connect, createServer, isIP, type AddressInfo, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { askIntroduction } from '../../lib/transport/ask-introduction.ts';
 import { Lane } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { readBuffer, readFirst, readShared, ReadTurn } from '../../lib/transport/read-buffer.ts';
 import { socketPair } from '../support/socket-pair.ts';
 

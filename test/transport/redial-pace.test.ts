@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { RedialPace } from '../../lib/transport/redial-pace.ts';
 import { type TcpTransportOptions, transportContext } from '../../lib/transport/transport-options.ts';
 

@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import type { AddressInfo, Socket } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { readBuffer, readShared } from '../../lib/transport/read-buffer.ts';
 import { dial, listen, reset } from '../../lib/transport/sockets.ts';
 import { socketPair } from '../support/socket-pair.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // A node that stood still finds what its peers did meanwhile, and they find it again.
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Lane, spokenVersions } from '../../protocol/constants.ts';
 import { encodeHello } from '../../protocol/peer/peer-handshake.ts';
 import type { Ending } from '../support/ending.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { AsyncLocalStorage } from 'node:async_hooks';
-import t from 'tap';
+import t from '../support/tap.ts';
 
 t.test('the context is empty also if the module was loaded during a request', async (t) => {
   const tenant = new AsyncLocalStorage<number>();

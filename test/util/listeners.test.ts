@@ -1,5 +1,6 @@
+// @shares-process
 import { type EventEmitter, once } from 'node:events';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { EventSource } from '../../lib/util/listeners.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';

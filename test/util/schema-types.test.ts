@@ -1,5 +1,6 @@
+// @shares-process
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 import { typed } from '../../lib/util/schema-types.ts';
 import type { StandardSchema } from '../../lib/util/standard-schema.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { collection, defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import { startTestNode } from '../../lib/testing/test-node.ts';
 import type { SchemaResult, StandardSchema } from '../../lib/util/standard-schema.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // The engine's node knows no queues: their parts bring the monitoring.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../support/tap.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';

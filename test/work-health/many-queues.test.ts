@@ -1,5 +1,6 @@
+// @shares-process
 // A namespace with more queues than a survey keeps, beside a small one.
-import t from 'tap';
+import t from '../support/tap.ts';
 import { WORK } from '../../lib/machine/abilities.ts';
 import { CONTENTS } from '../../lib/machine/router.ts';
 import type { QueueReport } from '../../protocol/client/work-list.ts';

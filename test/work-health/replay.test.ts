@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../support/tap.ts';
 import { WORK } from '../../lib/machine/abilities.ts';
 import { systemRuntime } from '../../lib/util/runtime.ts';
 import { WorkMonitor } from '../../lib/work-health/work-monitor.ts';

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../support/tap.ts';
 import { Client } from '../../lib/built-in/client.ts';
 import { ask } from '../server/support/http.ts';
 import { fail, MINUTE_MS, QUIET, start, troubles } from '../node/support/monitored-app.ts';

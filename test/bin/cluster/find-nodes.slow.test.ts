@@ -1,7 +1,8 @@
+// @shares-process
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { findCluster } from '../../../bin/cluster/find-nodes.ts';
 import { createTcpTransport } from '../../../lib/transport/tcp-transport.ts';
 import { Listener } from '../../transport/support/transport-pair.ts';

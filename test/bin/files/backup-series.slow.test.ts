@@ -1,6 +1,6 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost, type CommandResult } from '../support/run-command.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { DestructiveCommands } from '../../../lib/restore/replay/destructive-commands.ts';
 import { EntryKind } from '../../../lib/core/types.ts';
 import { MergedKind } from '../../../lib/data/crdts/operations.ts';

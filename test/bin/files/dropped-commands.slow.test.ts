@@ -1,6 +1,6 @@
 // Only `recover` drops a command that may have been answered, and it lists that first.
 import fs from 'node:fs';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
 import {
   builtInMachine,

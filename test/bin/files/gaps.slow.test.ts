@@ -1,6 +1,6 @@
 // Backups of a cluster that has lost data: what a restore of a part makes of them, and what `--keep` keeps.
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';

@@ -1,6 +1,6 @@
 // The advice of `LAST_COPY` brings back a value that was only in the log of a member.
 import { readFileSync, writeFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { all, DamagedCluster, keyOf, withoutRounds } from '../../sim/support/damaged-cluster.ts';

@@ -1,6 +1,6 @@
 import fs from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { freePorts } from '../../support/free-ports.ts';

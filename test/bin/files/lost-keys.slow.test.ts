@@ -1,6 +1,6 @@
 // From DATA_LOST and a backup to the lost keys, and what the tools say about a directory with gaps.
 import { mkdirSync, writeFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Refilled } from '../../../lib/restore/selective/refill-map.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';

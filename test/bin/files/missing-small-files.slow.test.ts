@@ -1,5 +1,5 @@
 import fs from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { silent } from '../../../lib/util/logger.ts';

@@ -1,7 +1,7 @@
 // Built-in data comes back into a running cluster that has parts of a user, whose code the command lacks.
 import { writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { testDir } from '../../support/test-dir.ts';

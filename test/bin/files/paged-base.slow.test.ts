@@ -1,5 +1,6 @@
+// @shares-process
 import { existsSync, readdirSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { isWorthPaging, writePagedBase } from '../../../lib/restore/cluster/paged-base.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { SERVICES } from '../../../lib/built-in/services.ts';

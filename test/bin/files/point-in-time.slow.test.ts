@@ -1,7 +1,7 @@
 // A shop makes a mistake, and takes it back: whole, and in parts while it keeps running.
 import { cpSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { digestOf, newToken } from '../../../lib/server/access/identities.ts';
 import { startServer } from '../../../lib/server/index.ts';

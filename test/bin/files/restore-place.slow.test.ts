@@ -3,7 +3,7 @@ import { chmodSync, chownSync, copyFileSync, existsSync, mkdirSync, mkdtempSync,
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 
 const COMMAND = fileURLToPath(new URL('../../../bin/cordwood.js', import.meta.url));
 const isRoot = process.getuid?.() === 0;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { CommandHost } from '../support/run-command.ts';
 

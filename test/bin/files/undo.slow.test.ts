@@ -1,7 +1,7 @@
 // `cordwood undo` for each kind of deletion, and what a restore of a part does with jobs that have finished.
 import assert from 'node:assert/strict';
 import { cpSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { MapOp, Maps } from '../../../lib/data/maps/operations.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
 import { encoded } from '../../../lib/operations/data-copy.ts';

@@ -2,7 +2,7 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/index.ts';
 import { TestNode } from '../../support/cluster/test-node.ts';
 import { freePorts } from '../../support/free-ports.ts';

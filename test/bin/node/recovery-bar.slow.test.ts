@@ -1,5 +1,6 @@
+// @shares-process
 import { PassThrough } from 'node:stream';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { RecoveryBar } from '../../../bin/node/recovery-bar.ts';
 import { until } from '../../support/until.ts';
 import type { Ending } from '../../support/ending.ts';

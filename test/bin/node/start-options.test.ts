@@ -1,5 +1,6 @@
+// @shares-process
 import { Command, Option } from 'commander';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { nodeSettings, serverSettings } from '../../../bin/node/node-settings.ts';
 import { FLAGS, type NumberedOptions, startOptions } from '../../../bin/node/start-options.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';

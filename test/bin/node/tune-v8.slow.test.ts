@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import t from 'tap';
+import t from '../../support/tap.ts';
 
 const TUNE_V8 = new URL('../../../bin/node/tune-v8.js', import.meta.url).href;
 

@@ -1,5 +1,6 @@
+// @shares-process
 import { spawnSync } from 'node:child_process';
-import t from 'tap';
+import t from '../../support/tap.ts';
 
 /** Makes garbage until V8 has run three full collections by itself. `gc()` would skip the marking in the background. */
 const PROGRAM = `

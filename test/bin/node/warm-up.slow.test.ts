@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 
 t.test('a warm-up runs before the node listens, and leaves nothing in its data', async (t) => {

@@ -1,5 +1,6 @@
+// @shares-process
 import { MessageChannel } from 'node:worker_threads';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { hostNode } from '../../../lib/built-in/thread/node-host.ts';
 import type { NodeSide } from '../../../lib/built-in/thread/sides.ts';
 import { ThreadLink } from '../../../lib/built-in/thread/thread-link.ts';

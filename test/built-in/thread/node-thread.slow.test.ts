@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { root } from '../../support/root.ts';
 import { run } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -1,6 +1,6 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { RaftNode as EngineNode } from '../../../lib/engine.ts';
 import { builtInMachine, Client, CordwoodError, RaftNode } from '../../../lib/index.ts';
 import type { DiagnosticEvents } from '../../../lib/node/index.ts';

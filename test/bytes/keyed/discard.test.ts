@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { isInRanges, type LostRange } from '../../../lib/bytes/keyed/discard.ts';
 import type { KeyedCursor } from '../../../lib/bytes/keyed/keyed-cursor.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';
 import { TreePacker } from '../../../lib/bytes/keyed/tree-packer.ts';
 import fc from '../../support/fast-check.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // A backup of a state with lost pages restores to a state that lacks the same, and nothing else.
 import { Readable } from 'node:stream';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { ChunkReader } from '../../../lib/bytes/chunk-reader.ts';
 import { readMap, writeMap } from '../../../lib/bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { KeyedCursor } from '../../../lib/bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../../lib/bytes/keyed/keyed-map.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { DEFAULT_SIZES, type PageFile, PageFiles } from '../../../lib/bytes/paging/page-files.ts';
 import { positionOf, RecordChecker } from '../../../lib/bytes/paging/page-record.ts';
 import { randomFrom } from '../../support/random.ts';

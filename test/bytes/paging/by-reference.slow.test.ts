@@ -1,6 +1,7 @@
+// @shares-process
 // Snapshots that name page files, written while commands go on, and opened after a crash or on another disk.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { pageFilesIn } from '../../../lib/log/pages/page-directory.ts';

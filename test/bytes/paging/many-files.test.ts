@@ -1,5 +1,6 @@
+// @shares-process
 // With 12 bits for the file in an address, repair and catch-up would end at 64 GiB. Here each file holds one value.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { ChunkReader } from '../../../lib/bytes/chunk-reader.ts';
 import { readMap, writeMap } from '../../../lib/bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';

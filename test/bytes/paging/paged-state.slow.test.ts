@@ -1,7 +1,8 @@
+// @shares-process
 // No answer and no snapshot depends on what is in memory.
 import { encode } from '@msgpack/msgpack';
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';

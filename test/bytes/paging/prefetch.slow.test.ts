@@ -1,6 +1,7 @@
+// @shares-process
 // Commands, queries, timers and jobs wait for the disk once for a group, and are answered as if all were in memory.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { CounterOp } from '../../../lib/data/counters/operations.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';

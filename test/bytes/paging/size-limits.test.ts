@@ -1,5 +1,6 @@
+// @shares-process
 // Earlier releases refuse to hold more than 4 GiB of a data type, or 256 MiB of counters, and so must all replicas until level 3.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';
 import { CounterOp } from '../../../lib/data/counters/operations.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Calls that wait for different things do not wait for each other.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { Client, Status } from '../../../lib/client/index.ts';
 import { FrameStore } from '../../../lib/client/calls/call-queue.ts';
 import { Kind, ReadLevel } from '../../../protocol/constants.ts';

@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../../support/tap.ts';
 import { type Call, Retry, type CallRoute } from '../../../lib/client/calls/call.ts';
 import { CallRegistry, type CallHost } from '../../../lib/client/calls/call-registry.ts';
 import { CallMaker } from '../../../lib/client/calls/call-maker.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { faultOfCall } from '../../../lib/client/calls/check-call.ts';
 import { Routes } from '../../../lib/client/calls/routes.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { FrameStore } from '../../../lib/client/calls/call-queue.ts';
 
 const LONG = new Uint8Array(1 << 20);

@@ -1,5 +1,5 @@
 // Time in which the thread is blocked does not count against a timeout.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { runningTimer } from '../../../lib/client/calls/running-clock.ts';
 import { Client } from '../../../lib/index.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { ClockedClient } from '../support/fake-requests.ts';
 

@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLeader, encodeWelcome, type LeaderHint } from '../../../protocol/client/client-codec.ts';
 import { Client } from '../../../lib/client/index.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Client, Status } from '../../../lib/client/index.ts';
 import { FakeRequests } from '../support/fake-requests.ts';
 

@@ -1,6 +1,7 @@
+// @shares-process
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';

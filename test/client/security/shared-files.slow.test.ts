@@ -1,6 +1,7 @@
+// @shares-process
 import { renameSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { SharedFiles } from '../../../lib/client/security/shared-files.ts';
 import { readFile } from '../../../lib/transport/certificates/polled-files.ts';
 import { until } from '../../support/until.ts';

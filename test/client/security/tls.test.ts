@@ -1,9 +1,10 @@
+// @shares-process
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { createServer as createTlsServer, type TlsOptions } from 'node:tls';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { Client, type ClientOptions } from '../../../lib/client/index.ts';
 import { createAuthority, issueCertificate } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { nodeUri, userUri } from '../../../lib/transport/certificates/certificate-names.ts';

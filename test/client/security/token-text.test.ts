@@ -1,6 +1,7 @@
+// @shares-process
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { tokenSource } from '../../../lib/client/security/token-source.ts';
 import { savedText } from '../../support/saved-text.ts';
 import { testDir } from '../../support/test-dir.ts';

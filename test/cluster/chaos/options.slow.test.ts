@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 
 const programs = ['main', 'disk-full', 'ports/main', '../../sim/soak/main'];
 

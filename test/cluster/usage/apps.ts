@@ -7,7 +7,7 @@ import fs from 'node:fs';
 import { request } from 'node:http';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import { freePorts } from '../../support/free-ports.ts';
 import { start } from '../../support/run-program.ts';

@@ -1,5 +1,5 @@
 // The checkers of the chaos tests, checked themselves: against every possible order, on small histories.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { checkFacts } from '../../support/cluster/check-facts.ts';
 import { checkLinearizable } from '../../support/cluster/check-linearizable.ts';
 import { EMPTY, History, type Op, type OpKind } from '../../support/cluster/history.ts';

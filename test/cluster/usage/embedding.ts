@@ -9,7 +9,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { fences, savedAs } from '../../docs/support/fences.ts';
 import { runReadmeReplicas } from '../../docs/support/readme-replicas.ts';
 import { freePorts } from '../../support/free-ports.ts';

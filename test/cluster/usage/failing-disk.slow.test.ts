@@ -1,7 +1,7 @@
 // A disk that fails while the process is still getting ready: the node says so and ends as it would later.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -1,6 +1,6 @@
 // PROTOCOL.md is enough: a client in another language, written from it alone, over the death of two leaders.
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { run, start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';

@@ -1,6 +1,6 @@
 // The scheduler of examples/ as its users run it: three processes whose clocks are an hour apart. One is frozen for longer
 // than its lease, and the leader is killed.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { DocumentedPorts } from '../../docs/support/documented-ports.ts';
 import { readDocument } from '../../docs/support/fences.ts';
 import { Workplace } from '../../docs/support/workplace.ts';

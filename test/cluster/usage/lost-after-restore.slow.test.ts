@@ -2,7 +2,7 @@
 // one of a new cluster at the same addresses; two of them served it beside the real one.
 import { mkdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Test } from 'tap';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';

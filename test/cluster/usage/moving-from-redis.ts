@@ -2,7 +2,7 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import { io } from 'socket.io-client';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { startPostgres } from '../../../bench/peers/stores/postgres.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';

@@ -1,7 +1,7 @@
 // A majority of the nodes is lost for good: what is left becomes a new cluster, which the lost cannot join.
 import { rmSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';

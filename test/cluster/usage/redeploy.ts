@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { retry } from '../../../lib/client/retry.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';

@@ -1,7 +1,7 @@
 // The clients that people have, as they are: they connect, pipeline, wait, and continue at another node.
 import { createClient } from '@redis/client';
 import { Redis } from 'ioredis';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { run } from '../../support/run-program.ts';
 

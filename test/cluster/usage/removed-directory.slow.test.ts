@@ -1,7 +1,7 @@
 // Deploy tools remove old releases, and npm replaces a package's files, while a node runs that was started from them.
 import { cpSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { root } from '../../support/root.ts';
 import { http } from '../../support/cluster/http-stacks.ts';
 import { freePorts } from '../../support/free-ports.ts';

@@ -2,7 +2,7 @@
 import { createWriteStream } from 'node:fs';
 import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import {
   Client,
   combine,

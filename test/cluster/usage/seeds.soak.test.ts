@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { http, type HttpAnswer } from '../../support/cluster/http-stacks.ts';
 import { freePortRange, freePorts } from '../../support/free-ports.ts';
 import { PROGRAM, cordwood, run, start, type Running } from '../../support/run-program.ts';

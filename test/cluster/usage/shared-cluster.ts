@@ -5,7 +5,7 @@
 import { spawnSync } from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import { Client } from '../../../lib/client/index.ts';
 import { AuthFile } from '../../server/access/support/auth-file.ts';

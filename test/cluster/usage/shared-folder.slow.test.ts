@@ -1,6 +1,6 @@
 // A folder that the host of a virtual machine shares with it: nothing is synced unless asked for, and directories never.
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { mountFuse, noFuse } from '../../support/fuse/mount-fuse.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { http } from '../../support/cluster/http-stacks.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { Message } from '../../../lib/core/types.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { T, Trio } from '../support/trio.ts';

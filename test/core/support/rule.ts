@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { LoneCore } from './lone-core.ts';
 
 /** Situations by their descriptions. Each gets a node of its own. */

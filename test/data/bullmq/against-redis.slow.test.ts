@@ -1,6 +1,6 @@
 // The same random calls of BullMQ on its Redis store and on Cordwood give the same answers, events and states.
 import assert from 'node:assert';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';

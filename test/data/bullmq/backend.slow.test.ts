@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import * as newest from 'bullmq';
 import * as oldest from 'bullmq-oldest';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { BullPart, createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import {

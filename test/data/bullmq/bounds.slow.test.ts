@@ -1,5 +1,6 @@
+// @shares-process
 // What one command does and what the part keeps is bounded, however large a queue, a flow or a result is.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import {
   type FlowPiece,
   type JobConsumer,

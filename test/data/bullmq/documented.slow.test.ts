@@ -1,6 +1,6 @@
 // The programs of docs/bullmq.md print what their comments say, and its copy from Redis loses no job.
 import { FlowProducer, Queue, Worker } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { documentedOutput } from '../../docs/support/documented-output.ts';
 import { fences } from '../../docs/support/fences.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // The bytes that the part writes by hand are those of the strings and lists that they stand for.
 import assert from 'node:assert';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { List, type QueueEvent } from '../../../lib/data/bullmq/state/calls.ts';
 import * as encoding from '../../../lib/data/bullmq/state/encoding.ts';
 import { QueueRecord, sortable } from '../../../lib/data/bullmq/state/records.ts';

@@ -1,7 +1,7 @@
 // A program of BullMQ on three nodes of `cordwood start`, whose leaders are killed under load, and so is a worker.
 import { fileURLToPath } from 'node:url';
 import { FlowProducer, Queue, QueueEvents, setDefaultBackendFactory, Worker } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { start } from '../../support/run-program.ts';

@@ -1,9 +1,10 @@
+// @shares-process
 // Whichever keys are discarded in the middle of a recorded log, the rest of it runs, and lists and jobs agree.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { Queue, Worker } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { isInRanges, type LostRange } from '../../../lib/bytes/keyed/discard.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { combine } from '../../../lib/index.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Queue, QueueEvents, setDefaultBackendFactory, Worker } from 'bullmq';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { listAllQueues } from '../../../lib/data/queues/list-command.ts';

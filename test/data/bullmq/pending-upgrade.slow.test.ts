@@ -1,6 +1,7 @@
+// @shares-process
 // What worked with the release before must not take away the way back to it.
 import { FlowProducer, Queue, Worker } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { Deployment } from '../../sim/pairs/deployment.ts';
 import { BEFORE_LEVELS } from '../../sim/pairs/releases.ts';

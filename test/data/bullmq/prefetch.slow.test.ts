@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
 import { checkPrefetch, ITEMS, keyOf, scattered, Twins } from '../../bytes/paging/twins.ts';
 

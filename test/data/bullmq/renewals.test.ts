@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';

@@ -1,6 +1,6 @@
 // What the restore of a part does with flows, whose other jobs may have moved on.
 import { FlowProducer, Queue, setDefaultBackendFactory, Worker } from 'bullmq';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
 import { COMMANDS_BY_RULES, RulesPart } from '../../../lib/data/bullmq/state/bull-part.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';

@@ -1,6 +1,6 @@
 // What a restore does with BullMQ's queues.
 import { FlowProducer, Queue, setDefaultBackendFactory, Worker } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
 import { RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';

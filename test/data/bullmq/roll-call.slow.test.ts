@@ -1,5 +1,6 @@
+// @shares-process
 import { setImmediate } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
 import { Presence } from '../../../lib/data/bullmq/client/presence.ts';

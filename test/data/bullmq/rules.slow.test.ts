@@ -1,10 +1,11 @@
+// @shares-process
 // What a command of the part does never changes, and new rules begin only when all nodes have them.
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { Queue } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { BullPart, createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { Client, combine, type MachinePart, type StateMachine } from '../../../lib/index.ts';
 import { COMMANDS_BY_RULES, type Commands, RulesPart } from '../../../lib/data/bullmq/state/bull-part.ts';

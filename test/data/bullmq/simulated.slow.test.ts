@@ -1,6 +1,7 @@
+// @shares-process
 // Jobs, flows, schedulers and workers that vanish, on simulated clusters under every kind of fault.
 import assert from 'node:assert';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { BullPart } from '../../../lib/data/bullmq/public.ts';
 import type { InputsOf } from '../../../lib/data/bullmq/client/bull-connection.ts';
 import { type Client, combine } from '../../../lib/index.ts';

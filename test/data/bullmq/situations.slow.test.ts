@@ -1,6 +1,6 @@
 // Programs with odd input, an outage or a blocked thread end the same on Redis and on Cordwood.
 import { FlowProducer, type Job, Queue, QueueEvents, Worker, type WorkerOptions } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { crc32 } from '../../../protocol/crc.ts';

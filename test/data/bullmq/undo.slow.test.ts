@@ -1,5 +1,5 @@
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/built-in/bullmq.ts';
 import { RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';

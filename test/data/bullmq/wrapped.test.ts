@@ -1,5 +1,6 @@
+// @shares-process
 // A wrapper that passes on `makesRoom` must not lift the limit on what is added while the memory is full.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { BullPart } from '../../../lib/data/bullmq/public.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';

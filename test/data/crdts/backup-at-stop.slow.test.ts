@@ -1,5 +1,6 @@
+// @shares-process
 // What a node ships while it closes has its CRDTs, although their service has closed before.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine, Client, collection, defineMachine, RaftNode } from '../../../lib/index.ts';
 import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { testDir } from '../../support/test-dir.ts';

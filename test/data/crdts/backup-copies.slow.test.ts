@@ -1,5 +1,6 @@
+// @shares-process
 // A copy of the journal that is missing leaves no hole in the log.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
 import { readJournal } from '../../../lib/backup/images.ts';
 import { missingCopies } from '../../../lib/backup/journal-chain.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { MergedOp } from '../../../lib/data/crdts/operations.ts';

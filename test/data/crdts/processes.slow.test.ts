@@ -1,7 +1,7 @@
 // CRDTs on real processes: nodes that are alone, killed, or started with older files.
 import { cpSync, readdirSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import type { Explanation } from '../../../lib/node/status/explain.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { freePorts } from '../../support/free-ports.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ask, errorOf } from '../../server/support/http.ts';
 import { serveOneNode } from '../../server/support/serve-one-node.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { findBugs } from '../../sim/known-bugs/find-bugs.ts';
 import { itemsUnder } from '../../sim/support/readme-items.ts';
 import { mergedBugs } from './support/merged-bugs.ts';

@@ -1,5 +1,5 @@
 import { readdirSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { mistakes } from '../../bin/files/mistakes.ts';
 import { until } from '../../support/until.ts';

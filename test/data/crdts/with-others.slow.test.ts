@@ -1,6 +1,7 @@
+// @shares-process
 // Where CRDTs meet the rest of the server.
 import { once } from 'node:events';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';

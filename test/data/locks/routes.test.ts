@@ -1,5 +1,6 @@
+// @shares-process
 import { connect } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { until } from '../../support/until.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { once } from 'node:events';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import { Client } from '../../../lib/client/index.ts';
 import { combine, MapPart } from '../../../lib/primitives/index.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { until } from '../../support/until.ts';
 import { ask, errorOf, type HttpAsk } from '../../server/support/http.ts';
 import { serveOneNode } from '../../server/support/serve-one-node.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Walks every operation of every descriptor through every API, as a user in a namespace and as one with `only`.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';

@@ -1,7 +1,7 @@
 // The steps of "Move an app to its own cluster" in docs/namespaces.md.
 import { copyFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine, Client, RaftNode } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';

@@ -1,7 +1,7 @@
 // Each role allows all that its helper sends, and little else. The audit log shows refusals that a helper would swallow.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Client } from '../../../lib/client/index.ts';
 import type { Grant } from '../../../lib/operations/grants.ts';
 import { testDir } from '../../support/test-dir.ts';

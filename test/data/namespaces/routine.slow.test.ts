@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { Redis } from 'ioredis';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
 import { errorOf } from '../../server/support/http.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // What users of one node have in common besides names: sessions, keys, waits, quotas, the audit log and the --auth file.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';

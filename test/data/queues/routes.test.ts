@@ -1,5 +1,6 @@
+// @shares-process
 import { request } from 'node:http';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { until } from '../../support/until.ts';
 import { ask, errorOf, type HttpAsk } from '../../server/support/http.ts';
 import { serveOneNode } from '../../server/support/serve-one-node.ts';

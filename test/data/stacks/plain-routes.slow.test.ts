@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { Test } from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
 import { Status } from '../../../protocol/constants.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import fc, { anyCharacter } from '../../support/fast-check.ts';
 import { FakeNode } from '../../server/support/fake-node.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // A transaction is atomic only if each part's dry run refuses all that its `apply` would refuse.
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';

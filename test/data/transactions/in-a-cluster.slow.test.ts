@@ -1,5 +1,6 @@
+// @shares-process
 // Views and holds on three simulated nodes.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Client, Transaction } from '../../../lib/client/index.ts';
 import { LockOp } from '../../../lib/data/locks/operations.ts';
 import { MAX_STEPS } from '../../../lib/data/transactions/operations.ts';

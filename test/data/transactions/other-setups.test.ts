@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Client, type Transaction } from '../../../lib/client/index.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, CordwoodError, type Transaction } from '../../../lib/client/index.ts';
 import { MAX_CLEARED_KEYS } from '../../../lib/data/maps/operations.ts';
 import { startOneNode } from '../../node/support/one-node.ts';

@@ -1,6 +1,6 @@
 // A shop in three real replicas is redeployed with other logic under load, while its leaders are killed.
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { type Running, start } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { Readable } from 'node:stream';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { simulate } from '../../../lib/testing/simulate.ts';
 import { findBugs } from '../../sim/known-bugs/find-bugs.ts';

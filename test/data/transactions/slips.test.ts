@@ -1,5 +1,5 @@
 import { setImmediate } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, type Transaction } from '../../../lib/client/index.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 

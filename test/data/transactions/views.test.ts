@@ -1,8 +1,9 @@
+// @shares-process
 // What a node does for the reads of transactions, without a client: in memory, and with nearly everything on disk.
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { decode, encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';
 import { FrozenMap } from '../../../lib/bytes/keyed/frozen-map.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { type KeySpan, WriteHolds } from '../../../lib/machine/write-holds.ts';
 import { Random } from '../../support/random.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { Client, combine, defineMachine, type StateMachine } from '../../../lib/index.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { combine, MapPart } from '../../../lib/primitives/index.ts';
 import { startTestNode } from '../../../lib/testing/index.ts';
 import { until } from '../../support/until.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // A strict workflow is changed at random, deployed among its old workers, and rolled back. `CHANGE_SEEDS=500` tries more.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { Random } from '../../../lib/core/random.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What happens around the end of a run: undoing, last events, parents and the reuse of its id.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { CordwoodError, UnrecoverableError } from '../../../lib/client/index.ts';
 import { CODE_KEY, type Deployed } from '../../../lib/data/workflows/layout.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';

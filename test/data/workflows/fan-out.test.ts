@@ -1,5 +1,6 @@
+// @shares-process
 // What a retry does with children that have failed after their parent.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { UnrecoverableError } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { DAY_MS, working } from './support/rig.ts';

@@ -1,6 +1,6 @@
 // Mistakes of operators and programs, and outages, strand no run and cost it nothing.
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { StepError, UnrecoverableError } from '../../../lib/client/index.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';

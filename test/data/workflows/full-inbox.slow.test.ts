@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { type Head, RunKeys, storeName } from '../../../lib/data/workflows/layout.ts';
 import { AWAITED_EVENTS_RESERVE, MAX_PENDING_EVENTS } from '../../../lib/data/workflows/limits.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';

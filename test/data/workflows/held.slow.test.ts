@@ -1,7 +1,8 @@
+// @shares-process
 // Runs whose code has a bug or disagrees with their journal, and the tools that find those before a deployment.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { UnrecoverableError, type WorkflowOptions, type WorkflowRun } from '../../../lib/client/index.ts';
 import { describeWorkflows } from '../../../lib/data/workflows/health.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';

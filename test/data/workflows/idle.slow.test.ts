@@ -1,5 +1,6 @@
+// @shares-process
 // Workers that have nothing to do, in virtual time.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { CODE_KEY, type Deployed, VERSIONS } from '../../../lib/data/workflows/layout.ts';
 import { Deployment } from '../../sim/pairs/deployment.ts';

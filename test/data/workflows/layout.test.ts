@@ -1,5 +1,6 @@
+// @shares-process
 // What a release has stored must go on in every later one. The entries here are written by hand, and never change.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { derivedNonce } from '../../../lib/data/workflows/step-key.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';

@@ -1,5 +1,5 @@
 // Runs at their limits: more steps and events than one transaction can hold.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { MAX_PENDING_EVENTS, MAX_RUN_STEPS } from '../../../lib/data/workflows/limits.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';

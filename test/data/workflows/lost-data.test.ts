@@ -1,5 +1,6 @@
+// @shares-process
 // Deleting keys stands in for `cordwood discard`, after which they are just as absent.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { MapInTransaction } from '../../../lib/data/maps/client/map-in-transaction.ts';
 import { RunEdit } from '../../../lib/data/workflows/client/run-edit.ts';
 import { RunStore } from '../../../lib/data/workflows/client/run-store.ts';

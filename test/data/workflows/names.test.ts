@@ -1,5 +1,5 @@
 // Steps that work on items. A warning comes once in a process, so these tests have a file of their own.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What a run takes from its worker while it works and while it waits.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { RetryAfterError, UnrecoverableError } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Who wins a race, also after a deployment, and what becomes of the losers.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { until } from '../../support/until.ts';

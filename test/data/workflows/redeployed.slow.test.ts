@@ -1,5 +1,6 @@
+// @shares-process
 // Runs whose journals have failures, timeouts and lost races, under code that no longer comes to these.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { DAY_MS, isOfStrict, parked, type Working, working } from './support/rig.ts';

@@ -1,5 +1,5 @@
 // Other languages start runs, send events to them and read them.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { ask } from '../../server/support/http.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What can be done with runs from outside.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, UnrecoverableError } from '../../../lib/client/index.ts';
 import { Definition } from '../../../lib/data/workflows/client/definition.ts';
 import { RunStore } from '../../../lib/data/workflows/client/run-store.ts';

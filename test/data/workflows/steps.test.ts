@@ -1,5 +1,6 @@
+// @shares-process
 // What the code of a workflow can rely on.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { StepError, UnrecoverableError, type WorkflowRun } from '../../../lib/client/index.ts';
 import { startTestNode } from '../../../lib/testing/test-node.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';

@@ -1,7 +1,7 @@
 // Runs the image as deploy/ says: containers made by hand, in namespaces of their own. Called by main.ts, which has built
 // the image.
 import { mkdirSync, readFileSync } from 'node:fs';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import type { NodeStatus } from '../../../lib/node/status/status.ts';
 import { until } from '../../support/until.ts';
 import type { Image } from './build-image.ts';

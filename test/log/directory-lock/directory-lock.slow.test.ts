@@ -5,7 +5,7 @@ import fs from 'node:fs';
 import { createInterface } from 'node:readline';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { lockDirectory } from '../../../lib/log/directory-lock/directory-lock.ts';
 import { claimAlone } from '../../../lib/log/directory-lock/lock-claim.ts';

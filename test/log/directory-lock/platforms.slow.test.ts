@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { root } from '../../support/root.ts';
 import { start } from '../../support/run-program.ts';
 import { testDir } from '../../support/test-dir.ts';

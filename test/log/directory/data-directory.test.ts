@@ -1,8 +1,9 @@
+// @shares-process
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import fs from 'node:fs';
 import { resolve } from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { openLogStore } from '../../../lib/log/thread/thread-log-store.ts';
 import { decodeIdentity, encodeIdentity } from '../../../lib/log/directory/identity.ts';

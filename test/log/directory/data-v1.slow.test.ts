@@ -2,7 +2,7 @@
 // them, and remember what ran once.
 import { cpSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { inspectDirectory } from '../../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { Status } from '../../../protocol/constants.ts';

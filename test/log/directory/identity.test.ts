@@ -1,5 +1,6 @@
+// @shares-process
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import fs from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { lockDirectory } from '../../../lib/log/directory-lock/directory-lock.ts';
 import { inspectDirectory, type RecordReport } from '../../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import fs from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { inspectDirectory } from '../../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';

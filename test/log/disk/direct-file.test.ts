@@ -1,6 +1,7 @@
+// @shares-process
 import fs from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { DirectFile, DirectStage } from '../../../lib/log/disk/direct-file.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { readFully, writeFully } from '../../../lib/log/disk/disk.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import fs from 'node:fs';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { createDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { faultWaitFor } from '../../../lib/log/directory/waiting-disk.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import fs from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Test } from 'tap';
 import { writeFully } from '../../../lib/log/disk/disk.ts';
 import { honoursOpenFlags, spaceOf } from '../../../lib/log/disk/file-system.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import fs from 'node:fs';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { GradualRemoval } from '../../../lib/log/disk/gradual-removal.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import fs, { existsSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 import { makeDirectory } from '../../../lib/log/disk/node-disk.ts';

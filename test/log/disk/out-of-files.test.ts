@@ -1,7 +1,8 @@
+// @shares-process
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 t.test(

@@ -1,5 +1,6 @@
+// @shares-process
 import fs from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // A node can save its data again only if its log outlives the deletion, and if a check finds what is gone.
 import fs from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Disk } from '../../../lib/log/disk/disk.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { FileCheck } from '../../../lib/log/engine/file-check.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { EngineOptions } from '../../../lib/log/engine/log-engine.ts';
 import { LogScheduler } from '../../../lib/log/engine/log-scheduler.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { LogWrite } from '../../../lib/log/log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';

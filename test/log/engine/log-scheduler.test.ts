@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import type { DirectLogOptions } from '../../../lib/log/engine/direct-log-store.ts';
 import type { AckChannel, LogDamage, LogSlice, LogWrite } from '../../../lib/log/log-store.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { entry, open, tinySizes, writeOf } from '../support/log-model.ts';
 import type { LogSizes } from '../../../lib/log/log-store.ts';

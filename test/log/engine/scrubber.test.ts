@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { inspectSegments } from '../../../lib/log/directory/inspect-directory.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { type DiskCall, MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { VoteFile } from '../../../lib/log/recovery/vote-file.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { withFile } from '../../../lib/log/disk/disk.ts';
 import { MendedFile } from '../../../lib/log/parity/mended-file.ts';
 import { hasDamagedParity } from '../../../lib/log/parity/parity-file.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { randomBytes } from 'node:crypto';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { withFile } from '../../../lib/log/disk/disk.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Rot in a part of the log that the newest snapshot covers: compaction might have removed that part at any time.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { inspectDirectory } from '../../../lib/log/directory/inspect-directory.ts';
 import { writeIdentity } from '../../../lib/log/directory/identity.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { createDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { IDENTITY_FILE, readIdentity } from '../../../lib/log/directory/identity.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { segmentName } from '../../../lib/log/segments/segment-format.ts';

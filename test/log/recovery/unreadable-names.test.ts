@@ -1,6 +1,7 @@
+// @shares-process
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { EntryId } from '../../../lib/core/types.ts';
 import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { combineCopies, correctBody, CorrectionLimit } from '../../../lib/log/segments/correct-record.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
 import { randomFrom } from '../../support/random.ts';

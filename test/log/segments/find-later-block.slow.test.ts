@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { BlockBuilder } from '../../../lib/log/segments/block-builder.ts';
 import { CrcShift, LaterBlockFinder, shiftBy } from '../../../lib/log/segments/find-later-block.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';

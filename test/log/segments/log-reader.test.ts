@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import fc from '../../support/fast-check.ts';
 import { entry, open, writeOf } from '../support/log-model.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { SegmentReader } from '../../../lib/log/segments/segment-reader.ts';
 import { BLOCK_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../lib/log/segments/segment-format.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // The second copies of inner pages, from the snapshot that writes them to the removal of their page file.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { unlessLost } from '../../../lib/bytes/paging/bad-pages.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { gzipSync } from 'node:zlib';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { root } from '../../support/root.ts';

@@ -1,9 +1,10 @@
+// @shares-process
 // A snapshot by reference as the first version wrote it. The layout of pages, tables and records is part of that format.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { withFile } from '../../../lib/log/disk/disk.ts';

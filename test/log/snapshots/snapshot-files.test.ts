@@ -1,6 +1,7 @@
+// @shares-process
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { SnapshotFiles, recoverSnapshots } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { CHUNK_BYTES } from '../../../lib/log/snapshots/snapshot-format.ts';

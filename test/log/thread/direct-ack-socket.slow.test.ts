@@ -1,10 +1,11 @@
+// @shares-process
 import fs from 'node:fs';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import path from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { DirectAckSocket } from '../../../lib/log/thread/direct-ack-socket.ts';
 import { socketPair } from '../../support/socket-pair.ts';
 import { tlsPair } from '../../support/tls-pair.ts';

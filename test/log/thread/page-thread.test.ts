@@ -1,6 +1,7 @@
+// @shares-process
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { MAX_READS, type PageJob } from '../../../lib/bytes/paging/page-device.ts';
 import { PageThread } from '../../../lib/log/thread/page-thread.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { PeriodicTask } from '../../../lib/log/thread/log-worker.ts';
 
 /** A task every second that rests for nine more, and the times at which it was done up to `untilMs`. */

@@ -1,7 +1,8 @@
+// @shares-process
 import fs from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import { MessagePort, Worker } from 'node:worker_threads';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { snapshotProgram } from '../../../lib/log/thread/snapshot-program.ts';
 import { SnapshotThread } from '../../../lib/log/thread/snapshot-thread.ts';
 import { useInstead } from '../../../lib/log/working-directory.ts';

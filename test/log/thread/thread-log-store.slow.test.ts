@@ -1,8 +1,9 @@
+// @shares-process
 import { once } from 'node:events';
 import fs from 'node:fs';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { MessagePort } from 'node:worker_threads';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { openLogStore } from '../../../lib/log/thread/thread-log-store.ts';
 import type { LogStore, LogWrite } from '../../../lib/log/log-store.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ringMemory, RingReader, RingWriter } from '../../../lib/log/thread/thread-ring.ts';
 
 const FIELDS = 1000;

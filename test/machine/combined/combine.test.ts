@@ -1,5 +1,6 @@
+// @shares-process
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Whatever stands between a node and its parts, each question reaches the part that can answer it.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';

@@ -1,5 +1,5 @@
 import { encode, ExtData } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { CommandError } from '../../../lib/machine/defined/command-error.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import type { MachineDefinition } from '../../../lib/machine/defined/whole-state-machine.ts';

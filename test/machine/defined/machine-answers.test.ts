@@ -1,5 +1,6 @@
+// @shares-process
 import { runInNewContext } from 'node:vm';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { encodeAnswer, encodeResult } from '../../../lib/machine/defined/machine-answers.ts';
 

@@ -1,6 +1,7 @@
+// @shares-process
 import assert from 'node:assert';
 import { decode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { encodeAnswer, encodeResult } from '../../../lib/machine/defined/machine-answers.ts';
 import { readPlain, writePlain } from '../../../lib/machine/defined/plain-values.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

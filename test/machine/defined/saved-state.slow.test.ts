@@ -1,6 +1,7 @@
+// @shares-process
 import { deepStrictEqual } from 'node:assert';
 import { runInNewContext } from 'node:vm';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import {
   decodeState,
   encodeSaved,

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { collection, CommandError, defineMachine, type StateMachine } from '../../../lib/index.ts';
 import { supportedFeatures } from '../../../lib/machine/features.ts';
 import { faultErrors } from '../../../lib/testing/expected-errors.ts';

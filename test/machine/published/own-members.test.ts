@@ -1,5 +1,5 @@
 // Classes of programs have members of their own, whose names later releases have used, too.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { combine, type MachinePart, type Siblings, type StateMachine } from '../../../lib/machine/index.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // No job gets the id of one whose push was dropped: a later `cancel` would remove the wrong job.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';

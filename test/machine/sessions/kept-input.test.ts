@@ -1,6 +1,7 @@
+// @shares-process
 // What a defined machine keeps of its commands, as almost every machine does.
 import { ExtData } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import type { ApplyMeta, StateMachine } from '../../../lib/machine/state-machine.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ownerOf, withOwner } from '../../../lib/machine/sessions/key-owners.ts';
 import { KeyedAnswers } from '../../../lib/machine/sessions/keyed-answers.ts';
 

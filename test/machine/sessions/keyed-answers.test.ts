@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { NameHash } from '../../../lib/machine/shared/name-hash.ts';
 import { KeyedAnswers } from '../../../lib/machine/sessions/keyed-answers.ts';
 

@@ -1,5 +1,6 @@
+// @shares-process
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Lookahead } from '../../../lib/machine/sessions/lookahead.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';

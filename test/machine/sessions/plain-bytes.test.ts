@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { PlainBytes } from '../../../lib/machine/sessions/plain-bytes.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { ReplyRun } from '../../../lib/machine/sessions/response-frame.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';

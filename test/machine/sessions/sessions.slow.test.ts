@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { engineFeature } from '../../../lib/machine/features.ts';
 import { MAX_SCATTERED_REFUSALS } from '../../../lib/machine/sessions/session-table.ts';
 import { Kind, Limits, Status } from '../../../protocol/constants.ts';

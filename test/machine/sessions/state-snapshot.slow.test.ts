@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { BLOCK_BYTES } from '../../../lib/machine/shared/snapshot-stream.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { Status } from '../../../protocol/constants.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { StackOp, Stacks } from '../../../lib/data/stacks/operations.ts';

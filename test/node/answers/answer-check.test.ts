@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { AnswerCheck, type AnswerCheckDeps } from '../../../lib/node/answers/answer-check.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';

@@ -1,6 +1,6 @@
 // The advice for a former leader that has refused a snapshot. roll-outs.slow.test.ts shows how it comes to that, and
 // follows the other way out; this one needs real files.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, collection, defineMachine, RaftNode, type StateMachine } from '../../../lib/index.ts';
 import { AnswerFiles } from '../../../lib/log/directory/answer-files.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';

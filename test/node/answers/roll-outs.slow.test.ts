@@ -1,6 +1,7 @@
+// @shares-process
 // However new code is rolled out, what a client was told stays true, and each error's advice leads back to a working cluster.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import {
   collection,

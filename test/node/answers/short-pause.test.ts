@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { collection, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { collection, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';

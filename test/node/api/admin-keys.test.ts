@@ -1,5 +1,6 @@
+// @shares-process
 // Admin requests with an idempotency key run once, whatever happens between the attempts.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import type { Config } from '../../../lib/core/types.ts';
 import { encodeReceipt, isReceipt } from '../../../lib/machine/sessions/receipt.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { setImmediate } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { encodeAdminRequest } from '../../../protocol/client/client-codec.ts';
 import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';

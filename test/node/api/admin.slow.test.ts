@@ -1,6 +1,7 @@
+// @shares-process
 import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 

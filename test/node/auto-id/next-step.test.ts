@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { nextStep, type ListedNode, type NextStep, positionOf } from '../../../lib/node/auto-id/next-step.ts';
 import { bootstrapOf, nobody } from '../../../lib/node/options/options.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { PROGRAM, run } from '../../bin/support/run-command.ts';
 import { freePorts } from '../../support/free-ports.ts';

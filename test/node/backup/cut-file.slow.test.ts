@@ -1,5 +1,6 @@
+// @shares-process
 // Backups of a leader whose page file has been emptied, and has the last copy of a value.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { MemoryStore } from '../../backup/support/memory-store.ts';
 import { DamagedCluster, keyOf } from '../../sim/support/damaged-cluster.ts';
 import { isValueOf, recordsOf, rot } from '../../sim/support/rot.ts';

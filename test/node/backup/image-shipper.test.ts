@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { RefusalLists } from '../../../lib/machine/sessions/refusal-lists.ts';
 import { ImageShipper } from '../../../lib/node/backup/image-shipper.ts';
 import type { LeaderTerm } from '../../../lib/node/backup/leader-term.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // A backup of a cluster that has lost data on all of its nodes.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { listExtents } from '../../../lib/backup/choose-history.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';

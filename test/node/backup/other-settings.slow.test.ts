@@ -1,5 +1,6 @@
+// @shares-process
 // One node is restarted with other settings than those that made the history.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
 import { listExtents } from '../../../lib/backup/choose-history.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // A restore replays old commands with today's code.
 import { rmSync } from 'node:fs';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
 import { Client, collection, defineMachine, RaftNode, type StateMachine } from '../../../lib/index.ts';
 import { streamNewDirectory } from '../../../lib/log/directory/new-directory.ts';

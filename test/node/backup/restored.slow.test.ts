@@ -1,6 +1,7 @@
+// @shares-process
 import { cpSync, existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { inspect } from 'node:util';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
 import { listExtents } from '../../../lib/backup/choose-history.ts';
 import { Claims } from '../../../lib/backup/claims.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ClusterClock } from '../../../lib/node/clock/cluster-clock.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import fc from '../../support/fast-check.ts';

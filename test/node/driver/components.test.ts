@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Components } from '../../../lib/node/driver/components.ts';
 
 t.test('the next turn is the earliest that any component asks for', (t) => {

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { MachineTimer, type MachineTimerDeps } from '../../../lib/node/driver/machine-timer.ts';
 
 const PATIENCE_MS = 100;

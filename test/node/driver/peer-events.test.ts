@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import type { Driver } from '../../../lib/node/driver/driver.ts';
 import { PeerEvents } from '../../../lib/node/driver/peer-events.ts';

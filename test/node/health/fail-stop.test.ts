@@ -1,4 +1,4 @@
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { LogEvents } from '../../../lib/log/log-store.ts';

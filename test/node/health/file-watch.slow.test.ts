@@ -1,7 +1,8 @@
+// @shares-process
 // What the simulator's mishaps cannot show: real descriptors, whole folders, and clients over TCP.
 import fs from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { startServer } from '../../../lib/built-in/server.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // A cluster that began with one node has grown by entries of the log. Where those are lost, nothing in the directory but
 // the list of whom the node has met says that it is not alone.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import type { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { EntryKind } from '../../../lib/core/types.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { refusalOfLeader, refusalOfRecords } from '../../../lib/node/health/older-leader.ts';

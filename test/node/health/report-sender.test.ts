@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ReportSender, type ReportSenderDeps } from '../../../lib/node/health/report-sender.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 

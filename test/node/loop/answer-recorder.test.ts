@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { AnswerFiles } from '../../../lib/log/directory/answer-files.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { AnswerRecorder, type AnswerRecorderDeps } from '../../../lib/node/loop/answer-recorder.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { EntryKind, type Append } from '../../../lib/core/types.ts';
 import type { LogSlice, LogStore } from '../../../lib/log/log-store.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';

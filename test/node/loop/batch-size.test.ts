@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { BatchSize } from '../../../lib/node/loop/batcher.ts';
 
 const KIB = 1 << 10;

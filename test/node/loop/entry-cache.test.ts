@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { EntryCache } from '../../../lib/node/loop/entry-cache.ts';
 import { SlabArena, type ArenaSlab } from '../../../lib/node/loop/slab-arena.ts';
 import { collectGarbage } from '../../machine/support/run-machine.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { GiveWay } from '../../../lib/node/loop/give-way.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 

@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../../support/tap.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { RaftCore } from '../../../lib/core/raft-core.ts';
 import { ClusterClock } from '../../../lib/node/clock/cluster-clock.ts';
 import { BatchSize } from '../../../lib/node/loop/batcher.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ReturningClients } from '../../../lib/node/loop/returning-clients.ts';
 
 const BATCH_MS = 1;

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { SendEpochs } from '../../../lib/node/loop/record-buffer.ts';
 
 const members = [1, 2, 3].map((id) => ({ id, peerAddress: `127.0.0.1:${id}` }));

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { TurnLoop } from '../../../lib/node/loop/turn-loop.ts';
 import { ManualRuntime, settle } from '../support/snapshot-rig.ts';
 

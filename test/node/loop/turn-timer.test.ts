@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { MAX_TIMER_MS } from '../../../lib/util/check-options.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { TurnTimer } from '../../../lib/node/loop/turn-loop.ts';

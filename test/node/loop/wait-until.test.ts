@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { TurnLoop, waitUntil } from '../../../lib/node/loop/turn-loop.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { combine, StackMachine } from '../../../lib/index.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';

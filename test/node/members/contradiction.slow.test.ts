@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { encodeMessage } from '../../../protocol/peer/peer-codec.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { Config } from '../../../lib/core/types.ts';
 import { aboutMissingVoters, aboutQuorum, type CountingNode } from '../../../lib/node/members/quorum-view.ts';
 

@@ -1,5 +1,6 @@
+// @shares-process
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';

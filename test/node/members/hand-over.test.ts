@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { NodeId, Role } from '../../../lib/core/types.ts';
 import { Health, type HealthDeps } from '../../../lib/node/health/health.ts';
 import { HandOver, type HandOverDeps } from '../../../lib/node/members/hand-over.ts';

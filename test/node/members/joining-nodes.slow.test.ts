@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { CLUSTER_FEATURES, supportedFeatures } from '../../../lib/machine/features.ts';
 import { StackMachine } from '../../../lib/index.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';

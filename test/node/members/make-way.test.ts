@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Leadership } from '../../../lib/node/members/leadership.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { Config } from '../../../lib/core/types.ts';
 import { planMembership } from '../../../lib/node/members/membership-plan.ts';
 import { decodeConfig, encodeConfig, MAX_RETIRED } from '../../../protocol/peer/config-codec.ts';

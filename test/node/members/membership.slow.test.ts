@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { askIntroduction } from '../../../lib/transport/ask-introduction.ts';

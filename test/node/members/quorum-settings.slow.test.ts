@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { Config } from '../../../lib/core/types.ts';
 import { checkVoters } from '../../../lib/node/members/membership-change.ts';
 import { planMembership } from '../../../lib/node/members/membership-plan.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 

@@ -1,6 +1,7 @@
+// @shares-process
 import fs from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Config } from '../../../lib/core/types.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';

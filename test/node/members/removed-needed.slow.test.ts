@@ -1,5 +1,6 @@
+// @shares-process
 // The counterpart of test/golden/removed-needed.txt where nothing crashes, but the network fails for a while.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { PeerKind, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // How many voters may fail, beside a count that tries out every way in which they can.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { areSafeCopies, canElect, canRead, canWrite, majority, zonesOf } from '../../../lib/core/quorum.ts';
 import type { Config, NodeId } from '../../../lib/core/types.ts';
 import { spareVoters } from '../../../lib/node/members/quorum-view.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { JoinAdvice } from '../../../lib/node/options/join-advice.ts';
 import { bootstrapOf, nobody } from '../../../lib/node/options/options.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';

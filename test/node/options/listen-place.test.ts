@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { listenEverywhere } from '../../../lib/node/options/listen-place.ts';
 
 /** /etc/hosts of a Debian machine called w1, in a network that knows w2. */

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { checkList, clusterIdOf } from '../../../lib/node/peers/cluster-list.ts';
 import { resolveOptions, type ResolvedOptions } from '../../../lib/node/options/options.ts';
 import type { Identity } from '../../../lib/log/directory/identity.ts';

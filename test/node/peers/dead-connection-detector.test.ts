@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { Message } from '../../../lib/core/types.ts';
 import { DeadConnectionDetector } from '../../../lib/node/peers/dead-connection-detector.ts';
 import { Lane } from '../../../protocol/constants.ts';

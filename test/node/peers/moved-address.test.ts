@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Config, Member } from '../../../lib/core/types.ts';
 import { PeerRegistry, type PeerMemory } from '../../../lib/node/peers/peer-registry.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';

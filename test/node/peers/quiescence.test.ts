@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { RaftCore } from '../../../lib/core/raft-core.ts';
 import { Quiescence } from '../../../lib/node/peers/liveness.ts';
 import { TurnLoop } from '../../../lib/node/loop/turn-loop.ts';

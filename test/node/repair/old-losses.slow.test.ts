@@ -1,5 +1,5 @@
 // What version 0.3.0 has stored after a loss still opens.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client, RaftNode } from '../../../lib/index.ts';
 import { CommandHost } from '../../bin/support/run-command.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { nextChanges, type SeenMember, type Situation } from '../../../lib/node/replicas/next-changes.ts';
 import fc from '../../support/fast-check.ts';
 

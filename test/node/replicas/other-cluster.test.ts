@@ -1,5 +1,6 @@
+// @shares-process
 // Which changes of a replica's settings are taken for another cluster.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Identity } from '../../../lib/log/directory/identity.ts';
 import { clusterIdOf } from '../../../lib/node/peers/cluster-list.ts';
 import { refuseOtherCluster } from '../../../lib/node/replicas/other-cluster.ts';

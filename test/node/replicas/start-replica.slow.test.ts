@@ -3,7 +3,7 @@ import { cpSync, existsSync, mkdtempSync, readdirSync, renameSync, rmSync, write
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { builtInMachine, Client, RaftNode, type ReplicaOptions } from '../../../lib/index.ts';
 import { ANNOUNCE_MS } from '../../../lib/node/auto-id/joining-nodes.ts';
 import { freePorts } from '../../support/free-ports.ts';

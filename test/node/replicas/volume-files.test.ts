@@ -1,5 +1,6 @@
+// @shares-process
 import fs from 'node:fs/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { SystemVolumeFiles } from '../../../lib/node/replicas/volume-files.ts';
 import { testDir } from '../../support/test-dir.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';

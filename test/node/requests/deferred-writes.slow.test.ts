@@ -1,5 +1,6 @@
+// @shares-process
 // In a stream of jobs, a worker's takes wait at the leader, and nothing else changes for it.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import type { Client } from '../../../lib/client/index.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';

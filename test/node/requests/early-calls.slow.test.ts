@@ -1,5 +1,6 @@
+// @shares-process
 // A waiting worker gets its job from the entry of the push, and nothing else changes for it.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { opOf } from '../../../lib/bytes/msgpack-in-place.ts';
 import type { Job, JobQueue, WorkOptions } from '../../../lib/client/index.ts';

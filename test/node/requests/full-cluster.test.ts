@@ -1,6 +1,7 @@
+// @shares-process
 // What a leader still accepts or answers while memory or disks are full.
 import { Socket } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import type { OperationRequest } from '../../../lib/operations/operation-request.ts';

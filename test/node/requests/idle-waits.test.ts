@@ -1,5 +1,6 @@
+// @shares-process
 // A change makes a node check only the waiting queries that it concerns, and none of them misses its answer for that.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';

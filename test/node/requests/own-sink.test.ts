@@ -1,5 +1,6 @@
+// @shares-process
 // A program may serve a protocol of its own, and give the node a `Sink` for the answers.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { dismiss, Replies, type Sink } from '../../../lib/node/loop/replies.ts';
 import { PendingReads, type PendingReadsDeps } from '../../../lib/node/requests/pending-reads.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Topics } from '../../../lib/machine/topics.ts';
 import { defineMachine } from '../../../lib/machine/index.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';

@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../../support/tap.ts';
 import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeForward } from '../../../protocol/peer/peer-transfer.ts';
 import { Forwarder, RequestIds } from '../../../lib/node/requests/forwarder.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Memory, disk and quota follow one policy, so each test runs for all three.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';

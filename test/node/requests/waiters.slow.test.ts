@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { LocalChannel } from '../../../lib/client/link/local-channel.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';

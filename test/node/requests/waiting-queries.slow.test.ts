@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { startServer, type Server } from '../../../lib/server/index.ts';
 import { Client } from '../../../lib/client/index.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { topicOf, Topics } from '../../../lib/machine/topics.ts';
 import { Watchlist } from '../../../lib/node/requests/watchlist.ts';
 import fc from '../../support/fast-check.ts';

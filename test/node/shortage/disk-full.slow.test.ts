@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Client, collection, defineMachine } from '../../../lib/index.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { Status } from '../../../protocol/constants.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { GrowthDetector } from '../../../lib/node/shortage/growth-detector.ts';
 
 const KIB = 1024;

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { lendMemoryShare, processMemory, shareMemory } from '../../../lib/node/shortage/process-memory.ts';
 
 const GIB = 2 ** 30;

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { AbsentFiles } from '../../../lib/node/snapshots/absent-files.ts';
 
 t.test('60,000 files are opened a few in each turn, and not for each question', async (t) => {

@@ -1,5 +1,6 @@
+// @shares-process
 import { setImmediate } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { writeSnapshot } from '../../../lib/node/snapshots/snapshot-content.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 

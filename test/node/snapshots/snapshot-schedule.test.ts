@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { type ScheduleDeps, SnapshotSchedule } from '../../../lib/node/snapshots/snapshot-schedule.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { decodeSnapshotChunk, encodeSnapshotChunk } from '../../../protocol/peer/peer-transfer.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 
 import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';

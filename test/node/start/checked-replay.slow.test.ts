@@ -1,6 +1,7 @@
+// @shares-process
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import {
   builtInMachine,
   Client,

@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';

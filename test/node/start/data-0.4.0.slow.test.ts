@@ -1,6 +1,6 @@
 // What has a new format in version 0.4.0 still opens, as that version wrote it.
 import fs from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { beganEmpty, type Extent, listExtents } from '../../../lib/backup/choose-history.ts';
 import { wallTimeOf } from '../../../lib/backup/wall-times.ts';
 import { inspectDirectory } from '../../../lib/log/directory/inspect-directory.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { LogEvents } from '../../../lib/log/log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { compareClusters, ForeignPeers } from '../../../lib/node/start/connect-peers.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';

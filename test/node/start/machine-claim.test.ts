@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';

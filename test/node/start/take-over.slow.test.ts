@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { RaftNode, StackMachine, type NodeOptions } from '../../../lib/index.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM, type Running, start as run } from '../../support/run-program.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { FindingCodes } from '../../../lib/util/finding.ts';
 import { adviceFor } from '../../../lib/node/status/finding-advice.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { logOutages } from '../../../lib/node/status/log-outages.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 

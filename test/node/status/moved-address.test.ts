@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { movedAddress } from '../../../lib/node/peers/cluster-list.ts';
 import { NodeCluster } from '../support/node-cluster.ts';

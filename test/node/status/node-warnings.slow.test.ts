@@ -1,5 +1,6 @@
+// @shares-process
 import { writeFileSync } from 'node:fs';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { RaftNode } from '../../../lib/index.ts';
 import { NodeWarnings } from '../../../lib/node/status/node-warnings.ts';
 import { type Finding, info, problem, warning } from '../../../lib/util/finding.ts';

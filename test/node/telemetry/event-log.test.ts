@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { EventLog } from '../../../lib/node/telemetry/event-log.ts';
 
 t.test('repeated refusals are counted, and do not push out elections', async (t) => {

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { RecentLatency } from '../../../lib/node/loop/latency.ts';
 import { KEPT_SECONDS, type Measured, Recorder } from '../../../lib/node/telemetry/recorder.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';

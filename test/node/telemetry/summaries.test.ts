@@ -1,5 +1,6 @@
+// @shares-process
 // How nodes describe themselves to each other: who is asked, and when something is sent.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { EventLog } from '../../../lib/node/telemetry/event-log.ts';
 import { Summaries, type SummariesDeps } from '../../../lib/node/telemetry/summaries.ts';
 import { PeerKind } from '../../../protocol/constants.ts';

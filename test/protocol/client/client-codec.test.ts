@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import * as codec from '../../../protocol/client/client-codec.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { ExtData } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 

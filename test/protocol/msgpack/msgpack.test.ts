@@ -1,5 +1,5 @@
 import { encode, ExtData } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../support/tap.ts';
 
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';

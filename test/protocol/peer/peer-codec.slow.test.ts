@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 
 import type { Append, Message } from '../../../lib/core/types.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

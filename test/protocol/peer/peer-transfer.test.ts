@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane, PREAMBLE_BYTES } from '../../../protocol/constants.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { getEventListeners } from 'node:events';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Access } from '../../../lib/server/access/access.ts';
 import { AuthFile } from './support/auth-file.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { startServer, type Server } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { BrowserSessions, SESSION_MS } from '../../../lib/server/access/browser-sessions.ts';
 import type { Caller } from '../../../lib/server/access/caller.ts';
 import { everybody } from '../../../lib/server/access/identities.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Access } from '../../../lib/server/access/access.ts';
 import { AuthFile } from './support/auth-file.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ConnectionWaiters } from '../../../lib/server/access/connection-waiters.ts';
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import { encodeAdminRequest, encodeResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';

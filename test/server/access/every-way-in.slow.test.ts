@@ -1,6 +1,6 @@
 // Every kind of frame, admin operation and route, without a login and with each right, at the leader and at a follower.
 import { once } from 'node:events';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import { startServer, type Server } from '../../../lib/server/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { FailedLogins } from '../../../lib/server/access/failed-logins.ts';
 
 t.test('five failures are answered at once, then one each second', async (t) => {

@@ -1,6 +1,7 @@
+// @shares-process
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Access } from '../../../lib/server/access/access.ts';
 import { mayDo } from '../../../lib/server/access/caller.ts';
 import { digestOf, newToken, readIdentities } from '../../../lib/server/access/identities.ts';

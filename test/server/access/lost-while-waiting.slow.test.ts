@@ -1,9 +1,10 @@
+// @shares-process
 // A client that has lost its right while it waited must not get what comes then.
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What one app or a large --auth file must not cost the others.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { shareOneNode } from '../../data/namespaces/support/tenants.ts';
 import { until } from '../../support/until.ts';
 

@@ -1,7 +1,8 @@
+// @shares-process
 // Mistakes in the --auth file that JSON allows.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { allowsAllOf, type Grant } from '../../../lib/operations/grants.ts';

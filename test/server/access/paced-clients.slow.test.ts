@@ -1,6 +1,7 @@
+// @shares-process
 // The client library under a rate: its calls take longer, none fails, and leases are renewed in time.
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { shareOneNode } from '../../data/namespaces/support/tenants.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { chmodSync, existsSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // What happens to connections that are in use when the --auth file changes.
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { writeFileSync } from 'node:fs';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import type { Backup } from '../../../lib/node/api/backup.ts';
 import { startServer } from '../../../lib/server/index.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // A token is changed while a program uses it.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import type { Client } from '../../../lib/client/index.ts';
 import { isRetryable } from '../../../lib/client/retry.ts';
 import { shareOneNode } from '../../data/namespaces/support/tenants.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // Proxies, reserved places and rates, for clients that encrypt.
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { startServer, type Server, type ServerOptions } from '../../../lib/server/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLogin } from '../../../protocol/client/client-codec.ts';

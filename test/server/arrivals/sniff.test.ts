@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { refusal, sniff, SNIFF_BYTES } from '../../../lib/server/arrivals/sniff.ts';
 import { CLIENT_MAGIC, PEER_MAGIC } from '../../../protocol/constants.ts';
 import fc from '../../support/fast-check.ts';

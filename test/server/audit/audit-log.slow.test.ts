@@ -1,8 +1,9 @@
+// @shares-process
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { AuditLog, type AuditOptions } from '../../../lib/server/audit/audit-log.ts';
 import { until } from '../../support/until.ts';
 

@@ -1,7 +1,7 @@
 // What the audit log says of requests that come over each way in, and what it never says.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { CommandNames } from '../../../lib/server/audit/command-names.ts';

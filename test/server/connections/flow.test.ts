@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
 import { ask } from '../support/http.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Test } from 'tap';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';

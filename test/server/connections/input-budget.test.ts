@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { startServer } from '../../../lib/server/index.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { ReadTurns } from '../../../lib/server/connections/read-turns.ts';
 
 const LITTLE = 1 << 10;

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLogin } from '../../../protocol/client/client-codec.ts';

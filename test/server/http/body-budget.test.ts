@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { type ArrivingRequest, BodyBudget, readBody } from '../../../lib/server/http/http-body.ts';
 import fc from '../../support/fast-check.ts';
 

@@ -1,6 +1,7 @@
+// @shares-process
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { Test } from 'tap';
 import { until } from '../../support/until.ts';
 import { ask } from '../support/http.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync } from 'node:zlib';
 import * as zlib from 'node:zlib';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { ask, errorOf } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
 import { openServer } from '../support/open-server.ts';

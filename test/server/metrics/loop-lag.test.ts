@@ -1,5 +1,6 @@
+// @shares-process
 import { setTimeout as delay } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { LoopLag } from '../../../lib/server/metrics/prometheus-text.ts';
 
 /** Ticks of 10 ms, as precise as a histogram is. */

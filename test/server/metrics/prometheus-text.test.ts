@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { PrometheusText } from '../../../lib/server/metrics/prometheus-text.ts';
 
 t.test('a node keeps working while it renders the series of many queues', async (t) => {

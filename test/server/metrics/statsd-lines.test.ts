@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Latency } from '../../../lib/node/loop/latency.ts';
 import { StatsdLines, StatsdTotals } from '../../../lib/server/metrics/statsd-lines.ts';
 

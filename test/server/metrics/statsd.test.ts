@@ -1,6 +1,7 @@
+// @shares-process
 import { createSocket, Socket } from 'node:dgram';
 import { once } from 'node:events';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';

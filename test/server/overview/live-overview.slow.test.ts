@@ -1,6 +1,7 @@
+// @shares-process
 // The overview as a stream: /v1/live?show=overview.
 import { once } from 'node:events';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import { startServer, type Server } from '../../../lib/server/index.ts';
 import type { OverviewMessage } from '../../../lib/server/overview/overview.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What the overview says of clients, and of what happens at the port.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import type { Overview } from '../../../lib/server/overview/overview.ts';

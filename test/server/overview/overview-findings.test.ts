@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { OverviewFindings } from '../../../lib/server/overview/make-overview.ts';
 import { findingsOf } from '../../../lib/work-health/troubles.ts';
 

@@ -1,5 +1,6 @@
+// @shares-process
 // What GET /v1/overview says of whole clusters, also without a leader.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
 import { ClientTable } from '../../../lib/server/overview/client-table.ts';
 import { OverviewFeed } from '../../../lib/server/overview/overview-feed.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { clientOf, networksOf } from '../../../lib/server/proxies.ts';
 
 const proxies = networksOf(['10.0.0.0/8', 'fd00::/8', '192.0.2.1'], 'proxyFrom');

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { readProxyHeader } from '../../../lib/server/proxies.ts';
 import { headerV2 } from '../support/proxy-header.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { OperationRequest } from '../../../lib/operations/operation-request.ts';
 import { QueuedRenewals } from '../../../lib/server/resp/queued-renewals.ts';
 import { RespParser } from '../../../lib/server/resp/resp-parser.ts';

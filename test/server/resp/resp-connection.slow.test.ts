@@ -1,6 +1,7 @@
+// @shares-process
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../support/tap.ts';
 import { Client, collection, combine, defineMachine, definePart } from '../../../lib/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { RespParser, MAX_LINE_BYTES, MAX_WORDS } from '../../../lib/server/resp/resp-parser.ts';
 import fc from '../../support/fast-check.ts';
 import { encode } from './support/resp-client.ts';

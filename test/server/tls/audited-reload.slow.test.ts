@@ -1,6 +1,7 @@
+// @shares-process
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { startServer } from '../../../lib/server/index.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // One authority may issue certificates for several clusters.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { userUri } from '../../../lib/transport/certificates/certificate-names.ts';
 import { issueCertificate, type KeyPair } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { authority } from '../../transport/certificates/support/certificate-files.ts';

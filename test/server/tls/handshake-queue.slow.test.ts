@@ -1,7 +1,8 @@
+// @shares-process
 // Clients whose TLS handshakes wait for their turn.
 import { once } from 'node:events';
 import { Socket } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { nameRemote, remoteOf } from '../../../lib/server/proxies.ts';
 import { FairQueue, Handshakes } from '../../../lib/server/tls/handshakes.ts';
 import { TlsAcceptor } from '../../../lib/transport/tls/tls-acceptor.ts';

@@ -1,10 +1,11 @@
+// @shares-process
 import { rmSync } from 'node:fs';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo } from 'node:net';
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import { createAuthority, type KeyPair } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // How the dashboard's files are served, and who is led to them.
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { root } from '../../support/root.ts';
 import { FakeNode } from '../support/fake-node.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // Logins of browsers: what a cookie is worth, and when it ends.
 import { once } from 'node:events';
 import { Agent, get, type IncomingMessage } from 'node:http';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { WebSocket } from 'ws';
 import { startServer } from '../../../lib/server/index.ts';
 import { AuthFile } from '../access/support/auth-file.ts';

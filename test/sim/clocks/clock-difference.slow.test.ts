@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import type { ApplyMeta } from '../../../lib/machine/state-machine.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // Leases and rates rely on the cluster's clock never running ahead of real time, whoever leads.
 // CLOCK_SEEDS=200 runs more seeds.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';

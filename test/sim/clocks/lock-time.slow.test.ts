@@ -1,5 +1,6 @@
+// @shares-process
 // Locks end by the cluster's clock, and nothing depends on the wall clock of a node.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { Client } from '../../../lib/built-in/client.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { collection } from '../../../lib/machine/defined/define-machine.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { clusterBugs, voterBugs } from './cluster-bugs.ts';
 import { damagedVoter } from './damaged-voter.ts';
 import { findBugs } from './find-bugs.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import * as sound from '../../../lib/testing/cores/core-chaos.ts';
 import { root } from '../../support/root.ts';
 import { testDir } from '../../support/test-dir.ts';

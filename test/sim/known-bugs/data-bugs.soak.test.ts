@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { findBugs } from './find-bugs.ts';
 import { lockBugs } from './lock-bugs.ts';
 import { queueBugs } from './queue-bugs.ts';

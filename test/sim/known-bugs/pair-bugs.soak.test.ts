@@ -1,6 +1,6 @@
 // Loading the server and BullMQ takes longer than finding a bug. So one copy of the code has all these bugs, and a
 // global variable says which of them is switched on.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { messageOf } from '../../../protocol/errors.ts';
 import { testDir } from '../../support/test-dir.ts';
 import type * as Events from '../pairs/events.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // MIT 6.5840, lab 3A: elections. Own words, own core.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { ELECTION_TIMEOUT_MS, Lab } from '../support/lab.ts';
 
 t.test('InitialElection: one leader, and its term stays as long as nothing fails', async (t) => {

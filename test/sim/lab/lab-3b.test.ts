@@ -1,5 +1,6 @@
+// @shares-process
 // MIT 6.5840, lab 3B: the log. Own words, own core.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { ELECTION_TIMEOUT_MS, Lab } from '../support/lab.ts';
 
 t.test('BasicAgree: nothing is committed before it is proposed, and then at the next index', async (t) => {

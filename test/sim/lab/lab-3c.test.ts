@@ -1,5 +1,6 @@
+// @shares-process
 // MIT 6.5840, lab 3C: what survives a crash. Own words, own core.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { ELECTION_TIMEOUT_MS, Lab, unreliable, veryLate } from '../support/lab.ts';
 import type { Conditions } from '../../../lib/testing/faults.ts';
 

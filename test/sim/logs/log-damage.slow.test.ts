@@ -1,6 +1,7 @@
+// @shares-process
 // Damage to logs costs what is damaged, and nothing more.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { RecordReport } from '../../../lib/log/directory/inspect-directory.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';

@@ -1,6 +1,6 @@
 // All logs rot at once, under load and after changes of leader, and nodes crash while they repair each other.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';

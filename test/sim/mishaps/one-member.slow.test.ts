@@ -1,5 +1,6 @@
+// @shares-process
 // What the generated test does not ask of a member that has lost files.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // `npm run soak -- --kind mishaps` runs all cases, with new seeds.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { type Case, caseOf, nameOf, runMishap } from './mishap-run.ts';
 
 /** Each needs a rule that none of the others does. */

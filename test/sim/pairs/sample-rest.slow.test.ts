@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { runPair } from './pair-run.ts';
 import { sample, seed, testHalf } from './sample.ts';
 

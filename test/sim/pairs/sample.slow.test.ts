@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { testHalf } from './sample.ts';
 
 testHalf(t, 'first');

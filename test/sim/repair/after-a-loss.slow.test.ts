@@ -1,5 +1,6 @@
+// @shares-process
 // What users and operators are told about lost data, and what goes on beside it.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
 import { all, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { valueOf } from '../support/paged-cluster.ts';

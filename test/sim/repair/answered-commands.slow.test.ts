@@ -1,6 +1,7 @@
+// @shares-process
 // A command has been answered, and then a page that it has read rots in the snapshots of all nodes.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
 import {
   asIfLarge,

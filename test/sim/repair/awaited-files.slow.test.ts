@@ -1,5 +1,6 @@
+// @shares-process
 // After a crash of all nodes, acknowledged commands in their logs need a job that none can read.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { DamagedCluster } from '../support/damaged-cluster.ts';
 import { pageFilesOf } from '../support/paged-cluster.ts';

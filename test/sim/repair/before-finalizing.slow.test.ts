@@ -1,5 +1,6 @@
+// @shares-process
 // Until an upgrade is finalized, a passing fault leaves no snapshot or backup that 0.2.0 cannot read.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { LockTable } from '../../../lib/data/locks/state/lock-table.ts';
 import { all, beforeFinalizing, DamagedCluster } from '../support/damaged-cluster.ts';
 

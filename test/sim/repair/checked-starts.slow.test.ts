@@ -1,5 +1,6 @@
+// @shares-process
 // A node of a user's machine replays its log while it starts, and may meet a bad page before it has any peer.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import { AnswerRecorder } from '../../../lib/node/loop/answer-recorder.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';

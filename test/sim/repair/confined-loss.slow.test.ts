@@ -1,5 +1,6 @@
+// @shares-process
 // A value or a file that cannot be read takes nothing else with it.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { systemError } from '../../../lib/log/disk/disk-error.ts';
 import { DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp } from '../support/left-behind.ts';

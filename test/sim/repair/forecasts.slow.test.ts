@@ -1,6 +1,7 @@
+// @shares-process
 // What needs a lost page fails alone and without a rewind, and scans go past it.
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { unlessLost } from '../../../lib/bytes/paging/bad-pages.ts';
 import type { Place } from '../../../lib/bytes/paging/pool-content.ts';
 import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // A repair takes space before it frees any, and so does a change.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';

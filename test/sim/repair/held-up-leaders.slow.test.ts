@@ -1,5 +1,6 @@
+// @shares-process
 // All nodes are under repair at once, and have come to different entries.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { HandOver } from '../../../lib/node/members/hand-over.ts';
 import { Snapshots } from '../../../lib/node/snapshots/snapshots.ts';
 import { crashAndRot, DamagedCluster, keyOf, withoutRounds } from '../support/damaged-cluster.ts';

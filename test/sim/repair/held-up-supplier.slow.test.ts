@@ -1,5 +1,6 @@
+// @shares-process
 // The only good copy of a page is on a node that is held up before the snapshots of the others.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { ReadAhead } from '../../../lib/bytes/paging/read-ahead.ts';
 import { crashAndRot, DamagedCluster, keyOf, upTo, withoutRounds } from '../support/damaged-cluster.ts';
 import { caughtUp } from '../support/left-behind.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // All nodes go down under load, and each has lost other pages of those that the load keeps changing.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { rotInnerPages } from '../support/rot.ts';
 

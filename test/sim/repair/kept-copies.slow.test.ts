@@ -1,5 +1,6 @@
+// @shares-process
 // What a node keeps in case it is the last copy must not keep the node from healing.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
 import { asIfLarge, DamagedCluster } from '../support/damaged-cluster.ts';
 import { adviceOf, caughtUp, leaveBehind, rotValue } from '../support/left-behind.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // The leader keeps commands out of the log that may reach damage it knows, and BullMQ's log runs without lost data.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { BullConnection } from '../../../lib/data/bullmq/client/bull-connection.ts';
 import { WorkerCalls } from '../../../lib/data/bullmq/client/worker-calls.ts';
 import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Hundreds of different commands need one lost page. They must not cost a rewind each.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { rot } from '../support/rot.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // A command in the log needs a page that only members which are down can read. SEEDS=500 runs more seeds.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { caughtUp } from '../support/left-behind.ts';

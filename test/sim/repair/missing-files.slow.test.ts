@@ -1,6 +1,7 @@
+// @shares-process
 // Missing page files cost what they held, and no more.
 import { basename, dirname } from 'node:path/posix';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { replaceSmallFile, withFile } from '../../../lib/log/disk/disk.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { codeOf, crashAndRot, DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // `recover` takes all pages from one directory, so nodes that can elect no leader must still repair each other.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { crashAndRot, DamagedCluster, withoutRounds } from '../support/damaged-cluster.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Repairs and discards, when replicas or replays have other code for a user's machine.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { collection, defineMachine, wrapMachine } from '../../../lib/index.ts';
 import { DamagedCluster, keyOf, upTo } from '../support/damaged-cluster.ts';
 import { isLeafOf, rot } from '../support/rot.ts';

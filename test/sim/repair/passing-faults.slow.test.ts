@@ -1,5 +1,6 @@
+// @shares-process
 // A second in which no node can open or read any file stops none of them, whatever they are doing.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DamagedCluster, keyOf } from '../support/damaged-cluster.ts';
 import { beginFault } from '../support/passing-fault.ts';

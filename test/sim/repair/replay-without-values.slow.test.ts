@@ -1,5 +1,6 @@
+// @shares-process
 // All nodes crash, and a job that their logs have worked on is lost on all of them.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { wrapMachine } from '../../../lib/machine/combined/wrap-machine.ts';
 import { skipsLostValues } from '../../../lib/machine/sessions/refusals.ts';

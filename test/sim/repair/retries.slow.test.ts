@@ -1,5 +1,6 @@
+// @shares-process
 // Clients that keep asking for a lost page must not keep the cluster rewinding.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { collection, defineMachine } from '../../../lib/index.ts';
 import { codeOf, DamagedCluster, upTo } from '../support/damaged-cluster.ts';
 import { loseLeaf } from '../support/lost-leaf.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What a member saves if its log is current, and a snapshot with losses is to replace its state.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { SavedStates } from '../../../lib/log/directory/saved-states.ts';
 import { replaceSmallFile } from '../../../lib/log/disk/disk.ts';

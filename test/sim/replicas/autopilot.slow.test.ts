@@ -1,5 +1,6 @@
+// @shares-process
 // AUTOPILOT_SEEDS=1000-2000 runs other seeds; a single one is traced.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';

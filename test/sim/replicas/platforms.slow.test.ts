@@ -1,5 +1,6 @@
+// @shares-process
 // REPLICA_SEEDS=1000-2000 runs other seeds; a single one is traced.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { EVENTS, replicaRun } from './support/replica-run.ts';
 
 const chosen = process.env['REPLICA_SEEDS'];

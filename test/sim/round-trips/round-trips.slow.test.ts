@@ -1,6 +1,7 @@
+// @shares-process
 // Holds the number of network round trips of each call. Time is virtual, and only the network takes any, so the counts are
 // exact. A heartbeat comes every 25 round trips: a call that waits for one cannot pass.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';

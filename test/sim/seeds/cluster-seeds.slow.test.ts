@@ -1,5 +1,5 @@
 // These are in one file because a process needs five seconds until V8 has optimised the simulator.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';

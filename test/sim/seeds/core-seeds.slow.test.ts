@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { RaftCore } from '../../../lib/core/raft-core.ts';
 import { coreRepairChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/scenario.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // A few seeds for every run of the tests. The slow tests beside this one have thousands.
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { runSeeds } from '../support/seeds.ts';
 
 t.test('random runs of cores', async (t) => {

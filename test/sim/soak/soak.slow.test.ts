@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../../support/tap.ts';
 
 const MAIN = fileURLToPath(new URL('main.js', import.meta.url));
 

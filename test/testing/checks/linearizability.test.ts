@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { checkLinearizable, type Operation } from '../../../lib/testing/checks/linearizability.ts';
 import { stackModel, type StackInput, type StackOutput } from '../../../lib/testing/checks/stack-model.ts';
 import fc from '../../support/fast-check.ts';

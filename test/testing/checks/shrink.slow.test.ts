@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { coreChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { shrink } from '../../../lib/testing/checks/shrink.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';

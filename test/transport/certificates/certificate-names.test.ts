@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { certificateNames } from '../../../lib/transport/certificates/certificate-names.ts';
 
 t.test('the hosts, node and user in a certificate are recognised', async (t) => {

@@ -1,9 +1,10 @@
+// @shares-process
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { chmodSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createServer } from 'node:tls';
 import type { Test } from 'tap';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import {
   CertificateStore,
   type CertificateOptions,

@@ -1,3 +1,4 @@
+// @shares-process
 import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
@@ -5,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import tls from 'node:tls';
 import type { AddressInfo } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { createAuthority, issueCertificate } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { testDir } from '../../support/test-dir.ts';
 

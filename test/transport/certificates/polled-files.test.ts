@@ -1,7 +1,8 @@
+// @shares-process
 import { chmodSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { PolledFiles } from '../../../lib/transport/certificates/polled-files.ts';
 import { testDir } from '../../support/test-dir.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { bothUp, frame, Listener, type Node, pair, start } from '../support/transport-pair.ts';
 import { DAY_MS, TestAuthority } from '../support/peer-certificates.ts';

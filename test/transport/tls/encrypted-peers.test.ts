@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { frame, joined, pair } from '../support/transport-pair.ts';
 import { TestAuthority } from '../support/peer-certificates.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../support/tap.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import { askIntroduction } from '../../../lib/transport/ask-introduction.ts';
 import { PeerTls, type PeerTlsOptions } from '../../../lib/transport/tls/peer-tls.ts';

@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../../support/tap.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { DAY_MS, TestAuthority } from '../support/peer-certificates.ts';
 import { frame, joined, type Node } from '../support/transport-pair.ts';

@@ -1,7 +1,8 @@
+// @shares-process
 // Nodes that lose each other find back over TLS with the same dials as without: none more, and none later.
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { TlsAcceptor } from '../../../lib/transport/tls/tls-acceptor.ts';
 import type { Ending } from '../../support/ending.ts';

@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../../support/tap.ts';
 import type { PeerTlsOptions } from '../../../lib/transport/tls/peer-tls.ts';
 import { conversation, type Node, pair, start } from '../support/transport-pair.ts';
 import { DAY_MS, TestAuthority } from '../support/peer-certificates.ts';

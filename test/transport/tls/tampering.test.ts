@@ -1,6 +1,7 @@
+// @shares-process
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import t from 'tap';
+import t from '../../support/tap.ts';
 import { Lane, spokenVersions } from '../../../protocol/constants.ts';
 import {
   decodeHello,

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { root } from '../../../support/root.ts';
 import { type Finished, start } from '../../../support/run-program.ts';
 

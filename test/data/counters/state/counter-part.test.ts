@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { CounterPart } from '../../../../lib/data/counters/state/counter-part.ts';
 import { hashSnapshot } from '../../../../lib/machine/shared/snapshot-stream.ts';
 import { Status } from '../../../../protocol/constants.ts';

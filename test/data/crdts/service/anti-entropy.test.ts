@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { AntiEntropy, type AntiEntropyDeps } from '../../../../lib/data/crdts/service/anti-entropy.ts';
 import { emptyCrdts, type StoredCrdts } from '../../../../lib/data/crdts/service/crdt-files.ts';
 import { MergedKind } from '../../../../lib/data/crdts/operations.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { DamagedCluster } from '../../../sim/support/damaged-cluster.ts';
 import { entriesOnDisk, wipeEntry } from '../../../sim/support/log-rot.ts';
 

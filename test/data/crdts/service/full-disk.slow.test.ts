@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../../../support/tap.ts';
 import { Client, type Merged } from '../../../../lib/client/index.ts';
 import { FULL_DISK_BYTES, MemoryCluster, setFree } from '../../../node/support/memory-cluster.ts';
 import { until } from '../../../support/until.ts';

@@ -1,4 +1,5 @@
-import t, { type Test } from 'tap';
+// @shares-process
+import t, { type Test } from '../../../support/tap.ts';
 import type { RaftNode } from '../../../../lib/built-in/node.ts';
 import { Client, type Merged } from '../../../../lib/client/index.ts';
 import { RememberedKeys } from '../../../../lib/data/crdts/service/remembered-keys.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // A replica that the cluster has removed joins again as a new node, and brings its changes of CRDTs along.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../../support/tap.ts';
 import { Client, RaftNode } from '../../../../lib/index.ts';
 import { freePorts } from '../../../support/free-ports.ts';
 import { until } from '../../../support/until.ts';

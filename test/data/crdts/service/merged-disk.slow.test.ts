@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import type { Decision } from '../../../../lib/core/types.ts';
 import type { Identity } from '../../../../lib/log/directory/identity.ts';
 import { MemoryDisk } from '../../../../lib/log/disk/memory-disk.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { encodeAdminRequest } from '../../../../protocol/client/client-codec.ts';
 import { Status } from '../../../../protocol/constants.ts';

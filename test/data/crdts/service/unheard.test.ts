@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { CrdtRequests, type CrdtRequestsDeps } from '../../../../lib/data/crdts/service/crdt-requests.ts';
 import type { RaftNode } from '../../../../lib/built-in/node.ts';
 import { bootstrapOf } from '../../../../lib/node/options/options.ts';

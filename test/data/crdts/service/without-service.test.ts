@@ -1,5 +1,6 @@
+// @shares-process
 // The engine's node has no CRDTs, and loses none.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode as EngineNode } from '../../../../lib/node/node.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import fc from '../../../support/fast-check.ts';
 import { stories, tell } from './support/merged-world.ts';
 

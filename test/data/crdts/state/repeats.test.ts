@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { Random } from '../../../../lib/core/random.ts';
 import { MergedOp } from '../../../../lib/data/crdts/operations.ts';
 import { RememberedKeys } from '../../../../lib/data/crdts/service/remembered-keys.ts';

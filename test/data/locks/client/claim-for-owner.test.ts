@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { claimForOwner } from '../../../../lib/data/locks/client/claim-for-owner.ts';
 import { call, type PartCalls } from '../../../../lib/client/part-calls.ts';
 import { Client } from '../../../../lib/client/index.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { claimLock, type GrantedClaim } from '../../../../lib/data/locks/client/claim-lock.ts';
 import { Election } from '../../../../lib/data/locks/client/election.ts';
 import { Lock } from '../../../../lib/data/locks/client/lock.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { decode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { ClaimOwner } from '../../../../lib/data/locks/client/lock-codec.ts';
 import { type Runtime, systemRuntime } from '../../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { SharedTimer } from '../../../../lib/data/locks/client/held-lock.ts';
 import { type Runtime, systemRuntime } from '../../../../lib/util/runtime.ts';
 

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { LockPart } from '../../../../lib/data/locks/state/lock-part.ts';
 import { LockOp } from '../../../../lib/data/locks/operations.ts';
 import { ATTACH } from '../../../../lib/machine/abilities.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { LockPart } from '../../../../lib/data/locks/state/lock-part.ts';
 import { hashSnapshot } from '../../../../lib/machine/shared/snapshot-stream.ts';
 import { LOSS } from '../../../../lib/machine/abilities.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { Client, type MapEvent, ReplicatedMap } from '../../../../lib/client/index.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { until } from '../../../support/until.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { decode, encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { combine } from '../../../../lib/machine/combined/combine.ts';
 import { LockPart } from '../../../../lib/data/locks/state/lock-part.ts';
 import { MapPart } from '../../../../lib/data/maps/state/map-part.ts';

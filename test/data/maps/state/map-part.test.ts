@@ -1,5 +1,6 @@
+// @shares-process
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { MapPart } from '../../../../lib/data/maps/state/map-part.ts';
 import { hashSnapshot } from '../../../../lib/machine/shared/snapshot-stream.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';

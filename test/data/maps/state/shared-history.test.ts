@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { EntryKey } from '../../../../lib/data/maps/state/map-entries.ts';
 import { WatchHistory } from '../../../../lib/data/maps/state/watch-history.ts';
 import { Topics } from '../../../../lib/machine/topics.ts';

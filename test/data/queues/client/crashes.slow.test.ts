@@ -1,6 +1,7 @@
+// @shares-process
 // Workers that die, in virtual time.
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { Client, type Job } from '../../../../lib/client/index.ts';
 import { workOf } from '../../../../lib/machine/questions.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';

@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { Client, RaftNode } from '../../../../lib/index.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';

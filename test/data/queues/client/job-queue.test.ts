@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { Client, type Job } from '../../../../lib/client/index.ts';
 import { LocalChannel } from '../../../../lib/client/link/local-channel.ts';
 import type { ChannelEvents } from '../../../../lib/client/link/channel.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What whoever is on call does, through the client and over HTTP.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { ask } from '../../../server/support/http.ts';

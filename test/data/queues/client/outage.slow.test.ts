@@ -1,6 +1,7 @@
+// @shares-process
 // Handlers that give up on the cluster while it is down, in virtual time.
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { loadRest } from '../../../../lib/server/http/gateway/http-gateway.ts';
 import { Deployment } from '../../../sim/pairs/deployment.ts';

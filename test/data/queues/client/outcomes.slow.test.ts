@@ -1,8 +1,9 @@
+// @shares-process
 // What a handler's end costs its job.
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../../support/tap.ts';
 import {
   Client,
   type Job,

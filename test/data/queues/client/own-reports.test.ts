@@ -1,6 +1,7 @@
+// @shares-process
 // The rule for attempts, where the program settles its jobs itself.
 import { once } from 'node:events';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../../support/tap.ts';
 import { Client, type Job, JobQueue } from '../../../../lib/client/index.ts';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // What a deployment does to jobs and calls, in virtual time.
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Job, Queue, Worker } from 'bullmq';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
 import { JobStore } from '../../../../lib/data/queues/state/job-store.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { StartQueue } from '../../../../lib/data/queues/client/worker/start-queue.ts';
 import { systemRuntime } from '../../../../lib/util/runtime.ts';
 

@@ -1,6 +1,7 @@
+// @shares-process
 // At moderate rates, the ack of a job shares the entry of the next one, unless something waits for it.
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../../support/tap.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import type { PushOptions } from '../../../../lib/client/index.ts';
 import { Simulation } from '../../../../lib/testing/cluster/simulation.ts';

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomBytes } from 'node:crypto';
 import { createRequire } from 'node:module';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { type Job, JobQueue } from '../../../../lib/client/index.ts';
 import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';

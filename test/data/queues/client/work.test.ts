@@ -1,6 +1,6 @@
 import { syncBuiltinESMExports } from 'node:module';
 import nodeTimers from 'node:timers';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../../support/tap.ts';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
 import type { Job, TakenJob } from '../../../../lib/data/queues/client/job.ts';
 import { consume } from '../../../../lib/data/queues/client/consume.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // What workers do at a time limit, a cancellation or a close, and with results and batches.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../../support/tap.ts';
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import {
   Client,

@@ -1,5 +1,6 @@
+// @shares-process
 // An attempt counts only if this job's handler ran and failed, or took its worker down.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { MAX_ATTEMPTS_BYTES } from '../../../../lib/data/queues/limits.ts';
 import { Queues as Table } from '../../../../lib/data/queues/operations.ts';
 import { type Held, RecordedJobs } from '../support/attempts.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { Cron } from '../../../../lib/data/queues/recurrence/cron.ts';
 import { warningOf } from '../../../../lib/data/queues/recurrence/recurrence.ts';
 

@@ -1,7 +1,8 @@
+// @shares-process
 // Entries that a release has logged must give the same answers and the same snapshot in every later version.
 import { createHash } from 'node:crypto';
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { QueueOp as Op } from '../../../../lib/data/queues/operations.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { collect } from '../../../machine/support/run-machine.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Jobs with one key never overlap, and the last value wins, whatever operators do.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { Queues as Table } from '../../../../lib/data/queues/operations.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';

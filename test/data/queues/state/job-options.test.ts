@@ -1,6 +1,7 @@
+// @shares-process
 // What single jobs can have: tries, pauses, time limits, results, progress; and late acknowledgements and cancelling.
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { RELEASE_2 } from '../../../../lib/machine/features.ts';
 import { PushTimes } from '../../../../lib/data/queues/state/push-times.ts';
 import { hashSnapshot } from '../../../../lib/machine/shared/snapshot-stream.ts';

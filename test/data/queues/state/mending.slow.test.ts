@@ -1,5 +1,6 @@
+// @shares-process
 // Whichever keys of whichever tables are discarded, each job that is left runs once, and nothing else stays behind.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { isInRanges } from '../../../../lib/bytes/keyed/discard.ts';
 import { QueueOp, Queues as Table } from '../../../../lib/data/queues/operations.ts';
 import { LOSS } from '../../../../lib/machine/abilities.ts';

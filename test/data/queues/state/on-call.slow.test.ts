@@ -1,5 +1,6 @@
+// @shares-process
 // Finding jobs among many, and retrying, discarding and promoting them.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import type { FailureSummary } from '../../../../lib/data/queues/client/job-types.ts';
 import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { Queues as Table } from '../../../../lib/data/queues/operations.ts';

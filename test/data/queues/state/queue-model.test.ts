@@ -1,5 +1,6 @@
+// @shares-process
 // Random commands on several queues, with thousands of jobs, beside a model that keeps them in plain lists.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { QueueOp as Op } from '../../../../lib/data/queues/operations.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import { encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { hashSnapshot } from '../../../../lib/machine/shared/snapshot-stream.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { QueueOp as Op } from '../../../../lib/data/queues/operations.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 // What came with level 3: pauses, final failures, debouncing, batches, and what monitoring reads.
 import { decode, encode } from '@msgpack/msgpack';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { KeyedMap } from '../../../../lib/bytes/keyed/keyed-map.ts';
 import { QueueOp as Op } from '../../../../lib/data/queues/operations.ts';
 import { featureOfLevel } from '../../../../lib/machine/features.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // Runs that cost no attempt: their pauses, their order and their limit.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { Random } from '../../../../lib/core/random.ts';
 import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { Queues } from '../../../../lib/data/queues/operations.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { ById } from '../../../../lib/data/stacks/state/stack-table.ts';
 
 const idsIn = (items: Iterable<{ id: number }>): number[] => Array.from(items, ({ id }) => id);

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import type { LostRange } from '../../../../lib/bytes/keyed/discard.ts';
 import { poolsOf } from '../../../../lib/bytes/slab-pool.ts';
 import { StackOp } from '../../../../lib/data/stacks/operations.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { NameBytes, type Named, NameOrder } from '../../../../lib/data/stacks/state/stack-names.ts';
 import { randomFrom } from '../../../support/random.ts';
 

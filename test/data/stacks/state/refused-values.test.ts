@@ -1,5 +1,6 @@
+// @shares-process
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { INVALID, msgpackEnd } from '../../../../lib/bytes/msgpack-in-place.ts';
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';

@@ -1,6 +1,7 @@
+// @shares-process
 import { encode } from '@msgpack/msgpack';
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { defaultStackLimits, StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
 import type { SnapshotView } from '../../../../lib/machine/state-machine.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';

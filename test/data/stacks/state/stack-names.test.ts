@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { type Named, NameBytes } from '../../../../lib/data/stacks/state/stack-names.ts';
 import { NameHash } from '../../../../lib/machine/shared/name-hash.ts';
 import { StackTable } from '../../../../lib/data/stacks/state/stack-table.ts';

@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import type { ChangeCallOptions, ClusterAdmin } from '../../../../lib/client/index.ts';
 import { adminRoutes } from '../../../../lib/server/http/gateway/admin-routes.ts';
 import type { Request } from '../../../../lib/server/http/http-request.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 import { once } from 'node:events';
 import { request } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import type { Server } from '../../../../lib/server/index.ts';
 import type { Backup } from '../../../../lib/node/api/backup.ts';

@@ -1,6 +1,6 @@
 import files from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { ask } from '../../support/http.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 import type { IncomingHttpHeaders } from 'node:http';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { defencePolicy, refusalOf } from '../../../../lib/server/http/gateway/http-defence.ts';
 import { formOf } from '../../../../lib/server/http/content-types.ts';
 import { startServer } from '../../../../lib/server/index.ts';

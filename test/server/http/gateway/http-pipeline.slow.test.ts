@@ -1,7 +1,8 @@
+// @shares-process
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import type { Test } from 'tap';
 import { startServer } from '../../../../lib/server/index.ts';
 import type { Server, ServerLimits } from '../../../../lib/server/index.ts';

@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { WebSocket } from 'ws';
 import type { AuthContext } from '../../../../lib/server/access/auth-context.ts';
 import { LiveStream } from '../../../../lib/server/http/gateway/live-stream.ts';

@@ -1,8 +1,9 @@
+// @shares-process
 // What the standard allows and few clients send.
 import { once } from 'node:events';
 import { Agent, get, type IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import type { Test } from 'tap';
 import { until } from '../../../support/until.ts';
 import { ask, errorOf, raw } from '../../support/http.ts';

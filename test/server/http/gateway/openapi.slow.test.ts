@@ -1,5 +1,6 @@
+// @shares-process
 // docs/openapi.json describes the routes that a node has, their rights, and what they answer.
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../../support/tap.ts';
 import { VERSION } from '../../../../lib/version.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { readDocument } from '../../../docs/support/fences.ts';

@@ -1,7 +1,7 @@
 import fs from 'node:fs';
 import files from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { RaftNode } from '../../../../lib/index.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { testDir } from '../../../support/test-dir.ts';

@@ -1,5 +1,6 @@
+// @shares-process
 // What http.md promises of the Idempotency-Key, for every route that writes.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import type { Operation } from '../../../../protocol/operations/operation.ts';
 import { Client } from '../../../../lib/client/index.ts';
 import { httpSamples, OFFERED, stateOf } from '../../../operations/support/samples.ts';

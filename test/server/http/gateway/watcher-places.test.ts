@@ -1,4 +1,5 @@
-import t from 'tap';
+// @shares-process
+import t from '../../../support/tap.ts';
 import { WatcherPlaces } from '../../../../lib/server/http/gateway/watcher-places.ts';
 
 function takeAll(places: WatcherPlaces, owner: string, isAdminDashboard = false): (() => void)[] {

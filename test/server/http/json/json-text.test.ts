@@ -1,5 +1,6 @@
+// @shares-process
 import assert from 'node:assert/strict';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { encodeJsonText } from '../../../../protocol/msgpack/json-reader.ts';
 import { jsonOf } from '../../../../lib/operations/encoded-value.ts';
 import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';

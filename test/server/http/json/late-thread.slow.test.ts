@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { realpathSync } from 'node:fs';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { readJson } from '../../../../lib/server/http/json/json-thread.ts';
 
 t.test('a thread that could not start is started for the next large text', async (t) => {

@@ -1,5 +1,5 @@
 // The dashboard of a real cluster, in a real browser: what people see and do, and what happens while they look.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { TestCluster } from '../../../support/cluster/test-cluster.ts';
 import { until } from '../../../support/until.ts';
 import { TestBrowser } from '../support/browser.ts';

@@ -1,5 +1,5 @@
 // Logging in to the dashboard, in a real browser.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import type { Page } from 'playwright-core';
 import { startServer } from '../../../../lib/server/index.ts';
 import {

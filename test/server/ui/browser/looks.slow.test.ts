@@ -1,5 +1,5 @@
 // The dashboard on a small screen, in the dark, with the keyboard, and for a screen reader, on the worst of days.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import type { Page } from 'playwright-core';
 import { startServer } from '../../../../lib/server/index.ts';
 import { until } from '../../../support/until.ts';

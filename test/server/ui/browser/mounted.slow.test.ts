@@ -4,7 +4,7 @@ import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Queue, setDefaultBackendFactory, Worker } from 'bullmq';
 import express from 'express';
-import t, { type Test } from 'tap';
+import t, { type Test } from '../../../support/tap.ts';
 import { createCordwoodBackend } from '../../../../lib/data/bullmq/public.ts';
 import { Client, RaftNode } from '../../../../lib/index.ts';
 import { createDashboard } from '../../../../lib/server/index.ts';

@@ -1,5 +1,5 @@
 // What the dashboard shows of locks, elections, queues and counters, and what people may do with them.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import type { Locator, Page } from 'playwright-core';
 import { Client } from '../../../../lib/client/index.ts';
 import { until } from '../../../support/until.ts';

@@ -1,7 +1,7 @@
 // What a page of somebody else can do, in a real browser, with a node that its visitor can reach: nothing.
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import type { Ending } from '../../../support/ending.ts';
 import { freePorts } from '../../../support/free-ports.ts';

@@ -1,5 +1,5 @@
 // The dashboard shows which of many queues is in trouble and why, without a click.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { TestBrowser } from '../support/browser.ts';

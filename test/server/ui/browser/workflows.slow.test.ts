@@ -1,5 +1,5 @@
 // The dashboard shows a run as a timeline of its steps.
-import t from 'tap';
+import t from '../../../support/tap.ts';
 import { startServer } from '../../../../lib/server/index.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
 import { DAY_MS, gate, parked, working } from '../../../data/workflows/support/rig.ts';
