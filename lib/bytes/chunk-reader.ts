@@ -1,8 +1,23 @@
-import { copyBytes, readU32, readU64 } from '../../protocol/byte-writer.ts';
+import { copyBytes, copyOf, readU32, readU64 } from '../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 
 export function damaged(what: string): CordwoodError {
   return new CordwoodError('SNAPSHOT_DAMAGED', `The snapshot is damaged: ${what}.`);
+}
+
+/** For each result of `ownedChunks`, the stream that it copies from. */
+const borrowedSources = new WeakMap<object, AsyncIterable<Uint8Array>>();
+
+/**
+ * Turns chunks from a reused buffer into chunks that the receiver may keep, modify or transfer. A `ChunkReader` makes its
+ * own copy, so it reads `borrowed` directly, and the built-in data types do not pay for a second one.
+ */
+export function ownedChunks(borrowed: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  const owned = (async function* () {
+    for await (const chunk of borrowed) yield copyOf(chunk);
+  })();
+  borrowedSources.set(owned, borrowed);
+  return owned;
 }
 
 /**
@@ -20,7 +35,7 @@ export class ChunkReader {
   #ended = false;
 
   constructor(chunks: AsyncIterable<Uint8Array>) {
-    this.#chunks = chunks[Symbol.asyncIterator]();
+    this.#chunks = (borrowedSources.get(chunks) ?? chunks)[Symbol.asyncIterator]();
   }
 
   get available(): number {

@@ -191,6 +191,9 @@ export interface MachineCore {
   /**
    * Replaces the state with that of a snapshot made by a machine of `version`. The checksums of the snapshot have been
    * verified. If this method throws, the node stops with `MACHINE_FAILED`.
+   *
+   * The machine owns each chunk, and may keep or modify it. Chunk boundaries are arbitrary: they need not match those that
+   * `snapshot` produced.
    */
   restore(chunks: AsyncIterable<Uint8Array>, version: number): Promise<void>;
 }

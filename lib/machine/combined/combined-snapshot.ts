@@ -1,6 +1,6 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
+import { ChunkReader, damaged, ownedChunks } from '../../bytes/chunk-reader.ts';
 import { readRecord } from '../shared/snapshot-stream.ts';
 import type { SnapshotView, StateMachine } from '../state-machine.ts';
 
@@ -86,7 +86,7 @@ export async function readSections(
       if (machine === undefined || version > machine.version || version < oldest)
         throw unknownVersion(name, version);
       const pieces = new Pieces(reader);
-      await machine.restore(pieces.read(), version);
+      await machine.restore(ownedChunks(pieces.read()), version);
       await pieces.end(name);
     }
     if (!(await reader.atEnd())) throw damaged('bytes after the last part');
@@ -127,7 +127,6 @@ class Pieces {
     while (!(await this.#isOver())) {
       if (reader.available === 0) await reader.fill(1);
       const length = Math.min(this.#rest, reader.available);
-      // Not a Buffer: machines call `slice` to keep a part of the bytes, and a Buffer's `slice` does not copy.
       const piece = new Uint8Array(reader.buffer.buffer, reader.buffer.byteOffset + reader.at, length);
       reader.at += length;
       this.#rest -= length;

@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { LoggedCommand } from '../../../protocol/peer/peer-repair.ts';
-import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
+import { ChunkReader, damaged, ownedChunks } from '../../bytes/chunk-reader.ts';
 import type { KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
@@ -200,7 +200,7 @@ export async function readState(
     const keyed = await readKeyed(reader, head, pager);
     onMachine();
     machine.restoreFeatures?.(head.features);
-    await restoreMachine(machine, rest(reader), head.version);
+    await restoreMachine(machine, ownedChunks(rest(reader)), head.version);
     if (!(await reader.atEnd())) throw damaged('the machine left bytes unread');
     return { head, sessions, keyed };
   } catch (error) {
@@ -368,10 +368,9 @@ async function readKeyed(reader: ChunkReader, head: StoredHead, pager: Pager | n
   return keyed;
 }
 
-/** Yields all bytes that the reader has not returned yet. */
+/** Yields all bytes that the reader has not returned yet. Each piece is valid until the next one is requested. */
 async function* rest(reader: ChunkReader): AsyncGenerator<Uint8Array, void, undefined> {
   while (!(await reader.atEnd())) {
-    // Not a Buffer: machines call `slice` to keep a part of the bytes, and a Buffer's `slice` does not copy.
     const { buffer, byteOffset } = reader.buffer;
     const piece = new Uint8Array(buffer, byteOffset + reader.at, reader.available);
     reader.at = reader.end;

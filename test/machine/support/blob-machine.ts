@@ -1,0 +1,41 @@
+import { buffer } from 'node:stream/consumers';
+import type { SnapshotView, StateMachine } from '../../../lib/machine/index.ts';
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { crc32 } from '../../../protocol/crc.ts';
+import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+
+/** Returns bytes in which every 32-bit word is unique. */
+export function patternOf(bytes: number): Buffer {
+  return Buffer.from(Uint32Array.from({ length: bytes / 4 }, (_, i) => i).buffer);
+}
+
+/** Appends each command to its content. Commands and queries return the checksum of the content. */
+export class BlobMachine implements StateMachine {
+  readonly name = 'blob';
+  readonly version = 1;
+  content: Buffer;
+
+  constructor(content: Buffer = Buffer.alloc(0)) {
+    this.content = content;
+  }
+
+  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+    this.content = Buffer.concat([this.content, bytes.subarray(start, end)]);
+    return this.query(bytes, start, end, out);
+  }
+
+  query(_bytes: Uint8Array, _start: number, _end: number, out: ByteWriter): number {
+    writeValue(out, crc32(this.content));
+    return Status.ok;
+  }
+
+  snapshot(): SnapshotView {
+    const { content } = this;
+    return { chunks: () => [content], release: () => undefined };
+  }
+
+  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    this.content = await buffer(chunks);
+  }
+}
